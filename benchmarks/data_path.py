@@ -51,13 +51,13 @@ async def _copy(port: int, seconds: float, split: Splitter) -> list[float]:
     sink = Sink(cluster, port, _TIMEOUT_SECONDS, lambda: None, settings.produce_connections)
     cursors = [_cursor(index, split) for index in range(PARTITIONS)]
     for cursor in cursors:
-        cursor.sink = sink
+        cursor.write.sink = sink
         sink.add(cursor)
         sink.ready(cursor)  # Connect while the mirror is empty, because this destination cannot report log ends.
         source.add(cursor)
 
     def figures() -> tuple[float, float, float]:
-        return sum(cursor.written.size for cursor in cursors), time.monotonic(), time.process_time()
+        return sum(cursor.write.written.size for cursor in cursors), time.monotonic(), time.process_time()
 
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(source.run()), group.create_task(sink.run())]
@@ -65,7 +65,7 @@ async def _copy(port: int, seconds: float, split: Splitter) -> list[float]:
         before = figures()
         await asyncio.sleep(seconds)
         after = figures()
-        assert all(cursor.core.may_fetch and cursor.written.size for cursor in cursors), cursors
+        assert all(cursor.core.may_fetch and cursor.write.written.size for cursor in cursors), cursors
         for task in tasks:
             task.cancel()
     return [last - first for first, last in zip(before, after, strict=True)]

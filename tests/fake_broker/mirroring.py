@@ -43,13 +43,13 @@ def transactional_batch(base_offset: int, records: int) -> bytearray:
     return data
 
 
-def cursor(index: int, *, merges: bool = False, compiled: bool = True) -> Cursor:
+def cursor(index: int, *, merges: bool = False, compiled: bool = True, core: Partition | None = None) -> Cursor:
     """Return a cursor whose mirror is empty: it copies from offset 0, and each batch as it is, unless it merges tiny ones."""
     lease = Lease()
     lease.extend(now(), 3600)
     grant = WriteGrant(lease, 1, settled=True)
     made = Cursor(
-        Partition(f"mirror-{TOPIC}-{index}", PRODUCER_ID),
+        core or Partition(f"mirror-{TOPIC}-{index}", PRODUCER_ID),
         topic=f"mirror-{TOPIC}",
         topic_id=TOPIC_ID,
         index=index,

@@ -31,7 +31,7 @@ async def test_only_a_throttled_backlog_waits(
     backlog, other = cursor(0), cursor(1)
     backlog.topic = "backlog"
     for each in (backlog, other):
-        each.sink = sink
+        each.write.sink = sink
         sink.add(each)
         fetching.add(each)
     task = asyncio.create_task(fetching.run())

@@ -206,7 +206,7 @@ async def test_ends_of_a_log_that_do_not_fit_together_are_damage(
     broker: FakeBroker, running: Running, ends: dict[str, int]
 ) -> None:
     broker.handlers[FETCH] = fetched(ends, bytes(batch(0)))
-    await until(lambda: running.cursor.retry.error == Code.CORRUPT_MESSAGE, "the damage to be seen")
+    await until(lambda: running.cursor.fetch.retry.error == Code.CORRUPT_MESSAGE, "the damage to be seen")
     assert running.cursor.core.fetch_offset == 0
     broker.handlers[FETCH] = fetched({}, bytes(batch(0)))
     await until(lambda: running.cursor.core.fetch_offset == 3, "the partition to go on")
@@ -218,7 +218,7 @@ async def test_a_last_stable_offset_beyond_the_high_watermark_is_a_moment_later_
     """A broker reads the high watermark first, and both may move before it reads the other one."""
     broker.handlers[FETCH] = fetched({"high_watermark": 3, "last_stable_offset": 6}, bytes(batch(0)))
     await until(lambda: running.cursor.core.fetch_offset == 3, "the records to be taken")
-    assert running.cursor.retry.error == 0
+    assert running.cursor.fetch.retry.error == 0
     assert (running.cursor.core.source_high_watermark, running.cursor.core.source_last_stable) == (3, 3)
 
 
@@ -274,16 +274,16 @@ def test_aborted_transactions_of_all_partitions_are_bounded_together(
 async def test_two_batches_at_one_offset_are_damage(broker: FakeBroker, running: Running) -> None:
     """The first would be taken for the second one."""
     broker.handlers[FETCH] = fetched({}, bytes(batch(0, 1)) + bytes(batch(0, 3)))
-    await until(lambda: running.cursor.retry.error == Code.CORRUPT_MESSAGE, "the damage to be seen")
+    await until(lambda: running.cursor.fetch.retry.error == Code.CORRUPT_MESSAGE, "the damage to be seen")
     assert running.cursor.core.fetch_offset == 0
 
 
 async def test_a_fault_that_lasts_makes_the_source_unreadable(broker: FakeBroker, running: Running) -> None:
     broker.handlers[FETCH] = sending(lambda _: b"\xff" * 8)
-    await until(lambda: running.cursor.retry.error == Code.CORRUPT_MESSAGE, "the fault to be told")
+    await until(lambda: running.cursor.fetch.retry.error == Code.CORRUPT_MESSAGE, "the fault to be told")
     broker.handlers[FETCH] = fetched({}, bytes(batch(0)))
     await until(lambda: running.cursor.core.fetch_offset == 3, "the partition to go on")
-    assert not running.cursor.retry.error
+    assert not running.cursor.fetch.retry.error
 
 
 def with_hole(count: int) -> bytes:
@@ -319,10 +319,10 @@ async def test_much_to_encode_delays_no_other_partition_and_is_dropped_if_it_is_
     broker.handlers[FETCH] = fetched({})
     release.set()
     await until(lambda: not target._planning, "the encoding to end")
-    assert not target._queue
+    assert not target.write.queue
     target.probed(ProbeResult(0, 0, 0, None, None, True))
     broker.handlers[FETCH] = fetched({}, with_hole(2000))
-    await until(lambda: len(target._queue) == 2, "the runs and the gap")
+    await until(lambda: len(target.write.queue) == 2, "the runs and the gap")
 
 
 async def test_a_source_that_ends_while_much_is_encoded_leaves_nothing_out(
@@ -344,7 +344,7 @@ async def test_a_source_that_ends_while_much_is_encoded_leaves_nothing_out(
     finally:
         release.set()
         task.cancel()
-    assert not target._queue
+    assert not target.write.queue
     assert not target.may_fetch(asyncio.get_running_loop().time())
     assert target.probe.wanted is not None
     target.probed(ProbeResult(0, 0, 0, None, None, True))
@@ -357,7 +357,7 @@ async def test_a_bomb_of_records_is_not_decoded(broker: FakeBroker, running: Run
     struct.pack_into(">i", bomb, 23, record.MAX_RECORDS + 1)
     struct.pack_into(">I", bomb, 17, crc32c(bytes(bomb[21:])))
     broker.handlers[FETCH] = fetched({}, bytes(bomb))
-    await until(lambda: running.cursor.retry.error == Code.CORRUPT_MESSAGE, "the bomb to be refused")
+    await until(lambda: running.cursor.fetch.retry.error == Code.CORRUPT_MESSAGE, "the bomb to be refused")
 
 
 async def test_a_log_that_goes_back_is_not_read_for_ever(broker: FakeBroker, cluster: Cluster) -> None:

@@ -100,7 +100,7 @@ class Running:
     async def begin(self, index: int, size: int = 1) -> Cursor:
         """Return a partition that begins with the records of an aborted transaction."""
         made = cursor(index)
-        made.gap_writer = self.writer
+        made.write.gap_writer = self.writer
         self.writer.add(made)
         await self.feed(made, size)
         return made
@@ -160,7 +160,7 @@ async def test_the_log_end_is_asked_for_right_behind_the_markers(
     for index in (1, 2, 3):
         cursors.append(await running.begin(index, index))
         await asyncio.sleep(0.05)  # each would have time to go alone
-    assert not any(each.is_filling for each in cursors[1:])
+    assert not any(each.write.is_filling for each in cursors[1:])
     log.go_on.set()
     await until(lambda: [each.core.log_end for each in cursors] == [3, 1, 2, 3], "all gaps to be filled")
     assert asked(broker) == [
@@ -180,8 +180,8 @@ async def test_a_gap_that_is_ready_when_a_response_arrives_waits_until_it_is_pro
     await running.feed(other, 1)
 
     def make_ready() -> None:
-        other.gap_writer = running.writer
-        other.offer()
+        other.write.gap_writer = running.writer
+        other.write.offer()
 
     async def list_ends(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
         await log.list_ends(broker, request, writer)
@@ -189,7 +189,7 @@ async def test_a_gap_that_is_ready_when_a_response_arrives_waits_until_it_is_pro
 
     broker.handlers[LIST_OFFSETS] = list_ends
     first = await running.begin(0)
-    await until(lambda: other.written.attempts > 0 and not other.is_filling, "both responses")
+    await until(lambda: other.write.written.attempts > 0 and not other.write.is_filling, "both responses")
     assert (first.core.log_end, other.core.log_end) == (1, 1)
 
 
@@ -232,7 +232,7 @@ async def test_a_gap_without_a_response_is_in_doubt(
     assert gap.probe.wanted is not None
     assert gap.probe.wanted.settle
     assert gap.core.may_probe
-    assert not gap.is_filling
+    assert not gap.write.is_filling
     await until(lambda: running.moved > 0, "the leader to be looked for")
     # Later requests use a new connection.
     broker.handlers |= {MARKERS: log.mark, LIST_OFFSETS: log.list_ends}
@@ -252,7 +252,7 @@ async def test_a_good_response_proves_nothing(broker: FakeBroker, log: Log, runn
     assert gap.probe.wanted is not None
     assert gap.probe.wanted.settle
     assert log.ends == {0: 2}
-    assert gap.written.offsets_filled == 0
+    assert gap.write.written.offsets_filled == 0
 
 
 @pytest.mark.parametrize("key", [MARKERS, LIST_OFFSETS])
@@ -269,7 +269,7 @@ async def test_a_refusal_is_in_doubt(broker: FakeBroker, log: Log, running: Runn
     gap = await running.begin(0)
     await until(lambda: gap.core.log_state is LogState.PROBING, "the refusal to be taken")
     assert running.forbidden == (key == MARKERS)
-    assert gap.written.offsets_filled == 0
+    assert gap.write.written.offsets_filled == 0
     log.error = 0
     broker.handlers[LIST_OFFSETS] = log.list_ends
     other = await running.begin(1)
@@ -310,16 +310,16 @@ async def test_that_an_idle_connection_has_ended_is_found_out(
 async def test_no_transaction_begins_while_the_lease_is_in_doubt(cluster: Cluster, running: Running) -> None:
     writer = TransactionWriter(cluster, [TransactionalProducer("gaps", 1, 0, NODE)], AsyncMock())
     gap = cursor(0)
-    gap.gap_writer = writer
-    gap.grant.lease.doubt()
+    gap.write.gap_writer = writer
+    gap.write.grant.lease.doubt()
     await running.feed(gap, 1)
     task = asyncio.create_task(writer.run())
     try:
         for _ in range(10):
             await asyncio.sleep(0)
-        assert not gap.written.attempts
-        gap.grant.lease.confirm(now())
-        await until(lambda: gap.written.attempts > 0, "the transaction to begin")
+        assert not gap.write.written.attempts
+        gap.write.grant.lease.confirm(now())
+        await until(lambda: gap.write.written.attempts > 0, "the transaction to begin")
     finally:
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
@@ -342,7 +342,7 @@ async def test_a_blocked_transactional_id_holds_no_partition(
     broker.handlers[ADD_PARTITIONS] = responding(b"\0" + bytes(response.encode(version=3)))
     writer = TransactionWriter(cluster, [TransactionalProducer("gaps", 1, 0, NODE)], AsyncMock())
     gap = cursor(0)
-    gap.gap_writer = writer
+    gap.write.gap_writer = writer
     await running.feed(gap, 1)
     task = asyncio.create_task(writer.run())
     try:
@@ -377,16 +377,16 @@ async def test_a_partition_continues_only_when_its_transaction_is_complete(
     monkeypatch.setattr(gap_writers, "init_producer", lambda *_: asyncio.Event().wait())
     writer = TransactionWriter(cluster, [TransactionalProducer("gaps", 1, 0, NODE)], AsyncMock())
     gap = cursor(0)
-    gap.gap_writer, gap.sink = writer, Sink(cluster, NODE, 3.0, lambda: None, 1)
+    gap.write.gap_writer, gap.write.sink = writer, Sink(cluster, NODE, 3.0, lambda: None, 1)
     await running.feed(gap, 1)
     task = asyncio.create_task(writer.run())
     try:
         if outcome != "blocked":
             await until(lambda: ending.await_count > 3, "the coordinator to be asked again")
-            assert gap.is_filling
+            assert gap.write.is_filling
             log.ends[0] += outcome == "repeated"
             codes[:] = [Code.NOT_COORDINATOR] if outcome == "coordinator moved" else []
-        await until(lambda: gap.written.attempts > 0 and not gap.is_filling, "the fill to end")
+        await until(lambda: gap.write.written.attempts > 0 and not gap.write.is_filling, "the fill to end")
         writer.replicated(gap.key, 1)
         assert gap.core.log_state is (LogState.COPYING if outcome in ("complete", "blocked") else LogState.PROBING)
         assert bool(writer.pending) is (outcome == "coordinator moved")
@@ -421,13 +421,13 @@ async def test_the_marker_of_a_transaction_counts_only_when_it_is_replicated(
         on_replicated=writer.replicated,
     )
     gap = cursor(0)
-    gap.gap_writer, gap.sink = writer, Sink(cluster, NODE, 3.0, lambda: None, 1)
+    gap.write.gap_writer, gap.write.sink = writer, Sink(cluster, NODE, 3.0, lambda: None, 1)
     await running.feed(gap, 1)
     tasks = [asyncio.create_task(writer.run()), asyncio.create_task(prober.run())]
     try:
-        await until(lambda: gap.written.attempts > 0 and not gap.is_filling, "the transaction to end")
-        assert (gap.written.offsets_filled, writer.pending) == (0, {gap.key})
-        gap.sink = None
+        await until(lambda: gap.write.written.attempts > 0 and not gap.write.is_filling, "the transaction to end")
+        assert (gap.write.written.offsets_filled, writer.pending) == (0, {gap.key})
+        gap.write.sink = None
         resumed = cursor(0)
         prober.add(resumed)
         resumed.lost()

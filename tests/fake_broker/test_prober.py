@@ -199,7 +199,7 @@ async def test_a_batch_is_refused_for_good_only_with_the_right_settings(
         header = BatchHeader(3, 5, 3, 0, 2, 100, 9, 0, 0)
         core.fetched(response(header))
         core.begin_send(header)
-        refused.refusal.note(Code.MESSAGE_TOO_LARGE, asyncio.get_running_loop().time())
+        refused.write.refusal.note(Code.MESSAGE_TOO_LARGE, asyncio.get_running_loop().time())
         refused._carry_out(core.acknowledged(AppendError.REFUSED, -1, "MESSAGE_TOO_LARGE"))
         await until(lambda: core.log_state is not LogState.PROBING, "the log to be read again")
 
@@ -244,7 +244,7 @@ async def test_a_late_error_of_a_former_leader_does_not_discard_what_is_queued()
     made = cursor(0)
     made.core._late.given_up(5)
     made.seal()
-    assert made.is_waiting
+    assert made.write.queue
     made.unreadable("not the leader")
-    assert made.is_waiting
+    assert made.write.queue
     assert made.probe.wanted is None

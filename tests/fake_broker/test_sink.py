@@ -42,7 +42,7 @@ class Running:
         self.budget = Budget(_LIMIT)
         self.sink = Sink(cluster, NODE, 3.0, self.on_moved)
         self.cursor = cursor(0, merges=merges)
-        self.cursor.sink = self.sink
+        self.cursor.write.sink = self.sink
         self.sink.add(self.cursor)
 
     def on_moved(self) -> None:
@@ -135,7 +135,7 @@ async def test_a_batch_without_a_response_is_in_doubt(broker: FakeBroker, runnin
     assert running.cursor.probe.wanted is not None
     assert running.cursor.probe.wanted.settle
     assert core.may_probe
-    assert not running.cursor.may_send
+    assert not running.cursor.write.may_send
     assert sent(broker) == [(PRODUCER_ID, 0, 0)]
     assert running.budget.room == _LIMIT
     # The log is read: the batch had been appended. Copying goes on over a new connection.
@@ -184,7 +184,7 @@ async def test_a_response_after_all_was_given_up_is_ignored(broker: FakeBroker, 
     given_up.lost()
     response.set()
     other = Running(running.sink._loops[0]._cluster)  # anything that gets a response after it
-    other.cursor.sink = running.sink
+    other.cursor.write.sink = running.sink
     running.sink.add(other.cursor)
     await other.bring(0)
     await until(lambda: other.cursor.core.log_end == 3, "the next response")
@@ -269,4 +269,4 @@ async def test_a_broker_that_wants_to_be_left_alone_is_sent_nothing_meanwhile(
     await running.bring(6)
     await asyncio.sleep(0.3)  # nothing is waited for: it must not come
     assert (broker.count(PRODUCE), running.cursor.core.log_end) == (2, 6)
-    assert running.cursor.may_send
+    assert running.cursor.write.may_send

@@ -104,9 +104,9 @@ async def test_a_damaged_batch_stops_its_partition_only_until_it_is_whole(
     broker.handlers[FETCH] = source_of(records)
     first, second = running.cursors
     await until(lambda: second.core.fetch_offset == 30, "the neighbour to go on")
-    await until(lambda: first.retry.not_before > 0, "the damage to be seen")
+    await until(lambda: first.fetch.retry.not_before > 0, "the damage to be seen")
     assert first.core.fetch_offset == 0
-    assert not first.may_send
+    assert not first.write.may_send
     assert copies(first)
     assert broker.opened == 2  # metadata, and one for fetching: damage is no reason to reconnect
     damaged = False
@@ -174,8 +174,8 @@ async def test_many_brokers_cannot_exceed_the_memory_limit_together(
     await until(lambda: budget.used >= budget.limit and broker.count(FETCH) >= 8, "the memory to be full")
     missing = set(cursors)
     while missing:
-        await until(lambda: any(entry.is_waiting for entry in missing), "records, as soon as there is memory")
-        waiting = [entry for entry in cursors if entry.is_waiting]
+        await until(lambda: any(entry.write.queue for entry in missing), "records, as soon as there is memory")
+        waiting = [entry for entry in cursors if entry.write.queue]
         assert len(waiting) <= 3
         waiting[0]._drop_queue()
         missing.discard(waiting[0])
@@ -202,11 +202,11 @@ async def test_only_a_few_responses_are_read_ahead(
 
     def write(entry: Cursor) -> None:
         offset = entry.core.next_offset
-        entry.next()
+        entry.write.next_batch()
         entry.acknowledged(Acknowledgement(TOPIC, entry.index, 0, offset, ""))
 
     while other.core.log_end < 30:
-        await until(lambda: other.may_send, "the next batch of the other partition")
+        await until(lambda: other.write.may_send, "the next batch of the other partition")
         write(other)
     assert slow.core.fetch_offset == responses
     write(slow)

@@ -137,14 +137,14 @@ async def test_idle_partitions_are_in_no_request(broker: FakeBroker, sessions: S
 
 async def test_a_response_without_partitions_confirms_that_nothing_is_missing(running: Running) -> None:
     await until(lambda: offsets(running) == [30, 30], "everything to be fetched")
-    before = [entry.lag.heard_at for entry in running.cursors]
+    before = [entry.fetch.lag.heard_at for entry in running.cursors]
     assert min(before) > 0
-    await until(lambda: all(entry.lag.heard_at > max(before) for entry in running.cursors), "a response")
+    await until(lambda: all(entry.fetch.lag.heard_at > max(before) for entry in running.cursors), "a response")
     first, second = running.cursors
     running.source.remove(first)
-    left = first.lag.heard_at
-    await until(lambda: second.lag.heard_at > left, "another response")
-    assert first.lag.heard_at == left
+    left = first.fetch.lag.heard_at
+    await until(lambda: second.fetch.lag.heard_at > left, "another response")
+    assert first.fetch.lag.heard_at == left
 
 
 async def test_a_long_poll_counts_for_the_time_of_its_request_and_is_confirmed_at_once(
@@ -155,7 +155,7 @@ async def test_a_long_poll_counts_for_the_time_of_its_request_and_is_confirmed_a
     made = Running(cluster, max_wait_ms=4000)
     task = asyncio.ensure_future(made.source.run())
     try:
-        lag = made.cursors[0].lag
+        lag = made.cursors[0].fetch.lag
         await until(lambda: lag.heard_at, "a response")
         assert time.time() - lag.heard_at / 1000 > 1.1
         await until(lambda: len(sessions.requests) > 1, "the next request")
@@ -288,15 +288,15 @@ class Mirror:
         self._cursors = cursors
         self._stalls = stalls
         for entry in cursors:
-            entry.sink = self.sink
+            entry.write.sink = self.sink
             self.sink.add(entry)
 
     async def run(self) -> None:
         while True:
             for entry in self._cursors:
-                while entry.may_send:
+                while entry.write.may_send:
                     at = entry.core.next_offset
-                    entry.next()
+                    entry.write.next_batch()
                     if not self._stalls:
                         entry.acknowledged(Acknowledgement(TOPIC, entry.index, 0, at, ""))
             await asyncio.sleep(0.001)
@@ -326,7 +326,7 @@ async def test_a_broker_that_stalls_takes_half_of_the_memory_and_the_others_go_o
     try:
         await until(lambda: len(reader._crowded) == len(stalled), "those that stall to be left out")
         await until(lambda: goes_on.core.log_end > goes_on.core.began_at + 1000, "the other one to go on")
-        assert mirrors[1].sink.usage.bytes < limit * 0.7  # half, and the response that was under way
+        assert mirrors[1].write.sink.usage.bytes < limit * 0.7  # half, and the response that was under way
         assert not any(entry.core.log_end for entry in stalled)
     finally:
         for task in tasks:

@@ -60,7 +60,7 @@ class Writing(Log):
         self.markers = MarkerWriter(cluster, NODE, 300.0, on_moved=lambda: None, on_forbidden=lambda: None)
         cursors = [cursor(index) for index in range(8)]
         for each in cursors:
-            each.sink, each.gap_writer = self.sink, self.markers
+            each.write.sink, each.write.gap_writer = self.sink, self.markers
             self.sink.add(each)
             self.markers.add(each)
         self.first, self.second = (next(iter(loop._cursors)) for loop in self.sink._loops)
@@ -110,7 +110,7 @@ async def fetch(partition: Cursor, *sizes: int) -> None:
 
 
 async def written(*partitions: Cursor) -> None:
-    await until(lambda: all(each.core.is_idle and not each.is_waiting for each in partitions), "all acknowledgements")
+    await until(lambda: all(each.core.is_idle and not each.write.queue for each in partitions), "all acknowledgements")
 
 
 async def test_single_small_batches_share_a_request(writing: Writing) -> None:
@@ -176,7 +176,7 @@ async def test_a_new_connection_checks_all_log_ends_before_it_writes(
         )
     ends = dict(writing.ends)
     await fetch(writing.second, size)
-    await until(lambda: not writing.second.is_waiting, "the queue to be dropped")
+    await until(lambda: not writing.second.write.queue, "the queue to be dropped")
     assert [each.core.log_state for each in partitions] == [LogState.PROBING] * 2
     assert writing.ends == ends
 
@@ -226,7 +226,7 @@ async def test_a_pending_marker_is_not_given_up_when_another_connection_ends(
     await until(lambda: broker.count(MARKERS) == 1, "the marker to arrive")
     writing.requests[0][0].close()
     await until(lambda: writing.second.core.log_state is LogState.PROBING, "the end of the connection")
-    assert writing.first.is_filling
+    assert writing.first.write.is_filling
     writing.go_on.set()
     await until(lambda: writing.first.core.log_end == _SMALL + 1, "the gap to be filled")
 

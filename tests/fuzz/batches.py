@@ -112,7 +112,7 @@ def case() -> Case:
         written = _write(mirror, wanted, None if hostile else log)
         if mirror.core.failure is not None:
             return mirror.core.failure.error
-        return "written" if written else "refused" if mirror.retry.error else "nothing"
+        return "written" if written else "refused" if mirror.fetch.retry.error else "nothing"
 
     return run
 
@@ -120,14 +120,14 @@ def case() -> Case:
 def _write(mirror: Cursor, position: int, log: _Log | None) -> int:
     """Write what was queued as the sink and the gap writer do, check it, and return how much it was."""
     for written in range(_LONGEST_RUN):
-        if mirror.may_send:
-            position = _check(mirror, bytes(mirror.next().batch), position, log)
+        if mirror.write.may_send:
+            position = _check(mirror, bytes(mirror.write.next_batch().batch), position, log)
             base = mirror.core.next_offset
             start = mirror.core._window.flights[-1].base_offset
             assert (start, base) == (start, position)
             mirror.acknowledged(Acknowledgement("orders", 0, 0, start, ""))
-        elif mirror.may_fill:
-            gap, epoch = mirror.next_gap(1000)
+        elif mirror.write.may_fill:
+            gap, epoch = mirror.write.next_gap(1000)
             assert gap.first == position
             assert gap.first < gap.end <= LAST_OFFSET + 1
             assert 0 <= epoch < 2**15

@@ -122,5 +122,5 @@ async def test_chosen_producer_ids_do_not_keep_the_event_loop_busy() -> None:
     frame = Frame(Budget(1 << 30), entry.records)
     with longest_step() as longest:
         await asyncio.create_task(process_response(copying, entry, len(data), frame, Turns()))
-    assert copying.may_fill
+    assert copying.write.may_fill
     assert longest.seconds < _MAX_SECONDS

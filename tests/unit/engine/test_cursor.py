@@ -37,7 +37,7 @@ async def test_a_partition_that_is_given_up_is_not_probed_while_it_waits_for_res
     """Other clients may write to the topic soon. A probe would report their records as foreign writes."""
     anything: Any = Mock()
     cursor = _cursor(anything)
-    cursor._in_flight.append(Waiting(tombstones(0, 1, b"key", 0), None))  # The broker has hung.
+    cursor.write._in_flight.append(Waiting(tombstones(0, 1, b"key", 0), None))  # The broker has hung.
     draining = asyncio.create_task(cursor.drain(30))
     await asyncio.sleep(0)
     cursor.log_end_seen(5)
@@ -53,18 +53,18 @@ async def test_a_seal_whose_response_was_lost_is_not_written_again() -> None:
     cursor = _cursor(Mock())
     cursor.core._late.given_up(5)
     cursor.seal()
-    gap, epoch = cursor.next_gap(500)
+    gap, epoch = cursor.write.next_gap(500)
     cursor.lost()
     assert not cursor.sealing.is_done
     cursor.probed(ProbeResult(gap.end, gap.end, 0, Producer(epoch, -1), None, settled=True))
     assert cursor.sealing.is_done
-    assert not cursor.is_waiting
+    assert not cursor.write.queue
 
 
 async def test_without_a_write_in_doubt_the_mirroring_ends_when_the_log_end_is_confirmed() -> None:
     cursor = _cursor(Mock())
     cursor.seal()
-    assert not (cursor.is_waiting)
+    assert not (cursor.write.queue)
     assert not (cursor.sealing.is_done)
     cursor.log_end_seen(0)
     assert (cursor.sealing.is_done, cursor.sealing.has_seal) == (True, False)
@@ -82,4 +82,4 @@ async def test_the_next_owner_inherits_a_write_in_doubt() -> None:
     cursor = _cursor(Mock())
     cursor.core._late.given_up(5)
     await cursor.drain(1)
-    assert not cursor.grant.is_drained
+    assert not cursor.write.grant.is_drained

@@ -43,10 +43,10 @@ class _Cursor:
 
     source_topic, source_topic_id, index = "orders", _ID, 0
     topic, topic_id, key = "orders", _ID, ("orders", 0)
-    source = prober = None
-    is_waiting = False
+    prober = None
 
     def __init__(self) -> None:
+        self.fetch, self.write = SimpleNamespace(source=None), SimpleNamespace(queue=())
         self.lookup = Lookup()
         self.core = Partition("orders-0", 7, memory=Memory(source_epochs=((5, 0), (6, 900), (-1, 950))))
 
@@ -82,7 +82,7 @@ class _Replication(Replicator):
 
     def _move(self, cursor: Cursor, leader: int) -> None:
         self.read_at.append(leader)
-        cursor.source = cast("Any", SimpleNamespace(node=leader))
+        cursor.fetch.source = cast("Any", SimpleNamespace(node=leader))
 
 
 def _refresh(cluster: _Cluster, replication: Replicator, metadata: Metadata, broker: str) -> None:

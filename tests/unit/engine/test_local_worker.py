@@ -57,7 +57,10 @@ class _Runtime:
     def mirror(self, mirror, grants):
         core = SimpleNamespace(write_limit=None)
         self._cursors[mirror.name] = [
-            SimpleNamespace(index=index, key=(mirror.name, index), core=core, seal=lambda: None) for index in grants
+            SimpleNamespace(
+                index=index, key=(mirror.name, index), core=core, fetch=SimpleNamespace(), seal=lambda: None
+            )
+            for index in grants
         ]
         for index in grants:
             self.started_with.setdefault(index, self.worker.view.progress(mirror.name, mirror.topic_id, index))

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Sequence
+from types import SimpleNamespace
 from typing import Any, cast
 
 from clusterlink_engine.aio import Tasks
@@ -21,7 +22,8 @@ class _Cursor:
     topic, topic_id = "orders", "1" * 32
 
     def __init__(self, index: int) -> None:
-        self.index, self.recent = index, None
+        self.index = index
+        self.fetch = SimpleNamespace(recent=None, ask_again=self.ask_again)
         self.core = Partition(f"orders-{index}", 7)
         self.settled = asyncio.Event()
         self.is_unstorable = False

@@ -17,7 +17,7 @@ from clusterlink_engine.replication.intake import process_response
 from clusterlink_engine.replication.memory_budget import Budget, Frame
 from clusterlink_engine.wire.protocol.fetch import FetchedPartition
 from clusterlink_engine.wire.protocol.produce import Acknowledgement
-from tests.fake_broker.mirroring import batch, cursor
+from tests.fake_broker.mirroring import PRODUCER_ID, batch, cursor
 from tests.support.fetches import response
 from tests.support.stored import with_fields
 from tests.unit.engine.test_convert import LINK, MIRROR
@@ -37,9 +37,9 @@ def _write(mirrored: Cursor) -> int:
     """Write what may be written, and return the log end of the mirror."""
     if mirrored.core.waits_for_store:
         mirrored.stored(mirrored.core.memory)
-    while mirrored.may_send:
+    while mirrored.write.may_send:
         at = mirrored.core.next_offset
-        mirrored.next()
+        mirrored.write.next_batch()
         mirrored.acknowledged(Acknowledgement(mirrored.topic, mirrored.index, 0, at, ""))
     return mirrored.core.log_end
 
@@ -59,8 +59,8 @@ async def test_tiny_batches_that_are_released_are_written_although_more_follow()
     for source_end in range(6, 10):
         await _fetch(mirrored, *(batch(offset, 1) for offset in range(mirrored.core.fetch_offset, source_end)))
         ends.append(_write(mirrored))
-        assert mirrored.waits_at is not None
-        mirrored.limit_writes(mirrored.waits_at)
+        assert mirrored.write.waits_at is not None
+        mirrored.limit_writes(mirrored.write.waits_at)
         _read_end(mirrored)
     assert ends == [0, 6, 7, 8]
 
@@ -73,23 +73,21 @@ async def test_a_long_gap_is_released_in_halves() -> None:
     ends: list[int] = []
     while mirrored.core.log_end < 8:
         _write(mirrored)
-        assert not mirrored.may_fill
-        assert mirrored.waits_at is not None
-        mirrored.limit_writes(mirrored.waits_at)
-        assert mirrored.waits_at is None
-        mirrored.filled(mirrored.next_gap(500)[0].end)
+        assert not mirrored.write.may_fill
+        assert mirrored.write.waits_at is not None
+        mirrored.limit_writes(mirrored.write.waits_at)
+        assert mirrored.write.waits_at is None
+        mirrored.filled(mirrored.write.next_gap(500)[0].end)
         ends.append(mirrored.core.log_end)
     assert ends == [4, 6, 7, 8]
 
 
 def _with_head() -> Cursor:
     """Return a partition that writes only fillers, up to the log start of its source."""
-    mirrored = cursor(0)
-    mirrored.core = Partition("orders-0", mirrored.producer_id, first_offset=_FIRST)
-    mirrored.core.write_limit = _FIRST
-    mirrored.core.gaps.bulk_until = _END - 10_000
-    mirrored.probed(ProbeResult(0, 0, 0, None, None, settled=True))
-    return mirrored
+    core = Partition("orders-0", PRODUCER_ID, first_offset=_FIRST)
+    core.write_limit = _FIRST
+    core.gaps.bulk_until = _END - 10_000
+    return cursor(0, core=core)
 
 
 async def test_a_hole_behind_the_head_does_not_delay_it() -> None:
@@ -97,7 +95,7 @@ async def test_a_hole_behind_the_head_does_not_delay_it() -> None:
     mirrored = _with_head()
     await _fetch(mirrored, batch(_FIRST + 50), log_start=_FIRST)
     assert _write(mirrored) == _FIRST
-    assert mirrored.waits_at == _FIRST + 50
+    assert mirrored.write.waits_at == _FIRST + 50
 
 
 async def test_a_head_grows_if_the_source_deletes_more_records() -> None:
@@ -145,7 +143,7 @@ def _apply(mirror: MirrorTopic, mirrored: Cursor) -> None:
     worker = LocalWorker(*([Mock()] * 5))
     worker.view.links[mirror.link] = LINK.model_copy(update={"paused": False})
     worker._runtimes[mirror.link] = runtime
-    worker._grants = dict.fromkeys(range(SHARDS), mirrored.grant)
+    worker._grants = dict.fromkeys(range(SHARDS), mirrored.write.grant)
     worker._align_mirror(mirror)
 
 
@@ -165,7 +163,7 @@ async def test_a_partition_that_waits_for_others_can_be_failed_over() -> None:
     mirrored = cursor(0)
     mirrored.limit_writes(6)
     await _fetch(mirrored, batch(0), batch(3), batch(6))
-    assert (_write(mirrored), mirrored.waits_at) == (6, 9)
+    assert (_write(mirrored), mirrored.write.waits_at) == (6, 9)
     mirrored.core._late.given_up(9)
     _apply(_SEEDED.model_copy(update={"phase": Phase.SEALING}), mirrored)
-    assert mirrored.may_fill
+    assert mirrored.write.may_fill

@@ -41,9 +41,9 @@ def cursor(*, has_source: bool = True, was_sought: bool = True, error: int = 0, 
         splitter=_SOMEWHERE,
     )
     made.core.probed(ProbeResult(0, 0, 0, None, None, settled=True))
-    made.source = _SOMEWHERE if has_source else None
+    made.fetch.source = _SOMEWHERE if has_source else None
     made.lookup.at_source = was_sought
-    made.retry.error = error
+    made.fetch.retry.error = error
     return made
 
 
@@ -102,12 +102,12 @@ def _copying(*, log_end: int, source_end: int, heard_at: int, is_followed: bool 
     made.core.log_end, made.core.source_high_watermark = log_end, source_end
     contact = Contact()
     contact.asked_at = heard_at
-    made.lag.follow(contact)
+    made.fetch.lag.follow(contact)
     if heard_at:
-        made.lag.seen(heard_at, source_end)
+        made.fetch.lag.seen(heard_at, source_end)
     if not is_followed:
-        made.lag.unfollow()
-    made.written.records = log_end
+        made.fetch.lag.unfollow()
+    made.write.written.records = log_end
     return made
 
 

@@ -49,9 +49,9 @@ def cursor(index: int, log_end: int = 0, fetch_error: int = 0, **attributes: Any
         splitter=SOMEWHERE,
     )
     core.probed(ProbeResult(log_end, log_end, 0, None, None, settled=True))
-    made.source, made.sink = SOMEWHERE, Sink(SOMEWHERE, 1, 1.0, SOMEWHERE)
+    made.fetch.source, made.write.sink = SOMEWHERE, Sink(SOMEWHERE, 1, 1.0, SOMEWHERE)
     made.lookup.at_source = made.lookup.at_mirror = True
-    made.retry.error = fetch_error
+    made.fetch.retry.error = fetch_error
     for name, value in attributes.items():
         setattr(made, name, value)
     return made
@@ -73,8 +73,8 @@ def waiting_for_state(index: int) -> Cursor:
 def test_a_batch_that_is_refused_now_is_told() -> None:
     """For want of a permission, or because another client changed a setting: it is sent again."""
     partitions = [cursor(0), cursor(1), cursor(2)]
-    partitions[1].refusal.note(29, 0)
-    partitions[2].refusal.note(10, 0)
+    partitions[1].write.refusal.note(29, 0)
+    partitions[2].write.refusal.note(10, 0)
     told = detail(MirrorTopicState.ACTIVE, MIRROR, partitions, 9.0)
     assert told == "the mirror's cluster rejects the next batch of partition 1 and 1 more: TOPIC_AUTHORIZATION_FAILED"
 

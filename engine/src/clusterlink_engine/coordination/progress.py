@@ -116,7 +116,7 @@ class ProgressKeeper:
                 # The shard of the partition has moved, and its new owner learns the same by itself.
                 log.warning("the progress of a partition is not stored: %s", error)
                 for cursor in cursors:
-                    cursor.ask_again()  # If the cursor still exists, it then stores its memory again.
+                    cursor.fetch.ask_again()  # If the cursor still exists, it then stores its memory again.
                 continue
             except ClusterlinkError as error:
                 if not is_retriable(error):
@@ -152,7 +152,7 @@ class ProgressKeeper:
             update={
                 **memory._asdict(),
                 "complete_at": cursor.core.lost_tombstones.proven_at,
-                "last_batches": cursor.recent.saved if cursor.recent is not None else None,
+                "last_batches": cursor.fetch.recent.saved if cursor.fetch.recent is not None else None,
                 "lost_offsets": present.lost_offsets + lost,
                 "failure": present.failure or self._failures.get(cursor),
                 "warnings": {kind: text for kind, text in {**present.warnings, **warnings}.items() if text},

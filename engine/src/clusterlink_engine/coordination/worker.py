@@ -333,9 +333,9 @@ class LocalWorker:
         is_routed = any(route.covers(mirror) for route in self.view.routes.values())
         for cursor in cursors:
             if not is_routed or mirror.direction is not Direction.REMOTE_TO_LOCAL:
-                cursor.recent = None
-            elif cursor.recent is None:
-                cursor.recent = RecentBatches(
+                cursor.fetch.recent = None
+            elif cursor.fetch.recent is None:
+                cursor.fetch.recent = RecentBatches(
                     self.view.progress(mirror.name, mirror.topic_id, cursor.index).last_batches
                 )
             if mirror.stop is Stop.FAILOVER and not cursor.is_ending:
@@ -354,7 +354,7 @@ class LocalWorker:
             await asyncio.sleep(_SILENCE_MS / 4000)
             silent_before = now_ms() - _SILENCE_MS
             for cursor in self._all_cursors() if self._routed else ():
-                if cursor.lag.heard_at >= silent_before:
+                if cursor.fetch.lag.heard_at >= silent_before:
                     cursor.drop_stored_batches()
                 elif not cursor.is_ending:
                     cursor.store_recent_batches()
@@ -394,7 +394,7 @@ class LocalWorker:
 
     def written(self) -> dict[Key, tuple[int, int]]:
         """Return the records and bytes that this process has written to each partition that it has."""
-        return {cursor.key: (cursor.written.records, cursor.written.size) for cursor in self._all_cursors()}
+        return {cursor.key: (cursor.write.written.records, cursor.write.written.size) for cursor in self._all_cursors()}
 
     def heard_at(self) -> dict[str, int]:
         """Return for each link when its source last responded, for the partition for which this is longest ago.

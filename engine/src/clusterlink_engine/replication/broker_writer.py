@@ -58,14 +58,14 @@ class ReadyQueue:
 
     def _doubted_lease(self) -> Lease | None:
         """Return the write lease if it has to be confirmed before the next request. A cursor must be ready."""
-        lease = next(iter(self._ready)).grant.lease  # All cursors have the lease of the process.
+        lease = next(iter(self._ready)).write.grant.lease  # All cursors have the lease of the process.
         return lease if lease.is_in_doubt and lease.is_valid() else None
 
     @staticmethod
     def _lose(sent: Sent) -> None:
         """Tell the cursors of a request that no response will arrive."""
         for cursor, generation in sent:
-            if cursor.generation == generation:
+            if cursor.write.generation == generation:
                 cursor.lost()
 
 
@@ -176,14 +176,16 @@ class BrokerWriter(ReadyQueue, ABC):
         """
         await connection.drain()
         idle = {
-            each: each.written.attempts for each in self._possible_cursors() if each.core.is_idle and each.core.log_end
+            each: each.write.written.attempts
+            for each in self._possible_cursors()
+            if each.core.is_idle and each.core.log_end
         }
         if not idle:
             return
         keys = [cursor.key for cursor in idle]
         ends = read_offsets(connection, await ask_log_ends(connection, keys, timeout=self._timeout), keys)
         for cursor in list(self._possible_cursors()):
-            if idle.get(cursor) == cursor.written.attempts:
+            if idle.get(cursor) == cursor.write.written.attempts:
                 if ends[cursor.key].error:
                     cursor.lost()
                 else:

@@ -112,7 +112,7 @@ class Continuity:
         return unproven
 
     async def _continues(self, reader: "_Reader", cursor: Cursor, entry: FetchedPartition) -> bool:
-        core, source = cursor.core, cursor.source
+        core, source = cursor.core, cursor.fetch.source
         if not core.may_fetch:
             return False  # The broker reports the partition again when its probe has ended.
         if cursor not in self._compared and core.fetch_offset > max(core.log_end, core.memory.fillers[1]):
@@ -122,12 +122,12 @@ class Continuity:
             offset = await self._first_difference(reader, cursor, entry.log_start_offset)
         except (KafkaError, batch.TornBatchError) as error:
             log.warning("%s: cannot compare the last batch with the source: %s", core.name, error)
-            cursor.fetch_later(f"The last batch of {core.name} cannot be compared with the source: {error}")
+            cursor.fetch.back_off(f"The last batch of {core.name} cannot be compared with the source: {error}")
             return False
         if offset is not None:
             cursor.condemn(failures.source_differs(core.name, offset))
             return False
-        if cursor.source is source and source is not None and source.node == self._node:
+        if cursor.fetch.source is source and source is not None and source.node == self._node:
             self._compared.add(cursor)
             self._unbroken.add(cursor)
         return True

@@ -258,10 +258,10 @@ class DeletedKeys:
     async def _logs(self, cursor: Cursor) -> tuple[_Log, _Log]:
         """Return the mirror's log and the source's log, both from the start of the source's log."""
         await self._until(cursor, lambda: cursor.core.log_state is LogState.COPYING, timeout=_TIMEOUT_SECONDS)
-        if cursor.source is None or cursor.prober is None:
+        if cursor.fetch.source is None or cursor.prober is None:
             raise ClusterUnavailableError(f"{cursor.core.name} currently has no leader.", side=self._source.side)
         # The cursor can lose both while the source responds.
-        node, local_node, key = cursor.source.node, cursor.prober.node, (cursor.source_topic, cursor.index)
+        node, local_node, key = cursor.fetch.source.node, cursor.prober.node, (cursor.source_topic, cursor.index)
         start = (await partitions.log_starts(self._source, node, [key]))[key]
         end = (await partitions.last_stable_offsets(self._source, node, [key]))[key]
         if start.error or end.error:

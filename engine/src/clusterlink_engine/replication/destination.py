@@ -94,8 +94,8 @@ class Destination:
                     left_alone.add(cursor)
                 else:
                     self._place(cursor, metadata)
-            if cursor.is_waiting:
-                cursor.offer()  # The write lease may have been renewed after it had expired.
+            if cursor.write.queue:
+                cursor.write.offer()  # The write lease may have been renewed after it had expired.
         in_use = {cursor.prober.node for cursor in left_alone if cursor.prober is not None}
         self._end_others(metadata.brokers.keys() | in_use)
         if left_alone:
@@ -132,25 +132,25 @@ class Destination:
         writer = self._gaps.writer(leader) if leader >= 0 else None
         if writer is None:
             leader = -1  # Transactions of an earlier owner may not be fenced yet.
-        if current == leader and cursor.gap_writer is writer:
+        if current == leader and cursor.write.gap_writer is writer:
             return
         if cursor.prober is not None:
             cursor.prober.remove(cursor)
-        if cursor.sink is not None:
-            cursor.sink.remove(cursor)
-            cursor.sink = None
-            if cursor.gap_writer is not None:
-                cursor.gap_writer.remove(cursor)
-                cursor.gap_writer = None
+        if cursor.write.sink is not None:
+            cursor.write.sink.remove(cursor)
+            cursor.write.sink = None
+            if cursor.write.gap_writer is not None:
+                cursor.write.gap_writer.remove(cursor)
+                cursor.write.gap_writer = None
             # Responses of the old leader could arrive after those of the new leader.
             cursor.lost()
         if writer is None:
             return
         self._gaps.add(cursor)
-        cursor.sink = self._sink(leader)
-        cursor.sink.add(cursor)
-        cursor.gap_writer = writer
-        cursor.gap_writer.add(cursor)
+        cursor.write.sink = self._sink(leader)
+        cursor.write.sink.add(cursor)
+        cursor.write.gap_writer = writer
+        cursor.write.gap_writer.add(cursor)
         self._prober(leader).add(cursor)
 
     @property

@@ -232,7 +232,7 @@ class LocalGapStrategy(GapStrategy):
 
     def _tell(self, cursor: Cursor) -> None:
         filling = TransactionFilling if self.method is GapFillingMethod.TRANSACTIONS else MarkerFilling
-        cursor.fill_by(filling(self._producer_ids))
+        cursor.core.fill_by(filling(self._producer_ids))
 
     async def _claimed(self, producer: TransactionalProducer) -> None:
         await self._publish([producer])

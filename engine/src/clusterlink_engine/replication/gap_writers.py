@@ -70,7 +70,7 @@ class _Filling:
     @property
     def is_current(self) -> bool:
         """Whether the cursor still waits for the response."""
-        return self.cursor.generation == self.generation
+        return self.cursor.write.generation == self.generation
 
 
 class MarkerWriter(BrokerWriter):
@@ -136,7 +136,7 @@ class MarkerWriter(BrokerWriter):
     def _linger(self, fillings: Sequence[_Filling]) -> None:
         """Delay the next request for the partitions of the last one that will have another gap soon."""
         self._stop_lingering()
-        self._expected = {filling.cursor for filling in fillings if filling.cursor.will_fill_soon}
+        self._expected = {filling.cursor for filling in fillings if filling.cursor.write.will_fill_soon}
         if self._expected:
             seconds = min(_LINGER_FACTOR * (monotonic() - self._sent_at), _MAX_LINGER_SECONDS)
             self._linger_timer = asyncio.get_running_loop().call_later(seconds, self._stop_lingering)
@@ -159,10 +159,10 @@ class MarkerWriter(BrokerWriter):
         markers = 0
         while self._ready and markers < _REQUEST_MARKERS:
             cursor = self._pop_ready()
-            if cursor.gap_writer is not self or not cursor.may_fill:
+            if cursor.write.gap_writer is not self or not cursor.write.may_fill:
                 continue
-            gap, epoch = cursor.next_gap(_PARTITION_MARKERS)
-            fillings.append(_Filling(cursor, cursor.generation, gap, epoch))
+            gap, epoch = cursor.write.next_gap(_PARTITION_MARKERS)
+            fillings.append(_Filling(cursor, cursor.write.generation, gap, epoch))
             markers += gap.end - gap.first
         if not fillings:
             return
@@ -258,7 +258,7 @@ class _Transaction:
     def give_up(self) -> None:
         """Tell the cursors that still wait for their markers to probe their logs."""
         for filling in self.pending.values():
-            if filling.is_current and filling.cursor.is_filling:
+            if filling.is_current and filling.cursor.write.is_filling:
                 filling.cursor.lost()
 
     def replicated(self, key: TopicPartition, high_watermark: int) -> None:
@@ -283,7 +283,7 @@ class _Transaction:
             for filling in waiting:
                 if filling.is_current and (key := filling.cursor.key) in ends:
                     self._report(filling, marks[key], ends[key])
-            waiting = [filling for filling in waiting if filling.is_current and filling.cursor.is_filling]
+            waiting = [filling for filling in waiting if filling.is_current and filling.cursor.write.is_filling]
             if waiting:
                 await asyncio.sleep(_MARKER_POLL_SECONDS)
 
@@ -395,9 +395,9 @@ class TransactionWriter(ReadyQueue):
         fillings: list[_Filling] = []
         while self._ready and len(fillings) < _TRANSACTION_PARTITIONS:
             cursor = self._pop_ready()
-            if cursor.gap_writer is self and cursor.may_fill:
-                gap, epoch = cursor.next_gap(1)
-                fillings.append(_Filling(cursor, cursor.generation, gap, epoch))
+            if cursor.write.gap_writer is self and cursor.write.may_fill:
+                gap, epoch = cursor.write.next_gap(1)
+                fillings.append(_Filling(cursor, cursor.write.generation, gap, epoch))
         if not fillings:
             return
         transaction = self._last[producer.transactional_id] = _Transaction(self._cluster, fillings)
@@ -450,8 +450,8 @@ def _by_leader(fillings: Iterable[_Filling]) -> dict[int, list[_Filling]]:
     """Group fillings by the node id of their present leader. Omit partitions without a leader."""
     groups: dict[int, list[_Filling]] = {}
     for filling in fillings:
-        if filling.cursor.sink is not None:
-            groups.setdefault(filling.cursor.sink.node, []).append(filling)
+        if filling.cursor.write.sink is not None:
+            groups.setdefault(filling.cursor.write.sink.node, []).append(filling)
     return groups
 
 
@@ -467,7 +467,9 @@ def _markers(fillings: Sequence[_Filling]) -> list[Marker]:
         groups: dict[tuple[int, int, int], list[TopicPartition]] = {}
         for filling in remaining:
             cursor = filling.cursor
-            groups.setdefault((cursor.producer_id, filling.epoch, cursor.grant.generation), []).append(cursor.key)
+            groups.setdefault((cursor.write.producer_id, filling.epoch, cursor.write.grant.generation), []).append(
+                cursor.key
+            )
         markers.extend(Marker(*owner, tuple(partitions)) for owner, partitions in groups.items())
         count += 1
         remaining = [filling for filling in remaining if filling.gap.end - filling.gap.first > count]

@@ -29,10 +29,10 @@ async def process_response(cursor: Cursor, response: FetchedPartition, most: int
     Raises:
         TornBatchError: The records are damaged. Earlier portions may have been processed.
     """
-    source, offset, portions = cursor.source, cursor.core.fetch_offset, Portions(response, most)
+    source, offset, portions = cursor.fetch.source, cursor.core.fetch_offset, Portions(response, most)
     while portions.prepare():
         await turns.share()
-        if not cursor.is_fetched_by(source) or cursor.core.fetch_offset != offset:
+        if not cursor.fetch.is_served_by(source) or cursor.core.fetch_offset != offset:
             return
     while True:
         portion = portions.next()
@@ -43,14 +43,14 @@ async def process_response(cursor: Cursor, response: FetchedPartition, most: int
         if not has_more:
             return
         await turns.share()
-        if not cursor.is_fetched_by(source) or not _may_continue(cursor, cut):
+        if not cursor.fetch.is_served_by(source) or not _may_continue(cursor, cut):
             return
 
 
 def _may_continue(cursor: Cursor, cut: Cut) -> bool:
     """Return whether to process the next portion of the response. Otherwise it is fetched again later."""
     is_next = bool(cut.batches) and cursor.core.fetch_offset == cut.batches[-1].header.last_offset + 1
-    return is_next and cursor.may_fetch(monotonic()) and cursor.queued < _MAX_OF_A_RESPONSE
+    return is_next and cursor.may_fetch(monotonic()) and len(cursor.write.queue) < _MAX_OF_A_RESPONSE
 
 
 def _cut(cursor: Cursor, response: FetchedPartition) -> Cut:
@@ -62,10 +62,10 @@ def _cut(cursor: Cursor, response: FetchedPartition) -> Cut:
         TornBatchError: The records are damaged.
     """
     aborting = {producer_id for producer_id, _ in response.aborted}
-    merges = cursor.merging.may_merge(cursor.core.fetch_offset, monotonic())
-    if cursor.recent is not None:
-        cursor.recent.note(response.records, time_ns() // 1_000_000)
-    cut = cursor.splitter(response.records, aborting, merges=merges)
+    merges = cursor.write.merging.may_merge(cursor.core.fetch_offset, monotonic())
+    if cursor.fetch.recent is not None:
+        cursor.fetch.recent.note(response.records, time_ns() // 1_000_000)
+    cut = cursor.fetch.splitter(response.records, aborting, merges=merges)
     if cut.batches and cut.batches[-1].header.magic != 2:
         # The next fetch begins with this message of an old format, and the fetch loop converts it.
         return Cut(cut.batches[:-1], cut.found - 1)
@@ -74,9 +74,9 @@ def _cut(cursor: Cursor, response: FetchedPartition) -> Cut:
 
 def _note_merging(cursor: Cursor, cut: Cut) -> None:
     if len(cut.batches) < cut.found:
-        cursor.merging.merged(cut.batches[-1].header.last_offset + 1)
+        cursor.write.merging.merged(cut.batches[-1].header.last_offset + 1)
     elif cursor.core.log_state is LogState.COPYING:  # If a merged batch was refused, its records were fetched again.
-        cursor.merging.responded(monotonic())
+        cursor.write.merging.responded(monotonic())
 
 
 def _event(cut: Cut, response: FetchedPartition) -> Fetched:

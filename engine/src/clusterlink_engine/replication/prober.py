@@ -164,7 +164,7 @@ class Prober:
             return
         keys = [cursor.key for cursor in settled]
         producers = await own_producer.producer_states(
-            self._cluster, self.node, {cursor.key: cursor.producer_id for cursor in settled}
+            self._cluster, self.node, {cursor.key: cursor.write.producer_id for cursor in settled}
         )
         starts = await partitions.log_starts(self._cluster, self.node, keys)
         second = await partitions.log_ends(self._cluster, self.node, keys)
@@ -184,7 +184,7 @@ class Prober:
             producer = None
             if isinstance(state, own_producer.ProducerState):
                 producer = Producer(state.epoch, state.last_sequence)
-                cursor.grant.saw(state.coordinator_epoch)
+                cursor.write.grant.saw(state.coordinator_epoch)
             end = second[key].offset
             if first[key].offset != end:
                 cursor.unsteady(first[key].offset, end, producer)
@@ -245,13 +245,13 @@ class Prober:
         """Return the cursors whose last batch was refused although the leader's settings have allowed it for some time."""
         if not cursors:
             return set()
-        names = {name for cursor in cursors for name in settings_behind(cursor.refusal.code)}
+        names = {name for cursor in cursors for name in settings_behind(cursor.write.refusal.code)}
         settings = await topic_settings(self._cluster, {cursor.topic for cursor in cursors}, names, self.node)
         now, found = asyncio.get_running_loop().time(), set()
         for cursor in cursors:
             present = settings.get(cursor.topic)
-            is_allowed = present is not None and allows(present, settings_behind(cursor.refusal.code))
-            if cursor.refusal.judge(now, is_allowed=is_allowed):
+            is_allowed = present is not None and allows(present, settings_behind(cursor.write.refusal.code))
+            if cursor.write.refusal.judge(now, is_allowed=is_allowed):
                 found.add(cursor)
         return found
 
@@ -269,7 +269,7 @@ class Prober:
 
     async def _check_ends(self, cursors: Iterable[Cursor]) -> None:
         """Read the log ends of those partitions to which nothing is in flight."""
-        quiet = [(cursor, cursor.written.attempts) for cursor in cursors if cursor.core.is_idle]
+        quiet = [(cursor, cursor.write.written.attempts) for cursor in cursors if cursor.core.is_idle]
         if not quiet:
             return
         ends = await partitions.log_ends(self._cluster, self.node, [cursor.key for cursor, _ in quiet])
@@ -281,7 +281,7 @@ class Prober:
                 )
                 if is_moved(end.error):
                     self._on_moved()
-            elif cursor.written.attempts == activity:
+            elif cursor.write.written.attempts == activity:
                 cursor.log_end_seen(end.offset)
 
     async def _trim(self, loop: asyncio.AbstractEventLoop, cursors: Collection[Cursor]) -> None:

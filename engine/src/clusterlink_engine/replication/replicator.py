@@ -145,7 +145,7 @@ class Replicator:
         """
         cursors = self._cursors.get(mirror.name, {})
         for index, cursor in list(cursors.items()):
-            if grants.get(index) is not cursor.grant:
+            if grants.get(index) is not cursor.write.grant:
                 self._retire(cursor, DRAIN_SECONDS)
         for index, grant in grants.items():
             if index in cursors:
@@ -178,9 +178,9 @@ class Replicator:
     def set_awaited(self, topic: str, *, is_awaited: bool) -> None:
         """Set whether clients wait for the records of a mirror topic."""
         for cursor in self.cursors(topic):
-            cursor.is_awaited = is_awaited
-            if cursor.source is not None:
-                self._move(cursor, cursor.source.node)
+            cursor.fetch.is_awaited = is_awaited
+            if cursor.fetch.source is not None:
+                self._move(cursor, cursor.fetch.source.node)
 
     def _core(self, mirror: MirrorTopic, index: int, grant: WriteGrant) -> Partition:
         progress = self._progress(mirror.name, mirror.topic_id, index)
@@ -240,7 +240,7 @@ class Replicator:
                 continue
             # In the meantime, more fillers may have been written, or a broker may have crashed and restored
             # deleted ones.
-            before, deleted = deleted, (core.memory.fillers, cursor.generation)
+            before, deleted = deleted, (core.memory.fillers, cursor.write.generation)
             if before == deleted:
                 cursor.forget_fillers()
                 break
@@ -285,7 +285,7 @@ class Replicator:
         is_new, self._assigned_by = metadata is not self._assigned_by, metadata
         left_alone: set[Cursor] = set()
         for cursor in self._all():
-            if not is_new and cursor.source is not None:
+            if not is_new and cursor.fetch.source is not None:
                 continue
             if self._is_outdated(cursor, metadata):
                 left_alone.add(cursor)
@@ -294,7 +294,7 @@ class Replicator:
         if left_alone:
             self._assigned_by = None
             self._former.ask_another()
-        in_use = {cursor.source.node for cursor in left_alone if cursor.source is not None}
+        in_use = {cursor.fetch.source.node for cursor in left_alone if cursor.fetch.source is not None}
         for loops in self._sources:
             loops.end_others(metadata.brokers.keys() | in_use)
         self._on_metadata(metadata)
@@ -316,9 +316,9 @@ class Replicator:
 
     def _move(self, cursor: Cursor, leader: int) -> None:
         source = self._source(cursor, leader) if leader >= 0 else None
-        if cursor.source is not source:
-            if cursor.source is not None:
-                cursor.source.remove(cursor)
+        if cursor.fetch.source is not source:
+            if cursor.fetch.source is not None:
+                cursor.fetch.source.remove(cursor)
             if source is not None:
                 source.add(cursor)
 
@@ -332,8 +332,8 @@ class Replicator:
                 self._limits,
                 self.watch.refresh_soon,
                 self._destination.cluster,
-                is_awaited=cursor.is_awaited,
+                is_awaited=cursor.fetch.is_awaited,
             )
 
-        number = 1 + (crc32(cursor.topic.encode()) + cursor.index) % _AWAITED_LOOPS if cursor.is_awaited else 0
+        number = 1 + (crc32(cursor.topic.encode()) + cursor.index) % _AWAITED_LOOPS if cursor.fetch.is_awaited else 0
         return self._sources[number].get(node, make)

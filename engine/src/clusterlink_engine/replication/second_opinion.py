@@ -37,8 +37,8 @@ class SecondOpinion:
             self._report_unseen()
             by_leader: dict[int, list[Cursor]] = {}
             for cursor in self._cursors():
-                if cursor.source is not None and cursor.lag.is_followed and not cursor.is_waiting:
-                    by_leader.setdefault(cursor.source.node, []).append(cursor)
+                if cursor.fetch.source is not None and cursor.fetch.lag.is_followed and not cursor.write.queue:
+                    by_leader.setdefault(cursor.fetch.source.node, []).append(cursor)
             if by_leader:
                 ends = (self._read_ends(node, cursors) for node, cursors in by_leader.items())
                 await asyncio.gather(self._compare_leaders(turn), *ends)
@@ -46,12 +46,12 @@ class SecondOpinion:
     def _report_unseen(self) -> None:
         unseen, self._unseen = self._unseen, {}
         for cursor, end in unseen.items():
-            if cursor.lag.is_followed and cursor.core.source_high_watermark < end:
+            if cursor.fetch.lag.is_followed and cursor.core.source_high_watermark < end:
                 name = f"{cursor.source_topic}-{cursor.index}"
                 cursor.troubled(
                     "fetching from the source", f"Fetch returns nothing for {name}, although it ends at {end:,}."
                 )
-                cursor.ask_again()
+                cursor.fetch.ask_again()
 
     async def _read_ends(self, node: int, cursors: Iterable[Cursor]) -> None:
         by_key = {(cursor.source_topic, cursor.index): cursor for cursor in cursors}

@@ -106,14 +106,20 @@ class Sink:
     def ready(self, cursor: Cursor) -> None:
         """Register that a cursor has a batch that may be written, and choose its connection."""
         route, first = self._routes[cursor], self._loops[0]
-        shares = len(self._routes) <= _MAX_SHARING and cursor.has_small_batch and not cursor.has_single_small_batch
+        shares = (
+            len(self._routes) <= _MAX_SHARING
+            and cursor.write.queue.has_small_batch
+            and not cursor.write.queue.has_single_small_batch
+        )
         if cursor.core.is_idle:
-            chosen = first if shares or (cursor.has_single_small_batch and first.may_be_shared) else route.home
+            chosen = (
+                first if shares or (cursor.write.queue.has_single_small_batch and first.may_be_shared) else route.home
+            )
             if chosen is not route.current:
                 route.current.remove(cursor)
                 route.current = chosen
                 chosen.add(cursor)
-        elif route.current is not route.home and not (shares or cursor.has_single_small_batch):
+        elif route.current is not route.home and not (shares or cursor.write.queue.has_single_small_batch):
             return  # The partition has a backlog now. It returns home after its last acknowledgement.
         route.current.ready(cursor)
 
@@ -173,10 +179,10 @@ class _ProduceLoop(BrokerWriter):
         size = 0
         while self._ready and size < _REQUEST_BYTES:
             cursor = self._pop_ready()
-            if not cursor.may_send:
+            if not cursor.write.may_send:
                 continue
-            entry = cursor.next()
-            sent.append((cursor, cursor.generation))
+            entry = cursor.write.next_batch()
+            sent.append((cursor, cursor.write.generation))
             entries.append(entry)
             size += len(entry.batch)
         if not entries:
@@ -190,7 +196,7 @@ class _ProduceLoop(BrokerWriter):
         )
         future.add_done_callback(partial(self._responded, connection, version, sent, size, monotonic()))
         for cursor, _ in sent:
-            cursor.offer()
+            cursor.write.offer()
         return size
 
     def _responded(
@@ -232,6 +238,6 @@ class _ProduceLoop(BrokerWriter):
         elif self._backoff.has_failed:
             self._backoff.reset()
         for cursor, generation, response in matched:
-            if response is not None and cursor.generation == generation:
+            if response is not None and cursor.write.generation == generation:
                 cursor.acknowledged(response)
         self._lose(missing)

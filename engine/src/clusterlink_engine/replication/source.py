@@ -147,7 +147,7 @@ class Source:
 
     def add(self, cursor: Cursor) -> None:
         """Start to fetch for a cursor."""
-        cursor.source = self
+        cursor.fetch.source = self
         self._cursors[cursor.key] = cursor
         self._lacks_ids |= cursor.source_topic_id == NO_TOPIC_ID
         self.changed(cursor)
@@ -158,9 +158,9 @@ class Source:
         self._behind.discard(cursor)
         self._end_backlog(cursor)
         self._interrupt([cursor])
-        cursor.lag.unfollow(self._contact)
+        cursor.fetch.lag.unfollow(self._contact)
         if self._cursors.pop(cursor.key, None) is not None:
-            cursor.source = None
+            cursor.fetch.source = None
             self.changed(cursor)
         if not self._cursors:
             self._backoff.reset()
@@ -193,7 +193,7 @@ class Source:
                 self._faults += 1
                 if self._faults > 1:  # Each restart of a broker causes one error.
                     for cursor in self._cursors.values():
-                        cursor.retry.error = _code_of(error)
+                        cursor.fetch.retry.error = _code_of(error)
             if not self._cursors:  # They have other leaders now, or are not mirrored any more.
                 self._backoff.reset()
             else:
@@ -242,26 +242,26 @@ class Source:
         self._work.clear()
         for cursor in changed:
             self._crowded.pop(cursor, None)
-            if cursor.source is self and cursor.may_fetch(now):
+            if cursor.fetch.source is self and cursor.may_fetch(now):
                 if allowed := self._allowance(cursor, now):
                     self._session.want(cursor, self._partition(cursor, allowed))
-                    cursor.lag.follow(self._contact)
+                    cursor.fetch.lag.follow(self._contact)
                     if self._continuity is not None:
                         self._continuity.included(cursor)
                     continue
                 self._crowded[cursor] = None
-            elif cursor.source is self and cursor.is_coming:
+            elif cursor.fetch.source is self and cursor.is_coming:
                 self._short_until = now + _COMING_SECONDS
             self._session.drop(cursor, self._partition(cursor).key(self._version))
             if self._continuity is not None:
                 self._continuity.left_out(cursor)
-            cursor.lag.unfollow(self._contact)
+            cursor.fetch.lag.unfollow(self._contact)
 
     def _allowance(self, cursor: Cursor, now: float) -> int:
         """Return how many bytes of a partition the next fetch may request. 0 means that the partition has to wait."""
-        if not cursor.has_room(self._budget) or cursor.has_read_ahead(self._sizes.read_ahead_bytes):
+        if not cursor.write.has_room(self._budget) or cursor.write.has_read_ahead(self._sizes.read_ahead_bytes):
             return 0
-        most, sink = self._sizes.partition_bytes, cursor.sink
+        most, sink = self._sizes.partition_bytes, cursor.write.sink
         budget = self._client_budget(cursor) if cursor in self._behind else None
         if sink is None or budget is None:
             self._end_backlog(cursor)
@@ -274,7 +274,7 @@ class Source:
 
     def _client_budget(self, cursor: Cursor) -> float | None:
         """Return the budget of the destination's clients if a partition that is behind has a backlog that must keep it."""
-        since = cursor.lag.since(cursor.core.log_end)
+        since = cursor.fetch.lag.since(cursor.core.log_end)
         is_old = 0 < since <= time_ns() // 1_000_000 - _BACKLOG_MS
         # Records that arrive while a backlog waits are seen late, so they would seem new, and end the backlog early.
         is_backlog = (is_old or cursor in self._backlogs) and _unfetched(cursor) > 0
@@ -283,8 +283,8 @@ class Source:
     def _end_backlog(self, cursor: Cursor) -> None:
         if cursor in self._backlogs:
             self._backlogs.remove(cursor)
-            if cursor.sink is not None:
-                cursor.sink.clients.turns.forget(cursor)
+            if cursor.write.sink is not None:
+                cursor.write.sink.clients.turns.forget(cursor)
 
     def _partition(self, cursor: Cursor, max_bytes: int = 0) -> fetch.FetchPartition:
         core = cursor.core
@@ -397,7 +397,7 @@ class Source:
         usable: list[tuple[Cursor, fetch.FetchedPartition]] = []
         for entry in response.partitions:
             asked = self._session.asked((entry.topic, entry.partition))
-            if asked is None or asked.owner.source is not self:
+            if asked is None or asked.owner.fetch.source is not self:
                 continue
             if entry.error:
                 self._continuity.interrupt([asked.owner])
@@ -419,23 +419,23 @@ class Source:
             if asked is None:
                 continue
             cursor, offset = asked.owner, asked.partition.offset
-            if not cursor.is_fetched_by(self) or cursor.core.fetch_offset != offset or cursor in unproven:
+            if not cursor.fetch.is_served_by(self) or cursor.core.fetch_offset != offset or cursor in unproven:
                 # The cursor moved, stopped or was reset while the request was in flight. A plan for this
                 # response would begin at the wrong offset.
                 continue
             if entry.error == Code.OFFSET_OUT_OF_RANGE:
                 out_of_range.append(cursor)
             elif entry.error:
-                cursor.fetch_failed(entry.error)
+                cursor.fetch.failed(entry.error)
                 if is_moved(entry.error):
                     self._on_moved()
             else:
                 await self._deliver(cursor, asked.partition, entry, frame)
             advanced = cursor.core.fetch_offset - offset
             has_moved |= advanced != 0
-            if cursor in self._backlogs and cursor.sink is not None:
-                cursor.sink.clients.turns.fetched(cursor, len(entry.records), advanced, _unfetched(cursor))
-            if not entry.error and cursor.is_fetched_by(self) and cursor.core.fetch_offset < entry.high_watermark:
+            if cursor in self._backlogs and cursor.write.sink is not None:
+                cursor.write.sink.clients.turns.fetched(cursor, len(entry.records), advanced, _unfetched(cursor))
+            if not entry.error and cursor.fetch.is_served_by(self) and cursor.core.fetch_offset < entry.high_watermark:
                 self._behind.add(cursor)
             else:
                 self._behind.discard(cursor)
@@ -459,7 +459,7 @@ class Source:
             if is_old:
                 async with frame.turn:
                     entry = entry._replace(records=await asyncio.to_thread(old_formats.converted, entry.records))
-            if not cursor.is_fetched_by(self) or cursor.core.fetch_offset != offset:
+            if not cursor.fetch.is_served_by(self) or cursor.core.fetch_offset != offset:
                 return
             if is_old:
                 await self._deliver_converted(cursor, entry)
@@ -470,7 +470,7 @@ class Source:
             await process_response(cursor, entry, most, frame, self._cluster.turns)
         except batch.TornBatchError as error:
             log.error("%s-%d: the source sent damaged records: %s", cursor.source_topic, cursor.index, error)
-            cursor.fetch_failed(Code.CORRUPT_MESSAGE)
+            cursor.fetch.failed(Code.CORRUPT_MESSAGE)
 
     async def _deliver_converted(self, cursor: Cursor, entry: fetch.FetchedPartition) -> None:
         """Pass on batches that have a buffer of their own, and count it like a response."""
@@ -503,7 +503,7 @@ class Source:
         partition = cursor.source_topic, cursor.index
         found = (await logs.log_starts(self._cluster, self.node, [partition]))[partition]
         if found.error:
-            cursor.ask_again()
+            cursor.fetch.ask_again()
             return min(known, log_start)
         self._starts[cursor.key] = min(found.offset, log_start)
         return self._starts[cursor.key]
@@ -518,7 +518,7 @@ class Source:
         ends = await logs.log_ends(self._cluster, self.node, partitions)
         for cursor, partition in zip(cursors, partitions, strict=True):
             start, end = starts[partition], ends[partition]
-            cursor.fetch_failed(Code.OFFSET_OUT_OF_RANGE)
+            cursor.fetch.failed(Code.OFFSET_OUT_OF_RANGE)
             if start.error or end.error:
                 self._on_moved()
             else:

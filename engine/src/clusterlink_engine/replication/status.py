@@ -189,9 +189,9 @@ def copy_status_at(cursors: Iterable[Cursor], now: int) -> CopyStatus:
     since, size = now, 0
     first_heard, last_heard = now + 1, -1
     for cursor in cursors:
-        core, lag = cursor.core, cursor.lag
-        written += cursor.written.records
-        size += cursor.written.size
+        core, lag = cursor.core, cursor.fetch.lag
+        written += cursor.write.written.records
+        size += cursor.write.written.size
         log_end, source_end, heard_at = core.log_end, core.source_high_watermark, lag.heard_at
         position += log_end
         unwritable += not _has_sink(cursor)
@@ -258,7 +258,7 @@ def glance_at(cursors: Iterable[Cursor]) -> Glance:
     found = NOTHING
     for cursor in cursors:
         is_seeding = cursor.core.is_seeding or cursor.fillers_may_return
-        if cursor.retry.error or (cursor.source is None and cursor.lookup.at_source) or is_seeding:
+        if cursor.fetch.retry.error or (cursor.fetch.source is None and cursor.lookup.at_source) or is_seeding:
             found = found.beside(_glance_of(status_of(cursor)))
     return found
 
@@ -275,7 +275,7 @@ def _glance_of(status: PartitionStatus) -> Glance:
 def status_of(cursor: Cursor) -> PartitionStatus:
     """Return the current status of a cursor."""
     core = cursor.core
-    waits_at = cursor.waits_at
+    waits_at = cursor.write.waits_at
     return PartitionStatus(
         log_state=core.log_state.value,
         log_start=core.log_start,
@@ -286,11 +286,11 @@ def status_of(cursor: Cursor) -> PartitionStatus:
         source_last_stable=core.source_last_stable,
         waits_for_transaction=core.waits_for_transaction,
         is_seeding=core.is_seeding,
-        has_source=cursor.source is not None or not cursor.lookup.at_source,
+        has_source=cursor.fetch.source is not None or not cursor.lookup.at_source,
         has_sink=_has_sink(cursor),
-        fetch_error=cursor.retry.error,
-        write_error=cursor.refusal.code,
-        offsets_filled=cursor.written.offsets_filled,
+        fetch_error=cursor.fetch.retry.error,
+        write_error=cursor.write.refusal.code,
+        offsets_filled=cursor.write.written.offsets_filled,
         is_settled=cursor.settled.is_set(),
         bulk_until=core.gaps.bulk_until,
         last_filler=core.gaps.last_filler,
@@ -298,24 +298,24 @@ def status_of(cursor: Cursor) -> PartitionStatus:
         waits_at=-1 if waits_at is None else waits_at,
         is_sealed=cursor.sealing.is_done,
         fillers_may_return=cursor.fillers_may_return,
-        behind_since=cursor.lag.since(core.log_end),
+        behind_since=cursor.fetch.lag.since(core.log_end),
         waits_for_state=core.waits_for_store and cursor.is_unstorable,
-        heard_at=cursor.lag.heard_at,
-        records_written=cursor.written.records,
+        heard_at=cursor.fetch.lag.heard_at,
+        records_written=cursor.write.written.records,
         asks_source=cursor.asks_source,
-        end_since=cursor.lag.end_since,
-        end_has_moved=cursor.lag.has_moved,
+        end_since=cursor.fetch.lag.end_since,
+        end_has_moved=cursor.fetch.lag.has_moved,
         is_slowed=_is_slowed(cursor),
         has_seal=cursor.sealing.has_seal,
-        bytes_written=cursor.written.size,
+        bytes_written=cursor.write.written.size,
     )
 
 
 def _has_sink(cursor: Cursor) -> bool:
-    if cursor.sink is None:
+    if cursor.write.sink is None:
         return not cursor.lookup.at_mirror
     return cursor.prober is None or cursor.prober.is_reachable
 
 
 def _is_slowed(cursor: Cursor) -> bool:
-    return cursor.sink is not None and cursor.sink.clients.slows(cursor)
+    return cursor.write.sink is not None and cursor.write.sink.clients.slows(cursor)

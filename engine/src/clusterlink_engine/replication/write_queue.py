@@ -28,12 +28,14 @@ class Waiting:
     Attributes:
         part: Holder of its bytes, or None if the batch has its own buffer.
         end: Offset after the batch.
+        fillers: Number of its records that are fillers.
     """
 
-    __slots__ = ("batch", "end", "part")
+    __slots__ = ("batch", "end", "fillers", "part")
 
-    def __init__(self, batch: Batch, part: Part | None) -> None:
+    def __init__(self, batch: Batch, part: Part | None, fillers: int = 0) -> None:
         self.batch = batch
+        self.fillers = fillers
         self.part = part
         self.end: int = batch.header.last_offset + 1
 
@@ -143,7 +145,7 @@ class WriteQueue:
             count = min(piece.end - piece.first, _FILLER_RECORDS)
             if piece.first + count < piece.end:
                 self._waiting.appendleft(Filler(piece.first + count, piece.end, piece.timestamp))
-            return Waiting(record.tombstones(piece.first, count, FILLER_KEY, piece.timestamp), None)
+            return Waiting(record.tombstones(piece.first, count, FILLER_KEY, piece.timestamp), None, count)
         assert isinstance(piece, Waiting)  # noqa: S101 - the caller looked at `next_batch_end`
         return piece
 

@@ -1,0 +1,76 @@
+"""The half of a cursor that faces the source: whether and where its partition is fetched."""
+
+import asyncio
+import logging
+from time import monotonic
+from typing import Generic
+
+from clusterlink_engine.core.partition import Partition
+from clusterlink_engine.replication.cursor_parts import FetchRetry
+from clusterlink_engine.replication.lag import Lag
+from clusterlink_engine.replication.recent_batches import RecentBatches
+from clusterlink_engine.replication.roles import C, FetchLoop
+from clusterlink_engine.wire.error_codes import name_of
+from clusterlink_engine.wire.records.splitting import Splitter
+
+log = logging.getLogger(__name__)
+
+
+class FetchState(Generic[C]):
+    """State of the fetches of one partition.
+
+    Attributes:
+        source: Loop that fetches the partition. Set by the loop itself. None if there is no leader.
+        splitter: Function that splits fetched records into batches.
+        recent: Last batches of the source's producers, if a route may fail over to this mirror. Set by the worker.
+        is_awaited: Whether clients wait for the mirror. Set by the replicator.
+    """
+
+    def __init__(self, cursor: C, topic: str, source_name: str, splitter: Splitter) -> None:
+        """Start without a fetch loop. `topic` is the mirror topic, and `source_name` names the source partition."""
+        self.source: FetchLoop[C] | None = None
+        self.splitter = splitter
+        self.retry = FetchRetry(topic)
+        self.lag = Lag()
+        self.recent: RecentBatches | None = None
+        self.is_awaited = False
+        self._cursor = cursor
+        self._source_name = source_name
+        self._trim_due_at: int | None = None
+
+    def is_served_by(self, source: object) -> bool:
+        """Return whether the partition is still with a fetch loop. That can change during each `await`."""
+        return self.source is source
+
+    def responded(self, core: Partition, high_watermark: int, now: int) -> None:
+        """Register a response that the core has processed. `now` is in milliseconds since 1970."""
+        self.retry.reset()
+        self.lag.seen(now, high_watermark)
+        due_at = core.trim_due_at
+        if due_at is not None and due_at != self._trim_due_at:
+            # Only a response starts a delayed deletion, and responses leave out an idle partition.
+            asyncio.get_running_loop().call_later((due_at - now) / 1000 + 1, self.ask_again)
+        self._trim_due_at = due_at
+
+    def failed(self, code: int) -> None:
+        """Back off after the source returned an error for this partition."""
+        self.retry.error = code
+        self.back_off(f"Fetch of {self._source_name} ends with {name_of(code)}.")
+        log.debug("fetch of %s refused: %s", self._source_name, name_of(code))
+
+    def back_off(self, cause: str) -> None:
+        """Delay the next fetch, because the last response for this partition cannot be used."""
+        self.lag.unfollow()
+        self.retry.back_off(cause, monotonic())
+        asyncio.get_running_loop().call_at(self.retry.not_before, self.changed)
+        self.ask_again()
+
+    def ask_again(self) -> None:
+        """Make the source report the log start and high watermark again. It reports them only when they change."""
+        if self.source is not None:
+            self.source.renew(self._cursor)
+
+    def changed(self) -> None:
+        """Make the fetch loop re-evaluate the cursor, because its offset or eligibility may have changed."""
+        if self.source is not None:
+            self.source.changed(self._cursor)

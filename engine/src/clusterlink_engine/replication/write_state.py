@@ -1,0 +1,214 @@
+"""The half of a cursor that faces the mirror: what waits to be written, and what is in flight."""
+
+import logging
+from collections import deque
+from time import monotonic
+from typing import Generic
+
+from clusterlink_engine.core.copy_plan import Gap
+from clusterlink_engine.core.events import AppendError, LogState
+from clusterlink_engine.core.partition import Partition
+from clusterlink_engine.replication.cursor_parts import Written
+from clusterlink_engine.replication.lease import WriteGrant
+from clusterlink_engine.replication.memory_budget import Budget, BufferUsage, Frame, Part
+from clusterlink_engine.replication.merging import Merging
+from clusterlink_engine.replication.roles import BatchWriter, C, Writer
+from clusterlink_engine.replication.write_queue import Waiting, WriteQueue
+from clusterlink_engine.replication.write_refusal import WriteRefusal
+from clusterlink_engine.retries import Backoff
+from clusterlink_engine.wire.error_codes import append_error, is_moved
+from clusterlink_engine.wire.protocol.produce import ProducePartition
+from clusterlink_engine.wire.records.batch import patch
+
+log = logging.getLogger(__name__)
+
+# A partition is fetched only while fewer batches and gaps wait in its queue. Gaps need almost no memory, but
+# each one costs a round trip.
+_MAX_QUEUED_PIECES = 4096
+
+
+class WriteState(Generic[C]):
+    """State of the writes to one partition.
+
+    Attributes:
+        producer_id: Producer id of the link.
+        grant: Right to write to the partition's shard.
+        sink: Writer of batches. Set by the destination.
+        gap_writer: Loop that fills gaps. Set by the destination.
+        generation: Number that increases when all requests in flight are given up. Responses to
+            requests of an older generation are ignored.
+        refusal: Last refusal of a batch by the mirror's cluster.
+        is_stopping: Whether this process gives up the partition, and sends nothing more.
+    """
+
+    def __init__(
+        self,
+        cursor: C,
+        core: Partition,
+        *,
+        topic: str,
+        topic_id: str,
+        index: int,
+        producer_id: int,
+        grant: WriteGrant,
+        merges: bool,
+    ) -> None:
+        """Start without writers. See `Cursor` for the arguments."""
+        self.producer_id = producer_id
+        self.grant = grant
+        self.sink: BatchWriter[C] | None = None
+        self.gap_writer: Writer[C] | None = None
+        self.generation = 0
+        self.queue = WriteQueue()
+        self.merging = Merging(is_wanted=merges)
+        self.written = Written()
+        self.refusal = WriteRefusal()
+        self.backoff = Backoff(0.05, 5.0, topic=topic, activity="writing to the mirror")
+        self.is_stopping = False
+        self._cursor = cursor
+        self._core = core
+        self._topic, self._topic_id, self._index = topic, topic_id, index
+        self._usage = BufferUsage()
+        self._in_flight: deque[Waiting] = deque()
+        self._filling: Gap | None = None
+
+    def part_of(self, frame: Frame) -> Part:
+        """Return the part of a frame that counts for this partition and its broker."""
+        return frame.part(self._usage, self.sink.usage if self.sink is not None else None)
+
+    def has_read_ahead(self, size: int) -> bool:
+        """Return whether several responses wait to be written or acknowledged, and take at least `size` bytes."""
+        return self._usage.frames > 1 and self._usage.bytes >= size
+
+    def has_room(self, budget: Budget) -> bool:
+        """Return whether there is enough memory to fetch more records for this partition."""
+        sink = self.sink.usage if self.sink is not None else None
+        return len(self.queue) < _MAX_QUEUED_PIECES and budget.has_room_for(self._usage, sink)
+
+    @property
+    def may_send(self) -> bool:
+        """Whether `next_batch` can return a batch."""
+        return self._has_batch_to_send and self.grant.is_valid()
+
+    @property
+    def _has_batch_to_send(self) -> bool:
+        """Whether a batch may be sent if the write lease is valid. The sink checks the lease when it sends."""
+        end = self.queue.next_batch_end
+        return end is not None and not self.is_stopping and self._core.may_send(end)
+
+    @property
+    def may_fill(self) -> bool:
+        """Whether `next_gap` can return a gap."""
+        is_next = self.queue.next_gap_end is not None and not self.is_stopping
+        return is_next and self._core.may_fill(self._core.next_offset + 1) and self.grant.is_valid()
+
+    @property
+    def will_fill_soon(self) -> bool:
+        """Whether only one batch is before the next gap, and this batch may be sent."""
+        return self.queue.has_gap_after_next and self.may_send
+
+    @property
+    def is_filling(self) -> bool:
+        """Whether a gap is being filled."""
+        return self._filling is not None
+
+    @property
+    def waits_at(self) -> int | None:
+        """End offset of the next portion if only `core.write_limit` prevents its writing. Otherwise None.
+
+        A portion is a batch, or the first half of a gap. The whole tail of a compacted topic can be one gap, and
+        seeding needs several portions. See `lifecycle.steps.tail_release`.
+        """
+        if not self.queue or not self._core.is_idle or self._core.waits_for_store:
+            return None
+        first, end = self._core.next_offset, self.queue.next_end
+        if self.queue.next_gap_end is not None:
+            return (first + end + 1) // 2 if self._core.must_wait(first + 1) else None
+        return end if self._core.must_wait(end) else None
+
+    def offer(self) -> None:
+        """Notify the sink or the gap writer if the next batch or gap may be written."""
+        if self.sink is not None and self._has_batch_to_send:
+            self.sink.ready(self._cursor)
+        elif self.gap_writer is not None and self.may_fill:
+            self.gap_writer.ready(self._cursor)
+
+    def next_batch(self) -> ProducePartition:
+        """Return the next batch to send, with the link's producer id, epoch and sequence. Requires `may_send`."""
+        waiting = self.queue.pop_batch()
+        batch = waiting.batch
+        epoch, sequence = self._core.begin_send(batch.header)
+        patch(batch.view, self.producer_id, epoch, sequence)
+        self._in_flight.append(waiting)
+        self.written.attempts += 1
+        return ProducePartition(self._topic, self._topic_id, self._index, batch.view)
+
+    def next_gap(self, most: int) -> tuple[Gap, int]:
+        """Return at most `most` offsets of the next gap, and the epoch for its markers. Requires `may_fill`."""
+        end = (
+            self.queue.next_end if self._core.write_limit is None else min(self.queue.next_end, self._core.write_limit)
+        )
+        gap = self.queue.pop_gap(min(most, end - self._core.next_offset))
+        self.written.attempts += 1
+        self._filling = gap
+        return gap, self._core.begin_fill(gap, end)
+
+    @property
+    def is_drained(self) -> bool:
+        """Whether the partition is being given up, and nothing is in flight."""
+        return self.is_stopping and not self._in_flight and self._filling is None
+
+    def pop_sent(self) -> Waiting:
+        """Remove and return the oldest batch in flight, whose response has arrived."""
+        return self._in_flight.popleft()
+
+    def appended(self, sent: Waiting) -> None:
+        """Count a batch that the broker has appended."""
+        self.written.records += sent.batch.header.records - sent.fillers
+        self.written.fillers += sent.fillers
+        self.written.size += len(sent.batch.view)
+        if self.refusal.code:
+            self.refusal.clear()
+
+    def refused(self, code: int, detail: str) -> AppendError:
+        """Register the error of a batch, and return its meaning.
+
+        A refused merged batch does not count as refused, because the batches of the source may still be accepted.
+        """
+        name, meaning, now = self._core.name, append_error(code), monotonic()
+        if self._core.log_state is LogState.COPYING:  # Otherwise an earlier batch caused the refusal.
+            self.refusal.note(code, now)
+        log.info("%s: the broker refused a batch: %s", name, detail)
+        self.failed(code, f"Produce to {name} ends with {detail}.")
+        was_on = self.merging.is_on(now)
+        if meaning is AppendError.REFUSED and self.merging.pause_if_merged(self._core.log_end, now):
+            if was_on:
+                log.info("%s: merging of batches is paused, because the broker refused a merged batch", name)
+            self.refusal.code = 0
+            return AppendError.NOT_NOW
+        return meaning
+
+    def failed(self, code: int, cause: str) -> None:
+        """Back off after the error of a write, and look for the leader if it has moved."""
+        self.backoff.failed(cause)
+        if self.sink is not None and is_moved(code):
+            self.sink.on_moved()
+
+    def filled(self, log_end: int) -> bool:
+        """End the filling of a gap. Return whether the mirror's log end proves that it is filled."""
+        gap, self._filling = self._filling, None
+        if gap is not None and gap.end == log_end:
+            self.written.offsets_filled += gap.end - gap.first
+            return True
+        if gap is not None and gap.first == log_end:
+            self.backoff.failed(f"WriteTxnMarkers for {self._core.name} is acknowledged, but appends nothing.")
+        return False
+
+    def give_up(self) -> None:
+        """Forget all requests in flight."""
+        self.generation += 1
+        for sent in self._in_flight:
+            if sent.part is not None:
+                sent.part.abandon()
+        self._in_flight.clear()
+        self._filling = None
