@@ -264,7 +264,7 @@ async def test_what_must_wait_for_others_takes_no_memory(
     task = asyncio.ensure_future(Mirror(cluster, [held, goes_on], stalls=False).run())
     try:
         await until(lambda: (held.core.log_end, goes_on.core.log_end) == (3, 300), "the other one to go on")
-        assert (held.waits_at, held.core.fetch_offset) == (6, 6)
+        assert (held.write.waits_at, held.core.fetch_offset) == (6, 6)
         assert running.budget.room == _LIMIT
         held.limit_writes(5)
         assert held.probe.wanted is None, "the next batch ends above this limit, too"
@@ -326,7 +326,7 @@ async def test_a_broker_that_stalls_takes_half_of_the_memory_and_the_others_go_o
     try:
         await until(lambda: len(reader._crowded) == len(stalled), "those that stall to be left out")
         await until(lambda: goes_on.core.log_end > goes_on.core.began_at + 1000, "the other one to go on")
-        assert mirrors[1].write.sink.usage.bytes < limit * 0.7  # half, and the response that was under way
+        assert mirrors[1].sink.usage.bytes < limit * 0.7  # half, and the response that was under way
         assert not any(entry.core.log_end for entry in stalled)
     finally:
         for task in tasks:

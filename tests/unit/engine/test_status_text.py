@@ -53,7 +53,7 @@ def cursor(index: int, log_end: int = 0, fetch_error: int = 0, **attributes: Any
     made.lookup.at_source = made.lookup.at_mirror = True
     made.fetch.retry.error = fetch_error
     for name, value in attributes.items():
-        setattr(made, name, value)
+        setattr({"source": made.fetch, "sink": made.write}.get(name, made), name, value)
     return made
 
 
