@@ -13,6 +13,7 @@ from benchmarks.cases.cutover import cutover
 from benchmarks.cases.failover import failover
 from benchmarks.cases.gaps import gaps
 from benchmarks.cases.gateway import gateway
+from benchmarks.cases.grown import SHAPES, grown, grown_far, grown_replicas
 from benchmarks.cases.headline import headline
 from benchmarks.cases.live import commits, latency, many
 from benchmarks.cases.peer import peer
@@ -39,6 +40,9 @@ CASES: dict[str, Callable[[Options], Result]] = {
     "w6": many,
     "w7": far,
     "w8": tls,
+    "grown": grown,
+    "grown_far": grown_far,
+    "grown_replicas": grown_replicas,
     "peer": peer,
     "alone": alone,
     "clients": clients,
@@ -62,7 +66,7 @@ def main() -> None:
     given_up = False
     options = _parse(sys.argv[1:])
     chosen = Options(**{field.name: getattr(options, field.name) for field in fields(Options)})
-    for case in options.cases or [name for name in CASES if name == HEADLINE or name.startswith("w")]:
+    for case in options.cases or [name for name in CASES if name == HEADLINE or name.startswith(("w", "grown"))]:
         began = time.monotonic()
         print(f"{case}: {CASES[case].__doc__}", file=sys.stderr, flush=True)
         result = CASES[case](chosen)
@@ -75,7 +79,7 @@ def main() -> None:
 
 
 def _parse(arguments: list[str]) -> argparse.Namespace:
-    described = [f"  {name:12}{(case.__doc__ or '').strip()}" for name, case in CASES.items()]
+    described = [f"  {name:16}{(case.__doc__ or '').strip()}" for name, case in CASES.items()]
     parser = argparse.ArgumentParser(
         prog="make bench CASE=... ARGS=...",
         description="Compares the engine with MirrorMaker 2, a loop of two clients, and the limits of the machine.\n\n"
@@ -84,7 +88,7 @@ def _parse(arguments: list[str]) -> argparse.Namespace:
     )
     default = Options()
     parser.add_argument(
-        "cases", nargs="*", type=str.lower, metavar="CASE", help="cases to run; default: headline and w1 to w8"
+        "cases", nargs="*", type=str.lower, metavar="CASE", help="cases to run; default: headline, w1 to w8 and grown*"
     )
     parser.add_argument("--kafka", default=default.kafka, help=f"version of Kafka (default: {default.kafka})")
     parser.add_argument("--runs", type=int, default=default.runs, help=f"runs of each job (default: {default.runs})")
@@ -98,7 +102,7 @@ def _parse(arguments: list[str]) -> argparse.Namespace:
         "--seconds",
         type=float,
         default=default.seconds,
-        help=f"duration of the load in w4, w5 and w6 (default: {default.seconds:.0f})",
+        help=f"duration of the load in w4, w5 and w6, and of a slow copy in grown (default: {default.seconds:.0f})",
     )
     parser.add_argument(
         "--rates", type=_numbers, default=default.rates, help="commits per second in w4 (default: 10,100,1000)"
@@ -128,6 +132,7 @@ def _parse(arguments: list[str]) -> argparse.Namespace:
         "--no-mirror-maker", action="store_false", dest="mirror_maker", help="do not measure MirrorMaker 2"
     )
     parser.add_argument("--baseline", default="", metavar="COMMIT", help="compare with this commit in gateway")
+    parser.add_argument("--shapes", nargs="+", choices=SHAPES, default=(), help="topics to copy in grown")
     parser.add_argument("--save", action="store_true", help="store the tables and the picture in docs/ and README.md")
     options = parser.parse_args(arguments)
     unknown = sorted(set(options.cases) - set(CASES))

@@ -15,6 +15,7 @@ ENGINE_IN_PYTHON = "engine, Python modules"
 ENGINE_WITHOUT_C = "engine, without the C splitter"
 ENGINE_NEARBY = "engine, no delay"
 FETCH_ONLY, PRODUCE_ONLY = "fetch only", "produce only"
+BROKER_LIMIT = "limit of the broker"
 KERNEL = "kernel only"
 DIRECT = "direct consumer"
 HEADLINE = "headline"
@@ -31,6 +32,8 @@ class Column(NamedTuple):
 
 
 COLUMNS = {
+    "copy_s": Column("copy s", 1, False),
+    "estimate_s": Column("estimate s", 1),
     "mb_s": Column("MB/s", 0, True),
     "records_s": Column("records/s", 0, True),
     "written_s": Column("written/s", 0),
@@ -74,11 +77,11 @@ _SUMMARY = (
     ("batches of 16 KB with lz4", "peer/16 KB, lz4", "records_s"),
     ("batches of 128 KB with zstd", "peer/128 KB, zstd", "records_s"),
 )
-_NOT_COMPARED = {FETCH_ONLY, PRODUCE_ONLY, KERNEL, DIRECT}
+_NOT_COMPARED = {FETCH_ONLY, PRODUCE_ONLY, KERNEL, DIRECT, BROKER_LIMIT}
 
 # The manual shows fewer figures than a run prints. It leaves out these columns, and has ranges only for the main results.
 _DETAILS = re.compile(r"(source|destination)_.*|p999_ms|behind_s|lowest_mb")
-_WITH_RANGE = {"mb_s", "records_s", "p50_ms", "figure"}
+_WITH_RANGE = {"copy_s", "mb_s", "records_s", "p50_ms", "figure"}
 
 
 @dataclass
@@ -166,7 +169,7 @@ class Result:
         both = [self.median(prefix + row, key) for row in (FETCH_ONLY, PRODUCE_ONLY)]
         known = [value for value in both if value is not None]
         if len(known) < len(both):
-            return self.median(prefix + DIRECT, key)
+            return self.median(prefix + DIRECT, key) or self.median(prefix + BROKER_LIMIT, key)
         return min(known) if COLUMNS[key].more_is_better else sum(known)
 
 

@@ -45,6 +45,7 @@ class Options:
         plans: Numbers of resources in the Terraform plans.
         mirror_maker: Whether to measure MirrorMaker too.
         baseline: Commit whose gateway is measured too, or empty.
+        shapes: Names of the grown topics to copy. Empty for those of the case.
     """
 
     kafka: str = kafka.DEFAULT_VERSION
@@ -60,6 +61,7 @@ class Options:
     plans: tuple[int, ...] = (1, 300, 1_000)
     mirror_maker: bool = True
     baseline: str = ""
+    shapes: tuple[str, ...] = ()
 
     def copiers(self, tuned: Mapping[str, Value] | None = None, *, loop: bool = True) -> dict[str, Copier]:
         """Return the copiers to compare, by the name of their row.
