@@ -1,7 +1,7 @@
 """What is deleted at the start of a mirror's log, and what is stored before that."""
 
 from clusterlink_engine.core.events import PartitionStep
-from clusterlink_engine.core.log_start import MAX_TRIMS_REFUSED, LogStart
+from clusterlink_engine.core.log_start import MAX_TRIMS_REFUSED, TRIM_STEP, LogStart
 from clusterlink_engine.core.memory import Memory, StoreRequest
 from clusterlink_engine.model.states import MirrorWarning
 
@@ -62,3 +62,15 @@ def test_a_delayed_deletion_waits_for_a_response_of_the_source_after_the_delay()
     ]:
         start.source_seen(offset, now)
         assert (start.target(40, is_sealing=False), start.due_at) == (target, due_at)
+
+
+def test_fillers_are_deleted_while_they_are_written() -> None:
+    start, request = _start(Memory(fillers=(TRIM_STEP + 5, 9 * TRIM_STEP)), source=9 * TRIM_STEP)
+    assert start.follow_source(TRIM_STEP + 5) is None, "records stay until a filler follows them"
+    assert start.follow_source(2 * TRIM_STEP) is None, "the log keeps its last batch"
+    assert start.follow_source(2 * TRIM_STEP + 1) == PartitionStep(must_store=True)
+    request.finish()
+    assert start.follow_source(2 * TRIM_STEP + 9) == PartitionStep(trim_to=2 * TRIM_STEP)
+    start.moved(2 * TRIM_STEP, "orders-0", 2 * TRIM_STEP + 9, is_sealing=False)
+    assert start.is_seeding
+    assert start.prepare_seal(2 * TRIM_STEP + 9) == PartitionStep(trim_to=2 * TRIM_STEP + 9)

@@ -9,6 +9,9 @@ from clusterlink_engine.model.states import MirrorWarning
 # Number of refused deletions after which a partition that is being sealed keeps its fillers.
 MAX_TRIMS_REFUSED = 3
 
+# Fillers are deleted in steps of this number, which take 36 MB. Those of an old log would otherwise fill the disks.
+TRIM_STEP = 100_000_000
+
 
 class LogStart:
     """Start of a mirror's log.
@@ -73,6 +76,10 @@ class LogStart:
         first, end = self.fillers
         if is_sealing:
             return min(end if log_end > first else self.trimmed_to if self.is_overtaken else 0, log_end)
+        if log_end < end:
+            # The last batch stays, so that the broker keeps the link's producer.
+            written = (log_end - 1) // TRIM_STEP * TRIM_STEP
+            return written if written > first else 0
         followed = min(self._due, self.source) if self._delay_ms else self.source
         target = end if self.has_own_retention else max(followed, end)
         return target if target <= log_end else 0
