@@ -13,7 +13,7 @@ OPTIONS = $(if $(filter 1,$(REQUIRE_PROGRAMS)),--require-programs) $(if $(SHARD)
 FAST = tests/unit tests/transcript tests/compatibility
 export PYTHONDONTWRITEBYTECODE :=
 # Compiled when the engine is installed, if there is a C compiler.
-RECORD_CODE = engine/hatch_build.py engine/src/clusterlink_engine/wire/records/_splitting.c
+RECORD_CODE = engine/hatch_build.py $(wildcard engine/src/clusterlink_engine/wire/records/_*.[ch])
 # The tests run with the compiled engine. MODULES=python runs them with the Python modules, and does not run mypyc.
 MODULES ?= compiled
 COMPILED = build/compiled

@@ -28,8 +28,8 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
 _ENGINE = Path(__file__).resolve().parent
 _RECORDS = _ENGINE / "src/clusterlink_engine/wire/records"
-SOURCE = _RECORDS / "_splitting.c"
-TARGET = _RECORDS / "_splitting.abi3.so"
+_SOURCES = sorted(_RECORDS.glob("_*.[ch]"))
+TARGET = _RECORDS / "_native.abi3.so"
 
 # Minimum Python version of the stable ABI, in the name of a wheel.
 _MIN_PYTHON = "cp311"
@@ -89,9 +89,10 @@ def compile_to(target: Path, *flags: str) -> None:
         *linker,
         *("-std=c11", "-O2", "-fPIC", "-fvisibility=hidden", *(f"-I{path}" for path in sorted(headers))),
         *shlex.split(os.environ.get("CFLAGS", "")),
-        f"-DSOURCE_CRC={crc32(SOURCE.read_bytes())}u",
+        f"-DSOURCE_CRC={crc32(b''.join(path.read_bytes() for path in _SOURCES))}u",
         *flags,
-        *(str(SOURCE), "-o", str(target)),
+        *(str(path) for path in _SOURCES if path.suffix == ".c"),
+        *("-o", str(target)),
     ]
     _run(command[0], command)
 

@@ -11,10 +11,13 @@ from kafka.protocol.producer.produce import ProduceRequest, ProduceResponse
 from kafka.record.default_records import DefaultRecordBatchBuilder
 from kafka.record.util import calc_crc32c
 
+from clusterlink_engine.aio import Turns
 from clusterlink_engine.core.events import ProbeResult
 from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.replication.cursor import Cursor
+from clusterlink_engine.replication.encoder import Encoder
 from clusterlink_engine.replication.lease import Lease, WriteGrant, now
+from clusterlink_engine.replication.memory_budget import Budget
 from clusterlink_engine.replication.roles import Watcher
 from clusterlink_engine.wire.records.splitting import splitter
 from tests.fake_broker.broker import TOPIC, TOPIC_ID, FakeBroker, Request, frame
@@ -68,6 +71,13 @@ def cursor(index: int, *, merges: bool = False, compiled: bool = True, core: Par
     )
     made.probed(ProbeResult(0, 0, 0, None, None, True))
     return made
+
+
+async def encode(mirrored: Cursor, budget: Budget | None = None, *, compiled: bool = True) -> None:
+    """Do all the work that the encoder has for a cursor now."""
+    encoder = Encoder(budget or Budget(1 << 30), Turns(), compiled=compiled)
+    while await encoder.encode_next(mirrored):
+        pass
 
 
 def fetch_response(request: Request, records: Records, **ends: int) -> bytes:

@@ -13,11 +13,11 @@ from clusterlink_engine.replication.fetch_sizes import FetchLimits
 from clusterlink_engine.replication.memory_budget import Budget
 from clusterlink_engine.replication.source import Source
 from clusterlink_engine.replication.throttle import Bucket, Throttle
-from clusterlink_engine.replication.write_queue import FILLER_KEY
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_engine.wire.protocol.fetch import FetchedPartition
 from clusterlink_engine.wire.records import record
+from clusterlink_engine.wire.records.record import FILLER_KEY
 from tests.fake_broker.broker import FETCH, NODE, TOPIC, FakeBroker, Request, frame
 from tests.fake_broker.mirroring import batch, cursor, fetch_response
 

@@ -13,9 +13,11 @@ from kafka.protocol.consumer.fetch import FetchResponse
 
 from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin import single_batches
+from clusterlink_engine.aio import run_all
 from clusterlink_engine.core.events import ProbeResult, Producer
 from clusterlink_engine.errors import ClusterUnavailableError, KafkaError, ProtocolViolationError, WrongClusterError
 from clusterlink_engine.replication.cursor import Cursor
+from clusterlink_engine.replication.encoder import Encoder
 from clusterlink_engine.replication.fetch_sizes import FetchLimits
 from clusterlink_engine.replication.memory_budget import Budget
 from clusterlink_engine.replication.metadata import MetadataWatch
@@ -25,7 +27,7 @@ from clusterlink_engine.retries import Backoff
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_engine.wire.protocol import fetch
-from clusterlink_engine.wire.records import record
+from clusterlink_engine.wire.records import encoding, record
 from clusterlink_engine.wire.records.batch import crc32c
 from tests.fake_broker.broker import (
     API_VERSIONS,
@@ -151,6 +153,7 @@ class Running:
             lambda: None,
         )
         self.cursor = cursor(0)
+        self.cursor.write.encoder = self.encoder = Encoder(Budget(1 << 30), cluster.turns)
         self.source.add(self.cursor)
 
 
@@ -158,7 +161,7 @@ class Running:
 async def running(broker: FakeBroker, cluster: Cluster) -> AsyncIterator[Running]:
     await cluster.metadata([TOPIC])
     made = Running(cluster)
-    task = asyncio.ensure_future(made.source.run())
+    task = asyncio.ensure_future(run_all([made.source.run(), made.encoder.run()]))
     yield made
     assert not task.done(), "a source comes back from everything"
     task.cancel()
@@ -296,14 +299,14 @@ def with_hole(count: int) -> bytes:
 
 def encoding_waits(monkeypatch: pytest.MonkeyPatch) -> tuple[threading.Event, threading.Event]:
     """Make encoding report its start, and wait until it may continue."""
-    began, release, real = threading.Event(), threading.Event(), record.recode
+    began, release, real = threading.Event(), threading.Event(), encoding.encode
 
-    def slow(*arguments: Any) -> Any:
+    def slow(*arguments: Any, **options: Any) -> Any:
         began.set()
         assert release.wait(_MAX_WAIT)
-        return real(*arguments)
+        return real(*arguments, **options)
 
-    monkeypatch.setattr(record, "recode", slow)
+    monkeypatch.setattr(encoding, "encode", slow)
     return began, release
 
 
@@ -314,11 +317,12 @@ async def test_much_to_encode_delays_no_other_partition_and_is_dropped_if_it_is_
     broker.handlers[FETCH] = fetched({}, with_hole(2000))
     await until(began.is_set, "the encoding to begin")  # in a thread, or this would not come
     target: Cursor = running.cursor
-    assert not target.may_fetch(asyncio.get_running_loop().time())
+    assert not target.write.may_send
+    assert running.encoder._budget.used, "its memory counts"
     target.lost()
     broker.handlers[FETCH] = fetched({})
     release.set()
-    await until(lambda: not target._planning, "the encoding to end")
+    await until(lambda: not running.encoder._budget.used, "the encoding to end")
     assert not target.write.queue
     target.probed(ProbeResult(0, 0, 0, None, None, True))
     broker.handlers[FETCH] = fetched({}, with_hole(2000))
@@ -326,29 +330,18 @@ async def test_much_to_encode_delays_no_other_partition_and_is_dropped_if_it_is_
 
 
 async def test_a_source_that_ends_while_much_is_encoded_leaves_nothing_out(
-    broker: FakeBroker, cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+    broker: FakeBroker, running: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its broker is not among those of the metadata any more: another one goes on where the mirror is."""
-    await cluster.metadata([TOPIC])
+    """Its broker is not among those of the metadata any more: another one goes on behind what is queued."""
     began, release = encoding_waits(monkeypatch)
     broker.handlers[FETCH] = fetched({}, with_hole(2000))
-    made = Running(cluster)
-    task = asyncio.ensure_future(made.source.run())
-    target = made.cursor
-    try:
-        await until(began.is_set, "the encoding to begin")
-        assert target.core.fetch_offset == 2001
-        made.source.remove(target)
-        task.cancel()
-        await asyncio.gather(task, return_exceptions=True)
-    finally:
-        release.set()
-        task.cancel()
-    assert not target.write.queue
-    assert not target.may_fetch(asyncio.get_running_loop().time())
-    assert target.probe.wanted is not None
-    target.probed(ProbeResult(0, 0, 0, None, None, True))
-    assert target.core.fetch_offset == 0
+    await until(began.is_set, "the encoding to begin")
+    target = running.cursor
+    running.source.remove(target)
+    release.set()
+    await until(lambda: target.write.may_send, "the encoding to end")
+    assert [(piece.first, piece.end) for piece in target.write.queue.pieces(0)] == [(0, 2000), (2000, 2001)]
+    assert target.core.fetch_offset == 2001
 
 
 async def test_a_bomb_of_records_is_not_decoded(broker: FakeBroker, running: Running) -> None:

@@ -22,7 +22,7 @@ from clusterlink_engine.wire.protocol import list_offsets
 from clusterlink_engine.wire.protocol.primitives import varint
 from tests.fake_broker.broker import FETCH, NODE, TOPIC, TOPIC_ID, FakeBroker, Request, frame, silent
 from tests.fake_broker.mirroring import cursor
-from tests.property.test_merging import Record, encoded
+from tests.support.logs import Record, encoded
 from tests.support.waiting import until
 
 _MIB = 1 << 20

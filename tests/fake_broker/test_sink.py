@@ -28,7 +28,7 @@ from tests.fake_broker.broker import (
     responding,
     sending,
 )
-from tests.fake_broker.mirroring import PRODUCER_ID, batch, cursor, offsets_response, produce_response, produced
+from tests.fake_broker.mirroring import PRODUCER_ID, batch, cursor, encode, offsets_response, produce_response, produced
 from tests.support.waiting import until
 
 _LIMIT = 1 << 20
@@ -55,6 +55,7 @@ class Running:
         response = FetchedPartition(TOPIC, 0, 0, 1000, 1000, 0, memoryview(data))
         await process_response(self.cursor, response, len(data), whole, Turns())
         whole.finish()
+        await encode(self.cursor, self.budget)
 
 
 @pytest.fixture

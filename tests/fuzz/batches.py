@@ -27,7 +27,8 @@ from clusterlink_engine.wire.records import record
 from clusterlink_engine.wire.records.batch import LAST_OFFSET
 from clusterlink_engine.wire.records.compression import CompressionError, compress, decompress
 from clusterlink_engine.wire.records.layout import HEADER_BYTES
-from tests.fake_broker.mirroring import PRODUCER_ID, cursor
+from clusterlink_engine.wire.records.splitting import cut_compiled
+from tests.fake_broker.mirroring import PRODUCER_ID, cursor, encode
 from tests.fuzz.campaign import Case
 from tests.support.mutation import mutated
 
@@ -109,7 +110,7 @@ def case() -> Case:
         asked = FetchPartition("orders", "0" * 32, 0, wanted, 1 << 16)
         await source._deliver(mirror, asked, entry, frame)
         frame.finish()
-        written = _write(mirror, wanted, None if hostile else log)
+        written = await _write(mirror, wanted, None if hostile else log)
         if mirror.core.failure is not None:
             return mirror.core.failure.error
         return "written" if written else "refused" if mirror.fetch.retry.error else "nothing"
@@ -117,9 +118,10 @@ def case() -> Case:
     return run
 
 
-def _write(mirror: Cursor, position: int, log: _Log | None) -> int:
+async def _write(mirror: Cursor, position: int, log: _Log | None) -> int:
     """Write what was queued as the sink and the gap writer do, check it, and return how much it was."""
     for written in range(_LONGEST_RUN):
+        await encode(mirror, compiled=mirror.fetch.splitter is cut_compiled)
         if mirror.write.may_send:
             position = _check(mirror, bytes(mirror.write.next_batch().batch), position, log)
             base = mirror.core.next_offset

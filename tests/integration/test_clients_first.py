@@ -11,7 +11,7 @@ from confluent_kafka import Producer
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.model.properties import CLIENT_BUDGET_MS, CLIENTS_FIRST, MAX_BYTES_PER_SECOND
 from clusterlink_proto import v1
-from tests.support import aging, produce, topics
+from tests.support import aging, produce, segments, topics
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 from tests.support.waiting import wait_until
@@ -121,3 +121,26 @@ def test_a_backlog_is_throttled_for_a_client_until_a_promote_waits(
         _configure(engine, {MAX_BYTES_PER_SECOND: "0"})
         wait_until(lambda: engine.state(topic_name) == "STOPPED", 60, "the promote to end")
     assert copied() == _RECORDS + _PARTITIONS * aging.LOG_END
+
+
+@pytest.mark.slow
+def test_fillers_are_throttled_for_a_client(start_cluster, destination_cluster, start_engine, topic_name) -> None:
+    source, destination, live = start_cluster(), destination_cluster.bootstrap_servers, f"{topic_name}-live"
+    topics.create(source.bootstrap_servers, topic_name, _PARTITIONS, is_empty=True)
+    topics.create(source.bootstrap_servers, live, is_empty=True)
+    segments.plant(source, {topic_name: segments.Shape(records=1000, start=10**9)})
+    engine = start_engine()
+    engine.create_link("link", source.bootstrap_servers, config=_TIGHT)
+    for name in (live, topic_name):
+        engine.create_mirror("link", name)
+    wait_until(lambda: min(topics.log_ends(destination, topic_name).values()) > 10**6, 60, "fillers everywhere")
+    produce.write(source.bootstrap_servers, live, produce.varied(10))
+    assert_becomes_equal(source, destination_cluster, live)
+    assert _slowed_seconds(engine) == 0, "there is no client yet"
+    with _client(destination, f"{topic_name}-client"):
+        wait_until(lambda: _slowed_partitions(engine) == _PARTITIONS, 30, "the status to show the slowed seeding")
+        goal = max(topics.log_ends(destination, topic_name).values()) + 300_000
+        wait_until(lambda: min(topics.log_ends(destination, topic_name).values()) > goal, 60, "all to continue")
+        assert _slowed_seconds(engine) > 0
+    wait_until(lambda: not _slowed_partitions(engine), 30, "the throttle to end with the client")
+    engine.delete_mirror(topic_name, with_data=True)

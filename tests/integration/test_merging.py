@@ -13,14 +13,15 @@ from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.metadata import NO_TOPIC_ID
 from clusterlink_engine.wire.protocol import produce as wire_produce
 from clusterlink_engine.wire.records import splitting
-from clusterlink_engine.wire.records.batch import patch, split
-from clusterlink_engine.wire.records.merging import merge
+from clusterlink_engine.wire.records.batch import patch
+from clusterlink_engine.wire.records.spans import Grouping
 from tests.fake_broker.mirroring import batch
 from tests.support import aging, produce, raw, reading, sources, topics
 from tests.support.clusters import DESTINATION
 from tests.support.compare import compare_compacted
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal, caught_up
+from tests.support.logs import recode
 from tests.support.waiting import wait_until
 
 StartEngine = Callable[..., EngineProcess]
@@ -32,7 +33,7 @@ _OFF = {"replication": {"merge_batches": "off"}}
 
 
 def _write(bootstrap: str, topic: str, count: int, partitions: int, seed: int) -> None:
-    """Write records alone and in fours, and between them batches that are never merged."""
+    """Write records alone and in fours, and between them compressed and larger batches."""
     for part in range(4):
         produce.write(bootstrap, topic, produce.varied(count // 4, partitions, seed + part), settings=_SINGLE)
         produce.write(bootstrap, topic, produce.varied(80, partitions, seed), "lz4", {"batch.num.messages": 2})
@@ -165,7 +166,7 @@ async def test_a_broker_takes_another_cut_of_the_same_records_at_its_place_only(
         (7, 8, 0, 7),
     ]:
         data = memoryview(bytearray(b"".join(batch(offset, 1) for offset in range(first, end))))
-        (merged,) = merge(data, split(data), ())
+        (merged,) = recode(*splitting.cut_in_python(data, Grouping()))
         patch(merged.view, producer_id, 0, first)
         entry = wire_produce.ProducePartition(topic_name, NO_TOPIC_ID, 0, merged.view)
         body = wire_produce.encode(_BY_NAME, [entry], timeout_ms=30_000)

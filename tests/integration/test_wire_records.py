@@ -13,11 +13,11 @@ from clusterlink_engine.wire.connection import Connection
 from clusterlink_engine.wire.metadata import NO_TOPIC_ID
 from clusterlink_engine.wire.protocol import produce
 from clusterlink_engine.wire.protocol.write_txn_markers import Marker
-from clusterlink_engine.wire.records import record
 from clusterlink_engine.wire.records.batch import patch, split
 from tests.support import produce as producing
 from tests.support import raw, reading, topics
 from tests.support.clusters import AS_WRITTEN
+from tests.support.logs import recode
 from tests.support.markers import write_markers
 
 EPOCH = 0
@@ -82,7 +82,7 @@ async def test_encoded_again(
         if markers:
             assert await write_markers(connection, markers) == {key: 0}
             left_out += range(base, first)
-        for run in record.recode(fetched, first):
+        for run in recode(fetched, first, fetched.header.size):
             patch(run.view, producer_id, EPOCH, sequence)
             sequence += run.header.records
             entry = produce.ProducePartition(topic_name, NO_TOPIC_ID, 0, run.view)

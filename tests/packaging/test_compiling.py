@@ -19,7 +19,7 @@ from clusterlink_engine.build_info import MODULES
 from tests.support import programs
 
 _ROOT = Path(__file__).parents[2]
-_RECORD_CODE = "clusterlink_engine/wire/records/_splitting.abi3.so"
+_RECORD_CODE = "clusterlink_engine/wire/records/_native.abi3.so"
 
 # In place of mypyc, which takes a minute. It generates one module that is empty.
 _FAKE_MYPYC = """
@@ -41,7 +41,7 @@ def mypycify(*_, target_dir, **__):
 _WITH_ANOTHER = """
 import importlib.util, sys
 import pytest
-name = "clusterlink_engine.wire.records._splitting"
+name = "clusterlink_engine.wire.records._native"
 spec = importlib.util.spec_from_file_location(name, sys.argv[1])
 sys.modules[name] = module = importlib.util.module_from_spec(spec)
 spec.loader.exec_module(module)
@@ -72,7 +72,7 @@ def test_a_compiler_that_is_not_there_is_named() -> None:
 
 @pytest.mark.needs("cc")
 def test_what_does_not_compile_is_said_in_one_line(tmp_path: Path) -> None:
-    result = _compile(tmp_path / "made.so", "-DPyInit__splitting=1")
+    result = _compile(tmp_path / "made.so", "-DPyInit__native=1")
     assert result.returncode == 1
     assert "error" in result.stderr
     assert len(result.stderr.splitlines()) == 1
@@ -236,7 +236,7 @@ def test_a_release_does_not_leave_the_code_to_the_machine(tmp_path: Path) -> Non
 def test_code_that_was_compiled_from_an_earlier_source_is_not_used(tmp_path: Path) -> None:
     records = tmp_path / "clusterlink_engine/wire/records"
     shutil.copytree(_ROOT / "engine/src/clusterlink_engine", tmp_path / "clusterlink_engine")
-    assert _compile(records / "_splitting.abi3.so").returncode == 0
+    assert _compile(records / "_native.abi3.so").returncode == 0
     asked = "from clusterlink_engine.wire.records.splitting import IS_COMPILED; print(IS_COMPILED)"
 
     def is_used() -> str:
@@ -370,7 +370,8 @@ def test_what_the_sanitizers_say(tmp_path: Path) -> None:
         "ASAN_OPTIONS": "detect_leaks=0",  # Python itself leaves some
         "PYTHONMALLOC": "malloc",  # else all memory of Python's is one piece for the sanitizer
     }
-    command = [sys.executable, "-c", _WITH_ANOTHER, str(target), "-n", "0", "-q", "tests/property/test_splitting.py"]
+    command = [sys.executable, "-c", _WITH_ANOTHER, str(target), "-n", "0", "-q"]
+    command += ["tests/property/test_splitting.py", "tests/property/test_encoding.py"]
     found = subprocess.run(command, check=False, cwd=_ROOT, env=environment, capture_output=True, text=True)
     assert found.returncode == 0, found.stdout + found.stderr
     assert "passed" in found.stdout

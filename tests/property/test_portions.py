@@ -19,8 +19,8 @@ from clusterlink_engine.wire.records import portions
 from clusterlink_engine.wire.records.batch import Batch, split, without_owner
 from clusterlink_engine.wire.records.portions import Portions
 from tests.fake_broker.mirroring import cursor
-from tests.property.test_merging import Record, encoded
 from tests.support.event_loop import longest_step
+from tests.support.logs import Record, encoded
 
 _ABORT, _COMMIT = b"\0\0\0\0", b"\0\0\0\1"
 _APPEND_TIME = 8

@@ -18,8 +18,10 @@ from kafka.record.util import calc_crc32c
 from clusterlink_engine.core.batch_header import BatchHeader
 from clusterlink_engine.wire.records import record as records
 from clusterlink_engine.wire.records.batch import Batch, TornBatchError, patch, split
-from clusterlink_engine.wire.records.compression import MAX_BYTES
+from clusterlink_engine.wire.records.compression import MAX_BYTES, CompressionError
 from clusterlink_engine.wire.records.layout import HEADER_BYTES
+from tests.support.logs import recode
+from tests.support.raw import plain
 
 NONE, GZIP, SNAPPY, LZ4, ZSTD = range(5)
 CODECS = (NONE, GZIP, SNAPPY, LZ4, ZSTD)
@@ -53,26 +55,6 @@ def compressed(codec: int, data: bytes, *, framed: bool = True) -> bytes:
         ZSTD: cramjam.zstd.compress,
     }
     return bytes(packers[codec](data))
-
-
-def plain(codec: int, data: bytes) -> bytes:
-    """Undoes `compressed`."""
-    if codec == GZIP:
-        return zlib.decompress(data, wbits=31)
-    if codec == SNAPPY and data.startswith(_XERIAL):
-        parts, position = b"", len(_XERIAL)
-        while position < len(data):
-            (length,) = struct.unpack_from(">i", data, position)
-            parts += bytes(cramjam.snappy.decompress_raw(data[position + 4 : position + 4 + length]))
-            position += 4 + length
-        return parts
-    unpackers: dict[int, Any] = {
-        NONE: bytes,
-        SNAPPY: cramjam.snappy.decompress_raw,
-        LZ4: cramjam.lz4.decompress,
-        ZSTD: cramjam.zstd.decompress,
-    }
-    return bytes(unpackers[codec](data))
 
 
 def sealed(batch: bytearray) -> bytearray:
@@ -127,7 +109,7 @@ def test_records_stay_what_and_where_they_are(data: bytearray, skipped: int) -> 
     (batch,) = split(memoryview(data))
     first = max(batch.header.base_offset + skipped, 0)
     expected = [record for record in seen(bytes(data), batch.header.base_offset) if record.offset >= first]
-    runs = records.recode(batch, first)
+    runs = recode(batch, first, batch.header.size)
     found: list[Record] = []
     for run in runs:
         header, size = run.header, len(run.view)
@@ -154,7 +136,7 @@ def test_records_stay_what_and_where_they_are(data: bytearray, skipped: int) -> 
     assert found == expected
     # Not more batches than holes ask for, if none gets larger.
     holes = sum(after.offset != before.offset + 1 for before, after in itertools.pairwise(expected))
-    undivided = records.recode(Batch(batch.header._replace(size=1 << 20), batch.view), first)
+    undivided = recode(batch, first)
     assert len(undivided) == (holes + 1 if expected else 0)
 
 
@@ -176,16 +158,16 @@ def test_records_of_many_blocks(codec: int) -> None:
     noise = cramjam.zstd.compress(struct.pack(">100000I", *(number * 2654435761 % 2**32 for number in range(100_000))))
     values = [bytes(noise)[:70_000], b"a" * 200_000, b"", *(b"%d" % number * 20 for number in range(2000))]
     batch = made(codec, values)
-    runs = records.recode(batch, 1)
+    runs = recode(batch, 1)
     assert [record.value for run in runs for record in seen(run.view, run.header.base_offset)] == values[1:]
-    assert [record.value for run in records.recode(batch, 0) for record in seen(run.view, 0)] == values
+    assert [record.value for run in recode(batch, 0) for record in seen(run.view, 0)] == values
 
 
 def test_a_batch_that_would_grow_is_divided() -> None:
     """The mirror's `max.message.bytes` is the source's: what the source had must fit."""
     batch = made(ZSTD, [b"%064x" % (number * 0x9E3779B97F4A7C15 % 2**64) for number in range(1000)])
     small = Batch(batch.header._replace(size=batch.header.size // 3), batch.view)
-    runs = records.recode(small, 0)
+    runs = recode(small, 0, small.header.size)
     assert len(runs) > 3
     assert all(run.header.size <= small.header.size for run in runs)
     assert [run.header.base_offset for run in runs][1:] == [run.header.last_offset + 1 for run in runs][:-1]
@@ -196,10 +178,11 @@ def test_a_batch_that_would_grow_is_divided() -> None:
 def test_timestamps_wrap_around_as_in_java(newest: int) -> None:
     batch = made(NONE, [b"a", b"b", b"c"])
     struct.pack_into(">qq", batch.view, 27, 2**63 - 2, newest)
-    (run,) = records.recode(batch, 0)
+    (batch,) = split(memoryview(sealed(bytearray(batch.view))))
+    (run,) = recode(batch, 0)
     (base,) = struct.unpack_from(">q", run.view, 27)
     assert base == 2**63 - 2
-    (again,) = records.recode(Batch(run.header, run.view), 0)
+    (again,) = recode(Batch(run.header, run.view), 0)
     assert bytes(again.view) == bytes(run.view)
 
 
@@ -219,9 +202,9 @@ def test_damage_is_told_as_damage(
     for at, number in ((57, count), (23, last_delta)):
         if number is not None:
             struct.pack_into(">i", data, at, number)
-    with suppress(TornBatchError):
+    with suppress(TornBatchError, CompressionError):
         (batch,) = split(memoryview(sealed(data)))
-        runs = records.recode(batch, batch.header.base_offset)
+        runs = recode(batch, batch.header.base_offset)
         assert sum(run.header.records for run in runs) == batch.header.records
 
 
@@ -234,7 +217,7 @@ def test_records_that_are_cut_off_or_go_on(codec: int, cut: int) -> None:
         data = bytearray(batch.view[:HEADER_BYTES]) + compressed(codec, changed)
         (torn,) = split(memoryview(sealed(data)))
         with pytest.raises(TornBatchError, match="offset 0 cannot be decoded"):
-            records.recode(torn, 0)
+            recode(torn, 0)
 
 
 _BOMBS = """

@@ -3,6 +3,7 @@
 import ctypes
 import random
 import struct
+from contextlib import suppress
 
 import fastcrc
 import pytest
@@ -12,12 +13,14 @@ from hypothesis import strategies as st
 from clusterlink_engine.wire.records import native, splitting
 from clusterlink_engine.wire.records.batch import TornBatchError, crc32c, patch_in_python
 from clusterlink_engine.wire.records.layout import HEADER_BYTES
-from clusterlink_engine.wire.records.merging import MAX_BYTES, MAX_RECORDS
 from clusterlink_engine.wire.records.portions import skip_in_python
+from clusterlink_engine.wire.records.rewriting import Rules
+from clusterlink_engine.wire.records.spans import MAX_BYTES, MAX_RECORDS, Grouping
 from clusterlink_engine.wire.records.splitting import Splitter, cut_compiled, cut_in_python, splitter
 from tests.fuzz.batches import damaged_log
 from tests.property.test_batches import INT16, INT32, INT64, Made, batches, old_message
-from tests.property.test_merging import ABORTING, Record, encoded, logs, sealed, singles
+from tests.property.test_encoding import compare_forms, drawn_log, exactly
+from tests.support.logs import ABORTING, Record, encoded, logs, sealed, singles
 from tests.support.mutation import mutated
 
 pytestmark = pytest.mark.skipif(
@@ -30,32 +33,29 @@ _MIN = b"\xff" * 9 + b"\x01"  # -2^63
 _MAX = b"\xfe" + b"\xff" * 8 + b"\x01"  # 2^63 - 1
 
 
-def outcome(cut: Splitter, data: bytes, aborting: frozenset[int], *, merges: bool) -> tuple[object, bytes]:
-    """All that can be seen of a cut: the batches or the error, and what became of the bytes."""
-    # Of just this size, as bytearrays are not, so that a sanitizer sees the first byte beyond.
-    buffer = (ctypes.c_ubyte * len(data)).from_buffer_copy(data) if data else bytearray()
-    view = memoryview(buffer).cast("B") if data else memoryview(buffer)
+def outcome(cut: Splitter, data: bytes, grouping: Grouping | None) -> object:
+    """Return all that can be seen of a cut: the batches or the error."""
+    view = exactly(data)
     try:
-        found = cut(view, aborting, merges=merges)
+        return [(one.header, bytes(one.view)) for one in cut(view, grouping)]
     except TornBatchError as error:
-        return str(error), bytes(buffer)
-    return (found.found, [(one.header, bytes(one.view)) for one in found.batches]), bytes(buffer)
+        return str(error)
+    finally:
+        assert view == data
 
 
 def compare(data: bytes, aborting: frozenset[int] = frozenset()) -> None:
-    for merges in (True, False):
-        expected = outcome(cut_in_python, data, aborting, merges=merges)
-        assert outcome(cut_compiled, data, aborting, merges=merges) == expected
-        if isinstance(expected[0], str):
-            assert expected[1] == data
+    first = int.from_bytes(data[:8]) % 2**62
+    for grouping in (None, Grouping(aborting), Grouping(aborting, first + 5, first + 12), Grouping(aborting, 0, 2**62)):
+        assert outcome(cut_compiled, data, grouping) == outcome(cut_in_python, data, grouping)
+    with suppress(TornBatchError):
+        whole = b"".join(batch.view for batch in cut_in_python(memoryview(data), None) if batch.header.magic == 2)
+        compare_forms(whole, Rules(first, 2**63 - 1, 20_000, 100_000, max_gap=10))
 
 
 def is_decided(data: bytes) -> bool:
     """Return whether the compiled code gives a response."""
-    response = native.module.cut(  # type: ignore[union-attr]
-        memoryview(bytearray(data)), frozenset(), True, MAX_RECORDS, MAX_BYTES, fastcrc.crc32.iscsi
-    )
-    return response is not None
+    return native.module.cut(memoryview(data), Grouping(), fastcrc.crc32.iscsi) is not None
 
 
 def raw(
@@ -153,19 +153,6 @@ def test_of_records_that_no_producer_writes(bodies: list[tuple[bytes, int, int]]
     compare(made)
 
 
-def test_nothing_is_written_before_all_is_seen() -> None:
-    """The first ones could be merged; the last one is for Python to decide."""
-    good = [raw(record(b"\0", b"\0"), 1, base=number) for number in range(2)]
-    odd = [raw(record(_VARINT_OF_70_BITS, b"\0"), 1, base=10 + number) for number in range(2)]
-    data = bytearray(b"".join(good + odd))
-    before = bytes(data)
-    view = memoryview(data)
-    response = native.module.cut(view, frozenset(), True, MAX_RECORDS, MAX_BYTES, fastcrc.crc32.iscsi)  # type: ignore[union-attr]
-    assert response is None
-    assert bytes(data) == before
-    compare(before)
-
-
 @pytest.mark.parametrize("size", [1, 55, 60, 1900, 2000, 2040, 8184, 70_000])
 def test_of_sizes(size: int) -> None:
     """Around the lengths at which a varint grows, and a checksum is the library's."""
@@ -175,10 +162,10 @@ def test_of_sizes(size: int) -> None:
 def test_of_what_would_grow() -> None:
     """Up to the last byte: times that take more bytes told from another one, and just as many as before."""
     for distance in (2**62, 2**27, 2**20, 8192, 64, 1):
-        for count in range(1, MAX_RECORDS + 1):
+        for count in range(1, 17):
             first = [Record(number, 0, None, b"", ()) for number in range(count)]
             second = [Record(count + number, distance, None, b"", ()) for number in range(count)]
-            third = [Record(2 * count + number, 0, None, b"", ()) for number in range(MAX_RECORDS)]
+            third = [Record(2 * count + number, 0, None, b"", ()) for number in range(16)]
             compare(b"".join(map(encoded, (first, second, third))))
 
 
@@ -200,25 +187,17 @@ def test_of_a_batch_shorter_than_its_header(missing: int) -> None:
     compare(bytes(data))
 
 
-@pytest.mark.parametrize(("more", "merged"), [(4, 1), (5, 1), (6, 3)])
-def test_of_what_needs_just_as_much_room(more: int, merged: int) -> None:
-    """Two headers less, 122 bytes, and times that take 9 bytes more in each of 13 records, and 1 byte in each of some more."""
-    made, base = [], 0
-    for time, count in ((0, 1), (2**62, 13), (64, more)):
-        made.append(encoded([Record(base + number, time, None, b"", ()) for number in range(count)]))
-        base += count
-    data = b"".join(made)
-    compare(data)
-    found = cut_compiled(memoryview(bytearray(data)), frozenset(), merges=True).batches
-    assert len(found) == merged
-    assert (sum(one.header.size for one in found) == len(data)) == (more > 4)
+def test_of_as_much_as_a_span_may_have() -> None:
+    (size,) = [size for size in range(900, 1024) if len(singles(1, size)[0]) == 1024]
+    tens = [encoded([Record(base + n, 0, None, b"", ()) for n in range(10)]) for base in range(0, 2 * MAX_RECORDS, 10)]
+    for data in (b"".join(singles(2 * MAX_BYTES // 1024, size)), b"".join(tens)):
+        compare(data)
+        assert len(cut_compiled(memoryview(data), Grouping())) == 2
 
 
-def test_of_as_many_bytes_as_may_be_merged() -> None:
-    (size,) = [size for size in range(4000, 4096) if len(singles(1, size)[0]) == HEADER_BYTES + 4096]
-    data = b"".join(singles(2 * MAX_BYTES // 4096, size))
-    compare(data)
-    assert len(cut_compiled(memoryview(bytearray(data)), frozenset(), merges=True).batches) == 2
+def test_of_logs_of_every_kind() -> None:
+    for seed in range(100):
+        compare(b"".join(drawn_log(random.Random(seed)).batches), frozenset({9} if seed % 2 else ()))
 
 
 def test_of_old_messages_and_the_ends_of_offsets() -> None:
@@ -245,18 +224,6 @@ def test_of_mutations() -> None:
         compare(bytes(mutated(randomness, b"".join(singles(randomness.randint(1, 6), 20)))))
 
 
-def test_of_buffers_that_are_parts_of_others() -> None:
-    """As in a frame: nothing beyond the view is read or written."""
-    data = b"".join(singles(50, 30))
-    frame = bytearray(b"\xaa" * 100 + data + b"\xbb" * 100)
-    cut_compiled(memoryview(frame)[100:-100], frozenset(), merges=True)
-    assert frame[:100] == b"\xaa" * 100
-    assert frame[-100:] == b"\xbb" * 100
-    alone = bytearray(data)
-    cut_in_python(memoryview(alone), frozenset(), merges=True)
-    assert frame[100:-100] == alone
-
-
 def test_both_ways_to_a_checksum() -> None:
     for size in [*range(70), 1000, 4096, 4099]:
         data = random.Random(size).randbytes(size)
@@ -265,7 +232,7 @@ def test_both_ways_to_a_checksum() -> None:
 
 def patched(data: bytes | bytearray, *producer: int) -> bytes:
     """Return a batch after the compiled code has patched it."""
-    buffer = (ctypes.c_ubyte * len(data)).from_buffer_copy(data)  # see `outcome`
+    buffer = (ctypes.c_ubyte * len(data)).from_buffer_copy(data)  # see `exactly`
     native.module.patch(memoryview(buffer).cast("B"), *producer)  # type: ignore[union-attr]
     return bytes(buffer)
 
@@ -310,9 +277,9 @@ def test_an_error_of_the_checksum_is_passed_on() -> None:
 
     data = memoryview(bytearray(singles(1, 5000)[0]))
     with pytest.raises(ZeroDivisionError):
-        native.module.cut(data, frozenset(), True, MAX_RECORDS, MAX_BYTES, broken)  # type: ignore[union-attr]
+        native.module.cut(data, None, broken)  # type: ignore[union-attr]
     with pytest.raises(OverflowError):
-        native.module.cut(data, frozenset(), True, MAX_RECORDS, MAX_BYTES, lambda _: -1)  # type: ignore[union-attr]
+        native.module.cut(data, None, lambda _: -1)  # type: ignore[union-attr]
 
 
 def test_an_error_of_the_look_up_is_passed_on() -> None:
@@ -324,14 +291,8 @@ def test_an_error_of_the_look_up_is_passed_on() -> None:
     data = memoryview(bytearray(b"".join(transactional)))
     before = bytes(data)
     with pytest.raises(ZeroDivisionError):
-        cut_compiled(data, Broken(), merges=True)
+        cut_compiled(data, Grouping(Broken()))
     assert bytes(data) == before
-
-
-def test_what_is_read_only_is_not_written_to() -> None:
-    with pytest.raises(BufferError):
-        cut_compiled(memoryview(singles(1, 5)[0]), frozenset(), merges=True)
-    assert cut_compiled(memoryview(singles(1, 5)[0]), frozenset(), merges=False).found == 1
 
 
 def test_which_code_is_used() -> None:

@@ -129,7 +129,7 @@ def compare_topics(
         mirror_bootstrap: Where the mirror is.
         source_topic: Name of the source topic.
         mirror_topic: Name of the mirror topic, if it is another.
-        raw: Whether batches are compared byte by byte, too. Plain batches that are
+        raw: Whether batches are compared byte by byte, too. Batches that are
             one on the mirror are compared with what another encoder makes of their records.
         own_until: Below these offsets the mirror was the source once, and has what was aborted, too.
     """
@@ -213,44 +213,45 @@ def _compare_batches(found: PartitionComparison, source: _Side, mirror: _Side, o
         batches = raw_batches.batches(side.leaders[found.partition], side.topic, found.partition, start, end)
         return raw_batches.committed((batch for _, batch in batches), until=end if side is source else own)
 
-    ours = [(raw_batches.last_offset(batch), batch) for batch in kept(mirror, found.mirror_start, found.mirror_end)]
-    actual = [(raw_batches.base_offset(batch), raw_batches.comparable(batch)) for _, batch in ours]
-    ends = {base: last for (base, _), (last, _) in zip(actual, ours, strict=True)}
-    expected = (
-        (raw_batches.base_offset(group[0]), raw_batches.comparable(_joined(group)))
-        for group in _grouped(kept(source, found.source_start, found.source_end), ends)
-    )
-    for base, wanted, got in _aligned(expected, actual):
-        found.batches += wanted is not None
-        if wanted is None:
-            found.differs(f"batch at {base}: only on the mirror")
-        elif got is None:
-            found.differs(f"batch at {base}: not on the mirror")
-        elif wanted != got:
+    ours = {raw_batches.base_offset(batch): batch for batch in kept(mirror, found.mirror_start, found.mirror_end)}
+    ends = {base: raw_batches.last_offset(batch) for base, batch in ours.items()}
+    groups = _grouped(kept(source, found.source_start, found.source_end), ends)
+    expected = ((raw_batches.base_offset(group[0]), group) for group in groups)
+    for base, group, own_batch in _aligned(expected, ((base, [batch]) for base, batch in ours.items())):
+        found.batches += group is not None
+        if group is None or own_batch is None:
+            found.differs(f"batch at {base}: {'only' if group is None else 'not'} on the mirror")
+            continue
+        wanted, got = _comparable(group, own_batch[0])
+        if wanted != got:
             # Positions count from the attributes; behind them the producer's fields are left out.
             position = next((i for i, (a, b) in enumerate(zip(wanted, got, strict=False)) if a != b), "the end")
             found.differs(f"batch at {base}: bytes differ ({len(wanted)} and {len(got)}), first at {position}")
 
 
 def _grouped(batches: Iterable[memoryview], ends: Mapping[int, int]) -> Iterator[list[memoryview]]:
-    """Group plain batches of the source that the mirror may have as one, which ends at the offset of `ends`."""
+    """Group the batches of the source that the mirror may have as one, which ends at the offset of `ends`."""
     group: list[memoryview] = []
     end = -1
     for batch in batches:
-        is_plain = not raw_batches.attributes(batch) & ~raw_batches.TRANSACTIONAL  # Only committed ones are left.
-        if group and (raw_batches.last_offset(batch) > end or not is_plain):
+        if group and raw_batches.last_offset(batch) > end:
             yield group
             group = []
         if not group:
             base, last = raw_batches.base_offset(batch), raw_batches.last_offset(batch)
-            end = ends.get(base, last) if is_plain else last
+            end = ends.get(base, last)
         group.append(batch)
     if group:
         yield group
 
 
-def _joined(group: Sequence[memoryview]) -> memoryview:
-    return group[0] if len(group) == 1 else raw_batches.merged(group)
+def _comparable(group: Sequence[memoryview], batch: memoryview) -> tuple[bytes, bytes]:
+    """Return the expected and the actual bytes of a batch. A merged one has a codec of its parts, and is decompressed."""
+    if len(group) == 1:
+        return raw_batches.comparable(group[0]), raw_batches.comparable(batch)
+    codec, *codecs = (raw_batches.attributes(each) & raw_batches.CODEC for each in (batch, *group))
+    wanted = bytes([codec if codec in codecs else codecs[0]]) + raw_batches.comparable(raw_batches.merged(group))
+    return wanted, bytes([codec]) + raw_batches.comparable(raw_batches.uncompressed(batch))
 
 
 def _aligned(left: Iterable[tuple[int, T]], right: Iterable[tuple[int, T]]) -> Iterator[tuple[int, T | None, T | None]]:

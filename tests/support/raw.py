@@ -1,5 +1,6 @@
 """Read record batches as the broker keeps them: a small Kafka client that shares no code with the product."""
 
+import gzip
 import itertools
 import socket
 import struct
@@ -7,6 +8,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from types import TracebackType
 from typing import Any, Self
 
+import cramjam
 from kafka.protocol.consumer import FetchRequest, FetchResponse
 from kafka.protocol.metadata import MetadataRequest, MetadataResponse
 from kafka.protocol.producer.produce import ProduceRequest, ProduceResponse
@@ -16,7 +18,9 @@ from kafka.record.default_records import DefaultRecordBatch, DefaultRecordBatchB
 _LENGTH = struct.Struct(">qi")
 _ATTRIBUTES = 21
 _PRODUCER = slice(43, 57)
+_RECORDS = 61
 
+CODEC = 0x07
 TRANSACTIONAL = 0x10
 CONTROL = 0x20
 DELETE_HORIZON = 0x40
@@ -143,12 +147,35 @@ def comparable(batch: memoryview) -> bytes:
 
 
 def merged(batches: Sequence[memoryview]) -> memoryview:
-    """Return the batch that a producer would have made of the records of these, which follow each other."""
+    """Return the batch that a producer would have made of the records of these, before it compresses them."""
     builder: Any = DefaultRecordBatchBuilder(2, 0, False, -1, -1, -1, 1 << 30)
-    records: Iterator[Any] = itertools.chain.from_iterable(DefaultRecordBatch(bytes(batch)) for batch in batches)
+    records: Iterator[Any] = itertools.chain.from_iterable(
+        DefaultRecordBatch(bytes(uncompressed(batch))) for batch in batches
+    )
     for number, record in enumerate(records):
         assert builder.append(number, record.timestamp, record.key, record.value, list(record.headers)) is not None
     return memoryview(builder.build())
+
+
+def uncompressed(batch: memoryview) -> memoryview:
+    """Return a batch without its compression. Its checksum is not corrected."""
+    made = bytearray(batch[:_RECORDS]) + plain(attributes(batch) & CODEC, bytes(batch[_RECORDS:]))
+    _LENGTH.pack_into(made, 0, base_offset(batch), len(made) - _LENGTH.size)
+    struct.pack_into(">h", made, _ATTRIBUTES, attributes(batch) & ~CODEC)
+    return memoryview(made)
+
+
+def plain(codec: int, data: bytes) -> bytes:
+    """Decompress the records of a batch."""
+    if data.startswith(b"\x82SNAPPY") and codec == 2:
+        parts, position = [], 16
+        while position < len(data):
+            (length,) = struct.unpack_from(">i", data, position)
+            parts.append(cramjam.snappy.decompress_raw(data[position + 4 : position + 4 + length]))
+            position += 4 + length
+        return b"".join(parts)
+    unpackers = bytes, gzip.decompress, cramjam.snappy.decompress_raw, cramjam.lz4.decompress, cramjam.zstd.decompress
+    return bytes(unpackers[codec](data))  # type: ignore[operator]
 
 
 def base_offset(batch: memoryview) -> int:

@@ -189,6 +189,11 @@ class Replication(Section):
     """Connections to each local broker for writing records. One more is opened for filling
     gaps. Default 2, because a broker handles the requests of a connection one after another."""
 
+    seed_connections: int = Field(default=4, ge=1, le=16)
+    """Further connections to each broker for partitions that write fillers: in the first copy of an
+    old or compacted topic. Each one keeps a core of the broker busy. Default 4, half of the
+    default of num.io.threads."""
+
     max_bytes_per_second: int = Field(default=0, ge=0)
     """Limit for the bytes of records that are read per second, for all links and processes of this
     engine together. Each process gets a share in proportion to its partitions. Default 0: no limit.
@@ -214,12 +219,12 @@ class Replication(Section):
     them."""
 
     merge_batches: Literal["auto", "off"] = "auto"
-    """Whether small batches are merged. `auto`, the default, merges uncompressed batches of up to
-    16 records that were fetched together, up to 64 KiB. Records, offsets and timestamps do not
+    """Whether small batches are merged. `auto`, the default, merges those of a backlog, up to 1 MB
+    or the max.message.bytes of the source topic. Records, offsets and timestamps do not
     change. `off` never merges, so batches also keep their bytes."""
 
     record_code: Literal["auto", "python"] = "auto"
-    """Code that splits fetched data into batches and merges small ones. `auto`, the default, uses
+    """Code that splits fetched data into batches and encodes batches. `auto`, the default, uses
     compiled code if a C compiler was available when the engine was installed. The log and the
     metric clusterlink_record_code_compiled show which code is in use. `python` never uses compiled
     code."""

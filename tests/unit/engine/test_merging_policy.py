@@ -1,27 +1,44 @@
-"""When tiny batches are merged, and what a refusal says."""
+"""Which batches are worth merging, and what a refusal changes."""
 
-from clusterlink_engine.replication.merging import RETRY_SECONDS, Merging
+import pytest
+
+from clusterlink_engine.core.batch_header import BatchHeader
+from clusterlink_engine.replication.merging import MAX_BYTES, RETRY_SECONDS, Merging
+from clusterlink_engine.wire.records.compression import GZIP, LZ4, NONE, ZSTD
 
 
-def test_batches_are_not_merged_for_a_while_after_a_merged_one_was_refused() -> None:
+def test_refusals_reduce_the_size_and_then_pause_the_merging_for_a_while() -> None:
     merging = Merging(is_wanted=True)
-    merging.merged(9)
-    assert merging.is_on(100)
-    assert merging.pause_if_merged(0, 100)
-    assert merging.pause_if_merged(0, 101)  # one that was on its way
-    assert not merging.is_on(99 + RETRY_SECONDS)
-    merging.responded(102)
-    assert not merging.pause_if_merged(0, 103)  # the source's own batch
-    assert merging.is_on(101 + RETRY_SECONDS)
+    merging.reduce(500_000, 100)
+    assert merging.max_bytes(100) == 64 * 1024
+    merging.reduce(70_000, 101)  # A single record can be larger than the limit.
+    assert merging.max_bytes(100 + RETRY_SECONDS) == 0
+    assert merging.max_bytes(101 + RETRY_SECONDS) == MAX_BYTES
 
 
-def test_a_batch_behind_the_merged_ones_is_the_source_s_own() -> None:
-    merging = Merging(is_wanted=True)
-    merging.merged(9)
-    merging.responded(100)  # batches may still wait to be written
-    assert not merging.pause_if_merged(9, 100)
-    assert merging.pause_if_merged(8, 100)
+def test_a_refusal_does_not_turn_merging_on() -> None:
+    merging = Merging(is_wanted=False)
+    merging.reduce(500_000, 100)
+    assert merging.max_bytes(100) == 0
 
 
-def test_nothing_is_merged_where_that_is_off() -> None:
-    assert not Merging(is_wanted=False).is_on(1e9)
+@pytest.mark.parametrize(
+    ("codec", "size", "nearby", "far_away"),
+    [
+        (LZ4, 8000, True, True),
+        (GZIP, 8000, False, True),
+        (NONE, 131_072, False, True),
+        (ZSTD, 50_000, False, True),
+        (NONE, 600_000, False, False),
+        (NONE | 0x80, 100, False, False),
+    ],
+)
+def test_larger_batches_are_merged_only_for_a_distant_broker(
+    codec: int, size: int, nearby: bool, far_away: bool
+) -> None:
+    batch = BatchHeader(0, 49, 50, codec, 2, size, -1, -1, -1)
+    assert [Merging(is_wanted=True).is_worthwhile(batch, seconds, 0) for seconds in (0.0005, 0.06)] == [
+        nearby,
+        far_away,
+    ]
+    assert not Merging(is_wanted=False).is_worthwhile(batch, 0.06, 0)

@@ -17,7 +17,7 @@ from clusterlink_engine.replication.intake import process_response
 from clusterlink_engine.replication.memory_budget import Budget, Frame
 from clusterlink_engine.wire.protocol.fetch import FetchedPartition
 from clusterlink_engine.wire.protocol.produce import Acknowledgement
-from tests.fake_broker.mirroring import PRODUCER_ID, batch, cursor
+from tests.fake_broker.mirroring import PRODUCER_ID, batch, cursor, encode
 from tests.support.fetches import response
 from tests.support.stored import with_fields
 from tests.unit.engine.test_convert import LINK, MIRROR
@@ -31,6 +31,7 @@ async def _fetch(mirrored: Cursor, *batches: bytearray, log_start: int = 0) -> N
     records = memoryview(bytearray(b"".join(batches)))
     fetched = FetchedPartition(mirrored.source_topic, 0, 0, _END, _END, log_start, records, [], None)
     await process_response(mirrored, fetched, 1 << 20, Frame(Budget(1 << 20), memoryview(bytearray(1))), Turns())
+    await encode(mirrored)
 
 
 def _write(mirrored: Cursor) -> int:
@@ -62,7 +63,7 @@ async def test_tiny_batches_that_are_released_are_written_although_more_follow()
         assert mirrored.write.waits_at is not None
         mirrored.limit_writes(mirrored.write.waits_at)
         _read_end(mirrored)
-    assert ends == [0, 6, 7, 8]
+    assert ends == [4, 6, 7, 8]
 
 
 async def test_a_long_gap_is_released_in_halves() -> None:

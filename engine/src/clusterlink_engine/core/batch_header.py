@@ -8,6 +8,7 @@ TIMESTAMP_TYPE_BIT: Final = 0x08
 TRANSACTIONAL_BIT: Final = 0x10
 CONTROL_BIT: Final = 0x20
 DELETE_HORIZON_BIT: Final = 0x40
+KNOWN_BITS: Final = 0x7F
 
 
 class BatchHeader(NamedTuple):
@@ -26,6 +27,7 @@ class BatchHeader(NamedTuple):
         leader_epoch: Epoch of the leader that appended the batch. -1 if unknown (formats 0 and 1).
         max_timestamp: Newest timestamp of the records in milliseconds, or the append time if the broker
             sets the timestamps.
+        batches: Number of source batches. Above 1, this describes a span of tiny batches, which are merged later.
     """
 
     base_offset: int
@@ -39,6 +41,17 @@ class BatchHeader(NamedTuple):
     base_sequence: int
     leader_epoch: int = -1
     max_timestamp: int = -1
+    batches: int = 1
+
+
+def has_holes(batch: BatchHeader) -> bool:
+    """Return whether some offsets of a batch have no record."""
+    return batch.records <= batch.last_offset - batch.base_offset
+
+
+def has_records(batch: BatchHeader) -> bool:
+    """Return whether a batch has records of a producer."""
+    return batch.records > 0 and not batch.attributes & CONTROL_BIT
 
 
 class FailureReason(NamedTuple):

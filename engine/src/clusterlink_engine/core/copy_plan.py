@@ -15,6 +15,8 @@ from clusterlink_engine.core.batch_header import (
     TRANSACTIONAL_BIT,
     BatchHeader,
     FailureReason,
+    has_holes,
+    has_records,
 )
 from clusterlink_engine.model.states import MirrorError
 
@@ -41,8 +43,8 @@ class Copy:
 class Recode(NamedTuple):
     """Batch whose records must be re-encoded.
 
-    The reason is that it has holes, has timestamps of the broker, or starts before the first needed
-    offset.
+    The reason is that it has holes, has timestamps of the broker, starts before the first needed
+    offset, or is a span of several batches.
 
     Attributes:
         batch: Header of the source batch.
@@ -187,7 +189,7 @@ def unended(aborted: Iterable[tuple[int, int]], batches: Iterable[BatchHeader]) 
 
 def _is_visible(batch: BatchHeader, aborting: set[int]) -> bool:
     """Return whether a `read_committed` consumer sees records of a batch."""
-    if batch.attributes & CONTROL_BIT or not batch.records:
+    if not has_records(batch):
         return False
     return not (batch.attributes & TRANSACTIONAL_BIT and batch.producer_id in aborting)
 
@@ -196,7 +198,8 @@ def _is_whole(batch: BatchHeader, first: int) -> bool:
     """Return whether a broker accepts a batch from a client without changes. Brokers refuse batches with holes."""
     return (
         batch.base_offset == first
-        and batch.last_offset - batch.base_offset + 1 == batch.records
+        and batch.batches == 1
+        and not has_holes(batch)
         and not batch.attributes & TIMESTAMP_TYPE_BIT
     )
 

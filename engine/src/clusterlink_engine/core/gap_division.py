@@ -26,12 +26,20 @@ class GapDivision:
             parts += [part] if isinstance(part, Tombstones) else self._filled_in_bulk(part)
         return parts
 
+    def takes_fillers(self, holes: Gap) -> bool:
+        """Return whether `divide` would choose fillers for each gap in a range, so that the encoder can write them."""
+        return holes.end <= self.bulk_until and self._lost_tombstones.leaves_alone(holes)
+
+    def note_filler(self, offset: int) -> None:
+        """Register a filler. The holes inside a batch are found after the gaps behind it."""
+        self.last_filler = max(self.last_filler, offset)
+
     def _filled_in_bulk(self, gap: Gap) -> list[Gap | Filler]:
         if self._lost_tombstones.is_sought:
             return [gap]  # The gap waits, and is planned again later.
         end = min(gap.end, self.bulk_until)
         if end <= gap.first:
             return [gap]
-        self.last_filler = end - 1
+        self.note_filler(end - 1)
         filler = Filler(gap.first, end, gap.timestamp)
         return [filler] if end == gap.end else [filler, gap._replace(first=end)]

@@ -94,9 +94,16 @@ class LostTombstones:
 
     def check(self, gap: Gap) -> None:
         """Make a gap wait if it may contain a lost tombstone."""
-        if gap.is_hole and gap.since < self._lost_before and gap.end > self._searched_until:
+        if self._may_hide_tombstone(gap):
             self.is_sought = True
             self._oldest = min(self._oldest, gap.since)
+
+    def _may_hide_tombstone(self, gap: Gap) -> bool:
+        return gap.is_hole and gap.since < self._lost_before and gap.end > self._searched_until
+
+    def leaves_alone(self, holes: Gap) -> bool:
+        """Return whether no hole in a range would wait, or get a tombstone."""
+        return not (self.is_sought or self.needs_holes or self._may_hide_tombstone(holes) or self._assigned_in(holes))
 
     def release(self) -> None:
         """Release all waiting holes."""
@@ -136,6 +143,11 @@ class LostTombstones:
     def has_keys(self) -> bool:
         """Whether there are tombstones that have to be written, or may have to be."""
         return bool(self._assigned or self._waiting)
+
+    @property
+    def needs_holes(self) -> bool:
+        """Whether keys wait for the next holes."""
+        return bool(self._waiting)
 
     def add(self, keys: Iterable[bytes], until: int) -> None:
         """Write tombstones for these keys into the next holes below the offset `until`."""
@@ -185,11 +197,12 @@ class LostTombstones:
             if offset not in self._assigned:
                 self._assigned[offset] = self._waiting.popleft()
                 self._last = max(self._last, offset)
+        return self._pieces(gap, self._assigned_in(gap))
+
+    def _assigned_in(self, gap: Gap) -> list[int]:
         if gap.end - gap.first <= len(self._assigned):
-            offsets = [offset for offset in range(gap.first, gap.end) if offset in self._assigned]
-        else:
-            offsets = sorted(offset for offset in self._assigned if gap.first <= offset < gap.end)
-        return self._pieces(gap, offsets)
+            return [offset for offset in range(gap.first, gap.end) if offset in self._assigned]
+        return sorted(offset for offset in self._assigned if gap.first <= offset < gap.end)
 
     def _pieces(self, gap: Gap, offsets: Iterable[int]) -> list[Gap | Tombstones]:
         pieces: list[Gap | Tombstones] = []

@@ -250,6 +250,11 @@ class Partition:
         return self._log_start.is_seeding
 
     @property
+    def writes_fillers(self) -> bool:
+        """Whether the next batches can have fillers, for the start of the log or for the gaps of a compacted topic."""
+        return self.next_offset < max(self._log_start.fillers[1], self.gaps.bulk_until)
+
+    @property
     def is_overtaken(self) -> bool:
         """See LogStart."""
         return self._log_start.is_overtaken

@@ -5,7 +5,7 @@ It turns fetched batches into plan steps, and checks that they continue the log 
 
 from collections.abc import Iterable, Sequence
 
-from clusterlink_engine.core.batch_header import BatchHeader, FailureReason
+from clusterlink_engine.core.batch_header import BatchHeader, FailureReason, has_holes
 from clusterlink_engine.core.copy_plan import Gap, PlanStep, Recode, read
 from clusterlink_engine.core.failures import marker_displaced
 from clusterlink_engine.core.memory import NO_EPOCH, Epochs, StoreRequest
@@ -163,6 +163,6 @@ def _behind_gap(step: PlanStep, log_end: int) -> list[PlanStep] | None:
     """Return the part of a step after a log end. Return None if the offset before the log end has a record."""
     if isinstance(step, Gap):
         return [step._replace(first=log_end)] if step.end > log_end else []
-    if isinstance(step, Recode) and step.batch.records <= step.batch.last_offset - step.batch.base_offset:
+    if isinstance(step, Recode) and has_holes(step.batch):
         return [step]  # Its holes are known only after decoding. See `Partition.tail_decoded`.
     return None

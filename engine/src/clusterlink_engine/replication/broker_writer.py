@@ -52,6 +52,17 @@ class ReadyQueue:
             self._wake.set()
         self._ready[cursor] = None
 
+    def has(self, cursor: Cursor) -> bool:
+        """Return whether a cursor waits for its turn."""
+        return cursor in self._ready
+
+    async def next(self) -> Cursor:
+        """Wait until a cursor is ready, then remove and return it."""
+        while not self._ready:
+            self._wake.clear()
+            await self._wake.wait()
+        return self._pop_ready()
+
     def _pop_ready(self) -> Cursor:
         """Remove and return the next ready cursor. At least one cursor must be ready."""
         return self._ready.popitem(last=False)[0]

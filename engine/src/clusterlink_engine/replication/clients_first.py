@@ -1,7 +1,7 @@
 """Throttle the backlogs that are written to one broker, so that its other clients come first.
 
 Backlogs wait before they are fetched, not before they are written. So they hold no memory that live traffic needs.
-The rules are in `core.backlog_rate` and `core.backlog_turns`.
+Only fillers wait before they are written. The rules are in `core.backlog_rate` and `core.backlog_turns`.
 """
 
 import asyncio
@@ -57,11 +57,12 @@ class ClientsFirst:
         self._budgets: dict[float, float] = {}  # Time at which a backlog last had each. Links share a broker.
         self._looks: deque[float] = deque(maxlen=_LOOKS)
         self._round_trip = 0.0
+        self._fillers_at = -inf  # Time at which the rate allows more fillers.
+        self._paced: dict[object, float] = {}  # The same, as each partition last saw it.
 
     def allowance(self, partition: object, lag: int, most: int, budget: float, now: float) -> int:
         """Return how many bytes of a backlog may be fetched now, or 0. See `BacklogTurns.allowance` and `BacklogRate`."""
-        self._backlog_at, self._budgets[budget] = now, now
-        self._has_backlog.set()
+        self._note_backlog(budget, now)
         if self.rate.limit == inf:
             self.turns.forget(partition)
             return most
@@ -69,6 +70,23 @@ class ClientsFirst:
         if self.turns.is_used_up:
             self._used_up_at = now
         return allowed
+
+    def pace(self, partition: object, size: int, budget: float, now: float) -> float:
+        """Register that fillers with this weight in bytes are being written. Return the earliest time for further ones."""
+        self._note_backlog(budget, now)
+        if self.rate.limit == inf:
+            return now
+        self._fillers_at = self._paced[partition] = max(self._fillers_at, now) + size / self.rate.limit
+        return self._fillers_at
+
+    def _note_backlog(self, budget: float, now: float) -> None:
+        self._backlog_at, self._budgets[budget] = now, now
+        self._has_backlog.set()
+
+    def forget(self, partition: object) -> None:
+        """Forget a partition that is not written to this broker any more."""
+        self.turns.forget(partition)
+        self._paced.pop(partition, None)
 
     def responded(self, sent_at: float, previous_at: float, now: float, size: int) -> None:
         """Register the response to a write. `previous_at` is the time of the response before it on its connection.
@@ -81,7 +99,8 @@ class ClientsFirst:
     def slows(self, partition: object) -> bool:
         """Return whether the backlog of a partition is being slowed down, and does not wait for another reason."""
         since = monotonic() - _SLOWED_SECONDS
-        return self._used_up_at >= since and self.turns.has_asked(partition, since)
+        is_paced = self._paced.get(partition, -inf) >= since
+        return is_paced or (self._used_up_at >= since and self.turns.has_asked(partition, since))
 
     async def run(self) -> None:
         """Find out whether other clients write to the broker, whenever there is a backlog. Run until cancelled."""

@@ -20,13 +20,13 @@ from clusterlink_engine.core import failures
 from clusterlink_engine.core.batch_header import CONTROL_BIT, TIMESTAMP_TYPE_BIT
 from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.replication.cursor import Cursor
-from clusterlink_engine.replication.write_queue import FILLER_KEY
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.protocol.fetch import FetchedPartition
 from clusterlink_engine.wire.records import batch, old_formats
 from clusterlink_engine.wire.records.contents import Record, records_of
+from clusterlink_engine.wire.records.record import FILLER_KEY
 
 log = logging.getLogger(__name__)
 

@@ -4,6 +4,7 @@ It carries out the decisions of the core. The state of the fetches is in `FetchS
 `WriteState`. Each loop takes its work from one of them, and reports the result to the cursor:
 
 * The source calls `fetched` through `intake`, which splits its responses. The batches are planned and queued.
+* The encoder replaces batches in `write.queue`, and calls `queue_changed`.
 * The sink takes `write.next_batch`, and calls `acknowledged` for each response.
 * The gap writer takes `write.next_gap`, and calls `filled` with the log end that proves it.
 * After any doubt, the prober reads the mirror's log and calls `probed`. Then everything starts again
@@ -12,12 +13,12 @@ It carries out the decisions of the core. The state of the fetches is in `FetchS
 
 import asyncio
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from time import monotonic
 
-from clusterlink_engine.aio import Turns, wait_for
+from clusterlink_engine.aio import wait_for
 from clusterlink_engine.core.batch_header import FailureReason
-from clusterlink_engine.core.copy_plan import Filler, Gap, PlanStep
+from clusterlink_engine.core.copy_plan import Filler, Gap
 from clusterlink_engine.core.events import Fetched, LogState, PartitionStep, Probe, ProbeResult, Producer
 from clusterlink_engine.core.memory import Memory
 from clusterlink_engine.core.partition import Partition
@@ -27,14 +28,15 @@ from clusterlink_engine.replication.enqueue import enqueue
 from clusterlink_engine.replication.fetch_state import FetchState
 from clusterlink_engine.replication.lease import WriteGrant
 from clusterlink_engine.replication.memory_budget import Frame
+from clusterlink_engine.replication.merging import Merging
 from clusterlink_engine.replication.probe_schedule import ProbeSchedule
 from clusterlink_engine.replication.roles import LogReader, Watcher
 from clusterlink_engine.replication.write_state import WriteState
 from clusterlink_engine.retries import Trouble
-from clusterlink_engine.wire.error_codes import Code, name_of
+from clusterlink_engine.wire.error_codes import name_of
 from clusterlink_engine.wire.protocol.produce import Acknowledgement
-from clusterlink_engine.wire.records.batch import Batch, TornBatchError
-from clusterlink_engine.wire.records.splitting import Splitter
+from clusterlink_engine.wire.records.batch import Batch
+from clusterlink_engine.wire.records.splitting import Splitter, cut_compiled
 
 log = logging.getLogger(__name__)
 
@@ -89,14 +91,22 @@ class Cursor:
             grant: Right to write to the partition's shard.
             watcher: Callbacks for failures, warnings and state to store.
             splitter: Function that splits fetched records into batches.
-            merges: Whether to merge tiny batches that are fetched together.
+            merges: Whether to merge small batches.
         """
+        merging = Merging(is_wanted=merges, is_compiled=splitter is cut_compiled)
         self.core = core
         self.topic, self.topic_id, self.index = topic, topic_id, index
         self.source_topic, self.source_topic_id = source_topic, source_topic_id
         self.fetch: FetchState[Cursor] = FetchState(self, topic, f"{source_topic}-{index}", splitter)
         self.write: WriteState[Cursor] = WriteState(
-            self, core, topic=topic, topic_id=topic_id, index=index, producer_id=producer_id, grant=grant, merges=merges
+            self,
+            core,
+            topic=topic,
+            topic_id=topic_id,
+            index=index,
+            producer_id=producer_id,
+            grant=grant,
+            merging=merging,
         )
         self.prober: LogReader[Cursor] | None = None
         self.probe = ProbeSchedule(core.first_probe, self.write.backoff)
@@ -110,9 +120,6 @@ class Cursor:
         self._watcher = watcher
         self._retains = False
         self._drained = asyncio.Event()
-        # Whether batches of the last fetch are still being queued. Nothing is fetched meanwhile, because large
-        # batches are encoded in a thread, and later batches would be queued before them.
-        self._planning = False
         self._troubles: dict[str, Trouble] = {}
 
     def __repr__(self) -> str:
@@ -126,8 +133,10 @@ class Cursor:
     def may_fetch(self, now: float) -> bool:
         """Return whether the partition can be fetched, apart from the memory limit."""
         core = self.core
-        if not core.may_fetch or self._planning or self.write.is_stopping or now < self.fetch.retry.not_before:
+        if not core.may_fetch or self.write.is_stopping or now < self.fetch.retry.not_before:
             return False
+        if core.lost_tombstones.needs_holes and self.write.queue.has_unencoded:
+            return False  # Keys must get the earliest holes, and only the encoder finds those inside a batch.
         return not self.write.queue or not core.must_wait(self.write.queue.end)
 
     @property
@@ -152,39 +161,32 @@ class Cursor:
 
     # The source's side.
 
-    async def fetched(self, event: Fetched, batches: list[Batch], frame: Frame, turns: Turns) -> None:
-        """Plan and queue batches from a fetch at the core's fetch offset. The next fetch starts after this returns."""
-        core, part = self.core, self.write.part_of(frame)
+    def fetched(self, event: Fetched, batches: list[Batch], frame: Frame) -> None:
+        """Plan and queue batches from a fetch at the core's fetch offset."""
+        core, write = self.core, self.write
         step = core.fetched(event)
         self.fetch.responded(core, event.high_watermark, event.now)
-        plan: Sequence[PlanStep] = ()
         if step is not None:
-            plan = step.plan
             self._follow_up(step)
-        self._planning = True
-        try:
             by_offset = {batch.header.base_offset: batch for batch in batches}
-            step = await enqueue(
-                plan, by_offset, part, queue=self.write.queue, core=core, offer=self.write.offer, turns=turns
-            )
-            self._carry_out(step)
-        except TornBatchError as error:
-            log.error("%s-%d: the source sent damaged records: %s", self.source_topic, self.index, error)
-            self._carry_out(core.refetch())
-            self.fetch.failed(Code.CORRUPT_MESSAGE)
-        except BaseException:
-            # The fetch loop was stopped. Fetch again, because some of the batches are not in the queue.
-            # The core has moved its fetch offset past the whole plan, so they would be skipped.
-            self._carry_out(core.refetch())
-            raise
-        finally:
-            self._planning = False
-            self.fetch.changed()
-        if core.lost_tombstones.is_sought:
-            self._watcher.holes_wait(self)
+            part = write.part_of(frame)
+            enqueue(step.plan, by_offset, part, queue=write.queue, core=core, is_mergeable=write.is_mergeable)
+        if self.on_end is not None:
+            self.on_end(self)
         if core.failure is None:
             self.settled.set()
+        self.queue_changed()
+
+    def queue_changed(self) -> None:
+        """Notify the loops after batches were queued or encoded."""
+        self.fetch.changed()
+        if self.core.lost_tombstones.is_sought:
+            self._watcher.holes_wait(self)
         self.write.offer()
+
+    def tail_decoded(self, first_record: int) -> None:
+        """See `Partition.tail_decoded`."""
+        self._carry_out(self.core.tail_decoded(first_record))
 
     def store_recent_batches(self) -> None:
         """Store the last batches of the source's producers, if they have changed."""
@@ -212,7 +214,9 @@ class Cursor:
             self.continue_sealing()
         else:
             detail = f"{name_of(code)}, {printable(response.message)}" if response.message else name_of(code)
-            self._carry_out(self.core.acknowledged(self.write.refused(code, detail), response.base_offset, detail))
+            self._carry_out(
+                self.core.acknowledged(self.write.refused(sent, code, detail), response.base_offset, detail)
+            )
         self.write.offer()
         self._probe_if_it_can()
         self._check_drained()
@@ -260,7 +264,6 @@ class Cursor:
         self.core.write_limit = offset
         postponed = self.write.queue.postponed_end
         if postponed is not None and not self.core.must_wait(postponed):
-            self.write.merging.keep_separate(postponed)
             self._carry_out(self.core.refetch(later=False))
         self.fetch.changed()
         self.write.offer()
@@ -297,7 +300,7 @@ class Cursor:
             return
         for piece in step.plan:
             if isinstance(piece, Filler | Gap):  # Only fetches plan other items, and `fetched` adds them.
-                self.write.queue.add_gap(piece)
+                self.write.queue.add(piece)
         self._follow_up(step)
         if step.plan:
             self.write.offer()
@@ -409,7 +412,7 @@ class Cursor:
         if not self.core.may_seal or self.sealing.is_done or self.write.queue:
             return
         if (seal := self.sealing.advance(self.core)) is not None:
-            self.write.queue.add_gap(seal)
+            self.write.queue.add(seal)
             self.write.offer()
         elif self.sealing.is_done:
             self._watcher.sealed(self)

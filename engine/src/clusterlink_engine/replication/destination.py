@@ -162,7 +162,13 @@ class Destination:
         def make() -> Sink:
             timeout = self._settings.request_timeout_ms / 1000
             return Sink(
-                self.cluster, node, timeout, self.watch.refresh_soon, self._settings.produce_connections, self._is_own
+                self.cluster,
+                node,
+                timeout,
+                self.watch.refresh_soon,
+                self._settings.produce_connections,
+                self._is_own,
+                self._settings.seed_connections,
             )
 
         return self._sinks.get(node, make)

@@ -2,27 +2,27 @@
 
 from collections.abc import Callable, Iterable, Mapping
 
-from clusterlink_engine.aio import Turns
-from clusterlink_engine.core.copy_plan import Copy, Gap, PlanStep, Recode
-from clusterlink_engine.core.events import PartitionStep
+from clusterlink_engine.core.batch_header import BatchHeader, has_holes
+from clusterlink_engine.core.copy_plan import Copy, PlanStep, Recode
 from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.replication.memory_budget import Part
-from clusterlink_engine.replication.recoding import recode
-from clusterlink_engine.replication.write_queue import WriteQueue
+from clusterlink_engine.replication.write_queue import MERGEABLE, READY, UNENCODED, Postponed, Waiting, WriteQueue
 from clusterlink_engine.wire.records.batch import Batch
 
+# A postponed batch with more offsets is released in halves if it has holes, because it can be the whole tail of a log.
+_MAX_PORTION = 1000
 
-async def enqueue(
+
+def enqueue(
     plan: Iterable[PlanStep],
     batches: Mapping[int, Batch],
     part: Part,
     *,
     queue: WriteQueue,
     core: Partition,
-    offer: Callable[[], None],
-    turns: Turns,
-) -> PartitionStep | None:
-    """Add the items of a plan to a queue, in order. Stop if the queue is discarded, because the plan is outdated then.
+    is_mergeable: Callable[[BatchHeader], bool],
+) -> None:
+    """Add the items of a plan to a queue, in order.
 
     Args:
         plan: Plan of the core for the batches.
@@ -30,52 +30,37 @@ async def enqueue(
         part: Part of the frame that holds the batches.
         queue: Write queue of the partition.
         core: State machine of the partition.
-        offer: Called when re-encoded batches are in the queue, because the others may take long.
-        turns: Share of the event loop for re-encoding.
-
-    Returns:
-        PartitionStep of the core if a re-encoded batch shows that the partition cannot continue. Otherwise None.
-
-    Raises:
-        TornBatchError: A batch is damaged. The items before it are in the queue.
+        is_mergeable: Function that returns whether a batch is worth merging if it has to wait.
     """
-    drops = queue.drops
     for item in plan:
         if isinstance(item, Copy):
             if core.must_wait(item.end):
-                queue.postpone(item.end)
+                queue.add(Postponed(item.end, item.end, item.end))
             else:
                 part.retain(item.batch.size)
-                queue.add(batches[item.batch.base_offset], part)
+                stage = MERGEABLE if is_mergeable(item.batch) else READY
+                queue.add(Waiting(batches[item.batch.base_offset], part, stage))
         elif isinstance(item, Recode):
-            runs = await recode(batches[item.batch.base_offset], item.first, part)
-            await turns.share()
-            if queue.drops != drops:
-                return None
-            if item.first < core.log_end:
-                step = core.tail_decoded(runs[0].header.base_offset if runs else item.end)
-                if step is not None:
-                    return step
-            if core.must_wait(item.end):
-                queue.postpone(item.end)
-            else:
-                _add_runs(queue, runs, part.retain_copies([run.header.size for run in runs]), item, core)
-                offer()
+            _add_unencoded(queue, item, Waiting(batches[item.batch.base_offset], part, UNENCODED), part, core)
         else:
-            queue.add_gap(item, core.write_limit)
-    return None
+            queue.add(item, core.write_limit)
 
 
-def _add_runs(queue: WriteQueue, runs: Iterable[Batch], part: Part, item: Recode, core: Partition) -> None:
-    """Add the batches that replace a re-encoded batch to the queue, with the gaps between them."""
-    position, timestamp = max(item.first, core.log_end), item.batch.max_timestamp
-    for run in runs:
-        _add_hole(queue, position, run.header.base_offset, timestamp, core)
-        queue.add(run, part)
-        position = run.header.last_offset + 1
-    _add_hole(queue, position, item.end, timestamp, core)
+def _add_unencoded(queue: WriteQueue, item: Recode, waiting: Waiting, part: Part, core: Partition) -> None:
+    """Add as much of a batch as the write limit allows, and postpone the rest.
 
-
-def _add_hole(queue: WriteQueue, first: int, end: int, timestamp: int, core: Partition) -> None:
-    if first < end:
-        queue.add_gaps(core.gaps.divide(Gap(first, end, timestamp, is_hole=True, since=timestamp)))
+    A batch with holes is cut at the limit. Seeding waits for the removal of the last filler below the limit, so no filler
+    may be written later.
+    """
+    end, is_divisible = item.end, has_holes(item.batch)
+    if core.write_limit is not None and core.must_wait(end):
+        end = max(core.write_limit, core.log_end, item.first) if is_divisible else item.first
+    if end > item.first:
+        part.retain(item.batch.size)
+        waiting.first, waiting.end = item.first, end
+        queue.add(waiting)
+    if end < item.end:
+        is_long = is_divisible and item.end - end > _MAX_PORTION
+        queue.add(
+            Postponed(item.end, (end + item.end) // 2 if is_long else item.end, end + 1 if is_divisible else item.end)
+        )

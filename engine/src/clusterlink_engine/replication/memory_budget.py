@@ -50,7 +50,7 @@ class Budget:
     Attributes:
         limit: Maximum size of the frames in bytes.
         used: Size of the frames that are held now, in bytes.
-        turn: Lock for work that needs much more memory than its frame. See Part.
+        turn: Lock for work that needs much more memory than its frame, such as encoding.
         search_turn: Lock that allows only one search for deleted keys to read logs.
         frames: Pool of the buffers for received frames.
     """
@@ -83,6 +83,12 @@ class Budget:
     async def wait(self) -> None:
         """Wait until memory is free."""
         await self._room.wait()
+
+    def allocate(self, size: int) -> memoryview:
+        """Return working memory from the pool. A `Frame` counts it, and gives it back."""
+        buffer = self.frames.allocate(size)
+        self.frames.end_receiving(buffer)
+        return memoryview(buffer)[:size]
 
     def reserve(self, amount: int) -> None:
         """Add to the used memory."""
@@ -119,7 +125,7 @@ class Frame:
 
     @property
     def turn(self) -> asyncio.Lock:
-        """See Part."""
+        """See Budget."""
         return self.budget.turn
 
     def part(self, partition: BufferUsage, broker: BufferUsage | None) -> "Part":
@@ -172,16 +178,11 @@ class Frame:
 
 
 class Part:
-    """Batches of one partition in a frame. They hold the frame until the last batch is released.
+    """Batches of one partition in a frame. They hold the frame until the last batch is released."""
 
-    Attributes:
-        turn: Lock for work that needs much more memory than the frame, such as re-encoding.
-    """
-
-    __slots__ = ("_batches", "_beside", "_broker", "_frame", "_partition", "turn")
+    __slots__ = ("_batches", "_beside", "_broker", "_frame", "_partition")
 
     def __init__(self, frame: Frame, partition: BufferUsage, broker: BufferUsage | None) -> None:
-        self.turn = frame.turn
         self._frame = frame
         self._partition = partition
         self._broker = broker

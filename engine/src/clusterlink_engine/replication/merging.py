@@ -1,52 +1,65 @@
-"""Decide when tiny batches of a partition are merged into larger ones."""
+"""Decide which batches of a partition are worth merging, and how large a merged batch may be."""
 
-# Seconds without merging after the mirror's cluster refused a merged batch, for example because the batch
-# is larger than a segment. Each retry can cost one refused batch.
+from typing import Final
+
+from clusterlink_engine.core.batch_header import KNOWN_BITS, BatchHeader
+from clusterlink_engine.core.send_window import WINDOW
+from clusterlink_engine.wire.records.batch import CODEC_BITS
+
+MAX_BYTES: Final = 1_000_000
+"""Largest merged batch. It fits into the default fetch of a consumer, and into the smallest segment of Kafka 4."""
+
+# Size after the mirror's cluster has refused a larger merged batch, for example because its segments are smaller.
+_CAUTIOUS_BYTES: Final = 64 * 1024
+
+# Seconds for which a refusal counts. Each retry can cost two refused batches.
 RETRY_SECONDS = 600.0
+
+# CPU seconds that a batch costs the engine and the brokers, whatever its size.
+_BATCH_SECONDS: Final = 200e-6
+
+# CPU seconds of the encoder for an uncompressed byte, by codec, and what its Python form adds for a record.
+_BYTE_SECONDS: Final = (5e-9, 20e-9, 5e-9, 5e-9, 10e-9)
+_PYTHON_RECORD_SECONDS: Final = 3e-6
+
+# Only the encoder measures the expansion. So an unusually high value must not end the merging for good.
+_USUAL_EXPANSION: Final = 3.0
+_MAX_EXPANSION: Final = 12.0
 
 
 class Merging:
-    """Decision whether batches are merged, and whether a refused batch was a merged one."""
+    """Merging of the batches of one partition. All times are in seconds, and use the same clock.
 
-    def __init__(self, *, is_wanted: bool) -> None:
-        self._is_wanted = is_wanted
-        self._not_before = 0.0
-        self._merged_until = 0  # Batches below this offset may be merged ones.
-        self._separate_until = 0
+    Attributes:
+        topic_bytes: `max.message.bytes` of the source topic. Set by the replicator.
+        expansion: Factor by which its batches last grew when they were decompressed. Set by the encoder.
+    """
 
-    def is_on(self, now: float) -> bool:
-        """Return whether batches that are fetched now are merged.
+    def __init__(self, *, is_wanted: bool, is_compiled: bool = True) -> None:
+        self.topic_bytes = MAX_BYTES
+        self.expansion = _USUAL_EXPANSION
+        self._wanted_bytes = MAX_BYTES if is_wanted else 0
+        self._record_seconds = 0.0 if is_compiled else _PYTHON_RECORD_SECONDS
+        self._reduced_bytes = 0
+        self._reduced_until = 0.0
 
-        `now` is in seconds. All calls must use the same clock.
-        """
-        return self._is_wanted and now >= self._not_before
+    def max_bytes(self, now: float) -> int:
+        """Return the largest size of a merged batch. 0 means that nothing is merged."""
+        return min(self._reduced_bytes if now < self._reduced_until else self._wanted_bytes, self.topic_bytes)
 
-    def may_merge(self, first: int, now: float) -> bool:
-        """Return whether batches that are fetched now are merged. The first one starts at the offset `first`."""
-        return self.is_on(now) and first >= self._separate_until
+    def plain_bytes(self, batch: BatchHeader) -> int:
+        """Return the expected size of a batch without compression."""
+        return int(batch.size * self.expansion) if batch.attributes & CODEC_BITS else batch.size
 
-    def keep_separate(self, until: int) -> None:
-        """Do not merge batches below an offset, up to which they may be written.
-
-        With the source's newest batches, a merged batch would end above this offset each time it is fetched.
-        """
-        self._separate_until = until
-
-    def merged(self, until: int) -> None:
-        """Register that batches before an offset were merged."""
-        self._merged_until = until
-
-    def responded(self, now: float) -> None:
-        """Register that all batches that were fetched earlier have been written or discarded."""
-        if not self.is_on(now):
-            self._merged_until = 0
-
-    def pause_if_merged(self, log_end: int, now: float) -> bool:
-        """Stop merging for RETRY_SECONDS if the refused batch may be a merged one, and return whether that is so.
-
-        `log_end` is the mirror's log end, where the batch would have been appended.
-        """
-        if log_end >= self._merged_until:
+    def is_worthwhile(self, batch: BatchHeader, round_trip: float, now: float) -> bool:
+        """Return whether encoding a batch of a backlog takes less time than writing it on its own."""
+        size = min(self.plain_bytes(batch), int(batch.size * _MAX_EXPANSION))
+        if batch.attributes & ~KNOWN_BITS or 2 * size > self.max_bytes(now):
             return False
-        self._not_before = now + RETRY_SECONDS
-        return True
+        seconds = size * _BYTE_SECONDS[batch.attributes & CODEC_BITS] + batch.records * self._record_seconds
+        return seconds < _BATCH_SECONDS + round_trip / WINDOW
+
+    def reduce(self, size: int, now: float) -> None:
+        """Merge less or nothing for RETRY_SECONDS, because a merged batch of this size has failed."""
+        self._reduced_bytes = _CAUTIOUS_BYTES if min(size, self.max_bytes(now)) > _CAUTIOUS_BYTES else 0
+        self._reduced_until = now + RETRY_SECONDS

@@ -11,11 +11,15 @@ from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.model.applications import purge_delay_ms
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic, PartitionProgress, Phase
+from clusterlink_engine.model.numbers import whole_number
 from clusterlink_engine.model.properties import value_of
+from clusterlink_engine.model.setting_limits import MAX_BYTES
 from clusterlink_engine.model.states import MirrorWarning
+from clusterlink_engine.replication import merging
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.deleted_keys import DeletedKeys
 from clusterlink_engine.replication.destination import Destination
+from clusterlink_engine.replication.encoder import Encoder
 from clusterlink_engine.replication.fetch_sizes import FetchLimits
 from clusterlink_engine.replication.lease import WriteGrant
 from clusterlink_engine.replication.memory_budget import Budget
@@ -27,7 +31,7 @@ from clusterlink_engine.replication.source import Source
 from clusterlink_engine.replication.throttle import Throttle
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.metadata import Metadata
-from clusterlink_engine.wire.records.splitting import Splitter
+from clusterlink_engine.wire.records.splitting import Splitter, cut_compiled
 
 # Maximum wait for the responses to batches in flight. They usually take milliseconds, but an unavailable
 # broker must not delay a pause.
@@ -82,7 +86,7 @@ class Replicator:
             on_metadata: Called with the source cluster's metadata each time they were read.
             watcher: Callbacks of the cursors.
             splitter: Function that splits fetched records into batches.
-            merges: Whether to merge tiny batches.
+            merges: Whether to merge small batches.
         """
         self.cluster = cluster
         max_age = value_of(link.config, "metadata.max.age.ms") / 1000
@@ -107,6 +111,7 @@ class Replicator:
         )
         self._splitter = splitter
         self._merges = merges
+        self._encoder = Encoder(budget, cluster.turns, compiled=splitter is cut_compiled)
         self._limits = FetchLimits.of(link.config)
         self._deleted_keys = DeletedKeys(cluster, destination.cluster, throttle, budget.search_turn)
         self._searched: set[Cursor] = set()
@@ -126,7 +131,8 @@ class Replicator:
         return self._destination.watch
 
     def start(self) -> None:
-        """Start to read metadata."""
+        """Start to read metadata, and to encode."""
+        self._tasks.start("encoding batches", self._encoder.run())
         self._tasks.start(f"reading metadata of the {self.cluster.side} cluster", self.watch.run())
         self._tasks.start("checking idle partitions", SecondOpinion(self.watch, self._all).run())
 
@@ -164,6 +170,7 @@ class Replicator:
                 merges=self._merges,
             )
             self._cursors.setdefault(mirror.name, {})[index] = cursor
+            cursor.write.encoder, cursor.write.throttle = self._encoder, self._throttle
             self._destination.add(cursor)
             progress = self._progress(mirror.name, mirror.topic_id, index)
             if MirrorWarning.DELETED_KEYS_MAY_REMAIN in progress.warnings:
@@ -174,6 +181,7 @@ class Replicator:
             self.watch.watch(mirror.source_topic)
         for cursor in self.cursors(mirror.name):
             cursor.retain(by_itself=bool(mirror.own_retention))
+            cursor.write.merging.topic_bytes = max(whole_number(mirror.desired.get(MAX_BYTES), merging.MAX_BYTES), 0)
 
     def set_awaited(self, topic: str, *, is_awaited: bool) -> None:
         """Set whether clients wait for the records of a mirror topic."""
@@ -262,6 +270,7 @@ class Replicator:
         self._move(cursor, -1)
         await cursor.drain(timeout)
         self._move(cursor, -1)  # New metadata may have assigned the cursor again in the meantime.
+        self._encoder.remove(cursor)
         self._destination.remove(cursor)
         self.watch.unwatch(cursor.source_topic)
         cursors = self._cursors[cursor.topic]

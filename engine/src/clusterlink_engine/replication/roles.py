@@ -45,8 +45,13 @@ class BatchWriter(Writer[Served], Protocol[Served]):
 
     node: int
     usage: BufferUsage
+    seed_usage: BufferUsage
     clients: ClientsFirst
     on_moved: Callable[[], None]
+
+    @property
+    def round_trip(self) -> float:
+        """Shortest time of a write in seconds. 0 if it is unknown."""
 
 
 class LogReader(Protocol[Served]):

@@ -1,19 +1,15 @@
 """Queue of the batches and gaps that wait to be written to one partition, in the order of their offsets."""
 
 from collections import deque
-from collections.abc import Iterable
-from typing import NamedTuple
+from collections.abc import Iterable, Iterator
+from itertools import islice
+from typing import Final, NamedTuple
 
 from clusterlink_engine.core.copy_plan import Filler, Gap, Tombstones
+from clusterlink_engine.core.send_window import WINDOW
 from clusterlink_engine.replication.memory_budget import Part
 from clusterlink_engine.wire.records import record
 from clusterlink_engine.wire.records.batch import Batch
-
-FILLER_KEY = bytes.fromhex("c1a5f0d2e37b4986a0c4d85e1f92b763")
-"""Key of filler records. It was chosen at random, so that it differs from the keys of all applications.
-
-Fillers are temporary, because the engine or the broker's cleaner deletes them.
-"""
 
 # Maximum number of records in a filler batch. Larger batches need more time and memory in the broker.
 _FILLER_RECORDS = 100_000
@@ -21,23 +17,39 @@ _FILLER_RECORDS = 100_000
 # Up to this size, the overhead of a request costs a broker more than appending the batch.
 _SMALL_BATCH_BYTES = 16 * 1024
 
+# Stages of a batch. They are plain numbers, because compiled code compares them for each batch.
+READY: Final = 0
+MERGED: Final = 1  # Ready too, but the source's own batches may be accepted if it is refused.
+MERGEABLE: Final = 2  # It is sent unchanged, unless the encoder takes it first.
+UNENCODED: Final = 3  # It cannot be sent.
+
+_UNCLAIMED: Final = -1
+
 
 class Waiting:
-    """Batch that waits to be sent.
+    """Batch that waits to be encoded or sent.
 
     Attributes:
         part: Holder of its bytes, or None if the batch has its own buffer.
-        end: Offset after the batch.
         fillers: Number of its records that are fillers.
+        first: First offset. Of an unencoded batch, only a range may be needed.
+        end: Offset after the last one.
     """
 
-    __slots__ = ("batch", "end", "fillers", "part")
+    __slots__ = ("batch", "end", "fillers", "first", "part", "stage")
 
-    def __init__(self, batch: Batch, part: Part | None, fillers: int = 0) -> None:
+    def __init__(self, batch: Batch, part: Part | None, stage: int = READY, fillers: int = 0) -> None:
         self.batch = batch
-        self.fillers = fillers
         self.part = part
+        self.stage = stage
+        self.fillers = fillers
+        self.first: int = batch.header.base_offset
         self.end: int = batch.header.last_offset + 1
+
+    @property
+    def is_for_encoder(self) -> bool:
+        """Whether the batch must or may be encoded."""
+        return self.stage >= MERGEABLE
 
 
 class Postponed(NamedTuple):
@@ -45,9 +57,16 @@ class Postponed(NamedTuple):
 
     Attributes:
         end: Offset after the records.
+        portion_end: Offset after the part of them that should be written next.
+        min_end: Offset after the smallest part that can be written.
     """
 
     end: int
+    portion_end: int
+    min_end: int
+
+
+Piece = Waiting | Filler | Gap | Postponed
 
 
 class WriteQueue:
@@ -59,7 +78,8 @@ class WriteQueue:
 
     def __init__(self) -> None:
         self.drops = 0
-        self._waiting: deque[Waiting | Filler | Gap | Postponed] = deque()
+        self._waiting: deque[Piece] = deque()
+        self._claimed = _UNCLAIMED  # Offset from which items are being encoded.
 
     def __len__(self) -> int:
         """Return the number of batches and gaps."""
@@ -73,15 +93,18 @@ class WriteQueue:
     @property
     def next_end(self) -> int:
         """Offset after the next batch or gap. The queue must not be empty."""
-        return self._waiting[0].end
+        piece = self._waiting[0]
+        return piece.portion_end if isinstance(piece, Postponed) else piece.end
 
     @property
     def next_batch_end(self) -> int | None:
-        """Offset after the next batch. None if the queue is empty, or something else is next."""
+        """Offset after the next batch. None if no batch is next, or if it waits for the encoder."""
         piece = self._waiting[0] if self._waiting else None
         if isinstance(piece, Waiting):
-            return piece.end
-        return min(piece.first + _FILLER_RECORDS, piece.end) if isinstance(piece, Filler) else None
+            return piece.end if piece.stage != UNENCODED and piece.first != self._claimed else None
+        if isinstance(piece, Filler) and piece.first != self._claimed:
+            return min(piece.first + _FILLER_RECORDS, piece.end)
+        return None
 
     @property
     def next_gap_end(self) -> int | None:
@@ -107,36 +130,57 @@ class WriteQueue:
 
     @property
     def postponed_end(self) -> int | None:
-        """Offset after the postponed records, which are always the last item. None if there are none."""
+        """`min_end` of the postponed records, which are always the last item. None if there are none."""
         piece = self._waiting[-1] if self._waiting else None
-        return piece.end if isinstance(piece, Postponed) else None
+        return piece.min_end if isinstance(piece, Postponed) else None
 
-    def postpone(self, end: int) -> None:
-        """Add records that may not be written yet. They end at the offset `end` (exclusive)."""
-        self._waiting.append(Postponed(end))
+    @property
+    def has_unencoded(self) -> bool:
+        """Whether any batch still has to be encoded."""
+        return any(isinstance(piece, Waiting) and piece.stage == UNENCODED for piece in self._waiting)
 
-    def add(self, batch: Batch, part: Part | None = None) -> None:
-        """Add a batch. `part` holds its bytes, or is None if the batch has its own buffer."""
-        self._waiting.append(Waiting(batch, part))
-
-    def add_gap(self, piece: Gap | Filler | Tombstones, write_limit: int | None = None) -> None:
-        """Add a gap. If the last item is a gap of the same type, extend it.
+    def add(self, piece: Piece | Tombstones, write_limit: int | None = None) -> None:
+        """Add an item. If the last item is a gap of the same type, extend it.
 
         A gap that starts at the offset `write_limit` must wait, and what is before it must not. So it stays separate.
         """
-        if isinstance(piece, Tombstones):
-            self.add(record.deletions(piece.first, piece.keys, max(piece.timestamp, 0)))
-            return
-        last = self._waiting[-1] if self._waiting else None
-        if not isinstance(last, Waiting) and type(last) is type(piece) and piece.first != write_limit:
-            self._waiting[-1] = piece._replace(first=last.first)
-        else:
-            self._waiting.append(piece)
+        _append(self._waiting, piece, write_limit)
 
-    def add_gaps(self, pieces: Iterable[Gap | Filler | Tombstones]) -> None:
-        """Add consecutive gaps."""
+    def next_to_encode(self, *, has_backlog: bool) -> int:
+        """Return the place of a batch for the encoder among the items that are sent next, or -1."""
+        if self._claimed == _UNCLAIMED:
+            for index in range(min(len(self._waiting), WINDOW)):
+                piece = self._waiting[index]
+                if isinstance(piece, Waiting) and (piece.is_for_encoder if has_backlog else piece.stage == UNENCODED):
+                    return index
+        return -1
+
+    def pieces(self, start: int) -> Iterator[Piece]:
+        """Return the items from a place on."""
+        return islice(self._waiting, start, None)
+
+    def claim(self, first: int) -> None:
+        """Send nothing from the item that begins at an offset, until `replace` or `drop` is called."""
+        self._claimed = first
+
+    def replace(self, end: int, pieces: Iterable[Piece | Tombstones], write_limit: int | None) -> None:
+        """Replace the claimed items up to the offset `end`, which may be inside an item."""
+        front: deque[Piece] = deque()
+        while self._waiting and self._waiting[0].end <= end:
+            old = self._waiting.popleft()
+            if old.end <= self._claimed:
+                front.append(old)
+            else:
+                _release(old)
         for piece in pieces:
-            self.add_gap(piece)
+            _append(front, piece, write_limit)
+        if self._waiting:
+            rest = self._waiting.popleft()
+            if isinstance(rest, Waiting) and rest.first < end:
+                rest.first, rest.stage = end, UNENCODED
+            _append(front, Filler(end, rest.end, rest.timestamp) if isinstance(rest, Filler) else rest, write_limit)
+        self._waiting.extendleft(reversed(front))
+        self._claimed = _UNCLAIMED
 
     def pop_batch(self) -> Waiting:
         """Remove and return the next batch. The next item must be a batch or a filler."""
@@ -145,7 +189,9 @@ class WriteQueue:
             count = min(piece.end - piece.first, _FILLER_RECORDS)
             if piece.first + count < piece.end:
                 self._waiting.appendleft(Filler(piece.first + count, piece.end, piece.timestamp))
-            return Waiting(record.tombstones(piece.first, count, FILLER_KEY, piece.timestamp), None, count)
+            return Waiting(
+                record.tombstones(piece.first, count, record.FILLER_KEY, piece.timestamp), None, READY, count
+            )
         assert isinstance(piece, Waiting)  # noqa: S101 - the caller looked at `next_batch_end`
         return piece
 
@@ -161,7 +207,31 @@ class WriteQueue:
     def drop(self) -> None:
         """Discard the whole queue."""
         self.drops += 1
+        self._claimed = _UNCLAIMED
         for piece in self._waiting:
-            if isinstance(piece, Waiting) and piece.part is not None:
-                piece.part.release()
+            _release(piece)
         self._waiting.clear()
+
+
+def _append(pieces: deque[Piece], piece: Piece | Tombstones, write_limit: int | None) -> None:
+    if isinstance(piece, Waiting):
+        pieces.append(piece)
+        return
+    last = pieces[-1] if pieces else None
+    if isinstance(piece, Tombstones):
+        pieces.append(Waiting(record.deletions(piece.first, piece.keys, max(piece.timestamp, 0)), None))
+    elif isinstance(piece, Gap | Filler) and type(last) is type(piece) and piece.first != write_limit:
+        pieces[-1] = piece._replace(first=last.first)
+    else:
+        if isinstance(piece, Gap) and isinstance(last, Waiting) and last.stage == MERGEABLE and _is_alone(pieces):
+            last.stage = READY  # This spares the encoder a look at each transaction.
+        pieces.append(piece)
+
+
+def _is_alone(pieces: deque[Piece]) -> bool:
+    return len(pieces) == 1 or isinstance(pieces[-2], Gap)
+
+
+def _release(piece: Piece) -> None:
+    if isinstance(piece, Waiting) and piece.part is not None:
+        piece.part.release()

@@ -5,15 +5,18 @@ from collections import deque
 from time import monotonic
 from typing import Generic
 
+from clusterlink_engine.core.batch_header import BatchHeader
 from clusterlink_engine.core.copy_plan import Gap
 from clusterlink_engine.core.events import AppendError, LogState
 from clusterlink_engine.core.partition import Partition
+from clusterlink_engine.core.send_window import WINDOW
 from clusterlink_engine.replication.cursor_parts import Written
 from clusterlink_engine.replication.lease import WriteGrant
 from clusterlink_engine.replication.memory_budget import Budget, BufferUsage, Frame, Part
 from clusterlink_engine.replication.merging import Merging
 from clusterlink_engine.replication.roles import BatchWriter, C, Writer
-from clusterlink_engine.replication.write_queue import Waiting, WriteQueue
+from clusterlink_engine.replication.throttle import Throttle
+from clusterlink_engine.replication.write_queue import MERGED, Waiting, WriteQueue
 from clusterlink_engine.replication.write_refusal import WriteRefusal
 from clusterlink_engine.retries import Backoff
 from clusterlink_engine.wire.error_codes import append_error, is_moved
@@ -35,6 +38,8 @@ class WriteState(Generic[C]):
         grant: Right to write to the partition's shard.
         sink: Writer of batches. Set by the destination.
         gap_writer: Loop that fills gaps. Set by the destination.
+        encoder: Loop that encodes batches. Set by the replicator.
+        throttle: Throttle of the link. Set by the replicator.
         generation: Number that increases when all requests in flight are given up. Responses to
             requests of an older generation are ignored.
         refusal: Last refusal of a batch by the mirror's cluster.
@@ -51,16 +56,18 @@ class WriteState(Generic[C]):
         index: int,
         producer_id: int,
         grant: WriteGrant,
-        merges: bool,
+        merging: Merging,
     ) -> None:
         """Start without writers. See `Cursor` for the arguments."""
         self.producer_id = producer_id
         self.grant = grant
         self.sink: BatchWriter[C] | None = None
         self.gap_writer: Writer[C] | None = None
+        self.encoder: Writer[C] | None = None
+        self.throttle: Throttle | None = None
         self.generation = 0
         self.queue = WriteQueue()
-        self.merging = Merging(is_wanted=merges)
+        self.merging = merging
         self.written = Written()
         self.refusal = WriteRefusal()
         self.backoff = Backoff(0.05, 5.0, topic=topic, activity="writing to the mirror")
@@ -74,7 +81,13 @@ class WriteState(Generic[C]):
 
     def part_of(self, frame: Frame) -> Part:
         """Return the part of a frame that counts for this partition and its broker."""
-        return frame.part(self._usage, self.sink.usage if self.sink is not None else None)
+        return frame.part(self._usage, self._broker_usage)
+
+    @property
+    def _broker_usage(self) -> BufferUsage | None:
+        if self.sink is None:
+            return None
+        return self.sink.seed_usage if self._core.writes_fillers else self.sink.usage
 
     def has_read_ahead(self, size: int) -> bool:
         """Return whether several responses wait to be written or acknowledged, and take at least `size` bytes."""
@@ -82,8 +95,7 @@ class WriteState(Generic[C]):
 
     def has_room(self, budget: Budget) -> bool:
         """Return whether there is enough memory to fetch more records for this partition."""
-        sink = self.sink.usage if self.sink is not None else None
-        return len(self.queue) < _MAX_QUEUED_PIECES and budget.has_room_for(self._usage, sink)
+        return len(self.queue) < _MAX_QUEUED_PIECES and budget.has_room_for(self._usage, self._broker_usage)
 
     @property
     def may_send(self) -> bool:
@@ -126,8 +138,19 @@ class WriteState(Generic[C]):
             return (first + end + 1) // 2 if self._core.must_wait(first + 1) else None
         return end if self._core.must_wait(end) else None
 
+    def is_mergeable(self, batch: BatchHeader) -> bool:
+        """Return whether a fetched batch is worth merging if it has to wait."""
+        return self.merging.is_worthwhile(batch, self.sink.round_trip if self.sink is not None else 0.0, monotonic())
+
+    @property
+    def next_to_encode(self) -> int:
+        """Place in the queue at which the encoder has work, or -1. It merges only if more waits than can be in flight."""
+        return self.queue.next_to_encode(has_backlog=len(self.queue) + len(self._in_flight) > WINDOW)
+
     def offer(self) -> None:
-        """Notify the sink or the gap writer if the next batch or gap may be written."""
+        """Notify the loops that have work for this partition."""
+        if self.encoder is not None and self.next_to_encode >= 0:
+            self.encoder.ready(self._cursor)
         if self.sink is not None and self._has_batch_to_send:
             self.sink.ready(self._cursor)
         elif self.gap_writer is not None and self.may_fill:
@@ -142,6 +165,11 @@ class WriteState(Generic[C]):
         self._in_flight.append(waiting)
         self.written.attempts += 1
         return ProducePartition(self._topic, self._topic_id, self._index, batch.view)
+
+    @property
+    def last_fillers(self) -> int:
+        """Number of fillers in the batch that `next_batch` has just returned."""
+        return self._in_flight[-1].fillers
 
     def next_gap(self, most: int) -> tuple[Gap, int]:
         """Return at most `most` offsets of the next gap, and the epoch for its markers. Requires `may_fill`."""
@@ -170,22 +198,23 @@ class WriteState(Generic[C]):
         if self.refusal.code:
             self.refusal.clear()
 
-    def refused(self, code: int, detail: str) -> AppendError:
+    def refused(self, sent: Waiting, code: int, detail: str) -> AppendError:
         """Register the error of a batch, and return its meaning.
 
         A refused merged batch does not count as refused, because the batches of the source may still be accepted.
         """
         name, meaning, now = self._core.name, append_error(code), monotonic()
-        if self._core.log_state is LogState.COPYING:  # Otherwise an earlier batch caused the refusal.
-            self.refusal.note(code, now)
         log.info("%s: the broker refused a batch: %s", name, detail)
         self.failed(code, f"Produce to {name} ends with {detail}.")
-        was_on = self.merging.is_on(now)
-        if meaning is AppendError.REFUSED and self.merging.pause_if_merged(self._core.log_end, now):
-            if was_on:
-                log.info("%s: merging of batches is paused, because the broker refused a merged batch", name)
+        if self._core.log_state is not LogState.COPYING:
+            return meaning  # An earlier batch caused the refusal.
+        if meaning is AppendError.REFUSED and sent.stage == MERGED:
+            self.merging.reduce(sent.batch.header.size, now)
+            effect = "reduced" if self.merging.max_bytes(now) else "paused"
+            log.info("%s: merging of batches is %s, because the broker refused a merged batch", name, effect)
             self.refusal.code = 0
             return AppendError.NOT_NOW
+        self.refusal.note(code, now)
         return meaning
 
     def failed(self, code: int, cause: str) -> None:

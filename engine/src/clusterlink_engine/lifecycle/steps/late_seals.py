@@ -22,11 +22,11 @@ from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.printable import some_of
-from clusterlink_engine.replication.write_queue import FILLER_KEY
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.protocol.write_txn_markers import Marker
 from clusterlink_engine.wire.records.batch import TornBatchError
+from clusterlink_engine.wire.records.record import FILLER_KEY
 
 log = logging.getLogger(__name__)
 

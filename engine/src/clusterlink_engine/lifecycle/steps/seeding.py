@@ -55,13 +55,13 @@ from clusterlink_engine.model.seeding_settings import (
 )
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, differing, has_policy
 from clusterlink_engine.replication.status import PartitionStatus
-from clusterlink_engine.replication.write_queue import FILLER_KEY
 from clusterlink_engine.retries import Backoff, Delays, Trouble
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_engine.wire.metadata import PartitionInfo
 from clusterlink_engine.wire.records.batch import TornBatchError
+from clusterlink_engine.wire.records.record import FILLER_KEY
 
 log = logging.getLogger(__name__)
 

@@ -1,67 +1,9 @@
-/* Splits, verifies and merges the record bytes of a fetched partition in one pass, and patches batches for the link.
+/* Splits and verifies the record bytes of a fetched partition, finds spans of tiny batches, and patches batches for the link. */
 
-   batch.py and merging.py in this folder are the reference, and explain the rules. This file only does the same faster for the
-   usual cases. For anything else (damage, old formats, numbers that no producer writes) it returns None before it changes any
-   data, and the Python code takes over. The bytes may come from a hostile broker. So every length is compared with the remaining
-   size before it is used, and all arithmetic on numbers in the data is unsigned. */
-
-#define Py_LIMITED_API 0x030B0000 /* Python 3.11 is the first version with buffers in the stable ABI */
-#define PY_SSIZE_T_CLEAN
-#include <Python.h>
-
-#include <stdint.h>
-#include <string.h>
+#include "_native.h"
 
 /* Larger batches are verified by the library that the Python code uses, which is faster for them. */
 #define MAX_FOR_OUR_CHECKSUM 2048
-
-/* Layout of a batch, as in layout.py. */
-#define HEADER_BYTES 61
-#define PREFIX_BYTES 12
-#define CRC_AT 17
-#define ATTRIBUTES_AT 21
-#define MAGIC 2
-#define PRODUCER_AT 43
-#define COUNT_AT 57
-#define TRANSACTIONAL 16
-#define DELETE_HORIZON 64
-#define CODEC_BITS 7
-#define LAST_CODEC 4
-
-typedef struct {
-    size_t position, size; /* in the fetched bytes */
-    int64_t base_offset, last_offset, base_timestamp, newest, producer_id;
-    int32_t count, leader_epoch, sequence;
-    int16_t attributes, epoch;
-    int is_plain, is_merged;
-} Batch;
-
-/* ODD: an unusual case for the Python code. FAILED: a Python exception is set. */
-typedef enum { DONE, ODD, FAILED } Outcome;
-
-/* Numbers in network byte order. */
-
-static uint32_t get32(const uint8_t *at) {
-    return (uint32_t)at[0] << 24 | (uint32_t)at[1] << 16 | (uint32_t)at[2] << 8 | at[3];
-}
-
-static uint64_t get64(const uint8_t *at) { return (uint64_t)get32(at) << 32 | get32(at + 4); }
-
-static int16_t get16(const uint8_t *at) { return (int16_t)(at[0] << 8 | at[1]); }
-
-static void put16(uint8_t *at, uint16_t value) {
-    at[0] = (uint8_t)(value >> 8);
-    at[1] = (uint8_t)value;
-}
-
-static void put32(uint8_t *at, uint32_t value) {
-    for (int byte = 0; byte < 4; byte++) at[byte] = (uint8_t)(value >> (24 - 8 * byte));
-}
-
-static void put64(uint8_t *at, uint64_t value) {
-    put32(at, (uint32_t)(value >> 32));
-    put32(at + 4, (uint32_t)value);
-}
 
 /* CRC-32C (RFC 3720), with the instruction of the processor if it has one, otherwise with tables for eight bytes at a time. */
 
@@ -133,29 +75,11 @@ static Outcome checksum(PyObject *larger, uint8_t *at, size_t size, uint32_t *re
 /* Same as `split` in batch.py. */
 
 static Outcome read_batch(uint8_t *data, size_t left, int64_t after, PyObject *larger, Batch *batch) {
-    int32_t length = (int32_t)get32(data + 8);
-    if (data[16] != MAGIC || length < HEADER_BYTES - PREFIX_BYTES) return ODD;
-    batch->is_merged = 0;
-    batch->size = (size_t)length + PREFIX_BYTES;
+    if (!read_header(data, after, batch)) return ODD;
     if (batch->size > left) return DONE; /* incomplete: the caller checks this */
     uint32_t crc;
     Outcome outcome = checksum(larger, data + ATTRIBUTES_AT, batch->size - ATTRIBUTES_AT, &crc);
-    if (outcome != DONE) return outcome;
-    int32_t last_delta = (int32_t)get32(data + 23);
-    batch->base_offset = (int64_t)get64(data);
-    batch->leader_epoch = (int32_t)get32(data + 12);
-    batch->attributes = get16(data + ATTRIBUTES_AT);
-    batch->base_timestamp = (int64_t)get64(data + 27);
-    batch->newest = (int64_t)get64(data + 35);
-    batch->producer_id = (int64_t)get64(data + 43);
-    batch->epoch = get16(data + 51);
-    batch->sequence = (int32_t)get32(data + 53);
-    batch->count = (int32_t)get32(data + 57);
-    if (crc != get32(data + CRC_AT) || last_delta < 0 || batch->count < 0 || batch->count > (int64_t)last_delta + 1) return ODD;
-    if ((batch->attributes & CODEC_BITS) > LAST_CODEC || batch->base_offset <= after) return ODD;
-    if (batch->base_offset > INT64_MAX - 1 - last_delta) return ODD;
-    batch->last_offset = batch->base_offset + last_delta;
-    return DONE;
+    return outcome == DONE && crc != get32(data + CRC_AT) ? ODD : outcome;
 }
 
 /* Splits all bytes into batches. The caller must free them. */
@@ -184,175 +108,72 @@ static Outcome cut_all(uint8_t *data, size_t size, PyObject *larger, Batch **bat
     return DONE;
 }
 
-/* Same as `merge` in merging.py. */
+/* Same as spans.py. */
 
-/* Position in the bytes of a batch. Every read checks `end`. */
+#define TINY_BYTES 2048
+#define MAX_SPAN_BYTES 65536
+#define MAX_SPAN_RECORDS 1000
+#define MIN_COMPRESSED 6
+#define MAX_INTERRUPTION 16
+
 typedef struct {
-    const uint8_t *at, *end;
-} Reader;
+    PyObject *aborting;
+    long long boundary, fills_until;
+} Grouping;
 
-typedef enum { READ, IMPOSSIBLE, UNUSUAL } Reading;
-
-static Reading read_varint(Reader *reader, int64_t *value) {
-    uint64_t bits = 0;
-    for (int shift = 0; shift < 70; shift += 7) {
-        if (reader->at == reader->end) return IMPOSSIBLE;
-        uint8_t byte = *reader->at++;
-        if (shift == 63 && (byte & 0x7F) > 1) return UNUSUAL; /* more than 64 bits, which only Python can handle */
-        bits |= (uint64_t)(byte & 0x7F) << shift;
-        if (byte < 0x80) {
-            *value = (int64_t)(bits >> 1 ^ (~(bits & 1) + 1));
-            return READ;
-        }
-    }
-    return IMPOSSIBLE;
-}
-
-static size_t write_varint(uint8_t *at, uint64_t signed_value) {
-    uint64_t bits = signed_value << 1 ^ (~(signed_value >> 63) + 1);
-    size_t size = 0;
-    for (; bits >= 0x80; bits >>= 7) at[size++] = (uint8_t)(bits | 0x80);
-    at[size++] = (uint8_t)bits;
-    return size;
-}
-
-#define LONGEST_VARINT 10
-
-/* Merged batch that is being written. It must not become larger than the original batches. */
-typedef struct {
-    uint8_t *at, *end;
-    uint64_t base;
-    int64_t newest;
-    uint64_t count;
-} Writer;
-
-static int write_record(Writer *writer, uint64_t timestamp, uint8_t flags, const uint8_t *rest, size_t size) {
-    uint8_t deltas[2 * LONGEST_VARINT];
-    if (!writer->count) writer->base = timestamp;
-    if ((int64_t)timestamp > writer->newest) writer->newest = (int64_t)timestamp;
-    size_t spent = write_varint(deltas, timestamp - writer->base);
-    spent += write_varint(deltas + spent, writer->count++);
-    if ((size_t)(writer->end - writer->at) < LONGEST_VARINT + 1 + spent + size) {
-        uint8_t length[LONGEST_VARINT]; /* close to the end, so calculate the exact size */
-        if ((size_t)(writer->end - writer->at) < write_varint(length, 1 + spent + size) + 1 + spent + size) return 0;
-    }
-    writer->at += write_varint(writer->at, 1 + spent + size);
-    *writer->at++ = flags;
-    memcpy(writer->at, deltas, spent);
-    memcpy(writer->at + spent, rest, size);
-    writer->at += spent + size;
-    return 1;
-}
-
-/* Sets `full` if there is no room, but still returns READ, because later records may be unusual. */
-static Reading copy_records(const uint8_t *data, const Batch *batch, Writer *writer, int *full) {
-    Reader reader = {data + batch->position + HEADER_BYTES, data + batch->position + batch->size};
-    for (int32_t number = 0; number < batch->count; number++) {
-        int64_t length, time, place;
-        Reading reading = read_varint(&reader, &length);
-        if (reading != READ) return reading;
-        if (length < 1 || length > reader.end - reader.at) return IMPOSSIBLE;
-        Reader record = {reader.at + 1, reader.at + length};
-        uint8_t flags = *reader.at;
-        if ((reading = read_varint(&record, &time)) != READ) return reading;
-        if ((reading = read_varint(&record, &place)) != READ) return reading;
-        if (place != number) return IMPOSSIBLE;
-        if (!*full)
-            *full = !write_record(
-                writer, (uint64_t)batch->base_timestamp + (uint64_t)time, flags, record.at, (size_t)(record.end - record.at));
-        reader.at = record.end;
-    }
-    return reader.at == reader.end ? READ : IMPOSSIBLE;
-}
-
-/* Merges a run of batches into `made`, and describes the result in the first one. Does nothing if they cannot be merged. */
-static Outcome merge_run(const uint8_t *data, uint8_t *made, Batch *run, size_t count, PyObject *larger) {
-    const Batch *last = run + count - 1;
-    uint8_t *start = made + run->position;
-    Writer writer = {start + HEADER_BYTES, made + last->position + last->size, 0, INT64_MIN, 0};
-    int full = 0;
-    for (size_t number = 0; number < count; number++) {
-        Reading reading = copy_records(data, run + number, &writer, &full);
-        if (reading == UNUSUAL) return ODD;
-        if (reading == IMPOSSIBLE) return DONE;
-    }
-    if (full) return DONE;
-    size_t size = (size_t)(writer.at - start);
-    uint64_t records = (uint64_t)last->last_offset - (uint64_t)run->base_offset + 1;
-    put64(start, 0);
-    put32(start + 8, (uint32_t)(size - PREFIX_BYTES));
-    put32(start + 12, UINT32_MAX); /* leader epoch -1 */
-    start[16] = MAGIC;
-    start[ATTRIBUTES_AT] = start[ATTRIBUTES_AT + 1] = 0;
-    put32(start + 23, (uint32_t)records - 1);
-    put64(start + 27, writer.base);
-    put64(start + 35, (uint64_t)writer.newest);
-    memset(start + 43, 0xFF, 14); /* producer id, epoch and sequence -1 */
-    put32(start + 57, (uint32_t)records);
-    uint32_t crc;
-    Outcome outcome = checksum(larger, start + ATTRIBUTES_AT, size - ATTRIBUTES_AT, &crc);
-    if (outcome != DONE) return outcome;
-    put32(start + CRC_AT, crc);
-    run->last_offset = last->last_offset;
-    run->size = size;
-    run->count = (int32_t)records;
-    run->attributes = 0;
-    run->newest = writer.newest;
-    run->producer_id = -1;
-    run->epoch = -1;
-    run->sequence = -1;
-    run->is_merged = 1;
-    return DONE;
-}
-
-/* Finds out whether a batch can be merged, by the rules of `_runs` in merging.py. */
-static Outcome look_at(Batch *batch, int max_records, PyObject *aborting) {
-    int64_t span = batch->last_offset - batch->base_offset;
-    batch->is_plain = (!batch->attributes || batch->attributes == TRANSACTIONAL) && span < max_records && span + 1 == batch->count;
-    if (!batch->is_plain || !batch->attributes) return DONE;
+static Outcome look_at(Batch *batch, const Grouping *grouping) {
+    int is_dense = has_records(batch) && batch->last_offset - batch->base_offset + 1 == batch->count;
+    batch->is_tiny = batch->size <= TINY_BYTES && !(batch->attributes & ~KNOWN_BITS) &&
+                     (is_dense || batch->last_offset < grouping->fills_until);
+    if (!batch->is_tiny || !(batch->attributes & (TRANSACTIONAL | CONTROL))) return DONE;
     PyObject *producer_id = PyLong_FromLongLong(batch->producer_id);
-    int is_aborting = producer_id != NULL ? PySequence_Contains(aborting, producer_id) : -1;
+    int is_aborting = producer_id != NULL ? PySequence_Contains(grouping->aborting, producer_id) : -1;
     Py_XDECREF(producer_id);
-    batch->is_plain = !is_aborting;
+    batch->is_tiny = !is_aborting;
     return is_aborting < 0 ? FAILED : DONE;
 }
 
-/* Merges batches where possible, and shortens the list accordingly. */
-static Outcome merge_all(
-    uint8_t *data, Batch *batches, size_t *count, PyObject *aborting, int max_records, Py_ssize_t max_bytes,
-    PyObject *larger) {
-    if (*count < 2) return DONE;
-    const Batch *end = batches + *count;
-    size_t size = end[-1].position + end[-1].size, kept = 0;
-    uint8_t *made = NULL;
-    Outcome outcome = DONE;
-    for (Batch *batch = batches; batch < end; batch++)
-        if ((outcome = look_at(batch, max_records, aborting)) != DONE) return outcome;
-    for (Batch *run = batches, *next; run < end; run = next) {
-        Py_ssize_t room = run->is_plain ? max_bytes - (Py_ssize_t)(run->size - HEADER_BYTES) : -1;
-        for (next = run + 1; next < end && next->is_plain && next->base_offset == next[-1].last_offset + 1 &&
-                             next->leader_epoch == run->leader_epoch && (Py_ssize_t)(next->size - HEADER_BYTES) <= room;
-             next++)
-            room -= (Py_ssize_t)(next->size - HEADER_BYTES);
-        if (next - run > 1) {
-            if (made == NULL && (made = PyMem_Malloc(size)) == NULL) {
-                PyErr_NoMemory();
-                return FAILED;
-            }
-            outcome = merge_run(data, made, run, (size_t)(next - run), larger);
-            if (outcome != DONE) break;
+static int follows(const Batch *first, const Batch *next, const Grouping *grouping) {
+    return next->is_tiny && next->leader_epoch == first->leader_epoch &&
+           (next->base_offset == next[-1].last_offset + 1 || next->last_offset < grouping->fills_until) &&
+           !(first->base_offset < grouping->boundary && grouping->boundary <= next->last_offset);
+}
+
+/* Returns the span that begins with a batch, or the batch itself. */
+static Batch span_from(const Batch *first, const Batch *end, const Grouping *grouping) {
+    if (!first->is_tiny || !has_records(first)) return *first;
+    int codec = first->attributes & CODEC_BITS, others = 0;
+    int64_t records = first->count;
+    Batch span = *first;
+    for (const Batch *next = first + 1; next < end && follows(first, next, grouping); next++) {
+        size_t size = next->position + next->size - first->position;
+        records += has_records(next) ? next->count : 0;
+        if (size > MAX_SPAN_BYTES || records > MAX_SPAN_RECORDS) break;
+        if (has_records(next) && (next->attributes & CODEC_BITS) == codec) {
+            others = 0;
+            span.size = size;
+            span.count = (int32_t)records;
+            span.last_offset = next->last_offset;
+            span.newest = next->newest;
+            span.batches = (int32_t)(next - first) + 1;
+        } else if (++others > MAX_INTERRUPTION || (has_records(next) && !codec)) {
+            break;
         }
-        const Batch *rest = run->is_merged ? run + 1 : next;
-        for (const Batch *batch = run; batch < rest; batch++) batches[kept++] = *batch;
     }
-    if (outcome == DONE) {
-        *count = kept;
-        /* Change the data only now, when no unusual case can follow. */
-        for (const Batch *batch = batches; made != NULL && batch < batches + kept; batch++)
-            if (batch->is_merged) memcpy(data + batch->position, made + batch->position, batch->size);
-    }
-    PyMem_Free(made);
-    return outcome;
+    if (span.batches < (codec ? MIN_COMPRESSED : 2)) return *first;
+    span.attributes = (int16_t)codec;
+    span.producer_id = span.sequence = span.epoch = -1;
+    return span;
+}
+
+static Outcome group(Batch *batches, size_t *count, const Grouping *grouping) {
+    size_t kept = 0;
+    for (size_t number = 0; number < *count; number++)
+        if (look_at(batches + number, grouping) == FAILED) return FAILED;
+    for (size_t number = 0; number < *count; number += (size_t)batches[kept++].batches)
+        batches[kept] = span_from(batches + number, batches + *count, grouping);
+    *count = kept;
+    return DONE;
 }
 
 /* Same as `patch_in_python` in batch.py, but the checksum is patched too instead of computed again.
@@ -420,9 +241,9 @@ static PyObject *described(const Batch *batches, size_t count) {
     for (size_t number = 0; list != NULL && number < count; number++) {
         const Batch *batch = batches + number;
         PyObject *entry = Py_BuildValue(
-            "n(LLiiinLiiiL)", (Py_ssize_t)batch->position, (long long)batch->base_offset, (long long)batch->last_offset,
+            "n(LLiiinLiiiLi)", (Py_ssize_t)batch->position, (long long)batch->base_offset, (long long)batch->last_offset,
             (int)batch->count, (int)batch->attributes, MAGIC, (Py_ssize_t)batch->size, (long long)batch->producer_id,
-            (int)batch->epoch, (int)batch->sequence, (int)batch->leader_epoch, (long long)batch->newest);
+            (int)batch->epoch, (int)batch->sequence, (int)batch->leader_epoch, (long long)batch->newest, (int)batch->batches);
         if (entry == NULL || PyList_SetItem(list, (Py_ssize_t)number, entry) < 0) Py_CLEAR(list);
     }
     return list;
@@ -430,25 +251,18 @@ static PyObject *described(const Batch *batches, size_t count) {
 
 static PyObject *cut(PyObject *module, PyObject *args) {
     (void)module;
-    PyObject *records, *aborting, *larger;
-    int merges, max_records;
-    Py_ssize_t max_bytes;
-    if (!PyArg_ParseTuple(args, "OOpinO:cut", &records, &aborting, &merges, &max_records, &max_bytes, &larger)) return NULL;
+    PyObject *rules, *larger;
     Py_buffer view;
-    if (PyObject_GetBuffer(records, &view, merges ? PyBUF_WRITABLE : PyBUF_SIMPLE) < 0) return NULL;
+    if (!PyArg_ParseTuple(args, "y*OO:cut", &view, &rules, &larger)) return NULL;
     Batch *batches = NULL;
-    size_t count = 0, found = 0;
+    size_t count = 0;
     Outcome outcome = cut_all(view.buf, (size_t)view.len, larger, &batches, &count);
-    found = count;
-    if (outcome == DONE && merges)
-        outcome = merge_all(view.buf, batches, &count, aborting, max_records, max_bytes, larger);
-    PyObject *result = NULL;
-    if (outcome == DONE) {
-        PyObject *list = described(batches, count);
-        if (list != NULL) result = Py_BuildValue("nN", (Py_ssize_t)found, list);
-    } else if (outcome == ODD) {
-        result = Py_NewRef(Py_None);
+    if (outcome == DONE && rules != Py_None) {
+        Grouping grouping;
+        int is_valid = PyArg_ParseTuple(rules, "OLL:cut", &grouping.aborting, &grouping.boundary, &grouping.fills_until);
+        outcome = is_valid ? group(batches, &count, &grouping) : FAILED;
     }
+    PyObject *result = outcome == DONE ? described(batches, count) : outcome == ODD ? Py_NewRef(Py_None) : NULL;
     PyMem_Free(batches);
     PyBuffer_Release(&view);
     return result;
@@ -485,14 +299,16 @@ static PyObject *checksums(PyObject *module, PyObject *data) {
 }
 
 static PyMethodDef methods[] = {
-    {"cut", cut, METH_VARARGS, "Split, verify and merge batches. Return None if Python must do it. See _splitting.pyi."},
-    {"skip", skip, METH_VARARGS, "Skip batches. See _splitting.pyi."},
-    {"patch", patch, METH_VARARGS, "Patch a batch for the link. See _splitting.pyi."},
+    {"cut", cut, METH_VARARGS, "Split, verify and group batches."},
+    {"skip", skip, METH_VARARGS, "Skip batches."},
+    {"patch", patch, METH_VARARGS, "Patch a batch for the link."},
+    {"gather", gather, METH_VARARGS, "Join the compressed records of batches."},
+    {"rewrite", rewrite, METH_VARARGS, "Write the records of batches as those of other batches."},
     {"checksums", checksums, METH_O, "Return the CRC-32C of some bytes by tables, and by the method for this processor."},
     {NULL, NULL, 0, NULL},
 };
 
-/* SOURCE_CRC is the CRC-32 of this file, so that native.py recognizes code that was compiled from an earlier version of it. */
+/* SOURCE_CRC is the CRC-32 of the sources, so that native.py recognizes code that was compiled from earlier ones. */
 static int start(PyObject *module) {
     fill_tables();
     choose_crc();
@@ -506,6 +322,6 @@ static int start(PyObject *module) {
 static PyModuleDef_Slot slots[] = {{Py_mod_exec, start}, {0, NULL}};
 
 static PyModuleDef definition = {
-    PyModuleDef_HEAD_INIT, "_splitting", "See _splitting.pyi.", 0, methods, slots, NULL, NULL, NULL};
+    PyModuleDef_HEAD_INIT, "_native", "See _native.pyi.", 0, methods, slots, NULL, NULL, NULL};
 
-PyMODINIT_FUNC PyInit__splitting(void) { return PyModuleDef_Init(&definition); }
+PyMODINIT_FUNC PyInit__native(void) { return PyModuleDef_Init(&definition); }

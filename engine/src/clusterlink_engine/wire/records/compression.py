@@ -2,7 +2,6 @@
 
 import mmap
 import struct
-import zlib
 from typing import Any
 
 import cramjam
@@ -13,7 +12,11 @@ NONE, GZIP, SNAPPY, LZ4, ZSTD = range(5)
 # gigabytes.
 MAX_BYTES = 128 * 1024 * 1024
 
-_GZIP_WINDOW = 16 + zlib.MAX_WBITS
+# The default levels take up to three times as long. A large batch at this level is usually smaller than its parts were.
+_LEVEL = 1
+
+# Codecs whose frames can follow each other in one stream.
+_STREAMS: dict[int, Any] = {GZIP: cramjam.gzip, LZ4: cramjam.lz4, ZSTD: cramjam.zstd}
 
 # Snappy in the frame format of xerial's SnappyOutputStream: a header, and blocks preceded by their
 # lengths.
@@ -42,54 +45,38 @@ def decompress(codec: int, data: memoryview) -> bytes | memoryview:
     Raises:
         CompressionError: The records are damaged or larger than MAX_BYTES, or the codec is unknown.
     """
+    if codec == NONE:
+        return data
+    with mmap.mmap(-1, MAX_BYTES) as reserved:  # Only the pages that are written are really allocated.
+        with memoryview(reserved) as view:
+            size = decompress_into(codec, data, view)
+        return reserved[:size]
+
+
+def decompress_into(codec: int, data: bytes | memoryview, out: memoryview) -> int:
+    """Decompress records into a buffer, and return their size.
+
+    Raises:
+        CompressionError: The records are damaged or larger than the buffer, or the codec is unknown.
+    """
+    if codec != SNAPPY and codec not in _STREAMS:
+        raise CompressionError(f"the codec {codec} is unknown")
     try:
-        return _decompress(codec, data)
-    except (zlib.error, cramjam.DecompressionError, struct.error) as error:
-        raise CompressionError(f"cannot decompress the records ({error})") from error
+        return _from_snappy(data, out) if codec == SNAPPY else int(_STREAMS[codec].decompress_into(data, out))
+    except (cramjam.DecompressionError, struct.error) as error:
+        raise CompressionError(f"cannot decompress the records to at most {len(out)} bytes ({error})") from error
 
 
-def compress(codec: int, data: bytes | bytearray) -> bytes:
+def compress(codec: int, data: bytes | bytearray | memoryview) -> bytes:
     """Compress the records of a batch with a codec that `decompress` supports."""
-    if codec == GZIP:
-        packer = zlib.compressobj(wbits=_GZIP_WINDOW)
-        return packer.compress(data) + packer.flush()
     if codec == SNAPPY:
         return _xerial(data)
     if codec == LZ4:
         return _lz4_frame(data)
-    if codec == ZSTD:
-        return bytes(cramjam.zstd.compress(data))
-    return bytes(data)
+    return bytes(_STREAMS[codec].compress(data, level=_LEVEL) if codec else data)
 
 
-def _decompress(codec: int, data: memoryview) -> bytes | memoryview:
-    if codec == NONE:
-        return data
-    if codec == GZIP:
-        plain = zlib.decompressobj(wbits=_GZIP_WINDOW).decompress(data, MAX_BYTES + 1)
-        _check_size(len(plain))
-        return plain
-    if codec == SNAPPY:
-        return _from_snappy(data)
-    if codec == LZ4:
-        return _bounded(cramjam.lz4, data)
-    if codec == ZSTD:
-        return _bounded(cramjam.zstd, data)
-    raise CompressionError(f"the codec {codec} is unknown")
-
-
-def _check_size(size: int) -> None:
-    if size > MAX_BYTES:
-        raise CompressionError(f"the uncompressed records are larger than {MAX_BYTES} bytes")
-
-
-def _bounded(codec: Any, data: memoryview) -> bytes:
-    """Decompress into a reserved range of memory. Only the pages that are written are really allocated."""
-    with mmap.mmap(-1, MAX_BYTES) as reserved:
-        return reserved[: codec.decompress_into(data, reserved)]
-
-
-def _xerial(data: bytes | bytearray) -> bytes:
+def _xerial(data: bytes | bytearray | memoryview) -> bytes:
     parts = [_XERIAL_HEADER]
     view = memoryview(data)
     for start in range(0, len(data), _XERIAL_BLOCK_BYTES):
@@ -98,10 +85,9 @@ def _xerial(data: bytes | bytearray) -> bytes:
     return b"".join(parts)
 
 
-def _from_snappy(data: memoryview) -> bytes:
+def _from_snappy(data: bytes | memoryview, out: memoryview) -> int:
     if data[: len(_XERIAL_MAGIC)] != _XERIAL_MAGIC:
-        return _snappy_block(data, 0)  # Some producers omit the frame.
-    parts: list[bytes] = []
+        return int(cramjam.snappy.decompress_raw_into(data, out))  # Some producers omit the frame.
     size = 0
     position = len(_XERIAL_HEADER)
     while position < len(data):
@@ -109,26 +95,20 @@ def _from_snappy(data: memoryview) -> bytes:
         position += _XERIAL_LENGTH.size
         if not 0 <= length <= len(data) - position:
             raise CompressionError(f"a block has an impossible length of {length} bytes")
-        parts.append(_snappy_block(data[position : position + length], size))
-        size += len(parts[-1])
+        with out[size:] as rest:
+            size += cramjam.snappy.decompress_raw_into(data[position : position + length], rest)
         position += length
-    return b"".join(parts)
+    return size
 
 
-def _snappy_block(block: memoryview, before: int) -> bytes:
-    """Decompress a block, whose first bytes contain its size. `before` is the size of the previous blocks."""
-    _check_size(before + cramjam.snappy.decompress_raw_len(block))
-    return bytes(cramjam.snappy.decompress_raw(block))
-
-
-def _lz4_frame(data: bytes | bytearray) -> bytes:
-    parts = [_LZ4_HEADER]
+def _lz4_frame(data: bytes | bytearray | memoryview) -> bytes:
+    parts: list[Any] = [_LZ4_HEADER]
     view = memoryview(data)
     for start in range(0, len(data), _LZ4_BLOCK_BYTES):
         plain = view[start : start + _LZ4_BLOCK_BYTES]
-        block = bytes(cramjam.lz4.compress_block(plain, store_size=False))
+        block = cramjam.lz4.compress_block(plain, store_size=False)
         if len(block) < len(plain):
             parts += [_LZ4_LENGTH.pack(len(block)), block]
         else:
-            parts += [_LZ4_LENGTH.pack(len(plain) | _LZ4_UNCOMPRESSED), bytes(plain)]
+            parts += [_LZ4_LENGTH.pack(len(plain) | _LZ4_UNCOMPRESSED), plain]
     return b"".join([*parts, _LZ4_END])

@@ -5,12 +5,12 @@ from types import ModuleType
 from zlib import crc32
 
 module: ModuleType | None
-"""The compiled `_splitting.c`, or None. In a checkout, it is also None if the source has changed since then."""
+"""The compiled C extension, or None. In a checkout, it is also None if its sources have changed since then."""
 try:
-    from clusterlink_engine.wire.records import _splitting as module
+    from clusterlink_engine.wire.records import _native as module
 except ImportError:
     module = None
 
-_SOURCE = Path(__file__).with_name("_splitting.c")
-if _SOURCE.exists() and getattr(module, "source_crc", None) != crc32(_SOURCE.read_bytes()):
+_SOURCES = b"".join(path.read_bytes() for path in sorted(Path(__file__).parent.glob("_*.[ch]")))
+if _SOURCES and getattr(module, "source_crc", None) != crc32(_SOURCES):
     module = None

@@ -13,7 +13,7 @@ from zlib import crc32
 from clusterlink_engine.core.batch_header import TIMESTAMP_TYPE_BIT
 from clusterlink_engine.wire.protocol.primitives import signed_varint
 from clusterlink_engine.wire.records.batch import CODEC_BITS, LAST_OFFSET, TornBatchError, is_old
-from clusterlink_engine.wire.records.compression import LZ4, MAX_BYTES, decompress
+from clusterlink_engine.wire.records.compression import LZ4, decompress
 from clusterlink_engine.wire.records.layout import MAGIC_AT, PREFIX_BYTES
 from clusterlink_engine.wire.records.record import MAX_RECORDS, Run
 
@@ -73,9 +73,9 @@ def converted(records: memoryview) -> memoryview:
         raise TornBatchError(f"a message of format 0 or 1 cannot be decoded: {error}") from error
     result = bytearray()
     for run, codec in runs:
-        for batch in run.encode(codec, MAX_BYTES):
-            _INT64.pack_into(batch.view, 0, batch.header.base_offset)
-            result += batch.view
+        batch = run.batch(codec)
+        _INT64.pack_into(batch.view, 0, run.first)
+        result += batch.view
     return memoryview(result)
 
 

@@ -1,4 +1,4 @@
-"""Records inside batches (magic 2): encode them again if a batch cannot be copied, and create fillers.
+"""Records inside batches (magic 2): read their keys, and create batches of them.
 
 A record consists of its length, an attributes byte, the deltas of timestamp and offset, the key, the
 value and the headers. Lengths and deltas are signed varints (zigzag). Everything after the deltas is
@@ -6,13 +6,14 @@ copied unchanged.
 """
 
 import struct
+from array import array
 from collections.abc import Iterator, Sequence
 from functools import lru_cache
 
-from clusterlink_engine.core.batch_header import DELETE_HORIZON_BIT, TIMESTAMP_TYPE_BIT, TRANSACTIONAL_BIT, BatchHeader
+from clusterlink_engine.core.batch_header import BatchHeader
 from clusterlink_engine.wire.protocol.primitives import int64, read_signed_varint, signed_varint
 from clusterlink_engine.wire.records.batch import CODEC_BITS, Batch, TornBatchError, crc32c
-from clusterlink_engine.wire.records.compression import ZSTD, CompressionError, compress, decompress
+from clusterlink_engine.wire.records.compression import NONE, ZSTD, CompressionError, compress, decompress
 from clusterlink_engine.wire.records.layout import ATTRIBUTES_AT, CRC, CRC_AT, HEADER_BYTES, PREFIX_BYTES
 
 _HEADER = struct.Struct(">qiibIhiqqqhii")  # All fields from the base offset to the record count.
@@ -21,65 +22,13 @@ _HEADER = struct.Struct(">qiibIhiqqqhii")  # All fields from the base offset to 
 # memory and 10 microseconds, and a small compressed batch can contain very many.
 MAX_RECORDS = 1_000_000
 
-# Bytes of a record besides its key and value: at most 10 for each of the varints.
-_MAX_OVERHEAD = 64
-
 _NO_VALUE_NO_HEADERS = signed_varint(-1) + signed_varint(0)
 
-_BITS_TO_DROP = TIMESTAMP_TYPE_BIT | TRANSACTIONAL_BIT | DELETE_HORIZON_BIT
+FILLER_KEY = bytes.fromhex("c1a5f0d2e37b4986a0c4d85e1f92b763")
+"""Key of filler records. It was chosen at random, so that it differs from the keys of all applications.
 
-
-def recode(batch: Batch, first: int) -> list[Batch]:
-    """Encode the records of a fetched batch again, starting at the offset `first`, with the same codec.
-
-    A broker rejects a batch with gaps (INVALID_RECORD). A batch with LogAppendTime would get the
-    original timestamps of the producers when it is copied. So each run of records without a gap
-    becomes a batch, and the append time becomes the timestamp of each record. No new batch is
-    larger than the fetched one, because `max.message.bytes` of the mirror allows that size. Larger
-    runs are divided.
-
-    Args:
-        batch: Result of `batch.split`, with a verified checksum.
-        first: Offset of the first record to keep.
-
-    Returns:
-        Batches like those of `batch.split`, with base offset 0 and without a producer, to be
-        patched. Empty if no record remains.
-
-    Raises:
-        TornBatchError: The records are damaged, or there are more than MAX_RECORDS.
-    """
-    header = batch.header
-    (base_timestamp,) = struct.unpack_from(">q", batch.view, 27)
-    append_time = header.max_timestamp if header.attributes & TIMESTAMP_TYPE_BIT else None
-    runs: list[Run] = []
-    if header.records > MAX_RECORDS:
-        raise TornBatchError(f"the batch at offset {header.base_offset} has {header.records} records: too many")
-    try:
-        data = bytes(decompress(header.attributes & CODEC_BITS, batch.view[HEADER_BYTES:]))
-        position = 0
-        last = header.base_offset - 1
-        for _ in range(header.records):
-            length, position = read_signed_varint(data, position)
-            end = position + length
-            timestamp_delta, rest = read_signed_varint(data, position + 1)
-            offset_delta, rest = read_signed_varint(data, rest)
-            offset = header.base_offset + offset_delta
-            if length < 0 or end > len(data) or rest > end or not last < offset <= header.last_offset:
-                raise ValueError(f"the record at position {position} is malformed")
-            last = offset
-            if offset >= first:
-                if not runs or runs[-1].end != offset:
-                    runs.append(Run(offset))
-                timestamp = append_time if append_time is not None else int64(base_timestamp + timestamp_delta)
-                runs[-1].add(data[position : position + 1], timestamp, data[rest:end])
-            position = end
-        if position != len(data):
-            raise ValueError("there is data after the last record")
-    except (IndexError, ValueError) as error:
-        raise TornBatchError(f"the batch at offset {header.base_offset} cannot be decoded: {error}") from error
-    attributes = header.attributes & ~_BITS_TO_DROP
-    return [encoded for run in runs for encoded in run.encode(attributes, header.size)]
+Fillers are temporary, because the engine or the broker's cleaner deletes them.
+"""
 
 
 def keys(batch: Batch) -> Iterator[tuple[int, bytes, bool]]:
@@ -144,38 +93,54 @@ def has_bytes(batch: Batch, wanted: bytes) -> bool:
 
 
 class Run:
-    """Records without a gap in between: attributes byte, timestamp, and everything after the deltas of each."""
+    """Records without a gap in between, which become one batch.
 
-    def __init__(self, first: int, records: Sequence[tuple[bytes, int, bytes]] = ()) -> None:
-        self.first = first
-        self._records = list(records)
+    Attributes:
+        first: Offset of the first record.
+        base_timestamp: Timestamp in milliseconds to which those of the records are relative.
+        newest: Largest timestamp of the records.
+        fillers: Number of records that are fillers.
+        last_filler: Offset of the last of them, or -1.
+    """
+
+    def __init__(
+        self,
+        first: int,
+        count: int = 0,
+        base_timestamp: int = 0,
+        newest: int = 0,
+        fillers: int = 0,
+        last_filler: int = -1,
+    ) -> None:
+        self.first, self.count = first, count
+        self.base_timestamp, self.newest = base_timestamp, newest
+        self.fillers, self.last_filler = fillers, last_filler
+        self.records: bytearray | memoryview = bytearray()
 
     @property
     def end(self) -> int:
         """Offset after the last record."""
-        return self.first + len(self._records)
+        return self.first + self.count
 
     def add(self, attributes: bytes, timestamp: int, rest: bytes) -> None:
-        """Add the record at the offset `end`."""
-        self._records.append((attributes, timestamp, rest))
+        """Add the record at the offset `end`. `rest` is everything after its deltas."""
+        assert isinstance(self.records, bytearray)  # noqa: S101 - the runs of the C code are complete
+        if not self.count:
+            self.base_timestamp = self.newest = timestamp
+        deltas = signed_varint(int64(timestamp - self.base_timestamp)) + signed_varint(self.count)
+        self.records += signed_varint(1 + len(deltas) + len(rest)) + attributes + deltas
+        self.records += rest
+        self.count += 1
+        self.newest = max(self.newest, timestamp)
 
-    def encode(self, attributes: int, largest: int) -> list[Batch]:
-        """Return the records as batches of at most `largest` bytes, unless a single record is larger."""
-        base = self._records[0][1]
-        newest = max(timestamp for _, timestamp, _ in self._records)
-        data = bytearray()
-        for delta, (flags, timestamp, rest) in enumerate(self._records):
-            deltas = signed_varint(int64(timestamp - base)) + signed_varint(delta)
-            data += signed_varint(1 + len(deltas) + len(rest))
-            data += flags
-            data += deltas
-            data += rest
-        batch = _batch(self.first, len(self._records), attributes, base, newest, data)
-        half = len(self._records) // 2
-        if batch.header.size <= largest or not half:
-            return [batch]
-        parts = Run(self.first, self._records[:half]), Run(self.first + half, self._records[half:])
-        return [encoded for part in parts for encoded in part.encode(attributes, largest)]
+    def batch(self, codec: int = NONE) -> Batch:
+        """Return the records as a batch, with base offset 0 and without a producer, to be patched."""
+        return _batch(self, codec, compress(codec, self.records) if codec else self.records)
+
+
+def tombstone(key: bytes) -> bytes:
+    """Return everything after the deltas of a record that has only a key."""
+    return signed_varint(len(key)) + key + _NO_VALUE_NO_HEADERS
 
 
 def tombstones(first: int, count: int, key: bytes, timestamp: int) -> Batch:
@@ -183,11 +148,11 @@ def tombstones(first: int, count: int, key: bytes, timestamp: int) -> Batch:
 
     Args:
         first: Offset of the first record.
-        count: Number of records. The result is cached by this number.
+        count: Number of records.
         key: Key of each record.
         timestamp: Timestamp of each record in milliseconds.
     """
-    return _batch(first, count, ZSTD, timestamp, timestamp, _tombstones(count, key), compressed=True)
+    return _batch(Run(first, count, timestamp, timestamp), ZSTD, _packed_tombstones(count, key))
 
 
 def deletions(first: int, keys: Sequence[bytes], timestamp: int) -> Batch:
@@ -198,11 +163,10 @@ def deletions(first: int, keys: Sequence[bytes], timestamp: int) -> Batch:
         keys: Key of each record, at least one.
         timestamp: Timestamp of each record in milliseconds.
     """
-    data = bytearray()
-    for delta, key in enumerate(keys):
-        head = b"\0" + signed_varint(0) + signed_varint(delta) + signed_varint(len(key))
-        data += signed_varint(len(head) + len(key) + 2) + head + key + _NO_VALUE_NO_HEADERS
-    return _batch(first, len(keys), 0, timestamp, timestamp, data)
+    run = Run(first)
+    for key in keys:
+        run.add(b"\0", timestamp, tombstone(key))
+    return run.batch()
 
 
 def messages(records: Sequence[tuple[int, bytes]]) -> Batch:
@@ -211,63 +175,31 @@ def messages(records: Sequence[tuple[int, bytes]]) -> Batch:
     Args:
         records: Timestamp in milliseconds and value of each record, at least one.
     """
-    run = Run(0, [(b"\0", at, signed_varint(-1) + signed_varint(len(value)) + value + b"\0") for at, value in records])
-    size = sum(len(value) for _, value in records)
-    (batch,) = run.encode(0, HEADER_BYTES + size + _MAX_OVERHEAD * len(records))
-    return batch
+    run = Run(0)
+    for at, value in records:
+        run.add(b"\0", at, signed_varint(-1) + signed_varint(len(value)) + value + b"\0")
+    return run.batch()
 
 
 @lru_cache(maxsize=16)
-def _tombstones(count: int, key: bytes) -> bytes:
-    rest = signed_varint(len(key)) + key + signed_varint(-1) + signed_varint(0)  # Key, no value, no headers.
-    data = bytearray()
-    for delta in range(count):
-        deltas = signed_varint(0) + signed_varint(delta)
-        data += signed_varint(1 + len(deltas) + len(rest)) + b"\0" + deltas + rest
-    return compress(ZSTD, data)
+def _packed_tombstones(count: int, key: bytes) -> bytes:
+    """Compress the first tombstones of a run that all counts share, because each gap has another length."""
+    (run, sizes), rest = _shared_tombstones(key), tombstone(key)
+    while run.count < count:
+        run.add(b"\0", 0, rest)
+        sizes.append(len(run.records))
+    return compress(ZSTD, run.records[: sizes[count]])
 
 
-def _batch(
-    first: int,
-    count: int,
-    attributes: int,
-    base_timestamp: int,
-    newest: int,
-    data: bytes | bytearray,
-    *,
-    compressed: bool = False,
-) -> Batch:
-    packed = data if compressed else compress(attributes & CODEC_BITS, data)
-    size = HEADER_BYTES + len(packed)
-    view = memoryview(bytearray(size))
-    view[HEADER_BYTES:] = packed
-    write_header(view, count, attributes, base_timestamp, newest)
-    header = BatchHeader(
-        base_offset=first,
-        last_offset=first + count - 1,
-        records=count,
-        attributes=attributes,
-        magic=2,
-        size=size,
-        producer_id=-1,
-        producer_epoch=-1,
-        base_sequence=-1,
-        max_timestamp=newest,
-    )
-    return Batch(header, view)
+@lru_cache(maxsize=1)
+def _shared_tombstones(_key: bytes) -> tuple[Run, "array[int]"]:
+    """Return a run of tombstones, and its size after each number of records."""
+    return Run(0), array("I", [0])
 
 
-def write_header(view: memoryview, count: int, attributes: int, base_timestamp: int, newest: int) -> None:
-    """Write the header of a new batch, with base offset 0 and without a producer, to be patched later.
-
-    Args:
-        view: Whole batch that already contains its records.
-        count: Number of records, which have no gaps.
-        attributes: Attributes of the batch.
-        base_timestamp: Timestamp in milliseconds to which the timestamps of the records are
-            relative.
-        newest: Largest timestamp of the records.
-    """
-    length = len(view) - PREFIX_BYTES
-    _HEADER.pack_into(view, 0, 0, length, -1, 2, 0, attributes, count - 1, base_timestamp, newest, -1, -1, -1, count)
+def _batch(run: Run, codec: int, packed: bytes | bytearray | memoryview) -> Batch:
+    size, times = HEADER_BYTES + len(packed), (run.base_timestamp, run.newest)
+    head = _HEADER.pack(0, size - PREFIX_BYTES, -1, 2, 0, codec, run.count - 1, *times, -1, -1, -1, run.count)
+    view = memoryview(bytearray().join((head, packed)))
     CRC.pack_into(view, CRC_AT, crc32c(view[ATTRIBUTES_AT:]))
+    return Batch(BatchHeader(run.first, run.end - 1, run.count, codec, 2, size, -1, -1, -1, -1, run.newest), view)

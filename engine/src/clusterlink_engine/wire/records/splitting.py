@@ -1,69 +1,50 @@
-"""Splits the record bytes of a fetched partition into verified batches, and merges small ones.
+"""Split the record bytes of a fetched partition into verified batches, and spans of tiny ones.
 
-There are two implementations with identical results. `batch` and `merging` are written in Python.
-`_splitting.c` does both in one pass, and creates no objects for merged batches. It is available if
-there was a C compiler when the engine was installed. It handles only the usual cases. For anything
-else it returns before it changes any data, and the Python code takes over.
+There are two implementations with identical results. `batch` and `spans` are written in Python.
+`_splitting.c` does both in one call, and creates no objects for the batches of a span. It is available if
+there was a C compiler when the engine was installed.
 """
 
-from collections.abc import Set
-from typing import NamedTuple, Protocol
+from collections.abc import Callable
 
 from clusterlink_engine.core.batch_header import BatchHeader
-from clusterlink_engine.wire.records import batch, merging
+from clusterlink_engine.wire.records import batch
 from clusterlink_engine.wire.records.batch import Batch
 from clusterlink_engine.wire.records.native import module as _compiled
+from clusterlink_engine.wire.records.spans import Grouping, group
 
 IS_COMPILED = _compiled is not None
 """Whether the compiled code is available."""
 
-
-class Cut(NamedTuple):
-    """Batches in the order of their offsets, and the number of batches before merging."""
-
-    batches: list[Batch]
-    found: int
+Splitter = Callable[[memoryview, Grouping | None], list[Batch]]
+"""Function that does what `cut_in_python` does."""
 
 
-class Splitter(Protocol):
-    """Splits the record bytes of a fetched partition."""
+def cut_in_python(records: memoryview, grouping: Grouping | None) -> list[Batch]:
+    """Return the whole batches, or spans of them. An incomplete last batch is omitted.
 
-    def __call__(self, records: memoryview, aborting: Set[int], *, merges: bool) -> Cut:
-        """Return the whole batches. An incomplete last batch is omitted.
+    Args:
+        records: Bytes of one partition, without open transactions.
+        grouping: Limits of the spans. None if there must be none.
 
-        Args:
-            records: Bytes of one partition, without open transactions. They are changed if `merges`
-                is set.
-            aborting: Ids of all producers with an aborted transaction here.
-            merges: Whether to merge small batches (`merging`).
-
-        Raises:
-            TornBatchError: A length or an offset is impossible, or a checksum is wrong. Nothing was
-                changed, and none of `records` may be used.
-        """
-
-
-def cut_in_python(records: memoryview, aborting: Set[int], *, merges: bool) -> Cut:
-    """Split with Python code. See `Splitter`."""
+    Raises:
+        TornBatchError: A length or an offset is impossible, or a checksum is wrong. None of `records` may be used.
+    """
     found = batch.split(records)
-    return Cut(merging.merge(records, found, aborting) if merges else found, len(found))
+    return found if grouping is None else group(records, found, grouping)
 
 
-def cut_compiled(records: memoryview, aborting: Set[int], *, merges: bool) -> Cut:
-    """Split with compiled code. Call this only if `IS_COMPILED` is true. See `Splitter`."""
+def cut_compiled(records: memoryview, grouping: Grouping | None) -> list[Batch]:
+    """Do what `cut_in_python` does. Call this only if `IS_COMPILED` is true."""
     assert _compiled is not None  # noqa: S101 - callers check `IS_COMPILED`
-    response = _compiled.cut(records, aborting, merges, merging.MAX_RECORDS, merging.MAX_BYTES, batch.crc32c)
-    if response is None:
-        return cut_in_python(records, aborting, merges=merges)
-    found, described = response
+    described = _compiled.cut(records, grouping, batch.crc32c)
+    if described is None:
+        return cut_in_python(records, grouping)
     # The constructor of a named tuple is never compiled, and takes several times as long as `tuple.__new__`.
-    return Cut(
-        [
-            Batch(header := tuple.__new__(BatchHeader, fields), records[position : position + header.size])
-            for position, fields in described
-        ],
-        found,
-    )
+    return [
+        Batch(header := tuple.__new__(BatchHeader, fields), records[position : position + header.size])
+        for position, fields in described
+    ]
 
 
 def splitter(*, compiled: bool) -> Splitter:

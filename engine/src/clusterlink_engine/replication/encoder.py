@@ -1,0 +1,175 @@
+"""Encode the batches at the front of the write queues, shortly before they are sent.
+
+So a backlog waits in the compact form in which it was fetched, and fetching does not wait for the encoder. A batch that
+can be sent unchanged does not wait for it either. If the encoder has no time left, such batches pass it by.
+"""
+
+import asyncio
+import logging
+from functools import partial
+from time import monotonic
+from typing import Final
+
+from clusterlink_engine.aio import Turns, run_all
+from clusterlink_engine.core.copy_plan import Filler, Gap, Tombstones
+from clusterlink_engine.replication.broker_writer import ReadyQueue
+from clusterlink_engine.replication.cursor import Cursor
+from clusterlink_engine.replication.encoding_job import MAX_PLAIN_BYTES, Job, job_at
+from clusterlink_engine.replication.memory_budget import Budget, Frame
+from clusterlink_engine.replication.write_queue import MERGEABLE, MERGED, READY, Waiting
+from clusterlink_engine.wire.error_codes import Code
+from clusterlink_engine.wire.records import compression, encoding
+from clusterlink_engine.wire.records.batch import TornBatchError
+from clusterlink_engine.wire.records.encoding import Encoded
+from clusterlink_engine.wire.records.rewriting import Rules
+
+log = logging.getLogger(__name__)
+
+# Jobs up to this size run on the event loop, because a thread would take longer.
+_QUICK_BYTES: Final = 64 * 1024
+_QUICK_OFFSETS: Final = 500
+
+# A job may decompress this multiple of what is expected. If that is too little, it is repeated with the same factor more.
+_RESERVE: Final = 3
+
+# One job may fill this share of the free memory, because thousands of partitions can have fillers.
+_OUTPUT_SHARE: Final = 32
+
+
+class Encoder:
+    """Encoder for the partitions of one link."""
+
+    def __init__(self, budget: Budget, turns: Turns, *, compiled: bool = True) -> None:
+        """Start without work. `turns` is its share of the event loop, and `compiled` allows the C extension."""
+        self._budget = budget
+        self._turns = turns
+        self._compiled = compiled
+        self._new = ReadyQueue()
+        # Cursors with long jobs. Both queues take turns, so a live partition does not wait for all backlogs.
+        self._live, self._behind = ReadyQueue(), ReadyQueue()
+
+    def ready(self, cursor: Cursor) -> None:
+        """Register that a cursor has batches to encode."""
+        if not self._live.has(cursor) and not self._behind.has(cursor):
+            self._new.ready(cursor)
+
+    def remove(self, cursor: Cursor) -> None:
+        """Stop encoding for a cursor."""
+        for queue in (self._new, self._live, self._behind):
+            queue.remove(cursor)
+
+    async def run(self) -> None:
+        """Encode until the task is cancelled."""
+        await run_all([self._run_quick_jobs(), self._run_long_jobs(self._live), self._run_long_jobs(self._behind)])
+
+    async def _run_quick_jobs(self) -> None:
+        while True:
+            cursor = await self._new.next()
+            await self._turns.share()
+            await self._run_quick_job(cursor)
+
+    async def _run_quick_job(self, cursor: Cursor) -> None:
+        if (job := self._job(cursor)) is None:
+            return
+        if job.plain_bytes > _QUICK_BYTES or job.end - job.first > _QUICK_OFFSETS:
+            is_live = cursor.core.fetch_offset >= cursor.core.source_last_stable and not cursor.core.writes_fillers
+            (self._live if is_live else self._behind).ready(cursor)
+        else:
+            await self._run_job(cursor, job, in_thread=False)
+
+    async def _run_long_jobs(self, queue: ReadyQueue) -> None:
+        while True:
+            await self.encode_next(await queue.next())
+
+    async def encode_next(self, cursor: Cursor) -> bool:
+        """Run the next job of a cursor in a thread. Return False if it has none."""
+        async with self._budget.turn:
+            job = self._job(cursor)
+            if job is not None:
+                await self._run_job(cursor, job, in_thread=True)
+        return job is not None
+
+    def _job(self, cursor: Cursor) -> Job | None:
+        write = cursor.write
+        while (index := write.next_to_encode) >= 0:
+            if self._budget.room < self._budget.limit // 4 and (index or not cursor.core.is_idle):
+                return None  # With little memory, a partition gets only the batch that it waits for.
+            job = job_at(index, write.queue, cursor.core, write.merging, monotonic())
+            only = job.batches[0]
+            if only.stage != MERGEABLE or (only.first, only.end) != (job.first, job.end):
+                return job
+            only.stage = READY  # There is nothing to merge it with.
+        return None
+
+    async def _run_job(self, cursor: Cursor, job: Job, *, in_thread: bool) -> None:
+        queue, drops = cursor.write.queue, cursor.write.queue.drops
+        output = min(max(self._budget.room // _OUTPUT_SHARE, _QUICK_BYTES), MAX_PLAIN_BYTES)
+        # Only fillers make the output larger than the input.
+        has_fillers = job.max_gap and job.end - job.first > sum(each.batch.header.records for each in job.batches)
+        rules = Rules(
+            job.first, job.end, min(job.max_bytes, output) if has_fillers else job.max_bytes, output, job.max_gap
+        )
+        room = min(_RESERVE * max(job.plain_bytes, output if in_thread else _QUICK_BYTES), compression.MAX_BYTES)
+        scratch = self._budget.allocate(2 * room)
+        frame = Frame(self._budget, scratch)
+        # A copy, because the frames of the batches are reused if the queue is discarded meanwhile.
+        data = b"".join([each.batch.view for each in job.batches])
+        encode = partial(encoding.encode, data, job.codec, rules, scratch, compiled=self._compiled)
+        queue.claim(job.first)
+        try:
+            encoded = await asyncio.to_thread(encode) if in_thread else encode()
+            if queue.drops == drops:
+                _replace(cursor, job, encoded)
+        except (compression.CompressionError, TornBatchError) as error:
+            if queue.drops == drops:
+                _failed(cursor, job, error, room)
+        except BaseException:
+            frame.lend()  # The thread still writes to it.
+            raise
+        finally:
+            frame.finish()
+        cursor.queue_changed()
+
+
+def _replace(cursor: Cursor, job: Job, encoded: Encoded) -> None:
+    """Put new batches in place of the source's, with the gaps between them."""
+    core, write, source = cursor.core, cursor.write, job.batches[0]
+    if job.codec:
+        write.merging.expansion = max(encoded.expansion, 1.0)
+    if job.first < core.log_end:
+        write.queue.replace(job.end, [], core.write_limit)
+        cursor.tail_decoded(job.first if encoded.batches else job.end)
+        return
+    assert source.part is not None  # noqa: S101 - each fetched batch has one
+    part = source.part.retain_copies([batch.header.size for batch, _ in encoded.batches])
+    pieces: list[Waiting | Gap | Filler | Tombstones] = []
+    position, timestamp = job.first, source.batch.header.max_timestamp
+    for batch, fillers in encoded.batches:
+        waiting, timestamp = Waiting(batch, part, MERGED if job.merges else READY, fillers), batch.header.max_timestamp
+        if position < waiting.first:
+            pieces += core.gaps.divide(Gap(position, waiting.first, timestamp, is_hole=True, since=job.since))
+        pieces.append(waiting)
+        position = waiting.end
+    if position < encoded.end:
+        pieces += core.gaps.divide(Gap(position, encoded.end, timestamp, is_hole=True, since=job.since))
+    core.gaps.note_filler(encoded.last_filler)
+    write.queue.replace(encoded.end, pieces, core.write_limit)
+
+
+def _failed(cursor: Cursor, job: Job, error: ValueError, room: int) -> None:
+    """Try again with more memory, or without merging. A batch that can be sent unchanged is for the broker to judge."""
+    merging = cursor.write.merging
+    if room < compression.MAX_BYTES and isinstance(error, compression.CompressionError):
+        merging.expansion *= room / job.plain_bytes
+        cursor.write.queue.replace(job.first, [], cursor.core.write_limit)
+        return
+    log.error("%s: the source sent damaged records at offset %d or later: %s", cursor.core.name, job.first, error)
+    cursor.plan_again()
+    merging.expansion = 1.0
+    if job.merges:
+        merging.reduce(0, monotonic())
+    else:
+        cursor.fetch.failed(Code.CORRUPT_MESSAGE)
+        cursor.troubled(
+            "encoding batches", f"The source of {cursor.core.name} has a damaged batch at offset {job.first}."
+        )

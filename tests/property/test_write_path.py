@@ -1,0 +1,95 @@
+"""Drawn logs from the fetch response to the batches and markers that are sent, with all steps in any order."""
+
+import asyncio
+import random
+from collections import deque
+
+from clusterlink_engine.aio import Turns
+from clusterlink_engine.core.events import ProbeResult, Producer
+from clusterlink_engine.replication.encoder import Encoder
+from clusterlink_engine.replication.intake import process_response
+from clusterlink_engine.replication.memory_budget import Budget, Frame
+from clusterlink_engine.wire.protocol.fetch import FetchedPartition
+from clusterlink_engine.wire.protocol.produce import Acknowledgement
+from clusterlink_engine.wire.records.record import FILLER_KEY
+from tests.fake_broker.mirroring import cursor
+from tests.property.test_encoding import drawn_log, draws
+from tests.property.test_records import seen
+from tests.support.raw import last_offset
+
+
+class _Play:
+    """A partition between a drawn source and a mirror that accepts everything."""
+
+    def __init__(self, draw: random.Random) -> None:
+        self.draw, self.log, self.budget = draw, drawn_log(draw, aborts=True), Budget(draw.choice([1000, 1 << 28]))
+        self.cursor = cursor(0, merges=draw.random() < 0.9)
+        self.core, self.write = self.cursor.core, self.cursor.write
+        self.write.encoder = Encoder(self.budget, Turns(), compiled=draw.random() < 0.8)
+        self.write.merging.topic_bytes = draw.choice([700, 5000, 10**6])
+        self.core.lost_tombstones.update_settings(2**62, None)
+        if draw.random() < 0.6:
+            self.core.write_limit = self.core.gaps.bulk_until = draw.randint(self.log.end // 2, self.log.end)
+        self.records, self.in_flight, self.end, self.last_filler = [], deque(), 0, None
+
+    async def fetch(self) -> None:
+        offset, log = self.core.fetch_offset, self.log
+        if self.cursor.may_fetch(1e12) and offset < log.end:
+            batches = [batch for batch in log.batches if last_offset(batch) >= offset][: self.draw.choice([1, 9, 99])]
+            data = memoryview(bytearray(b"".join(batches)))
+            aborted = [(producer, first) for producer, first, last in log.aborted if last >= offset]
+            frame, response = Frame(self.budget, data), FetchedPartition("t", 0, 0, log.end, log.end, 0, data, aborted)
+            await process_response(self.cursor, response, len(data), frame, Turns())
+            frame.finish()
+
+    def send(self) -> None:
+        if self.write.may_send:
+            batch = self.write.next_batch().batch
+            records = seen(batch, self.end)
+            if sum(record.key != FILLER_KEY for record in records) > 1:
+                assert len(batch) <= max(self.write.merging.topic_bytes, *map(len, self.log.batches))
+            self.in_flight.append(self.end)
+            self.records, self.end = self.records + records, self.end + len(records)
+        elif self.write.may_fill:
+            gap, _ = self.write.next_gap(500)
+            assert gap.first == self.end >= self.core.gaps.bulk_until
+            self.end = gap.end
+            self.cursor.filled(gap.end)
+        elif self.write.waits_at is not None:  # As seeding does.
+            self.last_filler = self.core.gaps.last_filler if self.last_filler is None else self.last_filler
+            self.cursor.limit_writes(self.write.waits_at)
+
+    def respond(self) -> None:
+        if self.in_flight:
+            self.cursor.acknowledged(Acknowledgement("t", 0, 0, self.in_flight.popleft(), ""))
+        elif self.core.may_probe:
+            window = self.core._window
+            producer = Producer(window.epoch, window.next_sequence - 1) if self.end else None
+            self.cursor.probed(ProbeResult(self.end, self.end, 0, producer, None, settled=True))
+
+    async def run(self) -> None:
+        restarts = 3
+        while self.core.log_end < self.log.end:
+            assert self.core.failure is None
+            if self.draw.random() < 0.3:
+                await self.fetch()
+            if restarts and self.draw.random() < 0.02:
+                restarts -= 1
+                self.cursor.plan_again()
+            self.draw.choice([self.send, self.respond])()
+            await asyncio.sleep(0)
+
+
+async def test_the_mirror_gets_each_record_at_its_offset() -> None:
+    for draw in draws(150):
+        play = _Play(draw)
+        async with asyncio.timeout(60), asyncio.TaskGroup() as group:
+            encoding = group.create_task(play.write.encoder.run())
+            await play.run()
+            encoding.cancel()
+        assert [record for record in play.records if record.key != FILLER_KEY] == play.log.records
+        fillers = [record.offset for record in play.records if record.key == FILLER_KEY]
+        assert max(fillers, default=-1) == play.core.gaps.last_filler < play.core.gaps.bulk_until
+        assert play.last_filler in (None, play.core.gaps.last_filler), "seeding would not wait for a later filler"
+        assert (play.write.written.records, play.write.written.fillers) == (len(play.log.records), len(fillers))
+        assert (play.end, play.budget.used) == (play.log.end, 0)
