@@ -122,6 +122,11 @@ def test_records_stay_what_and_where_they_are_and_fillers_take_the_short_gaps() 
         assert found == expected
 
 
+def test_fillers_across_the_lengths_of_an_offset_delta() -> None:
+    data = encoded([Record(offset, offset, b"key", b"", []) for offset in (3, 70, 9000, 20_000)])
+    assert compare_forms(data, Rules(0, 20_001, 300_000, 10**6, 20_000)) == IS_COMPILED
+
+
 def test_a_batch_of_a_producer_is_not_divided() -> None:
     """After a failover, the gateway either confirms a repeated batch or lets it be written."""
     for draw in draws(50):

@@ -145,6 +145,8 @@ typedef struct {
 
 typedef enum { WRITTEN, FULL, UNUSUAL } Writing;
 
+static inline long long least(long long one, long long other) { return one < other ? one : other; }
+
 static inline void make_room(Writer *writer, size_t size) {
     if (writer->open != NULL && writer->open->size + (long long)size > writer->room) writer->open = NULL;
 }
@@ -187,6 +189,31 @@ static inline Writing add(Writer *writer, uint8_t attributes, int64_t timestamp,
     return WRITTEN;
 }
 
+/* Adds a filler, and further ones before the offset `end` as long as they differ only in their offset deltas. */
+static Writing add_fillers(Writer *writer, int64_t timestamp, int64_t end) {
+    const uint8_t *first = writer->at;
+    Writing result = add(writer, 0, timestamp, writer->filler, 1);
+    if (result != WRITTEN) return result;
+    Run *run = writer->open;
+    long long size = writer->at - first, rest = (long long)left(&writer->filler);
+    long long width = (long long)varint_size(zigzag((uint64_t)run->count - 1));
+    long long space = least(writer->room - run->size - rest - RECORD_OVERHEAD, writer->limit - writer->at);
+    long long count = least(least(end - writer->offset, space / size), (1LL << (7 * width - 1)) - run->count);
+    if (count <= 0) return WRITTEN;
+    for (long long done = 1; done <= count; done *= 2)
+        memcpy(writer->at + (done - 1) * size, first, (size_t)(least(done, count + 1 - done) * size));
+    uint8_t *delta = writer->at + size - rest - width;
+    for (long long number = 0, before = run->count; number < count; number++)
+        write_unsigned(delta + number * size, zigzag((uint64_t)(before + number)));
+    writer->at += count * size;
+    writer->offset += count;
+    run->size += count * size;
+    run->count += count;
+    run->fillers += count;
+    run->last_filler += count;
+    return WRITTEN;
+}
+
 static inline int next_record(Reader *records, Reader *record) {
     uint64_t length;
     return read_signed(records, &length) && length && take(records, length, record);
@@ -211,7 +238,7 @@ static Writing add_batch(Writer *writer, const Batch *batch, Reader records) {
             writer->offset = offset;
         }
         Writing result = WRITTEN;
-        while (result == WRITTEN && writer->offset < offset) result = add(writer, 0, timestamp, writer->filler, 1);
+        while (result == WRITTEN && writer->offset < offset) result = add_fillers(writer, timestamp, offset);
         if (result == WRITTEN) result = add(writer, attributes, timestamp, record, 0);
         if (result != WRITTEN) return result;
     }

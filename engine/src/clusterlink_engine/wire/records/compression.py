@@ -67,13 +67,13 @@ def decompress_into(codec: int, data: bytes | memoryview, out: memoryview) -> in
         raise CompressionError(f"cannot decompress the records to at most {len(out)} bytes ({error})") from error
 
 
-def compress(codec: int, data: bytes | bytearray | memoryview) -> bytes:
+def compress(codec: int, data: bytes | bytearray | memoryview, level: int = _LEVEL) -> bytes:
     """Compress the records of a batch with a codec that `decompress` supports."""
     if codec == SNAPPY:
         return _xerial(data)
     if codec == LZ4:
         return _lz4_frame(data)
-    return bytes(_STREAMS[codec].compress(data, level=_LEVEL) if codec else data)
+    return bytes(_STREAMS[codec].compress(data, level=level) if codec else data)
 
 
 def _xerial(data: bytes | bytearray | memoryview) -> bytes:

@@ -188,7 +188,7 @@ def _packed_tombstones(count: int, key: bytes) -> bytes:
     while run.count < count:
         run.add(b"\0", 0, rest)
         sizes.append(len(run.records))
-    return compress(ZSTD, run.records[: sizes[count]])
+    return compress(ZSTD, run.records[: sizes[count]], level=3)  # Less than half the size of level 1.
 
 
 @lru_cache(maxsize=1)
