@@ -131,7 +131,9 @@ def _parse(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument(
         "--no-mirror-maker", action="store_false", dest="mirror_maker", help="do not measure MirrorMaker 2"
     )
-    parser.add_argument("--baseline", default="", metavar="COMMIT", help="compare with this commit in gateway")
+    parser.add_argument(
+        "--baseline", default="", metavar="COMMIT", help="compare with this commit in headline, w* and gateway"
+    )
     parser.add_argument("--shapes", nargs="+", choices=SHAPES, default=(), help="topics to copy in grown")
     parser.add_argument("--save", action="store_true", help="store the tables and the picture in docs/ and README.md")
     options = parser.parse_args(arguments)

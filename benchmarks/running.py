@@ -6,6 +6,7 @@ import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from importlib.metadata import version
 
 from confluent_kafka import KafkaException
@@ -44,7 +45,7 @@ class Options:
         topics: Number of topics that are mirrored automatically, or failed over.
         plans: Numbers of resources in the Terraform plans.
         mirror_maker: Whether to measure MirrorMaker too.
-        baseline: Commit whose gateway is measured too, or empty.
+        baseline: Commit whose engine or gateway is measured too, or empty.
         shapes: Names of the grown topics to copy. Empty for those of the case.
     """
 
@@ -71,6 +72,8 @@ class Options:
             loop: Whether to include the loop of two clients.
         """
         found: dict[str, Copier] = {ENGINE: engine}
+        if self.baseline:
+            found[f"{ENGINE} at {self.baseline}"] = partial(engine, commit=self.baseline)
         if loop:
             found[CLIENT_LOOP] = client_loop
         if self.mirror_maker:

@@ -17,13 +17,16 @@ _STATE_KEY = new_key()
 
 
 class MeasuredEngine(EngineProcess):
-    """Engine process that runs the compiled modules, or their Python sources."""
+    """Engine process that runs the compiled modules, or their Python sources, or those of another commit."""
 
     compiled = True
+    commit = ""
 
     @property
     def command(self) -> list[str]:
         """Command line of the engine."""
+        if self.commit:
+            return ["env", f"PYTHONPATH={builds.python_path_of(self.commit)}", *super().command]
         return [*builds.command_prefix(compiled=self.compiled), *super().command]
 
 
@@ -35,10 +38,11 @@ def engine(
     settings: Mapping[str, Mapping[str, object]] | None = None,
     *,
     compiled: bool = True,
+    commit: str = "",
 ) -> Iterator[int]:
     """Return the copier; see `Copier`. `settings` are additional settings by section."""
     process = describe(endpoints, directory, settings=settings)
-    process.compiled = compiled
+    process.compiled, process.commit = compiled, commit
     with process, process.api() as api:
         mirror(api, endpoints, topics)
         yield process.pid
