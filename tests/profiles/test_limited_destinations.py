@@ -1,16 +1,14 @@
 """Destinations that restrict topic settings or requests. `link check` predicts the limits, and every mirror is exact."""
 
 from dataclasses import replace
-from pathlib import Path
 
 import grpc
 import pytest
 
-from clusterlink_engine.devkit import jars, kafka
 from clusterlink_proto import v1
-from tests.applications.programs import compiled
 from tests.profiles.profile import RESTART_RISK, Profile
 from tests.profiles.scenario import KINDS, KINDS_WITH_SMALL_HOLES, LINK
+from tests.profiles.tiered import tiered_settings
 from tests.support import produce, sources, topics
 from tests.support.compare import assert_mirrors
 from tests.support.waiting import wait_until
@@ -156,18 +154,6 @@ def test_without_markers(limited_destination, tried_profile):
     scenario.finish()
 
 
-def _tiered_settings():
-    classes = compiled(Path(__file__).with_name("DiscardingStorage.java"), jars.class_path(kafka.DEFAULT_VERSION))
-    return {
-        "remote.log.storage.system.enable": True,
-        "remote.log.storage.manager.class.name": "DiscardingStorage",
-        "remote.log.storage.manager.class.path": f"{classes}/",
-        "remote.log.metadata.manager.listener.name": "PLAINTEXT",
-        "rlmm.config.remote.log.metadata.topic.replication.factor": 1,
-        "rlmm.config.remote.log.metadata.topic.num.partitions": 1,
-    }
-
-
 def _tiered(cluster, topic):
     config = {"remote.storage.enable": "true", "local.retention.bytes": str(1 << 40)}
     topics.create(cluster.bootstrap_servers, topic, config=config)
@@ -178,8 +164,8 @@ def _tiered(cluster, topic):
 
 def test_tiered_storage(limited_destination, start_cluster, tried_profile):
     tried_profile(TIERED, "Works. A tiered source gives a tiered mirror, also if its log starts above 0.")
-    scenario = limited_destination(replace(TIERED, broker_settings=_tiered_settings()))
-    scenario.source = start_cluster(settings=_tiered_settings())
+    scenario = limited_destination(replace(TIERED, broker_settings=tiered_settings()))
+    scenario.source = start_cluster(settings=tiered_settings())
     scenario.create_sources({**KINDS, "tiered": _tiered})
     scenario.create_link()
     assert not _warnings(scenario)
@@ -198,7 +184,7 @@ def test_tiered_storage(limited_destination, start_cluster, tried_profile):
 
 def test_a_tiered_source_on_a_cluster_without_tiered_storage(limited_destination, start_cluster):
     scenario = limited_destination(Profile("Apache Kafka", "none"))
-    scenario.source = start_cluster(settings=_tiered_settings())
+    scenario.source = start_cluster(settings=tiered_settings())
     scenario.create_sources({"tiered": _tiered})
     scenario.create_link()
     assert _warnings(scenario).keys() == {"tiered storage"}
