@@ -80,7 +80,7 @@ async def encode(mirrored: Cursor, budget: Budget | None = None, *, compiled: bo
         pass
 
 
-def fetch_response(request: Request, records: Records, **ends: int) -> bytes:
+def fetch_response(request: Request, records: Records, throttle_ms: int = 0, **ends: int) -> bytes:
     """Return the response of a source with these records, optionally with other log ends or an error code."""
     asked = FetchRequest.decode(request.body, version=request.version)
     topic = FetchResponse.FetchableTopicResponse
@@ -107,7 +107,7 @@ def fetch_response(request: Request, records: Records, **ends: int) -> bytes:
         )
         for entry in asked.topics
     ]
-    response = FetchResponse(throttle_time_ms=0, error_code=0, session_id=0, responses=topics)
+    response = FetchResponse(throttle_time_ms=throttle_ms, error_code=0, session_id=0, responses=topics)
     return b"\0" + bytes(response.encode(version=request.version))
 
 

@@ -233,3 +233,24 @@ async def test_a_network_that_is_too_slow_for_large_responses_gets_small_ones(br
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
         cluster.close()
+
+
+@pytest.mark.parametrize(
+    ("fields", "wait_ms"),
+    [({}, 500), ({"throttle_ms": 1}, 10), ({"last_stable_offset": 0}, 10)],
+    ids=["timeout", "quota", "open-transaction"],
+)
+@pytest.mark.usefixtures("running")
+async def test_only_a_read_that_timed_out_gets_more_time(
+    broker: FakeBroker, fields: dict[str, int], wait_ms: int
+) -> None:
+    waits: list[int] = []
+
+    async def handle(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
+        waits.append(FetchRequest.decode(request.body, version=request.version).max_wait_ms)
+        await asyncio.sleep(0.02)
+        writer.write(frame(request.correlation, fetch_response(request, lambda *_: b"", **fields)))
+
+    broker.handlers[FETCH] = handle
+    await until(lambda: len(waits) > 4, "some fetches")
+    assert max(waits) == wait_ms

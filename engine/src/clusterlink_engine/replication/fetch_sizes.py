@@ -30,10 +30,10 @@ MAX_BYTES = 48 * 1024 * 1024 - 64 * 1024
 # larger than the requested size, and truncates the last batch if it does not fit.
 _MIN_BYTES = 1024 * 1024
 
-# A timeout cuts the response size to a quarter, but not below `_MIN_SLOW_BYTES`. The size doubles after each full
+# A timeout cuts the response size to a quarter, but not below `MIN_SLOW_BYTES`. The size doubles after each full
 # response that arrives within a quarter of the timeout.
 _SLOW_DIVISOR = 4
-_MIN_SLOW_BYTES = 64 * 1024
+MIN_SLOW_BYTES = 64 * 1024
 
 # Minimum read-ahead of a partition. Two small responses may contain too few batches to keep five in flight.
 _MIN_READ_AHEAD_BYTES = 16 * 1024 * 1024
@@ -52,7 +52,7 @@ _DELAY_SHARE = 0.33
 # A response is full if it has at least the first share of the requested bytes. The share is below 1,
 # because a response ends with a complete batch. The requested size is too large if the response has less
 # than the second share.
-_FULL, _NEEDLESS = 0.75, 0.25
+FULL_SHARE, _NEEDLESS_SHARE = 0.75, 0.25
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -132,8 +132,8 @@ class FetchSizes:
             delay: Seconds from the request to the first byte of the response.
             transfer: Seconds from the first byte to the last byte.
         """
-        is_full = sum(sizes) >= _FULL * asked or max(sizes, default=0) >= _FULL * self.partition_bytes
-        is_needless = bool(sizes) and not is_full and sum(sizes) < _NEEDLESS * min(asked, self.partition_bytes)
+        is_full = sum(sizes) >= FULL_SHARE * asked or max(sizes, default=0) >= FULL_SHARE * self.partition_bytes
+        is_needless = bool(sizes) and not is_full and sum(sizes) < _NEEDLESS_SHARE * min(asked, self.partition_bytes)
         if self._slow_bytes is not None and is_full and delay + transfer <= self._timeout / _SLOW_DIVISOR:
             self._slow_bytes = 2 * self._slow_bytes if self._slow_bytes < MAX_BYTES else None
         self._delays.append(delay)
@@ -147,7 +147,7 @@ class FetchSizes:
 
     def timed_out(self) -> None:
         """Reduce the size of responses, because the last one may have been too large for the network."""
-        self._slow_bytes = max(self.response_bytes // _SLOW_DIVISOR, _MIN_SLOW_BYTES)
+        self._slow_bytes = max(self.response_bytes // _SLOW_DIVISOR, MIN_SLOW_BYTES)
 
     def _is_at_its_most(self) -> bool:
         limits = self._limits

@@ -21,6 +21,7 @@ from clusterlink_engine.replication.fetch_sizes import FetchLimits, FetchSizes
 from clusterlink_engine.replication.intake import process_response
 from clusterlink_engine.replication.lag import Contact
 from clusterlink_engine.replication.memory_budget import Budget, Frame
+from clusterlink_engine.replication.remote_reads import REMOTE_WAIT_MS, STUCK_ACTIVITY, STUCK_CAUSE, RemoteReads
 from clusterlink_engine.replication.throttle import Throttle
 from clusterlink_engine.retries import Backoff, Delays
 from clusterlink_engine.wire.cluster import Cluster
@@ -112,6 +113,7 @@ class Source:
         self._throttle = throttle
         self._limits = limits
         self._sizes = FetchSizes(limits, cluster.timeout)
+        self._reads: RemoteReads[Cursor] = RemoteReads()
         self._cluster = cluster
         self._budget = budget
         self._on_moved = on_moved
@@ -155,6 +157,7 @@ class Source:
     def remove(self, cursor: Cursor) -> None:
         """Stop fetching for a cursor."""
         self._starts.pop(cursor.key, None)
+        self._reads.request(cursor, 0, has_records=False)
         self._behind.discard(cursor)
         self._end_backlog(cursor)
         self._interrupt([cursor])
@@ -233,7 +236,7 @@ class Source:
 
     def _update(self) -> None:
         """Update the partitions of the fetch session to match the state of the cursors."""
-        self._sizes.share(len(self._behind))
+        self._sizes.share(len(self._behind) - self._reads.skipped)
         now = monotonic()
         if now >= self._look_again_at:
             self._changed.update(self._crowded)
@@ -242,9 +245,11 @@ class Source:
         self._work.clear()
         for cursor in changed:
             self._crowded.pop(cursor, None)
+            has_records = cursor.fetch.source is self and _unfetched(cursor) > 0
             if cursor.fetch.source is self and cursor.may_fetch(now):
                 if allowed := self._allowance(cursor, now):
                     self._session.want(cursor, self._partition(cursor, allowed))
+                    self._reads.request(cursor, allowed, has_records=has_records)
                     cursor.fetch.lag.follow(self._contact)
                     if self._continuity is not None:
                         self._continuity.included(cursor)
@@ -253,6 +258,7 @@ class Source:
             elif cursor.fetch.source is self and cursor.is_coming:
                 self._short_until = now + _COMING_SECONDS
             self._session.drop(cursor, self._partition(cursor).key(self._version))
+            self._reads.request(cursor, 0, has_records=has_records)
             if self._continuity is not None:
                 self._continuity.left_out(cursor)
             cursor.fetch.lag.unfollow(self._contact)
@@ -261,7 +267,7 @@ class Source:
         """Return how many bytes of a partition the next fetch may request. 0 means that the partition has to wait."""
         if not cursor.write.has_room(self._budget) or cursor.write.has_read_ahead(self._sizes.read_ahead_bytes):
             return 0
-        most, sink = self._sizes.partition_bytes, cursor.write.sink
+        most, sink = self._reads.limit(cursor, self._sizes.partition_bytes), cursor.write.sink
         budget = self._client_budget(cursor) if cursor in self._behind else None
         if sink is None or budget is None:
             self._end_backlog(cursor)
@@ -313,6 +319,9 @@ class Source:
         if not self._is_awaited:
             max_bytes = self._throttle.at_once(max_bytes)
         max_wait_ms = min(limits.max_wait_ms, self._longest_wait_ms())
+        is_complete = not session.is_behind
+        if is_complete and self._reads.needs_time:
+            max_wait_ms = max(limits.max_wait_ms, REMOTE_WAIT_MS)
         body = fetch.encode(
             self._version,
             request.partitions,
@@ -332,9 +341,10 @@ class Source:
         self._needs_confirmation = came_at - asked_at > _CONFIRM_SECONDS
         sizes = [len(entry.records) for entry in response.partitions if entry.records]
         self._throttle.consume(sum(sizes), is_limited=not self._is_awaited)
-        self._sizes.responded(
-            sizes, max_bytes, connection.response_began_at - asked_at, came_at - connection.response_began_at
-        )
+        delay = connection.response_began_at - asked_at
+        self._sizes.responded(sizes, max_bytes, delay, came_at - connection.response_began_at)
+        if is_complete and self._reads.pending and not response.error and not response.throttle_ms:
+            self._check_reads(response, max_bytes, max_wait_ms, delay)
         extra = extra_bytes(response.partitions)
         if self._budget.used + len(view) + extra > self._budget.limit + _MAX_EXCESS:
             if not response.error:
@@ -350,8 +360,7 @@ class Source:
                 has_moved = False
             else:
                 session.responded(response.session_id)
-                waited = min(connection.response_began_at - asked_at, max_wait_ms / 1000)
-                has_moved = await self._process_response(response, frame, waited)
+                has_moved = await self._process_response(response, frame, min(delay, max_wait_ms / 1000))
                 # Afterwards, because a partition with an error has not been heard.
                 self._contact.responded()
         finally:
@@ -363,6 +372,18 @@ class Source:
             return _Pause(response.throttle_ms, monotonic() + self._haste.next())
         gathers = 0 < sum(sizes) < _SMALL_RESPONSE_BYTES and not self._is_awaited
         return _Pause(response.throttle_ms, came_at + (_GATHER_SECONDS if gathers else 0.0))
+
+    def _check_reads(self, response: fetch.FetchResponse, max_bytes: int, wait_ms: int, delay: float) -> None:
+        """Request less of the partitions that the broker could not read in time, or report that they are stuck."""
+        served: dict[Cursor, int] = {}
+        for entry in response.partitions:
+            if (entry.records or entry.error) and (asked := self._session.asked((entry.topic, entry.partition))):
+                served[asked.owner] = len(entry.records)
+                asked.owner.recovered(STUCK_ACTIVITY)
+        for cursor in self._reads.responded(served, max_bytes, wait_ms, delay):
+            self.changed(cursor)
+            if self._reads.is_at_minimum(cursor):
+                cursor.troubled(STUCK_ACTIVITY, STUCK_CAUSE)
 
     def _longest_wait_ms(self) -> int:
         """Return how long the broker may delay its next response without delaying partitions that are not in it."""
