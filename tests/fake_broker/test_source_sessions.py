@@ -24,7 +24,7 @@ from tests.fake_broker.mirroring import batch, cursor
 from tests.support.waiting import until
 
 _LIMIT = 1 << 20
-_ENDS = {"high_watermark": 1000, "last_stable_offset": 1000, "log_start_offset": 0}
+_ENDS = {"high_watermark": 1000, "log_start_offset": 0}
 
 
 class SessionBroker:
@@ -67,12 +67,12 @@ class SessionBroker:
         self.told = set(self.kept)
         return self._encode(request.version, 0, entries)
 
-    @staticmethod
-    def _entry(partition: int, records: bytes) -> Any:
+    def _entry(self, partition: int, records: bytes) -> Any:
         return FetchResponse.FetchableTopicResponse.PartitionData(
             partition_index=partition,
             error_code=0,
             **_ENDS,
+            last_stable_offset=self.ends,
             aborted_transactions=None,
             preferred_read_replica=-1,
             records=records,
