@@ -90,6 +90,14 @@ def duration(seconds: float) -> str:
     return f"{seconds:.0f} s"
 
 
+def byte_size(size: float) -> str:
+    """Return a number of bytes in the largest decimal unit of which it has at least one, such as "1.5 GB"."""
+    for unit, factor in (("TB", 1e12), ("GB", 1e9), ("MB", 1e6), ("kB", 1e3)):
+        if size >= factor:
+            return f"{size / factor:,.1f} {unit}"
+    return counted(round(size), "byte")
+
+
 def counted(count: int, noun: str) -> str:
     """Return a number with its noun, such as "1 record" or "21,502 records"."""
     return f"{count:,} {noun}{'' if count == 1 else 's'}"

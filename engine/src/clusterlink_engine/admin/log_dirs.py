@@ -11,6 +11,7 @@ from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.model.numbers import whole_number
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error
+from clusterlink_engine.wire.protocol.types import TopicPartition, by_topic
 
 _VERSIONS = (1, 4)  # API key 35, KIP-113
 
@@ -42,11 +43,18 @@ async def log_sizes(cluster: Cluster, node: int, topic: str, partitions: Collect
     Raises:
         KafkaError: The request failed.
     """
+    logs = await partition_sizes(cluster, node, [(topic, index) for index in sorted(partitions)])
+    return None if logs is None else {index: size for (_, index), size in logs.items()}
+
+
+async def partition_sizes(
+    cluster: Cluster, node: int, partitions: Collection[TopicPartition]
+) -> dict[TopicPartition, int] | None:
+    """Return the same as `log_sizes`, for partitions of any topics."""
     topic_class = DescribeLogDirsRequest.DescribableLogDirTopic
-    logs = await _logs(cluster, node, [topic_class(topic=topic, partitions=sorted(partitions))])
-    if logs is None:
-        return None
-    return {index: size for (name, index), size in logs.items() if name == topic and index in partitions}
+    topics = [topic_class(topic=name, partitions=indexes) for name, indexes in by_topic(partitions).items()]
+    logs = await _logs(cluster, node, topics)
+    return None if logs is None else {key: logs[key] for key in partitions if key in logs}
 
 
 async def topic_sizes(cluster: Cluster, node: int) -> dict[str, int] | None:

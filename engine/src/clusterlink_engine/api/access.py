@@ -30,6 +30,8 @@ _ROLES: Mapping[str, Mapping[str, Role]] = {
         "ResumeLink": Role.OPERATOR,
         "CheckLink": Role.VIEWER,
         "CheckNewLink": Role.ADMIN,  # The caller decides where the engine connects to.
+        "EstimateCopy": Role.VIEWER,
+        "EstimateNewLink": Role.ADMIN,  # As for CheckNewLink.
         "ListConsumerGroups": Role.VIEWER,
         "ListSourceTopics": Role.VIEWER,
         "GetLinkReadiness": Role.VIEWER,

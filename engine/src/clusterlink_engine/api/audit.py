@@ -42,6 +42,8 @@ _MAX_REFUSED_NAMES = 10
 
 _DRY_RUN = "Dry run; nothing was changed."
 
+_OF_NEW_LINKS = ("CheckNewLink", "EstimateNewLink")
+
 _MISSING = ("MIRROR_TOPIC_NOT_FOUND", "LINK_NOT_FOUND")
 
 _caller: ContextVar[str | None] = ContextVar("caller", default=None)
@@ -50,6 +52,7 @@ _client: ContextVar[str] = ContextVar("client", default="")
 # What a command has done, by method. Further details are added by `_details`.
 _DONE: Mapping[str, str] = {
     "CheckNewLink": "Tested the connection of a new link. Nothing was created.",
+    "EstimateNewLink": "Estimated the copy of a new link. Nothing was created.",
     "CreateLink": "Created the link.",
     "UpdateLink": "Changed the link.",
     "DeleteLink": "Deleted the link.",
@@ -132,7 +135,7 @@ def name_client(user_agent: str) -> None:
 
 def is_check(event: Event) -> bool:
     """Return whether an event only reports a connection test or a dry run."""
-    return event.kind is EventKind.COMMAND and (event.method == "CheckNewLink" or event.message.startswith(_DRY_RUN))
+    return event.kind is EventKind.COMMAND and (event.method in _OF_NEW_LINKS or event.message.startswith(_DRY_RUN))
 
 
 def current_caller() -> str:

@@ -1,7 +1,7 @@
 """Methods of the API: convert the request, call a command of the leader, and convert the result."""
 
 import asyncio
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from functools import partial
 from typing import Any, TypeVar
 
@@ -9,6 +9,7 @@ from clusterlink_engine.aio import CallerTurns, now_ms
 from clusterlink_engine.api import convert, convert_mirrors
 from clusterlink_engine.api.calls import Method
 from clusterlink_engine.api.convert_problems import problem
+from clusterlink_engine.api.copies import add_estimate, estimate_copy, estimate_new_link
 from clusterlink_engine.api.events import list_events
 from clusterlink_engine.api.overview import OverviewMethods
 from clusterlink_engine.api.previews import add_routes, add_texts, consequences
@@ -19,8 +20,10 @@ from clusterlink_engine.api.request_limits import check_link_update
 from clusterlink_engine.api.routes import route_methods
 from clusterlink_engine.api.verifications import verification_methods
 from clusterlink_engine.checks.actions import allowed
+from clusterlink_engine.checks.copy_estimates import Copy
 from clusterlink_engine.checks.facts.preview import Rebuild, Removal, Retention
 from clusterlink_engine.checks.facts.status import TopicStatus
+from clusterlink_engine.checks.link_check import Results
 from clusterlink_engine.checks.problems import of_topic
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.lifecycle.commands.acknowledgement import acknowledge_former_source
@@ -115,17 +118,19 @@ def _link_methods(leader: Leader) -> dict[str, Method]:
 
     async def check(request: v1.CheckLinkRequest) -> v1.CheckLinkResponse:
         seconds = convert.check_seconds(request.timeout_ms)
-        return convert.checks(await leader.permissions.check(request.name, request.source_topics, seconds))
+        link, topics = leader.state.link(request.name), request.source_topics
+        return await _checked(leader, leader.permissions.check(link.name, topics, seconds), link, topics, seconds)
 
     async def check_new(request: v1.CheckNewLinkRequest) -> v1.CheckLinkResponse:
         spec, seconds = convert.link_spec(request.link), convert.check_seconds(request.timeout_ms)
-        return convert.checks(
-            await leader.link_check.check_new(await links.validated(spec), request.source_topics, seconds)
-        )
+        link, topics = await links.validated(spec), request.source_topics
+        return await _checked(leader, leader.link_check.check_new(link, topics, seconds), link, topics, seconds)
 
     return {
         "CheckLink": check,
         "CheckNewLink": check_new,
+        "EstimateCopy": partial(estimate_copy, leader),
+        "EstimateNewLink": partial(estimate_new_link, leader),
         "GetLinkReadiness": partial(get_link_readiness, leader),
         "CreateLink": create,
         "GetLink": get,
@@ -135,6 +140,16 @@ def _link_methods(leader: Leader) -> dict[str, Method]:
         "PauseLink": pause,
         "ResumeLink": resume,
     }
+
+
+async def _checked(
+    leader: Leader, check: Awaitable[Results], link: Link, topics: Collection[str], seconds: float
+) -> v1.CheckLinkResponse:
+    """Describe the results of a link check, and estimate the copy within the same time limit."""
+    response, copy = v1.CheckLinkResponse(), Copy(link, topics, with_automatic=True)
+    results, _ = await asyncio.gather(check, add_estimate(leader, response, copy, seconds))
+    response.MergeFrom(convert.checks(results))
+    return response
 
 
 async def _tried(leader: Leader, request: Any, link: Link, stored: Link | None, fields: Collection[str]) -> v1.Link:
@@ -152,7 +167,10 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
 
     async def create(request: v1.CreateMirrorTopicRequest) -> v1.MirrorTopic:
         spec = convert_mirrors.mirror_spec(request)
-        return describe(await topics.create(spec, request.client_token, validate_only=request.validate_only))
+        message = describe(await topics.create(spec, request.client_token, validate_only=request.validate_only))
+        if request.validate_only and request.estimate_copy:
+            await add_estimate(leader, message, Copy(leader.state.link(spec.link), [spec.source_topic], spec.direction))
+        return message
 
     async def update(request: v1.UpdateMirrorTopicRequest) -> v1.MirrorTopic:
         wanted = request.mirror_topic
@@ -221,9 +239,11 @@ async def _rebuild(leader: Leader, request: v1.RebuildMirrorTopicRequest) -> v1.
     if request.validate_only and not message.note:
         # The source may have been re-created after the mirror topic had failed for another reason.
         mirror = leader.state.mirror(message.name)
-        flow, start = leader.local_worker.flow(mirror), mirror.start_on(leader.state.link(mirror.link))
+        link = leader.state.link(mirror.link)
+        flow, start = leader.local_worker.flow(mirror), mirror.start_on(link)
         is_same = await flow.source.cluster.unchanged({message.source_topic: message.source_topic_id})
         message.consequences.extend(consequences(Rebuild(message, not is_same, start)))
+        await add_estimate(leader, message, Copy(link, [mirror.source_topic], mirror.direction, start))
     return message
 
 

@@ -48,6 +48,8 @@ _TEXTS: Mapping[str, int] = dict.fromkeys(("RouteClient.client_id", "RouteClient
 _LISTS: Mapping[str, int] = {
     "CheckLinkRequest.source_topics": 1000,
     "CheckNewLinkRequest.source_topics": 1000,
+    "EstimateCopyRequest.source_topics": 10_000,
+    "EstimateNewLinkRequest.source_topics": 10_000,
     "ChangeMirrorTopicsRequest.names": 10_000,
     "TruncateAndRestoreMirrorTopicRequest.saved": MAX_PARTITIONS,
     "ListMirrorTopicsRequest.names": 10_000,
@@ -73,7 +75,7 @@ _FILLED_BY_ENGINE = frozenset(
     {
         *("Link.tasks", "Link.error", "Link.error_message", "Link.validation_note"),
         *("MirrorTopic.partitions", "MirrorTopic.error", "MirrorTopic.error_message", "MirrorTopic.state_detail"),
-        *("MirrorTopic.sealed_partitions", "MirrorTopic.cut_offsets"),
+        *("MirrorTopic.sealed_partitions", "MirrorTopic.cut_offsets", "MirrorTopic.copy_estimate"),
         *("Route.broker_ports", "Route.gateways", "Route.switchover", "Route.protection", "RouteClient.producer_ids"),
     }
 )

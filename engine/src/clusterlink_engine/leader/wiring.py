@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from clusterlink_engine import __version__
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.aio import CallerTurns, FatalHandler, Tasks
+from clusterlink_engine.checks.copy_estimates import CopyEstimates
 from clusterlink_engine.checks.facts.link.gathering import EngineSettings
 from clusterlink_engine.checks.link_check import LinkCheck
 from clusterlink_engine.checks.permission_watch import PermissionWatch
@@ -195,6 +196,7 @@ class Leader:
             write_guard=lambda: self.guard.method,
         )
         self.link_check = LinkCheck(engine_settings, state, self.routing.gateways.clients)
+        self.estimates = CopyEstimates(parts, settings)
         self.permissions = PermissionWatch(self.link_check, state)
         self.readiness = Readiness(
             parts,

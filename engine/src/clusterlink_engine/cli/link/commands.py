@@ -12,6 +12,7 @@ from clusterlink_engine.cli.link import arguments as link_arguments
 from clusterlink_engine.cli.link import groups, readiness
 from clusterlink_engine.cli.shared import advice
 from clusterlink_engine.cli.shared.common import CALL_SECONDS, UsageError, ask, verb, verbs_of
+from clusterlink_engine.cli.shared.estimates import print_estimate
 from clusterlink_engine.cli.shared.lag import time_of
 from clusterlink_engine.cli.shared.output import (
     content_of,
@@ -63,7 +64,7 @@ def add(link: Any) -> None:
                 action="append",
                 default=[],
                 metavar="TOPIC",
-                help="source topic to check; may be repeated",
+                help="source topic to check, and to estimate the copy of; may be repeated",
             )
             parser.add_argument("--seconds", type=int, default=10, help="time limit of the check; default 10")
         if name == "delete":
@@ -187,6 +188,7 @@ def _check(channel: grpc.Channel, options: argparse.Namespace) -> int:
         link_arguments.say_if_ignored(options)
         response = ask(channel, v1.CheckLinkRequest(name=options.name, **known), timeout=timeout)
     show(options, response, ("CHECK", "CLUSTER", "NEEDED BY", "STATUS", "DETAIL"), _check_rows(response.checks))
+    print_estimate(options, response.copy_estimate)
     missing = [row for row in response.checks if row.status == v1.CHECK_STATUS_MISSING]
     if not is_for_scripts(options):
         # The table is longer than most terminals, so the rows that matter are repeated at its end.

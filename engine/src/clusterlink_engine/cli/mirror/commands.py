@@ -22,9 +22,9 @@ from clusterlink_engine.cli.shared.common import (
     verb,
     verbs_of,
 )
+from clusterlink_engine.cli.shared.estimates import print_estimate, show_with_estimate, try_estimate
 from clusterlink_engine.cli.shared.lag import behind, short_lag, time_of
 from clusterlink_engine.cli.shared.output import (
-    content_of,
     for_scripts,
     is_for_scripts,
     name_of,
@@ -74,7 +74,7 @@ def add(mirror: Any) -> None:
     )
     _add_retention(create, default=0)
     add_properties(create, "topic settings that the link does not synchronize")
-    create.add_argument("--dry-run", action="store_true", help="only validate, change nothing")
+    create.add_argument("--dry-run", action="store_true", help="only validate and estimate the copy, change nothing")
     update = verb(mirror, "update", "change for how long a mirror topic keeps records", _update)
     _add_name(update)
     _add_retention(update, required=True)
@@ -163,6 +163,7 @@ def show_mirror(options: argparse.Namespace, mirror: v1.MirrorTopic) -> int:
             for partition in mirror.partitions
         ]
         table([header, *numbers])
+    print_estimate(options, mirror.copy_estimate)
     return 0
 
 
@@ -254,6 +255,7 @@ def _create(channel: grpc.Channel, options: argparse.Namespace) -> int:
     elif "retention.ms" in mirror.config and not mirror.retention_ms:
         print("retention.ms has no effect until a promote or failover; --retention has one now.", file=sys.stderr)
     if not options.others:
+        request.estimate_copy = options.dry_run
         show_mirror(options, ask(channel, request))
     elif not _create_all(channel, options, request, names):
         return EXIT_FAILURE
@@ -282,11 +284,15 @@ def _create_all(
                 )
                 print_error(f"{name}: {explain(error, options)} {done}")
                 return False
-    if is_for_scripts(options):
-        for_scripts(options, content_of(options, v1.ListMirrorTopicsResponse(mirror_topics=created)))
-    else:
-        rows = [(mirror.name, mirror.source_topic, str(mirror.partition_count)) for mirror in created]
-        table([("NAME", "SOURCE TOPIC", "PARTITIONS"), *rows])
+    sources = [mirror.source_topic for mirror in created]
+    copy = v1.EstimateCopyRequest(link=options.link, source_topics=sources, direction=request.direction)
+    rows = [(mirror.name, mirror.source_topic, str(mirror.partition_count)) for mirror in created]
+    show_with_estimate(
+        options,
+        v1.ListMirrorTopicsResponse(mirror_topics=created),
+        [("NAME", "SOURCE TOPIC", "PARTITIONS"), *rows],
+        try_estimate(channel, copy) if options.dry_run else None,
+    )
     return True
 
 
@@ -308,7 +314,8 @@ def _rebuild(channel: grpc.Channel, options: argparse.Namespace) -> int:
     mirror = _get(channel, options)
     request = v1.RebuildMirrorTopicRequest(name=options.name, link=options.link, validate_only=True)
     if mirror.allowed_actions:  # An older engine would ignore `validate_only`, and rebuild at once.
-        lines = advice.texts(ask(channel, request).consequences)
+        preview = ask(channel, request)
+        lines = [*advice.texts(preview.consequences), *filter(None, [preview.copy_estimate.text])]
     else:
         is_wrong = mirror.state == v1.MIRROR_TOPIC_STATE_FAILED or mirror.warnings
         lines = [f"The topic of {mirror.name} will be deleted with its data."] if is_wrong else []

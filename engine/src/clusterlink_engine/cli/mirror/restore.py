@@ -21,7 +21,8 @@ from clusterlink_engine.cli.shared.common import (
     require_names_or_all,
     verb,
 )
-from clusterlink_engine.cli.shared.output import name_of, show, table
+from clusterlink_engine.cli.shared.estimates import show_with_estimate, try_estimate
+from clusterlink_engine.cli.shared.output import name_of, table
 from clusterlink_engine.cli.shared.parser import EXIT_FAILURE
 from clusterlink_engine.printable import counted, printable
 from clusterlink_proto import discarded, v1
@@ -79,12 +80,13 @@ def _truncate_and_restore(channel: grpc.Channel, options: argparse.Namespace) ->
     stopped = [found for found in previews if not found.mirror_topic.note]
     for mirror in (found.mirror_topic for found in previews if found.mirror_topic.note):
         print(f"Nothing to do for {mirror.name}: {mirror.note}.", file=sys.stderr)
-    if stopped and not options.dry_run and not _is_confirmed(options, stopped):
+    estimate = _estimate(channel, options, [found.mirror_topic for found in stopped])
+    if stopped and not options.dry_run and not _is_confirmed(options, stopped, estimate):
         return EXIT_FAILURE
     for found in stopped if options.save_to is not None else ():
         save(channel, found, options.save_to)
     if options.dry_run:
-        return _show(options, previews)
+        return _show(options, previews, estimate)
     started = [
         found if found.mirror_topic.note else _ask(channel, options, found.mirror_topic.name, found)
         for found in previews
@@ -128,7 +130,21 @@ def _ask(channel: grpc.Channel, options: argparse.Namespace, name: str, preview:
     return response
 
 
-def _is_confirmed(options: argparse.Namespace, previews: Sequence[_Restore]) -> bool:
+def _estimate(
+    channel: grpc.Channel, options: argparse.Namespace, stopped: Sequence[v1.MirrorTopic]
+) -> v1.CopyEstimate | None:
+    """Return the cost of the restores, if they have the same link and direction."""
+    if len({(mirror.link, mirror.direction) for mirror in stopped}) != 1:
+        return None
+    request = v1.EstimateCopyRequest(
+        link=stopped[0].link, source_topics=[mirror.name for mirror in stopped], start_offset=options.start_offset
+    )
+    if stopped[0].direction != v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE:
+        request.direction = v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE
+    return try_estimate(channel, request)
+
+
+def _is_confirmed(options: argparse.Namespace, previews: Sequence[_Restore], estimate: v1.CopyEstimate | None) -> bool:
     table([_header(options), *_rows(options, previews)], sys.stderr)
     mirror, count = previews[0].mirror_topic, sum(found.messages_truncated for found in previews)
     offsets = counted(count, "offset")
@@ -147,7 +163,7 @@ def _is_confirmed(options: argparse.Namespace, previews: Sequence[_Restore]) -> 
         lost += (
             " --save-to DIR would keep their records." if options.save_to is None else " Their records are saved first."
         )
-    return is_confirmed(options, lost)
+    return is_confirmed(options, f"{lost} {estimate.text}" if estimate else lost)
 
 
 def save(channel: grpc.Channel, found: _Restore, folder: Path) -> None:
@@ -167,7 +183,7 @@ def save(channel: grpc.Channel, found: _Restore, folder: Path) -> None:
         print(f"Saved {counted(count, 'record')} of {found.mirror_topic.name} to {path}.", file=sys.stderr)
 
 
-def _show(options: argparse.Namespace, restores: Sequence[_Restore]) -> int:
+def _show(options: argparse.Namespace, restores: Sequence[_Restore], estimate: v1.CopyEstimate | None = None) -> int:
     results = [
         v1.MirrorTopicResult(
             name=found.mirror_topic.name, mirror_topic=found.mirror_topic, truncations=found.partitions
@@ -175,7 +191,8 @@ def _show(options: argparse.Namespace, restores: Sequence[_Restore]) -> int:
         for found in restores
     ]
     message = restores[0] if _is_single(options) else v1.ChangeMirrorTopicsResponse(results=results)
-    return show(options, message, _header(options), _rows(options, restores))
+    show_with_estimate(options, message, [_header(options), *_rows(options, restores)], estimate)
+    return 0
 
 
 def _header(options: argparse.Namespace) -> tuple[str, ...]:

@@ -8,7 +8,7 @@ from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.topic_limits import Candidate, TopicLimits
 from clusterlink_engine.admin.topics import Topics, read_offsets
 from clusterlink_engine.errors import BrokerRefusedError, FailedPreconditionError
-from clusterlink_engine.lifecycle.steps.tail_release import LIVE_TAIL
+from clusterlink_engine.lifecycle.steps.tail_release import LIVE_TAIL, bulk_offsets
 from clusterlink_engine.model.links import EARLIEST, LATEST
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.seeding_settings import COMPACTED_SETTINGS, NEEDED_FOR_GAPS, trimmable
@@ -88,8 +88,9 @@ async def plan_start(
     first = {index: max(offset, starts[index]) for index, offset in wanted.items() if max(offset, starts[index]) > 0}
     bulk: dict[int, int] = {}
     if is_compacted and has_cleaner:
-        bulk = {index: end - LIVE_TAIL for index, end in ends.items() if end - first.get(index, 0) > 2 * LIVE_TAIL}
-    if bulk and not await _removes_fillers(limits, mirror):
+        bulk = {index: end - LIVE_TAIL for index, end in ends.items() if bulk_offsets(end - first.get(index, 0))}
+    new = Candidate(mirror.name, mirror.partition_count, mirror.replication_factor)
+    if bulk and not await removes_fillers(limits, new):
         bulk = {}  # All gaps are filled like those of a topic that is already mirrored.
     if first:
         # Some clusters never change the policy of a topic, and tiered storage allows only `delete`.
@@ -97,13 +98,12 @@ async def plan_start(
     return StartPlan({}, bulk, COMPACTED_SETTINGS) if bulk else StartPlan()
 
 
-async def _removes_fillers(limits: TopicLimits, mirror: MirrorTopic) -> bool:
+async def removes_fillers(limits: TopicLimits, new: Candidate) -> bool:
     """Return whether the destination allows the settings with which it removes fillers from gaps."""
-    new = Candidate(mirror.name, mirror.partition_count, mirror.replication_factor)
     try:
         return await limits.allows(new, NEEDED_FOR_GAPS)
     except BrokerRefusedError as error:
         if error.code != Code.TOPIC_ALREADY_EXISTS:
             raise
     # An earlier attempt has created the topic.
-    return await limits.allows_change(mirror.name, NEEDED_FOR_GAPS)
+    return await limits.allows_change(new.name, NEEDED_FOR_GAPS)

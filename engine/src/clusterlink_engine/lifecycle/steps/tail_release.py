@@ -17,6 +17,11 @@ RESERVE = LIVE_TAIL // 2
 _TIMEOUT_SECONDS = 20.0
 
 
+def bulk_offsets(offsets: int) -> int:
+    """Return how many of the offsets of a compacted partition come before its tail. A short one is only a tail."""
+    return offsets - LIVE_TAIL if offsets > 2 * LIVE_TAIL else 0
+
+
 class TailRelease:
     """Portions of one partition's tail."""
 

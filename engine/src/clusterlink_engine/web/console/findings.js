@@ -1,5 +1,6 @@
 /** Display what the engine has found out about a command: its consequences, and the readiness for a failover. */
 
+import { call } from "./api.js";
 import { h } from "./dom.js";
 import { counted } from "./format.js";
 import { caution, commandLine, icon, prose, state, toneOf } from "./parts.js";
@@ -14,6 +15,17 @@ export function consequences(found) {
       h("span", null, prose(text)),
     ),
   );
+}
+
+/** Describe the cost of a copy. A long one stands out. */
+export function copyEstimate(found) {
+  if (!found?.text) return null;
+  return found.is_long ? caution(found.text) : h("p", null, found.text);
+}
+
+/** Ask for the cost of a copy, and describe it. A preview also works without it. */
+export function estimateCopy(request, signal) {
+  return call("LinkService/EstimateCopy", request, signal).then(copyEstimate, () => null);
 }
 
 /** Describe what a cutover means for producers and consumer groups. Further lines of a text are entries of a list. */

@@ -3,6 +3,7 @@
 import { call } from "../api.js";
 import { openDialog } from "../dialog.js";
 import { h } from "../dom.js";
+import { estimateCopy } from "../findings.js";
 import { counted, number } from "../format.js";
 import { problem, someOf } from "../parts.js";
 import { NOTHING, picked, picker } from "../picker.js";
@@ -65,7 +66,8 @@ export function createTopics(link, existing, done) {
       const { topics, failures } = await createAll(link, values, true, signal);
       if (failures.length) return { body: refusals(failures), isFinal: true };
       const confirm = count > 1 ? `Create ${number(count)} mirror topics` : "Create the mirror topic";
-      return { body: effect(topics), confirm, isFinal: true };
+      const cost = await estimateCopy({ link: link.name, source_topics: picked(values.sources) }, signal);
+      return { body: [effect(topics), cost], confirm, isFinal: true };
     },
     run: async (values, { report }) => {
       const { topics, failures } = await createAll(link, values, false, undefined, report).finally(done);

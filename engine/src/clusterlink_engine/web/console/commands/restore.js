@@ -3,6 +3,7 @@
 import { call, readDiscarded } from "../api.js";
 import { openDialog } from "../dialog.js";
 import { h } from "../dom.js";
+import { estimateCopy } from "../findings.js";
 import { counted, number } from "../format.js";
 import { caution, someOf } from "../parts.js";
 import { OPTIONS } from "./stop_options.js";
@@ -54,8 +55,9 @@ export function restore({ link, name }, role, done) {
         saved = new Map(ready.map((one) => [one.name, one.truncations]));
       };
       const confirm = losing.length ? "Discard them and restore" : `Restore ${counted(ready.length, "mirror topic")}`;
+      const cost = await costs(link, ready, values, signal);
       return {
-        body: [effect(ready, losing), losing.length > 0 && saving(role, saved, isSaved), leftOut(results)],
+        body: [effect(ready, losing), cost, losing.length > 0 && saving(role, saved, isSaved), leftOut(results)],
         step: losing.length > 0 && may(role, "admin") && { label: "Download the records", run },
         confirm: saved && !isSaved ? "" : confirm,
         isDangerous: true,
@@ -77,6 +79,16 @@ export function restore({ link, name }, role, done) {
       return summary(results, "being restored");
     },
   });
+}
+
+/** Describe the copy in each direction. A restore copies against the direction that a mirror topic had. */
+function costs(link, ready, { start_offset }, signal) {
+  const turned = (one) => (one.mirror_topic.direction === "LOCAL_TO_REMOTE" ? "REMOTE_TO_LOCAL" : "LOCAL_TO_REMOTE");
+  return Promise.all(
+    [...Map.groupBy(ready, turned)].map(([direction, some]) =>
+      estimateCopy({ link, direction, start_offset, source_topics: some.map(({ name }) => name) }, signal),
+    ),
+  );
 }
 
 function discarded({ truncations }) {

@@ -3,7 +3,7 @@
 import { call } from "../api.js";
 import { openDialog } from "../dialog.js";
 import { h } from "../dom.js";
-import { consequences } from "../findings.js";
+import { consequences, copyEstimate } from "../findings.js";
 import { counted } from "../format.js";
 import { icon } from "../parts.js";
 import { fromLines, toLines } from "./properties.js";
@@ -75,6 +75,7 @@ export function rebuildTopic(topic, done) {
         body: [
           offsets > 0 && h("p", { class: "figure" }, `About ${counted(offsets, "record")} will be deleted`),
           consequences(planned.consequences),
+          copyEstimate(planned.copy_estimate),
         ],
         confirm: "Delete the topic and rebuild it",
         isDangerous: true,

@@ -64,7 +64,7 @@ function text(event) {
 
 /** Describe what an event is about. */
 function subjectOf(event) {
-  if (event.method === "CheckNewLink") return event.link; // It has no page.
+  if (["CheckNewLink", "EstimateNewLink"].includes(event.method)) return event.link; // It has no page.
   if (event.mirror_topic) return toTopic(event.link, event.mirror_topic);
   const count = event.mirror_topic_count ? ` ${counted(event.mirror_topic_count, "mirror topic")}` : "";
   return event.link ? [to(["links", event.link], event.link), count] : count;

@@ -1679,16 +1679,167 @@ class CheckLinkResponse(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 
     CHECKS_FIELD_NUMBER: builtins.int
+    COPY_ESTIMATE_FIELD_NUMBER: builtins.int
     @property
     def checks(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___LinkCheck]: ...
+    @property
+    def copy_estimate(self) -> global___CopyEstimate:
+        """For `source_topics`, and the topics that the link would begin to mirror automatically. Not set if there are none."""
+
     def __init__(
         self,
         *,
         checks: collections.abc.Iterable[global___LinkCheck] | None = ...,
+        copy_estimate: global___CopyEstimate | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["checks", b"checks"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["copy_estimate", b"copy_estimate"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["checks", b"checks", "copy_estimate", b"copy_estimate"]) -> None: ...
 
 global___CheckLinkResponse = CheckLinkResponse
+
+@typing.final
+class EstimateCopyRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    LINK_FIELD_NUMBER: builtins.int
+    SOURCE_TOPICS_FIELD_NUMBER: builtins.int
+    DIRECTION_FIELD_NUMBER: builtins.int
+    START_OFFSET_FIELD_NUMBER: builtins.int
+    PLANNED_FIELD_NUMBER: builtins.int
+    link: builtins.str
+    direction: global___MirrorDirection.ValueType
+    """As in CreateMirrorTopicRequest. A failback copies LOCAL_TO_REMOTE."""
+    start_offset: builtins.str
+    """"earliest", "latest" or an RFC 3339 time. If it is empty, the start of a new mirror topic."""
+    @property
+    def source_topics(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """At most 10000. A topic that is mirrored already counts as if it were rebuilt."""
+
+    @property
+    def planned(self) -> global___Link:
+        """The link after an update. Only `config` and `auto_create_mirror_topics` are used. If it is set, the estimate
+        includes the topics that the link would begin to mirror automatically.
+        """
+
+    def __init__(
+        self,
+        *,
+        link: builtins.str = ...,
+        source_topics: collections.abc.Iterable[builtins.str] | None = ...,
+        direction: global___MirrorDirection.ValueType = ...,
+        start_offset: builtins.str = ...,
+        planned: global___Link | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["planned", b"planned"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["direction", b"direction", "link", b"link", "planned", b"planned", "source_topics", b"source_topics", "start_offset", b"start_offset"]) -> None: ...
+
+global___EstimateCopyRequest = EstimateCopyRequest
+
+@typing.final
+class EstimateNewLinkRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    LINK_FIELD_NUMBER: builtins.int
+    SOURCE_TOPICS_FIELD_NUMBER: builtins.int
+    DIRECTION_FIELD_NUMBER: builtins.int
+    direction: global___MirrorDirection.ValueType
+    """As in CreateMirrorTopicRequest."""
+    @property
+    def link(self) -> global___Link: ...
+    @property
+    def source_topics(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """At most 10000. The estimate includes the topics that the link would mirror automatically."""
+
+    def __init__(
+        self,
+        *,
+        link: global___Link | None = ...,
+        source_topics: collections.abc.Iterable[builtins.str] | None = ...,
+        direction: global___MirrorDirection.ValueType = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["link", b"link"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["direction", b"direction", "link", b"link", "source_topics", b"source_topics"]) -> None: ...
+
+global___EstimateNewLinkRequest = EstimateNewLinkRequest
+
+@typing.final
+class CopyEstimate(google.protobuf.message.Message):
+    """Cost of a copy, from the offsets and sizes of the logs, samples of their batches, and the round trips. The bandwidth
+    of the network, quotas, and the load of other clients and other mirror topics are not included.
+    """
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    TEXT_FIELD_NUMBER: builtins.int
+    SECONDS_FIELD_NUMBER: builtins.int
+    CLEANUP_SECONDS_FIELD_NUMBER: builtins.int
+    CATCH_UP_SECONDS_FIELD_NUMBER: builtins.int
+    NEVER_CATCHES_UP_FIELD_NUMBER: builtins.int
+    IS_LONG_FIELD_NUMBER: builtins.int
+    LIMIT_FIELD_NUMBER: builtins.int
+    LIMITING_TOPIC_FIELD_NUMBER: builtins.int
+    TOPIC_COUNT_FIELD_NUMBER: builtins.int
+    RECORD_BYTES_FIELD_NUMBER: builtins.int
+    FILLERS_FIELD_NUMBER: builtins.int
+    FILLER_BYTES_FIELD_NUMBER: builtins.int
+    SOURCE_ROUND_TRIP_MS_FIELD_NUMBER: builtins.int
+    DESTINATION_ROUND_TRIP_MS_FIELD_NUMBER: builtins.int
+    CAVEATS_FIELD_NUMBER: builtins.int
+    text: builtins.str
+    """Sentences for users. Empty if there are no topics."""
+    seconds: builtins.float
+    """Time for the records that the source has now. Not set if there is no estimate."""
+    cleanup_seconds: builtins.float
+    """Part of `seconds` in which the copy waits for brokers to remove fillers."""
+    catch_up_seconds: builtins.float
+    """Time until the mirrors also have the records that arrive meanwhile. Not set if they never do."""
+    never_catches_up: builtins.bool
+    """Whether producers have written faster in the last five minutes than the engine can copy."""
+    is_long: builtins.bool
+    """Whether it catches up only after more than an hour, or never."""
+    limit: builtins.str
+    """What limits the copy: FILLERS, CLEANUP, GAPS, ROUND_TRIPS, BANDWIDTH_LIMIT, CPU, SOURCE or DESTINATION."""
+    limiting_topic: builtins.str
+    """Source topic with this limit. Empty if all topics share it."""
+    topic_count: builtins.int
+    record_bytes: builtins.int
+    """Size of the records, as the source stores them."""
+    fillers: builtins.int
+    """Number of fillers, and their size on the network."""
+    filler_bytes: builtins.int
+    source_round_trip_ms: builtins.float
+    destination_round_trip_ms: builtins.float
+    @property
+    def caveats(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """Sentences about what could not be read. They are also in `text`."""
+
+    def __init__(
+        self,
+        *,
+        text: builtins.str = ...,
+        seconds: builtins.float | None = ...,
+        cleanup_seconds: builtins.float = ...,
+        catch_up_seconds: builtins.float | None = ...,
+        never_catches_up: builtins.bool = ...,
+        is_long: builtins.bool = ...,
+        limit: builtins.str = ...,
+        limiting_topic: builtins.str = ...,
+        topic_count: builtins.int = ...,
+        record_bytes: builtins.int = ...,
+        fillers: builtins.int = ...,
+        filler_bytes: builtins.int = ...,
+        source_round_trip_ms: builtins.float = ...,
+        destination_round_trip_ms: builtins.float = ...,
+        caveats: collections.abc.Iterable[builtins.str] | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["_catch_up_seconds", b"_catch_up_seconds", "_seconds", b"_seconds", "catch_up_seconds", b"catch_up_seconds", "seconds", b"seconds"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_catch_up_seconds", b"_catch_up_seconds", "_seconds", b"_seconds", "catch_up_seconds", b"catch_up_seconds", "caveats", b"caveats", "cleanup_seconds", b"cleanup_seconds", "destination_round_trip_ms", b"destination_round_trip_ms", "filler_bytes", b"filler_bytes", "fillers", b"fillers", "is_long", b"is_long", "limit", b"limit", "limiting_topic", b"limiting_topic", "never_catches_up", b"never_catches_up", "record_bytes", b"record_bytes", "seconds", b"seconds", "source_round_trip_ms", b"source_round_trip_ms", "text", b"text", "topic_count", b"topic_count"]) -> None: ...
+    @typing.overload
+    def WhichOneof(self, oneof_group: typing.Literal["_catch_up_seconds", b"_catch_up_seconds"]) -> typing.Literal["catch_up_seconds"] | None: ...
+    @typing.overload
+    def WhichOneof(self, oneof_group: typing.Literal["_seconds", b"_seconds"]) -> typing.Literal["seconds"] | None: ...
+
+global___CopyEstimate = CopyEstimate
 
 @typing.final
 class LinkCheck(google.protobuf.message.Message):
@@ -1817,6 +1968,7 @@ class MirrorTopic(google.protobuf.message.Message):
     SEALED_PARTITIONS_FIELD_NUMBER: builtins.int
     CUT_OFFSETS_FIELD_NUMBER: builtins.int
     IS_MANAGED_BY_TERRAFORM_FIELD_NUMBER: builtins.int
+    COPY_ESTIMATE_FIELD_NUMBER: builtins.int
     link: builtins.str
     source_topic: builtins.str
     name: builtins.str
@@ -1940,6 +2092,10 @@ class MirrorTopic(google.protobuf.message.Message):
     def cut_offsets(self) -> google.protobuf.internal.containers.ScalarMap[builtins.int, builtins.int]:
         """Only after a failover: by partition, the offset at which it was cut. Later records of the source are missing. Output only."""
 
+    @property
+    def copy_estimate(self) -> global___CopyEstimate:
+        """Only in the response to a rebuild with `validate_only`, and to a create with `estimate_copy`."""
+
     def __init__(
         self,
         *,
@@ -1979,9 +2135,10 @@ class MirrorTopic(google.protobuf.message.Message):
         sealed_partitions: collections.abc.Iterable[builtins.int] | None = ...,
         cut_offsets: collections.abc.Mapping[builtins.int, builtins.int] | None = ...,
         is_managed_by_terraform: builtins.bool = ...,
+        copy_estimate: global___CopyEstimate | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["_incomplete", b"_incomplete", "former_source", b"former_source", "incomplete", b"incomplete", "lag", b"lag", "last_write_at", b"last_write_at", "missing_at_failover", b"missing_at_failover", "problem", b"problem", "quiet_since", b"quiet_since", "state_since", b"state_since", "stop_options", b"stop_options"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["_incomplete", b"_incomplete", "allowed_actions", b"allowed_actions", "automatic", b"automatic", "config", b"config", "consequences", b"consequences", "cut_offsets", b"cut_offsets", "direction", b"direction", "error", b"error", "error_message", b"error_message", "former_source", b"former_source", "incomplete", b"incomplete", "is_managed_by_terraform", b"is_managed_by_terraform", "kept_retention", b"kept_retention", "lag", b"lag", "last_write_at", b"last_write_at", "link", b"link", "missing_at_failover", b"missing_at_failover", "name", b"name", "note", b"note", "partition_count", b"partition_count", "partitions", b"partitions", "paused", b"paused", "problem", b"problem", "producers_blocked", b"producers_blocked", "quiet_since", b"quiet_since", "replication_factor", b"replication_factor", "retention_ms", b"retention_ms", "sealed_partitions", b"sealed_partitions", "source_topic", b"source_topic", "source_topic_id", b"source_topic_id", "state", b"state", "state_detail", b"state_detail", "state_since", b"state_since", "stop", b"stop", "stop_options", b"stop_options", "topic_id", b"topic_id", "warnings", b"warnings"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["_incomplete", b"_incomplete", "copy_estimate", b"copy_estimate", "former_source", b"former_source", "incomplete", b"incomplete", "lag", b"lag", "last_write_at", b"last_write_at", "missing_at_failover", b"missing_at_failover", "problem", b"problem", "quiet_since", b"quiet_since", "state_since", b"state_since", "stop_options", b"stop_options"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_incomplete", b"_incomplete", "allowed_actions", b"allowed_actions", "automatic", b"automatic", "config", b"config", "consequences", b"consequences", "copy_estimate", b"copy_estimate", "cut_offsets", b"cut_offsets", "direction", b"direction", "error", b"error", "error_message", b"error_message", "former_source", b"former_source", "incomplete", b"incomplete", "is_managed_by_terraform", b"is_managed_by_terraform", "kept_retention", b"kept_retention", "lag", b"lag", "last_write_at", b"last_write_at", "link", b"link", "missing_at_failover", b"missing_at_failover", "name", b"name", "note", b"note", "partition_count", b"partition_count", "partitions", b"partitions", "paused", b"paused", "problem", b"problem", "producers_blocked", b"producers_blocked", "quiet_since", b"quiet_since", "replication_factor", b"replication_factor", "retention_ms", b"retention_ms", "sealed_partitions", b"sealed_partitions", "source_topic", b"source_topic", "source_topic_id", b"source_topic_id", "state", b"state", "state_detail", b"state_detail", "state_since", b"state_since", "stop", b"stop", "stop_options", b"stop_options", "topic_id", b"topic_id", "warnings", b"warnings"]) -> None: ...
     def WhichOneof(self, oneof_group: typing.Literal["_incomplete", b"_incomplete"]) -> typing.Literal["incomplete"] | None: ...
 
 global___MirrorTopic = MirrorTopic
@@ -2205,6 +2362,7 @@ class CreateMirrorTopicRequest(google.protobuf.message.Message):
     CLIENT_TOKEN_FIELD_NUMBER: builtins.int
     VALIDATE_ONLY_FIELD_NUMBER: builtins.int
     DIRECTION_FIELD_NUMBER: builtins.int
+    ESTIMATE_COPY_FIELD_NUMBER: builtins.int
     client_token: builtins.str
     validate_only: builtins.bool
     """Only validates the request: reads the source topic, but creates and stores nothing."""
@@ -2212,6 +2370,8 @@ class CreateMirrorTopicRequest(google.protobuf.message.Message):
     """With LOCAL_TO_REMOTE, the source topic is on the local cluster, and its mirror is created on the remote one.
     This needs a BIDIRECTIONAL link, and allows no other name. The default is REMOTE_TO_LOCAL.
     """
+    estimate_copy: builtins.bool
+    """With `validate_only`, also fills `copy_estimate`, which can take 5 seconds. For many topics, use EstimateCopy."""
     @property
     def mirror_topic(self) -> global___MirrorTopic:
         """May contain link, source_topic, replication_factor, config, retention_ms, paused and name. A link has
@@ -2225,9 +2385,10 @@ class CreateMirrorTopicRequest(google.protobuf.message.Message):
         client_token: builtins.str = ...,
         validate_only: builtins.bool = ...,
         direction: global___MirrorDirection.ValueType = ...,
+        estimate_copy: builtins.bool = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["mirror_topic", b"mirror_topic"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["client_token", b"client_token", "direction", b"direction", "mirror_topic", b"mirror_topic", "validate_only", b"validate_only"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["client_token", b"client_token", "direction", b"direction", "estimate_copy", b"estimate_copy", "mirror_topic", b"mirror_topic", "validate_only", b"validate_only"]) -> None: ...
 
 global___CreateMirrorTopicRequest = CreateMirrorTopicRequest
 
@@ -3470,6 +3631,7 @@ class RecoveryPlan(google.protobuf.message.Message):
     DISCARDS_FIELD_NUMBER: builtins.int
     RISK_CODES_FIELD_NUMBER: builtins.int
     TIME_FIELD_NUMBER: builtins.int
+    COPY_ESTIMATE_FIELD_NUMBER: builtins.int
     is_done: builtins.bool
     needs_user: builtins.bool
     """Whether it cannot go on before the user has done what `text` says."""
@@ -3497,6 +3659,10 @@ class RecoveryPlan(google.protobuf.message.Message):
 
     @property
     def time(self) -> google.protobuf.timestamp_pb2.Timestamp: ...
+    @property
+    def copy_estimate(self) -> global___CopyEstimate:
+        """With the preview of a failback that restores topics. Its text is also in `preview`."""
+
     def __init__(
         self,
         *,
@@ -3509,9 +3675,10 @@ class RecoveryPlan(google.protobuf.message.Message):
         discards: collections.abc.Iterable[global___TruncateAndRestoreMirrorTopicResponse] | None = ...,
         risk_codes: collections.abc.Iterable[builtins.str] | None = ...,
         time: google.protobuf.timestamp_pb2.Timestamp | None = ...,
+        copy_estimate: global___CopyEstimate | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["time", b"time"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["discards", b"discards", "is_done", b"is_done", "needs_user", b"needs_user", "preview", b"preview", "risk_codes", b"risk_codes", "steps", b"steps", "text", b"text", "time", b"time", "warnings", b"warnings"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["copy_estimate", b"copy_estimate", "time", b"time"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["copy_estimate", b"copy_estimate", "discards", b"discards", "is_done", b"is_done", "needs_user", b"needs_user", "preview", b"preview", "risk_codes", b"risk_codes", "steps", b"steps", "text", b"text", "time", b"time", "warnings", b"warnings"]) -> None: ...
 
 global___RecoveryPlan = RecoveryPlan
 

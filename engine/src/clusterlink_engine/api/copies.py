@@ -1,0 +1,82 @@
+"""API methods and messages about the cost of a copy."""
+
+from math import isfinite
+
+from clusterlink_engine.api import convert, convert_mirrors
+from clusterlink_engine.checks.copy_estimates import MAX_SECONDS, Copy
+from clusterlink_engine.leader.wiring import Leader
+from clusterlink_engine.model.copy_text import estimate_text
+from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.specs import check_start_offset
+from clusterlink_engine.printable import printable
+from clusterlink_proto import v1
+
+# A viewer may plan these fields, because they do not change where the engine connects to.
+_PLANNED = ("config", "auto_create_mirror_topics")
+
+# A remote broker can report any offsets.
+_MAX_NUMBER = 2**62
+
+
+async def estimate_copy(leader: Leader, request: v1.EstimateCopyRequest) -> v1.CopyEstimate:
+    """Estimate a copy on an existing link."""
+    link = leader.state.link(request.link, "link")
+    if is_planned := request.HasField("planned"):
+        request.planned.name = link.name
+        spec = convert.changed_link_spec(request.planned, _PLANNED)
+        link = await leader.commands.links.update(spec, _PLANNED, validate_only=True)
+    if request.start_offset:
+        check_start_offset(request.start_offset, "start_offset")
+    direction = convert_mirrors.direction(request.direction) or Direction.REMOTE_TO_LOCAL
+    copy = Copy(link, request.source_topics, direction, request.start_offset, with_automatic=is_planned)
+    return await estimated(leader, copy) or v1.CopyEstimate()
+
+
+async def estimate_new_link(leader: Leader, request: v1.EstimateNewLinkRequest) -> v1.CopyEstimate:
+    """Estimate a copy on a link that does not exist."""
+    link = await leader.commands.links.validated(convert.link_spec(request.link))
+    direction = convert_mirrors.direction(request.direction) or Direction.REMOTE_TO_LOCAL
+    return (
+        await estimated(leader, Copy(link, request.source_topics, direction, with_automatic=True)) or v1.CopyEstimate()
+    )
+
+
+async def add_estimate(
+    leader: Leader,
+    message: v1.MirrorTopic | v1.CheckLinkResponse | v1.RecoveryPlan,
+    copy: Copy,
+    seconds: float = MAX_SECONDS,
+) -> None:
+    """Set `copy_estimate` of a preview, unless nothing is copied."""
+    if found := await estimated(leader, copy, seconds):
+        message.copy_estimate.CopyFrom(found)
+
+
+async def estimated(leader: Leader, copy: Copy, seconds: float = MAX_SECONDS) -> v1.CopyEstimate | None:
+    """Describe the cost of a copy. None if it has no topics."""
+    if (found := await leader.estimates.of(copy, seconds)) is None:
+        return None
+    cost, caveats = found.cost, list(map(printable, found.caveats))
+    if cost is None:
+        return v1.CopyEstimate(text=" ".join(["The time of the copy is unknown.", *caveats]), caveats=caveats)
+    return v1.CopyEstimate(
+        text=" ".join([estimate_text(cost, found.topics), *caveats]),
+        caveats=caveats,
+        topic_count=found.topics,
+        record_bytes=_whole(cost.size),
+        fillers=_whole(cost.fillers),
+        filler_bytes=_whole(cost.filler_size),
+        seconds=cost.seconds,
+        cleanup_seconds=cost.cleanup_seconds,
+        catch_up_seconds=cost.catch_up_seconds if isfinite(cost.catch_up_seconds) else None,
+        never_catches_up=cost.never_catches_up,
+        is_long=cost.is_long,
+        limit=cost.limit,
+        limiting_topic=cost.topic,
+        source_round_trip_ms=found.path.source_round_trip * 1000,
+        destination_round_trip_ms=found.path.destination_round_trip * 1000,
+    )
+
+
+def _whole(number: float) -> int:
+    return min(round(number), _MAX_NUMBER)

@@ -1,0 +1,149 @@
+"""Estimate copies within a time limit. Nothing is changed, and no failure of a cluster is an error.
+
+An estimate has connections of its own. So it delays no request of a link, and none of these distorts its round trips.
+"""
+
+import asyncio
+import logging
+from collections.abc import Collection, Sequence
+from contextlib import closing, suppress
+from typing import NamedTuple
+
+from clusterlink_engine.admin.topic_admin import TopicAdmin
+from clusterlink_engine.admin.topic_limits import Candidate, TopicLimits
+from clusterlink_engine.aio import all_of
+from clusterlink_engine.checks.facts.copy.source import SourceFacts
+from clusterlink_engine.errors import KafkaError, Side
+from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.steps.start_plan import removes_fillers
+from clusterlink_engine.model.copy_cost import Estimate, Path, estimate
+from clusterlink_engine.model.filters import select
+from clusterlink_engine.model.links import EARLIEST, Direction, Link
+from clusterlink_engine.model.names import is_internal
+from clusterlink_engine.model.properties import MAX_BYTES_PER_SECOND, value_of
+from clusterlink_engine.replication.gap_strategy import GapFillingMethod
+from clusterlink_engine.settings import Settings
+from clusterlink_engine.wire.cluster import Cluster
+
+log = logging.getLogger(__name__)
+
+MAX_SECONDS = 5.0
+
+# Share of the time for reading the source. The rest is for the calculation.
+_READING = 0.8
+
+# Maximum number of concurrent estimates for existing links, and also for new ones, so that viewers cannot delay admins.
+_AT_ONCE = 4
+
+# A round trip is the shortest of this many, because this process or the broker can be busy.
+_PINGS = 3
+
+
+class Copy(NamedTuple):
+    """Copy that a user thinks about.
+
+    Attributes:
+        link: Its link, which need not exist.
+        topics: Names of source topics.
+        direction: Direction in which they are copied.
+        start: Start offset. Empty for that of a new mirror topic.
+        with_automatic: Whether to add the topics that the link would begin to mirror by itself.
+    """
+
+    link: Link
+    topics: Collection[str]
+    direction: Direction = Direction.REMOTE_TO_LOCAL
+    start: str = ""
+    with_automatic: bool = False
+
+
+class Estimated(NamedTuple):
+    """Estimate for a number of topics, with sentences about what it lacks. `cost` is None if it is unknown."""
+
+    cost: Estimate | None
+    caveats: Sequence[str]
+    topics: int = 0
+    path: Path = Path()
+
+
+class CopyEstimates:
+    """Estimates for the links of this engine, and for new ones."""
+
+    def __init__(self, parts: Parts, settings: Settings) -> None:
+        self._state, self._local_worker, self._coordinator = parts
+        self._settings = settings
+        self._existing, self._new = asyncio.Semaphore(_AT_ONCE), asyncio.Semaphore(_AT_ONCE)
+
+    async def of(self, copy: Copy, seconds: float = MAX_SECONDS) -> Estimated | None:
+        """Return the estimate of a copy, or None if it has no topics."""
+        link, here, seconds = copy.link, self._settings.local_cluster, min(seconds, MAX_SECONDS)
+        copy = copy._replace(with_automatic=copy.with_automatic and link.auto_create_mirror_topics.enable)
+        if not (copy.topics or copy.with_automatic):
+            return None
+        there, deadline = link.remote, asyncio.get_running_loop().time() + seconds * _READING
+        try:
+            async with asyncio.timeout(seconds), self._existing if link.link_id else self._new:
+                remote = Cluster(Side.REMOTE, there.bootstrap_servers, there.security, cluster_id=there.cluster_id)
+                with closing(remote), closing(Cluster(Side.LOCAL, here.bootstrap_servers, here)) as local:
+                    ends = (remote, local) if copy.direction is Direction.REMOTE_TO_LOCAL else (local, remote)
+                    return await self._estimate(copy, *ends, deadline)
+        except KafkaError as error:
+            return Estimated(None, [str(error)])
+        except TimeoutError:
+            return Estimated(None, [f"The clusters did not respond within {seconds:g} s."])
+        except Exception:
+            # A remote cluster may send data that no version of Kafka sends.
+            log.exception("unexpected error in the estimate of a copy on link %s", link.name)
+            return Estimated(None, ["The engine's log has the reason."])
+
+    async def _estimate(self, copy: Copy, source: Cluster, destination: Cluster, deadline: float) -> Estimated | None:
+        link, is_inbound = copy.link, copy.direction is Direction.REMOTE_TO_LOCAL
+        names = {*copy.topics, *(await self._automatic(link, source) if copy.with_automatic and is_inbound else ())}
+        if not names:
+            return None
+        detached = (self._state.detached.get(link.topic_prefix + name) for name in names if is_inbound)
+        copied = {found.source_topic_id: found.log_ends for found in detached if found}
+        facts = SourceFacts(source, names, copy.start or (link.mirror_start_offset if is_inbound else EARLIEST), copied)
+        path = await self._path(link, source, destination)
+        await facts.read(deadline)
+        logs = await asyncio.to_thread(lambda: list(facts.logs()))
+        if compacted := next((each.topic for each in logs if each.bulk), ""):
+            limits = TopicLimits(destination, TopicAdmin(destination))
+            with suppress(KafkaError):
+                if not await removes_fillers(limits, Candidate(link.topic_prefix + compacted)):
+                    logs = [each._replace(bulk=0) for each in logs]
+        cost = await asyncio.to_thread(estimate, logs, path) if logs else None
+        return Estimated(cost, list(facts.caveats()), len(facts.topics), path)
+
+    async def _automatic(self, link: Link, source: Cluster) -> set[str]:
+        selected = await asyncio.to_thread(select, link.auto_create_mirror_topics.filters, await source.topic_names())
+        mirrored = {mirror.source_topic for mirror in self._state.mirrors_of(link.name)}
+        taken = self._state.mirrors.keys() | self._state.detached.keys()
+        return {name for name in selected if not is_internal(name) and link.topic_prefix + name not in taken} - mirrored
+
+    async def _path(self, link: Link, source: Cluster, destination: Cluster) -> Path:
+        (to_source, _), (to_destination, brokers) = await all_of(map(_ping, (source, destination)))
+        settings = self._settings.replication
+        limits = settings.max_bytes_per_second, value_of(link.config, MAX_BYTES_PER_SECOND)
+        has_transactions = self._local_worker.gaps.method is GapFillingMethod.TRANSACTIONS
+        return Path(
+            source_round_trip=to_source,
+            destination_round_trip=to_destination,
+            destination_brokers=max(brokers, 1),
+            processes=max(sum(shards > 0 for _, shards in self._coordinator.processes()), 1),
+            produce_connections=settings.produce_connections,
+            bandwidth=min(filter(None, limits), default=0),
+            merges=settings.merge_batches != "off",
+            has_markers=destination.side is Side.REMOTE or not has_transactions,
+        )
+
+
+async def _ping(cluster: Cluster) -> tuple[float, int]:
+    """Return the round trip to a cluster in seconds, and the number of its brokers."""
+    await cluster.capabilities()  # This connects.
+    clock, times = asyncio.get_running_loop().time, []
+    for _ in range(_PINGS):
+        began = clock()
+        metadata = await cluster.metadata([])
+        times.append(clock() - began)
+    return min(times), len(metadata.brokers)

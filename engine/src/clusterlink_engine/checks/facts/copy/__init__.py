@@ -1,0 +1,1 @@
+"""What the estimate of a copy needs to know of both clusters."""

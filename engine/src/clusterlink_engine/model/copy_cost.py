@@ -1,0 +1,277 @@
+"""Estimate what a first copy costs: bytes, fillers and time. Pure.
+
+The steps of one partition follow each other, so their times add up. Partitions run side by side, and share processes,
+brokers and bandwidth. A copy takes as long as its slowest partition or its busiest shared resource.
+"""
+
+from collections import defaultdict
+from collections.abc import Sequence
+from enum import StrEnum
+from math import inf
+from typing import NamedTuple
+
+# All speeds of the model. They are those of the benchmarks' machine. Rates are per second.
+_PASSED_BYTES = 400e6  # For each process, as stored.
+_ENCODED_BYTES, _ENCODED_GZIP_BYTES = 150e6, 30e6  # For each process, uncompressed.
+_PARTITION_FILLERS, _BROKER_FILLERS = 5.5e6, 11e6
+_BROKER_APPENDS = 10_000  # Markers or batches.
+_WRITE_SECONDS = 0.001  # Time of a broker for one write.
+_START_SECONDS = 0.5  # Creation of the topic, and the first requests.
+_HEAD_CLEANUP_SECONDS, _GAP_CLEANUP_SECONDS = 15.0, 30.0  # Time until brokers have removed fillers.
+
+# Sizes of the data path.
+_IN_FLIGHT = 5  # Batches of a partition, and requests of a connection.
+_MERGED_BYTES, _REQUEST_BYTES, _FETCH_BYTES = 1e6, 4 * 2**20, 48 * 2**20
+_FILLER_BYTES, _BATCH_FILLERS = 0.365, 100_000
+_ROUND_TRIP_MARKERS = 500
+_TRANSACTION_ROUND_TRIPS = 5  # An empty transaction fills one offset.
+
+_LONG_SECONDS = 3600
+
+
+class Limit(StrEnum):
+    """What limits the speed of a copy."""
+
+    FILLERS = "FILLERS"
+    CLEANUP = "CLEANUP"
+    GAPS = "GAPS"
+    ROUND_TRIPS = "ROUND_TRIPS"
+    BANDWIDTH_LIMIT = "BANDWIDTH_LIMIT"
+    CLIENTS_FIRST = "CLIENTS_FIRST"
+    CPU = "CPU"
+    SOURCE = "SOURCE"
+    DESTINATION = "DESTINATION"
+
+
+class Density(NamedTuple):
+    """Average content of one offset of a log.
+
+    Attributes:
+        size: Bytes as they are stored.
+        batches: Batches with records.
+        missing: Share of the offsets that are in gaps.
+        gaps: Gaps. Adjacent missing offsets are one gap.
+        expansion: Uncompressed bytes for each stored byte.
+        gzip: Share of the bytes that have this codec.
+        recoded: Share of the bytes that are always encoded again, because of their timestamps or gaps.
+    """
+
+    size: float
+    batches: float
+    missing: float = 0.0
+    gaps: float = 0.0
+    expansion: float = 1.0
+    gzip: float = 0.0
+    recoded: float = 0.0
+
+
+UNSAMPLED = Density(size=500, batches=0.02)
+"""Assumption if no topic has a sample."""
+
+
+class Log(NamedTuple):
+    """Source partition.
+
+    Attributes:
+        topic: Name of its topic.
+        offsets: Number of offsets to copy.
+        density: Their content.
+        head: Number of offsets before them that get a filler.
+        bulk: Number of the offsets to copy whose gaps get fillers instead of markers.
+        size: Bytes to copy. None if only the density shows them.
+        rate: Offsets that producers add in a second.
+        new_density: Content of these offsets. None if it is that of the others.
+        leader: Node id of its leader.
+    """
+
+    topic: str
+    offsets: int
+    density: Density
+    head: int = 0
+    bulk: int = 0
+    size: float | None = None
+    rate: float = 0.0
+    new_density: Density | None = None
+    leader: int = 0
+
+
+class Path(NamedTuple):
+    """Way from the source to the mirrors. Round trips are in seconds, and a bandwidth of 0 is unlimited."""
+
+    source_round_trip: float = 0.0
+    destination_round_trip: float = 0.0
+    destination_brokers: int = 1
+    processes: int = 1
+    produce_connections: int = 2
+    bandwidth: int = 0
+    merges: bool = True
+    has_markers: bool = True
+
+
+class Bottleneck(NamedTuple):
+    """Time that some work takes, and why. `topic` is empty if the limit is shared by all topics."""
+
+    seconds: float
+    limit: Limit
+    topic: str = ""
+
+
+class Estimate(NamedTuple):
+    """Cost of a copy.
+
+    Attributes:
+        size: Bytes of the records, as the source stores them.
+        fillers: Number of fillers.
+        seconds: Time for the records that the source has now.
+        cleanup_seconds: Part of that time in which the copy waits for brokers to remove fillers.
+        catch_up_seconds: Time until the mirrors also have what arrives meanwhile. Infinite if they never do.
+        load: Seconds that the copy needs for what producers write in one second.
+        limit: What takes the most time, or why the copy never catches up.
+        topic: Topic with this limit. Empty if all topics share it.
+    """
+
+    size: float
+    fillers: float
+    seconds: float
+    cleanup_seconds: float
+    catch_up_seconds: float
+    load: float
+    limit: Limit
+    topic: str
+
+    @property
+    def filler_size(self) -> float:
+        """Bytes of the fillers on the network."""
+        return self.fillers * _FILLER_BYTES
+
+    @property
+    def never_catches_up(self) -> bool:
+        """Whether producers write faster than the engine can copy."""
+        return self.load >= 1
+
+    @property
+    def is_long(self) -> bool:
+        """Whether users are warned."""
+        return self.catch_up_seconds > _LONG_SECONDS
+
+
+def estimate(logs: Sequence[Log], path: Path) -> Estimate:
+    """Return the cost of copying these partitions at the same time."""
+    # The engine merges only while that helps.
+    choices = [_estimate(logs, path._replace(merges=merges)) for merges in {False, path.merges}]
+    return min(choices, key=lambda found: (found.catch_up_seconds, max(found.load, 1), found.seconds))
+
+
+def _estimate(logs: Sequence[Log], path: Path) -> Estimate:
+    heads, holes = sum(log.head for log in logs), sum(map(_holes, logs))
+    # Nothing is copied before the head of a topic is gone.
+    head = max(_filler_seconds(max((log.head for log in logs), default=0), path), _shared_filler_seconds(heads, path))
+    cleanup = _HEAD_CLEANUP_SECONDS * bool(heads) + _GAP_CLEANUP_SECONDS * bool(holes)
+    before = _START_SECONDS + head + cleanup
+    backlog = _bottlenecks(logs, [_backlog(log, path) for log in logs], path)
+    arriving = _bottlenecks(logs, [_work(log.rate, log.new_density or log.density, 0, path) for log in logs], path)
+    slowest, busiest = max(backlog), max(arriving)
+    if busiest.seconds >= 1:
+        catch_up, cause = inf, busiest
+    else:
+        pairs = zip(backlog, arriving, strict=True)
+        catch_up = max((before + old.seconds) / (1 - new.seconds) for old, new in pairs)
+        cause = max(slowest, Bottleneck(head, Limit.FILLERS), Bottleneck(cleanup, Limit.CLEANUP))
+    size, seconds = sum(map(_size, logs)), before + slowest.seconds
+    return Estimate(size, heads + holes, seconds, cleanup, catch_up, busiest.seconds, cause.limit, cause.topic)
+
+
+class _Work(NamedTuple):
+    """What the engine does for one partition."""
+
+    size: float
+    cpu_seconds: float
+    batches: float
+    gaps: float
+    markers: float
+    fillers: float
+
+
+def _size(log: Log) -> float:
+    return log.offsets * log.density.size if log.size is None else log.size
+
+
+def _holes(log: Log) -> float:
+    return log.bulk * _scaled(log).missing if log.bulk else 0.0
+
+
+def _scaled(log: Log) -> Density:
+    """Return the density that fits the size of a log.
+
+    Compaction leaves far less of some parts of a log than of others, so a sample can miss most of its gaps.
+    """
+    density = log.density
+    if not log.offsets or not density.size:
+        return density
+    factor = _size(log) / log.offsets / density.size
+    is_thinner = log.bulk and factor < 1 / 2
+    missing = 1 - (1 - density.missing) * factor if is_thinner else density.missing
+    return density._replace(size=density.size * factor, batches=min(density.batches * factor, 1), missing=missing)
+
+
+def _backlog(log: Log, path: Path) -> _Work:
+    return _work(log.offsets, _scaled(log), log.bulk, path)
+
+
+def _work(offsets: float, density: Density, bulk: int, path: Path) -> _Work:
+    size, batches, gaps = offsets * density.size, offsets * density.batches, (offsets - bulk) * density.gaps
+    plain, fillers, encoded = size * density.expansion, bulk * density.missing, density.recoded
+    if (path.merges or fillers) and batches > 2 * plain / _MERGED_BYTES:
+        batches, encoded = plain / _MERGED_BYTES, 1.0
+    encoding = plain * (density.gzip / _ENCODED_GZIP_BYTES + (1 - density.gzip) / _ENCODED_BYTES)
+    cpu_seconds = encoded * encoding + (1 - encoded) * size / _PASSED_BYTES
+    return _Work(size, cpu_seconds, max(batches, gaps), gaps, (offsets - bulk) * density.missing, fillers)
+
+
+def _bottlenecks(logs: Sequence[Log], works: Sequence[_Work], path: Path) -> list[Bottleneck]:
+    """Return the time of each shared resource and of each partition, always in the same order."""
+    fetched: defaultdict[int, float] = defaultdict(float)
+    for log, work in zip(logs, works, strict=True):
+        fetched[log.leader] += work.size
+    size, brokers = sum(fetched.values()), path.destination_brokers
+    batches, markers = sum(work.batches for work in works), sum(work.markers for work in works)
+    in_flight = brokers * path.processes * path.produce_connections * _IN_FLIGHT * _REQUEST_BYTES
+    fetches = max(fetched.values(), default=0) / _FETCH_BYTES / path.processes
+    appends = Limit.GAPS if 2 * markers > batches else Limit.DESTINATION
+    return [
+        Bottleneck(size / path.bandwidth if path.bandwidth else 0, Limit.BANDWIDTH_LIMIT),
+        Bottleneck(sum(work.cpu_seconds for work in works) / path.processes, Limit.CPU),
+        Bottleneck(fetches * path.source_round_trip, Limit.SOURCE),
+        Bottleneck(size / in_flight * _write_seconds(path), Limit.ROUND_TRIPS),
+        Bottleneck((batches + markers) / _BROKER_APPENDS / brokers, appends),
+        Bottleneck(_shared_filler_seconds(sum(work.fillers for work in works), path), Limit.FILLERS),
+        *(_of_partition(log.topic, work, path) for log, work in zip(logs, works, strict=True)),
+    ]
+
+
+def _of_partition(topic: str, work: _Work, path: Path) -> Bottleneck:
+    write = _write_seconds(path)
+    if path.has_markers:
+        filling = max(work.gaps, work.markers / _ROUND_TRIP_MARKERS) * write + work.markers / _BROKER_APPENDS
+    else:
+        filling = work.markers * _TRANSACTION_ROUND_TRIPS * write
+    steps = (
+        (work.gaps * write + filling, Limit.GAPS),  # A gap waits for the response to the batch before it.
+        ((work.batches - work.gaps) / _IN_FLIGHT * write, Limit.ROUND_TRIPS),
+        (_filler_seconds(work.fillers, path), Limit.FILLERS),
+    )
+    writing = sum(seconds for seconds, _ in steps), max(steps)[1]
+    fetching = work.size / _FETCH_BYTES * path.source_round_trip, Limit.SOURCE
+    return Bottleneck(*max(writing, fetching, (work.cpu_seconds, Limit.CPU)), topic)
+
+
+def _write_seconds(path: Path) -> float:
+    return path.destination_round_trip + _WRITE_SECONDS
+
+
+def _filler_seconds(fillers: float, path: Path) -> float:
+    return fillers / min(_PARTITION_FILLERS, _IN_FLIGHT * _BATCH_FILLERS / _write_seconds(path))
+
+
+def _shared_filler_seconds(fillers: float, path: Path) -> float:
+    return fillers / _BROKER_FILLERS / path.destination_brokers

@@ -1,0 +1,49 @@
+"""Sentences about the cost of a copy. All clients show the same ones."""
+
+from collections.abc import Mapping
+
+from clusterlink_engine.model.copy_cost import Estimate, Limit
+from clusterlink_engine.model.properties import MAX_BYTES_PER_SECOND
+from clusterlink_engine.printable import byte_size, counted, duration
+
+_LIMITS: Mapping[Limit, str] = {
+    Limit.FILLERS: "fillers: the destination has to write one for each offset that is not copied",
+    Limit.CLEANUP: "the wait for the destination's brokers to remove fillers",
+    Limit.GAPS: "transactions or other gaps: each one costs its partition at least two round trips to the destination",
+    Limit.ROUND_TRIPS: "the round trip to the destination: a partition writes five batches in each",
+    Limit.BANDWIDTH_LIMIT: f"the bandwidth limit ({MAX_BYTES_PER_SECOND} or replication.max_bytes_per_second)",
+    Limit.CLIENTS_FIRST: "the clients of the destination, for which it is throttled",
+    Limit.CPU: "the CPU time of the engine's processes",
+    Limit.SOURCE: "fetches from the source",
+    Limit.DESTINATION: "writes to the destination",
+}
+
+_REMEDIES: Mapping[Limit, str] = {
+    Limit.GAPS: "Use larger transactions, or run the engine closer to the destination.",
+    Limit.ROUND_TRIPS: 'Use larger batches or more partitions, and replication.merge_batches = "auto".',
+    Limit.BANDWIDTH_LIMIT: "Raise the limit.",
+    Limit.CPU: "Add processes with --workers.",
+}
+
+# Less than this is within the error of the estimate.
+_NOTABLE_FACTOR = 1.5
+
+
+def estimate_text(found: Estimate, topics: int) -> str:
+    """Return the sentences about an estimate for a number of topics."""
+    fillers = f" and {counted(round(found.fillers), 'filler')}" if found.fillers >= 1 else ""
+    subject = f"The copy of {counted(topics, 'topic')} ({byte_size(found.size)}{fillers})"
+    if found.never_catches_up:
+        time = f"can never catch up, because producers write {found.load:,.1f} times as fast as it can copy"
+    else:
+        time = f"takes {_about(found.seconds)}"
+        if found.catch_up_seconds > _NOTABLE_FACTOR * found.seconds or (found.is_long and found.load):
+            time += f", or {_about(found.catch_up_seconds)} with the records that arrive meanwhile"
+    limited = f'The topic "{found.topic}"' if found.topic and topics > 1 else "It"
+    remedy = _REMEDIES.get(found.limit, "") if found.is_long else ""
+    cause = f"{limited} is limited by {_LIMITS[found.limit]}." if found.catch_up_seconds >= 1 else ""
+    return f"{subject} {time}. {cause} {remedy}".rstrip()
+
+
+def _about(seconds: float) -> str:
+    return f"about {duration(max(seconds, 1))}"

@@ -1,0 +1,95 @@
+"""The estimate of a copy. The tests compare cases, so that the speeds of the model can be calibrated."""
+
+from math import inf
+
+import pytest
+
+from clusterlink_engine.checks.facts.copy.density import density_of
+from clusterlink_engine.model.copy_cost import Density, Limit, Log, Path, estimate
+from clusterlink_engine.model.copy_text import estimate_text
+from clusterlink_engine.wire.records import batch
+from tests.support.segments import Shape, batches
+
+_FAR = Path(destination_round_trip=0.06)
+_LARGE, _TINY = Density(300, 1 / 3000), Density(300, 1)
+_TRANSACTIONS = Density(250, 1 / 6, missing=1 / 6, gaps=1 / 6)
+
+
+def _sampled(shape: Shape, aborted_at: tuple[int, ...] = ()) -> Density:
+    headers = [found.header for found in batch.split(memoryview(bytearray().join(batches(shape))))]
+    return density_of(0, headers, [(headers[0].producer_id, offset) for offset in aborted_at])
+
+
+def test_samples_show_gaps_and_codecs() -> None:
+    plain = _sampled(Shape(records=400, codec="none"))
+    assert plain == Density(plain.size, 1 / 50)
+    assert _sampled(Shape(records=400, codec="gzip", has_append_time=True))[-2:] == (1, 1)
+    thin = _sampled(Shape(records=400, stride=1000))
+    assert (thin.missing, thin.gaps) == pytest.approx((0.999, 0.001))
+    transactions = Shape(records=80, batch=5, is_transactional=True)
+    assert _sampled(transactions)[1:4] == pytest.approx((4 / 24, 4 / 24, 4 / 24))
+    # An aborted transaction and the markers on both its sides are one gap.
+    assert _sampled(transactions, aborted_at=(6,))[1:4] == pytest.approx((3 / 24, 9 / 24, 3 / 24))
+
+
+def test_the_size_of_a_log_is_better_than_its_sample() -> None:
+    log = Log("a", 1_000_000, _LARGE)
+    assert estimate([log], _FAR).size == 300e6
+    assert estimate([log._replace(size=3e6)], _FAR)[:2] == (3e6, 0)
+    assert estimate([log._replace(size=3e6, bulk=1_000_000)], _FAR).fillers == pytest.approx(990_000)
+
+
+def test_fillers_share_the_brokers() -> None:
+    logs = [Log("a", 0, _LARGE, head=5 * 10**9)] * 40
+    found = estimate(logs, Path())
+    assert (found.size, found.fillers, found.limit, found.is_long) == (0, 200 * 10**9, Limit.FILLERS, True)
+    assert estimate(logs, Path(destination_brokers=2)).seconds == pytest.approx(found.seconds / 2, rel=0.05)
+    assert estimate(logs, Path(destination_brokers=100)).seconds == estimate(logs[:1], Path()).seconds
+
+
+def test_partitions_share_the_round_trips_of_transactions() -> None:
+    log = Log("a", 60_000, _TRANSACTIONS)
+    found = estimate([log], _FAR)
+    assert (found.limit, found.topic) == (Limit.GAPS, "a")
+    assert found.seconds == pytest.approx(10_000 * 2 * 0.06, rel=0.1)
+    assert estimate([log] * 100, _FAR).seconds == found.seconds
+    assert estimate([log] * 5000, _FAR).seconds > 2 * found.seconds
+    assert estimate([log], _FAR._replace(has_markers=False)).seconds > 2 * found.seconds
+    compacted = estimate([log._replace(bulk=50_000)], _FAR)
+    assert compacted.seconds - compacted.cleanup_seconds == pytest.approx(found.seconds / 6, rel=0.1)
+
+
+def test_too_many_commits_never_catch_up() -> None:
+    logs = [Log("large", 10**9, _LARGE), Log("busy", 0, _LARGE, rate=6 * 20, new_density=_TRANSACTIONS)]
+    assert not estimate(logs, Path()).never_catches_up
+    found = estimate(logs, _FAR)
+    assert (found.never_catches_up, found.is_long, found.catch_up_seconds) == (True, True, inf)
+    assert "can never catch up" in estimate_text(found, 2)
+    assert 'The topic "busy" is limited by transactions' in estimate_text(found, 2)
+
+
+def test_topics_and_producers_share_a_bandwidth_limit() -> None:
+    log, path = Log("a", 1_000_000, _LARGE, rate=250), Path(bandwidth=300_000)
+    found = estimate([log] * 2, path)
+    assert (found.limit, found.topic, found.is_long) == (Limit.BANDWIDTH_LIMIT, "", True)
+    assert estimate_text(found, 2).startswith(
+        "The copy of 2 topics (600.0 MB) takes about 33 min, or about 67 min with"
+    )
+    assert estimate([log] * 4, path).never_catches_up
+
+
+def test_merging_helps_only_small_batches() -> None:
+    off, tiny, large = _FAR._replace(merges=False), [Log("a", 10**7, _TINY)], [Log("a", 10**7, _LARGE)]
+    assert estimate(tiny, off).limit is Limit.ROUND_TRIPS
+    assert estimate(tiny, off).seconds > 100 * estimate(tiny, _FAR).seconds
+    assert estimate(large, off) == estimate(large, _FAR)
+
+
+def test_processes_help_only_several_partitions() -> None:
+    log = Log("a", 10**9, _LARGE)
+    assert estimate([log], Path(processes=4)).seconds == estimate([log], Path()).seconds
+    assert estimate([log] * 4, Path(processes=4)).seconds < estimate([log] * 4, Path()).seconds / 3
+
+
+def test_an_empty_topic_has_no_limit() -> None:
+    assert estimate_text(estimate([Log("a", 0, _LARGE)], _FAR), 1) == "The copy of 1 topic (0 bytes) takes about 1 s."
