@@ -21,6 +21,7 @@ _log = logging.getLogger(__name__)
 
 # Timeout of calls that only read the engine's memory.
 READ_SECONDS: Final = 15.0
+_ESTIMATE_SECONDS = 7.0  # The engine gives up after 5 s.
 _FIRST_DELAY_SECONDS = 0.2
 _LONGEST_DELAY_SECONDS = 3.0
 _OPTIONS: Final = (
@@ -115,6 +116,14 @@ class EngineClient:
         request = v1.CheckNewLinkRequest(link=link, timeout_ms=seconds * 1000)
         action = f"check the link {link.name}"
         return self._call(request, v1.CheckLinkResponse, action, seconds + response_seconds, retry=False).checks
+
+    def estimate(self, request: v1.EstimateCopyRequest | v1.EstimateNewLinkRequest) -> v1.CopyEstimate | None:
+        """Return the cost of a copy, or None if the call fails, for example because the engine is older."""
+        try:
+            return self._call(request, v1.CopyEstimate, "estimate a copy", _ESTIMATE_SECONDS, retry=False)
+        except EngineError as error:
+            _log.info("the copy was not estimated: %s", error.message)
+            return None
 
     def set_link_paused(self, name: str, paused: bool, *, seconds: float) -> v1.Link:
         """Pause or resume a link."""

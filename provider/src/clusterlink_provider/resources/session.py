@@ -18,6 +18,7 @@ from clusterlink_provider.framework.cty import Unknown
 from clusterlink_provider.framework.diagnostics import DiagnosticError
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import Context, PlanContext
+from clusterlink_provider.resources.planned_copies import PlannedCopies
 
 T = TypeVar("T")
 
@@ -248,6 +249,7 @@ class Session:
         planned_links: Links that the plan creates and destroys.
         planned_mirrors: Mirror topics that the plan creates and destroys.
         planned_routes: Routes that the plan creates and destroys.
+        planned_copies: Topics that the plan copies from their start.
         planned_stops: Number of promotes and failovers that the plan has had so far, by link and status.
         plan_errors: Number of times that a limit of the whole plan was exceeded, so that it is reported once.
         source_was_missing: Whether a create has waited in vain for its source topic.
@@ -265,6 +267,7 @@ class Session:
         self.planned_links = PlannedNames()
         self.planned_mirrors = PlannedNames()
         self.planned_routes = PlannedNames()
+        self.planned_copies = PlannedCopies(client)
         self.planned_stops = Tally()
         self.plan_errors = Tally()
         self._mirror_topics: _SharedFetch[dict[tuple[str, str], v1.MirrorTopic]] = _SharedFetch(

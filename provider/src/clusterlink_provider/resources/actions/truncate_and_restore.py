@@ -131,10 +131,13 @@ class TruncateAndRestoreAction(MirrorTopicAction):
         return " ".join(texts) or ("No records are lost." if lost else "")
 
     def caution(self, session: Session, names: Sequence[str], config: Object) -> str:
-        """Return where the records are saved, and which topics are deleted."""
+        """Return where the records are saved, which topics are deleted, and what their copy costs."""
         saved = f"Such records are first saved in {config['save_to']}. " if config["save_to"] else ""
         cluster = session.cluster(config["link"], is_remote=config["direction"] == convert.REVERSED)
-        return f"{saved}Deleted on {cluster}: {', '.join(names)}."
+        request = v1.EstimateCopyRequest(link=config["link"], source_topics=names, start_offset=config["start_offset"])
+        request.direction = v1.MirrorDirection.Value(f"MIRROR_DIRECTION_{config['direction']}")
+        cost = session.client.estimate(request) if names else None
+        return f"{saved}Deleted on {cluster}: {', '.join(names)}. {cost.text if cost else ''}".rstrip()
 
 
 def _for_a_while(

@@ -157,6 +157,7 @@ def _validate_with_engine(context: PlanContext[Session], session: Session, plann
             session.client.update_link(message, mask, seconds=READ_SECONDS, validate_only=True)
             if changes_connection:
                 preflight.check_update(context, session, message, mask)
+            preflight.check_copy(context, session, message)
     except EngineError as error:
         if error.reason == preflight.FOLLOWS_CLUSTER:
             preflight.warn_of_followed_cluster(context.diagnostics, message.name, error)

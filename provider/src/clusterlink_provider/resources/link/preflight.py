@@ -58,6 +58,14 @@ def check_new_link(context: PlanContext[Session], session: Session, link: v1.Lin
     unknown = [check for check in checks if check.required and check.status == v1.CHECK_STATUS_UNKNOWN]
     if unknown and not any(check.required for check in missing):
         report_unchecked(context.diagnostics, link.name, f"These checks had no result:\n\n{rows(unknown)}")
+    if not unknown and not any(check.required for check in missing):
+        check_copy(context, session, link)
+
+
+def check_copy(context: PlanContext[Session], session: Session, link: v1.Link) -> None:
+    """Estimate the copy of a link's automatic mirror topics, and let the plans of the others use the planned link."""
+    if not context.is_applied:
+        session.planned_copies.add_link(context.diagnostics, link, is_new=context.prior is None)
 
 
 def check_update(context: PlanContext[Session], session: Session, link: v1.Link, mask: Sequence[str]) -> None:

@@ -222,6 +222,7 @@ def _plan_failed(context: PlanContext[Session], prior: Object, planned: Object) 
         f'mirrors it again from the start (on_failed = "{planned["on_failed"]}").',
         ("status",),
     )
+    _plan_copy(context, prior, prior.get("direction"))
 
 
 def _plan_stop(context: PlanContext[Session], prior: Object, planned: Object) -> None:
@@ -256,11 +257,23 @@ def _validate_create(context: PlanContext[Session], session: Session, planned: O
                 "checks both.",
                 ("link",),
             )
+            # The replacement of a mirror topic usually continues its topic.
+            if session.planned_copies.has_link(link) and not session.mirror_names.contains(planned["name"]):
+                _plan_copy(context, planned, planned["initial_direction"])
         return
     try:
         _try_create(session, planned)
     except EngineError as error:
         _report_create_error(context, session, planned, error)
+    else:
+        _plan_copy(context, planned, planned["initial_direction"])
+
+
+def _plan_copy(context: PlanContext[Session], topic: Object, direction: object) -> None:
+    if context.session is not None and not context.is_applied:
+        context.session.planned_copies.add_topic(
+            context.diagnostics, topic["link"], topic["source_topic"], is_reversed=direction == REVERSED
+        )
 
 
 def _try_create(session: Session, planned: Object) -> None:
