@@ -21,7 +21,7 @@ _log = logging.getLogger(__name__)
 
 # Timeout of calls that only read the engine's memory.
 READ_SECONDS: Final = 15.0
-_ESTIMATE_SECONDS = 7.0  # The engine gives up after 5 s.
+_ESTIMATE_SECONDS = 12.0  # The engine gives up after 10 s.
 _FIRST_DELAY_SECONDS = 0.2
 _LONGEST_DELAY_SECONDS = 3.0
 _OPTIONS: Final = (

@@ -27,7 +27,10 @@ from clusterlink_engine.wire.cluster import Cluster
 
 log = logging.getLogger(__name__)
 
-MAX_SECONDS = 5.0
+MAX_SECONDS = 10.0
+
+# Only many topics need all the time. A cluster that does not respond delays a preview for less.
+_CONNECT_SECONDS = 4.0
 
 # Share of the time for reading the source. The rest is for the calculation.
 _READING = 0.8
@@ -90,7 +93,7 @@ class CopyEstimates:
         except KafkaError as error:
             return Estimated(None, [str(error)])
         except TimeoutError:
-            return Estimated(None, [f"The clusters did not respond within {seconds:g} s."])
+            return Estimated(None, ["A cluster did not respond in time."])
         except Exception:
             # A remote cluster may send data that no version of Kafka sends.
             log.exception("unexpected error in the estimate of a copy on link %s", link.name)
@@ -98,13 +101,13 @@ class CopyEstimates:
 
     async def _estimate(self, copy: Copy, source: Cluster, destination: Cluster, deadline: float) -> Estimated | None:
         link, is_inbound = copy.link, copy.direction is Direction.REMOTE_TO_LOCAL
+        path = await asyncio.wait_for(self._path(link, source, destination), _CONNECT_SECONDS)
         names = {*copy.topics, *(await self._automatic(link, source) if copy.with_automatic and is_inbound else ())}
         if not names:
             return None
         detached = (self._state.detached.get(link.topic_prefix + name) for name in names if is_inbound)
         copied = {found.source_topic_id: found.log_ends for found in detached if found}
         facts = SourceFacts(source, names, copy.start or (link.mirror_start_offset if is_inbound else EARLIEST), copied)
-        path = await self._path(link, source, destination)
         await facts.read(deadline)
         logs = await asyncio.to_thread(lambda: list(facts.logs()))
         if compacted := next((each.topic for each in logs if each.bulk), ""):

@@ -139,6 +139,8 @@ class SourceFacts:
         whole = {name for name, some in self._partitions.items() if len(some) == len(some[0].topic.partitions)}
         if unread := sorted(set(self._names) - whole):
             yield f"The offsets of {counted(len(unread), 'topic')} could not be read completely: {some_of(unread)}."
+        if unknown := sorted(self._partitions.keys() - self._settings.keys()):
+            yield f"It is unknown whether these topics are compacted or tiered: {some_of(unknown)}."
         if not (self._old or self._new) and any(self._wanted_samples()):
             yield "No batch could be read, so their sizes are a guess, and transactions are not counted."
 

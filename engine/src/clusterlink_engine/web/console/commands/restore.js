@@ -36,6 +36,8 @@ export function restore({ link, name }, role, done) {
   let previewed = [];
   // Truncations by mirror topic at the time of the download.
   let saved = null;
+  // The preview is repeated every few seconds, but an estimate reads from the source.
+  let estimated = {};
   openDialog({
     title: `Truncate and restore ${name ?? `all stopped mirror topics of ${link}`}`,
     isForm: true,
@@ -55,7 +57,9 @@ export function restore({ link, name }, role, done) {
         saved = new Map(ready.map((one) => [one.name, one.truncations]));
       };
       const confirm = losing.length ? "Discard them and restore" : `Restore ${counted(ready.length, "mirror topic")}`;
-      const cost = await costs(link, ready, values, signal);
+      const key = [values.start_offset, ...ready.map((one) => one.name)].join(" ");
+      if (estimated.key !== key) estimated = { key, cost: costs(link, ready, values) };
+      const cost = await estimated.cost;
       return {
         body: [effect(ready, losing), cost, losing.length > 0 && saving(role, saved, isSaved), leftOut(results)],
         step: losing.length > 0 && may(role, "admin") && { label: "Download the records", run },
@@ -82,11 +86,11 @@ export function restore({ link, name }, role, done) {
 }
 
 /** Describe the copy in each direction. A restore copies against the direction that a mirror topic had. */
-function costs(link, ready, { start_offset }, signal) {
+function costs(link, ready, { start_offset }) {
   const turned = (one) => (one.mirror_topic.direction === "LOCAL_TO_REMOTE" ? "REMOTE_TO_LOCAL" : "LOCAL_TO_REMOTE");
   return Promise.all(
     [...Map.groupBy(ready, turned)].map(([direction, some]) =>
-      estimateCopy({ link, direction, start_offset, source_topics: some.map(({ name }) => name) }, signal),
+      estimateCopy({ link, direction, start_offset, source_topics: some.map(({ name }) => name) }),
     ),
   );
 }

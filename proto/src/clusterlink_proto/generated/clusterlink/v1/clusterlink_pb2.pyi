@@ -2371,7 +2371,7 @@ class CreateMirrorTopicRequest(google.protobuf.message.Message):
     This needs a BIDIRECTIONAL link, and allows no other name. The default is REMOTE_TO_LOCAL.
     """
     estimate_copy: builtins.bool
-    """With `validate_only`, also fills `copy_estimate`, which can take 5 seconds. For many topics, use EstimateCopy."""
+    """With `validate_only`, also fills `copy_estimate`, which can take 10 seconds. For many topics, use EstimateCopy."""
     @property
     def mirror_topic(self) -> global___MirrorTopic:
         """May contain link, source_topic, replication_factor, config, retention_ms, paused and name. A link has
