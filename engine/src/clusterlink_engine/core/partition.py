@@ -245,6 +245,11 @@ class Partition:
         return self.log_end <= max(self.log_start, self._log_start.fillers[1])
 
     @property
+    def fillers_until(self) -> int:
+        """Offset below which the mirror gets fillers instead of the source's records."""
+        return self._log_start.fillers[1]
+
+    @property
     def is_seeding(self) -> bool:
         """See LogStart."""
         return self._log_start.is_seeding
