@@ -103,6 +103,8 @@ NOW = 100_000
         (PartitionLag(5, 5, 0, NOW - 62_000), 0, 62_000),
         (PartitionLag(5, 9, NOW - 70_000, NOW - 62_000), 4, 70_000),
         (PartitionLag(6, 5, 0, NOW), 0, 0),
+        (PartitionLag(5, 109, 0, NOW, fillers_until=100), 9, 0),
+        (PartitionLag(105, 109, 0, NOW, fillers_until=100), 4, 0),
     ],
     ids=["complete", "idle", "complete, but the source is silent", "behind", "ahead, because the source was truncated"],
 )
@@ -116,6 +118,7 @@ def test_the_lag_of_a_topic_is_as_old_as_that_of_its_oldest_partition() -> None:
     lags = [PartitionLag(5, 9, 70_000, 80_000), PartitionLag(5, 5, 0, 60_000), None, PartitionLag(0, 1, 90_000, 95_000)]
     assert total(lags, NOW) == TopicLag(5, 2, 1, 60_000, 40_000)
     assert total([PartitionLag(5, 5, 0, NOW - 1000)], NOW) == TopicLag(0, 0, 0, NOW - 1000, 0)
+    assert total([PartitionLag(5, 109, 0, NOW, 100)], NOW) == TopicLag(9, 1, 0, NOW, 0, fillers=95)
     assert total([None], 100) == TopicLag(0, 0, 1, 0, -1)
     assert total([], 100) == TopicLag(0, 0, 0, 0, -1)
 

@@ -324,6 +324,7 @@ def mirror_lag(found: TopicLag, time_ms: int) -> v1.MirrorLag:
         unknown_partitions=found.unknown_partitions,
         lag_ms=found.milliseconds,
         source_is_mirror=found.source_is_mirror,
+        fillers=found.fillers,
     )
     if found.heard_at:
         message.as_of.FromMilliseconds(found.heard_at)

@@ -29,17 +29,24 @@ class PartitionLag(NamedTuple):
         behind_since: Time at which the source was first seen with records that the mirror does not
             have. 0 if there are none.
         heard_at: Time as of which the end of the source is known.
+        fillers_until: Offset below which the mirror gets fillers. They are not records, so they are not part of the lag.
     """
 
     mirror_end: int
     source_end: int
     behind_since: int
     heard_at: int
+    fillers_until: int = 0
 
     @property
     def records(self) -> int:
         """Number of offsets that the source has and the mirror does not."""
-        return min(max(self.source_end - self.mirror_end, 0), MAX_RECORDS)
+        return min(max(self.source_end - max(self.mirror_end, self.fillers_until), 0), MAX_RECORDS)
+
+    @property
+    def fillers(self) -> int:
+        """Number of fillers that the mirror needs before these offsets."""
+        return min(max(self.fillers_until - self.mirror_end, 0), MAX_RECORDS)
 
     def milliseconds(self, now: int) -> int:
         """Return the time since the mirror last had all records, as far as this is known."""
@@ -56,6 +63,7 @@ class TopicLag(NamedTuple):
         heard_at: Oldest `heard_at` of all partitions; 0 if no lag is known.
         milliseconds: Longest time by which a partition is behind; -1 if no lag is known.
         source_is_mirror: Whether a source is itself a mirror topic. The records that it lacks are in none of the numbers.
+        fillers: Number of fillers that are still to be written before the records.
     """
 
     records: int
@@ -64,6 +72,7 @@ class TopicLag(NamedTuple):
     heard_at: int
     milliseconds: int
     source_is_mirror: bool = False
+    fillers: int = 0
 
 
 def missing(
@@ -85,13 +94,16 @@ def total(lags: Iterable[PartitionLag | None], now: int, *, source_is_mirror: bo
 
     One loop, because the overview of the engine calls this for thousands of mirror topics.
     """
-    records = partitions = unknown = oldest = 0
+    records = partitions = unknown = oldest = fillers = 0
     since = now + 1
     for lag in lags:
         if lag is None:
             unknown += 1
             continue
-        mirror_end, source_end, behind_since, heard_at = lag
+        mirror_end, source_end, behind_since, heard_at, fillers_until = lag
+        if fillers_until > mirror_end:
+            fillers += fillers_until - mirror_end
+            mirror_end = fillers_until
         if source_end > mirror_end:
             records += source_end - mirror_end
             partitions += 1
@@ -99,22 +111,25 @@ def total(lags: Iterable[PartitionLag | None], now: int, *, source_is_mirror: bo
             oldest = heard_at
         since = min(since, behind_since or now - silence_ms(heard_at, now))
     milliseconds = max(now - since, 0) if oldest else -1
-    return TopicLag(min(records, MAX_RECORDS), partitions, unknown, oldest, milliseconds, source_is_mirror)
+    records, fillers = min(records, MAX_RECORDS), min(fillers, MAX_RECORDS)
+    return TopicLag(records, partitions, unknown, oldest, milliseconds, source_is_mirror, fillers)
 
 
 def combined(lags: Iterable[TopicLag]) -> TopicLag:
     """Add up the lags of several mirror topics."""
-    records = partitions = unknown = oldest = 0
+    records = partitions = unknown = oldest = fillers = 0
     milliseconds, source_is_mirror = -1, False
     for lag in lags:
         records += lag.records
+        fillers += lag.fillers
         partitions += lag.partitions
         unknown += lag.unknown_partitions
         milliseconds = max(milliseconds, lag.milliseconds)
         source_is_mirror |= lag.source_is_mirror
         if lag.heard_at and (not oldest or lag.heard_at < oldest):
             oldest = lag.heard_at
-    return TopicLag(min(records, MAX_RECORDS), partitions, unknown, oldest, milliseconds, source_is_mirror)
+    records, fillers = min(records, MAX_RECORDS), min(fillers, MAX_RECORDS)
+    return TopicLag(records, partitions, unknown, oldest, milliseconds, source_is_mirror, fillers)
 
 
 class Heard(NamedTuple):

@@ -362,7 +362,8 @@ class MirrorTopic(Named):
 
     def missing_of(self, source: SourceAtFailover) -> TopicLag:
         """Return the records that it lacked at its failover."""
-        return missing(source.ends, self.end_offsets, self.partition_count, source.heard_at, source.failed_over_at)
+        ends = {index: max(end, self.origin.first_offsets.get(index, 0)) for index, end in self.end_offsets.items()}
+        return missing(source.ends, ends, self.partition_count, source.heard_at, source.failed_over_at)
 
     def start_on(self, link: Link) -> str:
         """Return where a first copy starts. The link's start does not apply to the remote cluster, which needs all records."""

@@ -230,7 +230,12 @@ async def _partitions(
     view = local_worker.view
     lag = GaugeMetricFamily(
         "clusterlink_mirror_lag_offsets",
-        "Number of offsets by which the mirror is behind its source.",
+        "Number of offsets by which the mirror is behind its source, without those before the first record to copy.",
+        labels=_PARTITION,
+    )
+    fillers = GaugeMetricFamily(
+        "clusterlink_mirror_pending_fillers",
+        "Fillers that the mirror partition still needs before the first record to copy. No series if there are none.",
         labels=_PARTITION,
     )
     behind = GaugeMetricFamily(
@@ -277,7 +282,7 @@ async def _partitions(
     )
     records = CounterMetricFamily(
         "clusterlink_mirror_written_records",
-        "Records that this process wrote to the mirror partition, and the cluster acknowledged.",
+        "Records that this process wrote to the mirror partition, and the cluster acknowledged. Fillers do not count.",
         labels=_PARTITION,
     )
     size = CounterMetricFamily(
@@ -313,6 +318,8 @@ async def _partitions(
         if topic in view.mirrors:
             labels = [view.mirrors[topic].link, topic, str(index)]
             lag.add_metric(labels, known.records)
+            if known.fillers:
+                fillers.add_metric(labels, known.fillers)
             behind.add_metric(labels, known.milliseconds(now) / 1000)
     for (topic, index), (record_count, byte_count) in local_worker.written().items():
         await turns.share()
@@ -322,4 +329,4 @@ async def _partitions(
             size.add_metric(labels, byte_count)
     for link, heard_at in local_worker.heard_at().items():
         heard.add_metric([link], silence_ms(heard_at, now) / 1000)
-    return (lag, behind, heard, end, blocked, transactions, failed, filled, lost, records, size)
+    return (lag, fillers, behind, heard, end, blocked, transactions, failed, filled, lost, records, size)

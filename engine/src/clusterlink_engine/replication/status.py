@@ -67,6 +67,7 @@ class PartitionStatus(NamedTuple):
         is_slowed: Whether its backlog is slowed down for clients of the destination.
         has_seal: Whether the mirroring has ended with a seal, which takes the last offset.
         bytes_written: Size of the records that this process has written to the mirror.
+        fillers_until: Offset below which the mirror gets fillers instead of the source's records.
     """
 
     log_state: str
@@ -100,6 +101,7 @@ class PartitionStatus(NamedTuple):
     is_slowed: bool = False
     has_seal: bool = False
     bytes_written: int = 0
+    fillers_until: int = 0
 
     @property
     def is_copying(self) -> bool:
@@ -111,7 +113,9 @@ class PartitionStatus(NamedTuple):
         heard_at = recently if self.heard_at == RECENTLY else self.heard_at
         if self.log_end < 0 or self.source_high_watermark < 0 or not heard_at:
             return None
-        return PartitionLag(self.log_end - self.has_seal, self.source_high_watermark, self.behind_since, heard_at)
+        return PartitionLag(
+            self.log_end - self.has_seal, self.source_high_watermark, self.behind_since, heard_at, self.fillers_until
+        )
 
     @property
     def has_failed(self) -> bool:
@@ -186,7 +190,7 @@ def copy_status_at(cursors: Iterable[Cursor], now: int) -> CopyStatus:
     `now` is in milliseconds since 1970.
     """
     records = partitions = known = unknown = oldest = written = position = behind_transactions = unwritable = slowed = 0
-    since, size = now, 0
+    since, size, fillers = now, 0, 0
     first_heard, last_heard = now + 1, -1
     for cursor in cursors:
         core, lag = cursor.core, cursor.fetch.lag
@@ -204,14 +208,17 @@ def copy_status_at(cursors: Iterable[Cursor], now: int) -> CopyStatus:
         known += 1
         if not oldest or heard_at < oldest:
             oldest = heard_at
-        missing = source_end - log_end + cursor.sealing.has_seal
+        end, fillers_until = log_end - cursor.sealing.has_seal, core.fillers_until
+        fillers += max(fillers_until - end, 0)
+        missing = source_end - max(end, fillers_until)
         if missing > 0:
             records += missing
             partitions += 1
             behind_transactions += core.waits_for_transaction
+        if source_end > end:
             slowed += _is_slowed(cursor)
         since = min(since, lag.since(log_end) or silent_since)
-    total_lag = TopicLag(records, partitions, unknown, oldest, now - since if known else -1)
+    total_lag = TopicLag(records, partitions, unknown, oldest, now - since if known else -1, fillers=fillers)
     heard = Heard(first_heard, last_heard) if last_heard >= 0 else None
     return CopyStatus(total_lag, known, written, heard, position, behind_transactions, unwritable, slowed, size)
 
@@ -308,6 +315,7 @@ def status_of(cursor: Cursor) -> PartitionStatus:
         is_slowed=_is_slowed(cursor),
         has_seal=cursor.sealing.has_seal,
         bytes_written=cursor.write.written.size,
+        fillers_until=core.fillers_until,
     )
 
 

@@ -8,7 +8,7 @@ import json
 import logging
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import fields, replace
 from typing import Any
 
 import grpc
@@ -37,7 +37,8 @@ _STORE_SECONDS, _RETRY_SECONDS = 30.0, 0.05
 _VERSION = "clusterlink-version"
 # Processes with different records or message fields cannot work together, even between two
 # releases.
-_OWN_VERSION = f"{__version__} (state version {STATE_VERSION})"
+_REPORT_FIELDS = len(fields(WorkerReport)) + len(PartitionStatus._fields)
+_OWN_VERSION = f"{__version__} (state version {STATE_VERSION}, {_REPORT_FIELDS} report fields)"
 _OTHER_VERSION = grpc.StatusCode.UNIMPLEMENTED
 
 

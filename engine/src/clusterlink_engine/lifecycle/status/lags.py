@@ -63,8 +63,8 @@ class Lags:
         for index, end in asked.ends.items():
             # A lower end in a clearly later fetch means that the source was truncated.
             if index in found and end > found[index].source_end and found[index].heard_at <= asked.at + SILENT_MS:
-                found[index] = PartitionLag(
-                    found[index].mirror_end, end, found[index].behind_since or asked.at, asked.at
+                found[index] = found[index]._replace(
+                    source_end=end, behind_since=found[index].behind_since or asked.at, heard_at=asked.at
                 )
         return found
 
@@ -166,7 +166,8 @@ class Lags:
                 if source_end is not None and mirror_end is not None:
                     lag = samples.setdefault(index, Lag())
                     lag.seen(heard_at, source_end)
-                    known[index] = PartitionLag(mirror_end, source_end, lag.since(mirror_end), heard_at)
+                    first = mirror.origin.first_offsets.get(index, 0)
+                    known[index] = PartitionLag(mirror_end, source_end, lag.since(mirror_end), heard_at, first)
 
 
 async def _ends(

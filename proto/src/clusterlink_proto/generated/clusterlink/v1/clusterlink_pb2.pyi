@@ -2222,6 +2222,7 @@ class MirrorLag(google.protobuf.message.Message):
     AGE_MS_FIELD_NUMBER: builtins.int
     LAG_MS_FIELD_NUMBER: builtins.int
     SOURCE_IS_MIRROR_FIELD_NUMBER: builtins.int
+    FILLERS_FIELD_NUMBER: builtins.int
     records: builtins.int
     """Sum of all partitions whose lag is known."""
     partitions: builtins.int
@@ -2238,6 +2239,8 @@ class MirrorLag(google.protobuf.message.Message):
     """Whether a source is itself a mirror topic. The records that it lacks of its own source are unknown,
     and are in none of the numbers. False until the engine has read the settings of the source.
     """
+    fillers: builtins.int
+    """Fillers that are still to be written for the offsets before the first record to copy. They are not in `records`."""
     @property
     def as_of(self) -> google.protobuf.timestamp_pb2.Timestamp:
         """Time at which the source was last heard, for the partition for which this is longest ago. Not
@@ -2254,9 +2257,10 @@ class MirrorLag(google.protobuf.message.Message):
         age_ms: builtins.int = ...,
         lag_ms: builtins.int = ...,
         source_is_mirror: builtins.bool = ...,
+        fillers: builtins.int = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["as_of", b"as_of"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["age_ms", b"age_ms", "as_of", b"as_of", "lag_ms", b"lag_ms", "partitions", b"partitions", "records", b"records", "source_is_mirror", b"source_is_mirror", "unknown_partitions", b"unknown_partitions"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["age_ms", b"age_ms", "as_of", b"as_of", "fillers", b"fillers", "lag_ms", b"lag_ms", "partitions", b"partitions", "records", b"records", "source_is_mirror", b"source_is_mirror", "unknown_partitions", b"unknown_partitions"]) -> None: ...
 
 global___MirrorLag = MirrorLag
 
