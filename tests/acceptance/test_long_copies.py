@@ -55,7 +55,7 @@ def test_topics_of_a_new_link_add_up(terraform: Terraform, engine: Engine, names
 def test_existing_changed_and_automatic(
     terraform: Terraform, engine: Engine, names: list[str], topic_name: str
 ) -> None:
-    filters = f'[{{ name = "{topic_name}", pattern_type = "PREFIXED" }}]'
+    filters = f'[{{ name = "{topic_name}", pattern_type = "PREFIXED", filter_type = "INCLUDE" }}]'
     automatic = _config(engine, [], more=f"auto_create_mirror_topics = {{ enable = true, filters = {filters} }}")
     assert _warnings(terraform, automatic) == [_LONG]
     terraform.step(_config(engine, []), {"clusterlink_link.a": "create"})

@@ -29,6 +29,14 @@ def _estimate(engine: EngineProcess, *names: str, **fields: Any) -> v1.CopyEstim
     return found
 
 
+def _wait_for_progress(engine: EngineProcess, limit: str) -> None:
+    def is_measured() -> bool:
+        found = engine.status().links[0].copy_progress
+        return found.limit == limit and found.seconds_left > 0
+
+    wait_until(is_measured, 50, f"a copy that is limited by {limit}")
+
+
 def _fill(bootstrap: str, topic: str) -> None:
     """Create a topic with 2 MB of old records."""
     topics.create(bootstrap, topic, is_empty=True)
@@ -68,11 +76,14 @@ def test_from_the_check_to_the_failback(
     assert (latest.record_bytes, latest.fillers, len(latest.caveats)) == (0, 2000, 1)
 
     engine.create_mirror("link", topic_name)
+    _wait_for_progress(engine, "BANDWIDTH_LIMIT")
+    assert "% of 2,000 offsets copied, about" in engine.run("status").stdout
     engine.run("link", "update", "link", "--config", f"{_LIMIT}=0")
     engine.wait_until_caught_up(topic_name, source_cluster)
 
     engine.failover(topic_name)
     wait_until(lambda: engine.state(topic_name) == "STOPPED", 60, "the failover")
+    assert not engine.status().links[0].HasField("copy_progress")
     produce.write(source, topic_name, produce.random_bytes(1000))  # These are not copied back.
     assert text in engine.run("failback", "link", "--dry-run").stdout
     assert text in engine.run("mirror", "truncate-and-restore", topic_name, "--dry-run").stdout
@@ -105,6 +116,38 @@ def test_logs_with_a_history(
 
     source.nodes[0].kill()
     assert not _estimate(engine, "old").HasField("seconds")
+
+
+@pytest.mark.slow
+def test_progress_of_two_processes(
+    far: tuple[KafkaCluster, str], start_cluster: Callable[..., KafkaCluster], start_engine: StartEngine
+) -> None:
+    source, engine = start_cluster(), start_engine(far[1], workers=2)
+    old, commits = Shape(records=20_000, start=5 * 10**9), Shape(records=4000, batch=5, is_transactional=True)
+    _plant(source, {"old": old, "commits": commits})
+    wait_until(lambda: sum(map(bool, engine.shards().values())) == 2, 60, "both processes")
+    engine.create_link("link", source.bootstrap_servers)
+    engine.create_mirror("link", "commits")
+    _wait_for_progress(engine, "GAPS")
+    wait_until(lambda: not engine.status().links[0].HasField("copy_progress"), 120, "the end of the copy")
+
+    engine.create_mirror("link", "old")
+    wait_until(lambda: not engine.mirror("old").lag.unknown_partitions, 60, "the lag")
+    _wait_for_progress(engine, "FILLERS")
+    assert "% of 20,000,000,000 fillers written" in engine.run("status").stdout
+    assert engine.status().links[0].lag.records == engine.mirror("old").lag.records == old.records
+    metrics = engine.metrics()
+    assert any(float(line.split()[-1]) for line in metrics.splitlines() if line.startswith("clusterlink_link_pending"))
+    for name, total in (("lag_offsets", old.records), ("written_records_total", 0)):
+        lines = [
+            line for line in metrics.splitlines() if line.startswith(f"clusterlink_mirror_{name}") and '"old"' in line
+        ]
+        assert (len(lines), sum(float(line.split()[-1]) for line in lines)) == (old.partitions, total)
+    engine.pause("old")
+    wait_until(lambda: engine.mirror("old").lag.records == old.records, 30, "the lag of the paused topic")
+    engine.failover("old")
+    wait_until(lambda: engine.state("old") == "STOPPED", 90, "the failover")
+    assert engine.mirror("old").missing_at_failover.records == old.records
 
 
 @pytest.mark.slow

@@ -106,7 +106,15 @@ NOW = 100_000
         (PartitionLag(5, 109, 0, NOW, fillers_until=100), 9, 0),
         (PartitionLag(105, 109, 0, NOW, fillers_until=100), 4, 0),
     ],
-    ids=["complete", "idle", "complete, but the source is silent", "behind", "ahead, because the source was truncated"],
+    ids=[
+        "complete",
+        "idle",
+        "complete, but the source is silent",
+        "behind",
+        "ahead, because the source was truncated",
+        "before the fillers end",
+        "after them",
+    ],
 )
 def test_lag_in_time_grows_while_records_are_missing_or_the_source_is_silent(
     lag: PartitionLag, records: int, milliseconds: int

@@ -1,11 +1,12 @@
-"""API methods and messages about the cost of a copy."""
+"""API methods and messages about the cost and the progress of a copy."""
 
 from math import isfinite
 
 from clusterlink_engine.api import convert, convert_mirrors
 from clusterlink_engine.checks.copy_estimates import MAX_SECONDS, Copy
 from clusterlink_engine.leader.wiring import Leader
-from clusterlink_engine.model.copy_text import estimate_text
+from clusterlink_engine.model.copy_progress import Progress
+from clusterlink_engine.model.copy_text import estimate_text, progress_text
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.specs import check_start_offset
 from clusterlink_engine.printable import printable
@@ -75,6 +76,21 @@ async def estimated(leader: Leader, copy: Copy, seconds: float = MAX_SECONDS) ->
         limiting_topic=cost.topic,
         source_round_trip_ms=found.path.source_round_trip * 1000,
         destination_round_trip_ms=found.path.destination_round_trip * 1000,
+    )
+
+
+def copy_progress(found: Progress) -> v1.CopyProgress:
+    """Describe a copy that is running."""
+    return v1.CopyProgress(
+        text=progress_text(found),
+        mirror_topic_count=found.topics,
+        offsets_copied=_whole(found.copied),
+        offsets_left=_whole(found.lag),
+        fillers_written=_whole(found.fillers_written),
+        fillers_left=_whole(found.fillers_left),
+        seconds_left=found.seconds_left,
+        is_falling_behind=found.is_falling_behind,
+        limit=found.limit or "",
     )
 
 

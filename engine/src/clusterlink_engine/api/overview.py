@@ -12,6 +12,7 @@ from clusterlink_engine.aio import CallerTurns, Turns
 from clusterlink_engine.api import convert_problems, convert_routes
 from clusterlink_engine.api.convert_mirrors import age_ms, mirror_lag
 from clusterlink_engine.api.convert_problems import Describe
+from clusterlink_engine.api.copies import copy_progress
 from clusterlink_engine.api.routes import all_routes
 from clusterlink_engine.build_info import MODULES
 from clusterlink_engine.checks.facts.status import EngineStatus, LinkStatus, RouteNow
@@ -224,6 +225,7 @@ def _summary(link: LinkNow, routes: Sequence[Route], now: int, local_servers: Se
         directions=Counter(str(topic.mirror.direction) for topic in live),
         shown_state=problem.state if problem is not None else link.entered.state,
         failover=_failover(link),
+        copy_progress=copy_progress(link.copy) if link.copy else None,
         idle_reason=idle_reason(link.link, mirrors),
         records_per_second=link.records_per_second,
         bytes_per_second=link.bytes_per_second,

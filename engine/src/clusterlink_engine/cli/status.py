@@ -74,7 +74,7 @@ def _print(options: argparse.Namespace, status: v1.Status) -> int:
     else:
         if status.engine.local_cluster_name:
             print(f"Cluster {printable(status.engine.local_cluster_name)}")
-        for line in (*_problem_lines(status), *_recovery_lines(status.links)):
+        for line in (*_problem_lines(status), *_recovery_lines(status.links), *_copy_lines(status.links)):
             print(line)
         rows = [
             (
@@ -162,6 +162,15 @@ def _recovery_lines(links: Iterable[v1.LinkSummary]) -> Iterator[str]:
             yield from (f"    {printable(line)}" for line in now.terraform)
 
 
+def _copy_lines(links: Iterable[v1.LinkSummary]) -> Iterator[str]:
+    """Yield how far the copy of each link with a backlog is."""
+    for link in links:
+        if link.HasField("copy_progress"):
+            yield ""
+            yield printable(f"COPYING  link {link.name}")
+            yield from wrapped(printable(link.copy_progress.text), "  ", "  ", sys.stdout)
+
+
 def _slowed_lines(links: Iterable[v1.LinkSummary]) -> Iterator[str]:
     """Yield which links copy more slowly than they could, and how to change that."""
     for link in links:
@@ -215,4 +224,5 @@ def _link_summary(link: v1.LinkSummary) -> dict[str, object]:
         "failover": to_plain(link.failover) if link.HasField("failover") else None,
         "recovery": to_plain(link.recovery) if link.HasField("recovery") else None,
         "idle_reason": link.idle_reason,
+        "copy_progress": to_plain(link.copy_progress) if link.HasField("copy_progress") else None,
     }

@@ -26,7 +26,7 @@ from clusterlink_engine.coordination.assignment import (
 from clusterlink_engine.coordination.group import Membership
 from clusterlink_engine.coordination.lost_processes import LostProcess, LostProcesses
 from clusterlink_engine.coordination.members import MemberProcess, ThisProcess
-from clusterlink_engine.coordination.messages import Command, Key, ShardGrant, WorkerReport
+from clusterlink_engine.coordination.messages import Command, Key, ShardGrant, Usage, WorkerReport
 from clusterlink_engine.coordination.mirror_ends import MirrorEnds
 from clusterlink_engine.coordination.shared_records import SharedRecords, encoded, is_for_all, shard_of_progress
 from clusterlink_engine.coordination.worker import LocalWorker
@@ -138,6 +138,10 @@ class Coordinator:
         `now` is the current time in milliseconds since 1970.
         """
         return {name: member.copy_status(mirror, now) for name, member in self._members.items()}
+
+    def usages(self) -> dict[str, Usage]:
+        """Return the counters of each process, by member id."""
+        return {name: member.usage() for name, member in self._members.items()}
 
     def stalls(self) -> list[Stall]:
         """Return what has been failing in any process for too long, the oldest first."""

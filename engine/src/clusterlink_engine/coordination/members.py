@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 
-from clusterlink_engine.coordination.messages import Command, Key, ShardGrant, WorkerReport
+from clusterlink_engine.coordination.messages import Command, Key, ShardGrant, Usage, WorkerReport
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.shards import Worker
@@ -47,6 +47,7 @@ class MemberProcess:
         self.outranked_by = 0
         self.stalls: Sequence[Stall] = ()
         self._send = send
+        self._usage = Usage()
         self._recently: Mapping[str, int] = {}
         self._statuses: dict[str, dict[int, PartitionStatus]] = {}  # By mirror topic and partition.
 
@@ -66,7 +67,7 @@ class MemberProcess:
             self._statuses.setdefault(topic, {})[index] = status
         for topic, index in report.gone:
             self._statuses.get(topic, {}).pop(index, None)
-        self._recently = report.recently
+        self._recently, self._usage = report.recently, report.usage
         self.applied, self.leaving, self.stalls = report.number, report.leaving, report.stalls
         self.claimed, self.undrained, self.outranked_by = report.claimed, report.undrained, report.outranked_by
 
@@ -74,6 +75,10 @@ class MemberProcess:
         """Send a command with these parts."""
         self.sent += 1
         self._send(Command(number=self.sent, **parts))  # type: ignore[arg-type] # the parts of a command
+
+    def usage(self) -> Usage:
+        """Return the counters of the process."""
+        return self._usage
 
     def partitions(self) -> set[Key]:
         """Return the partitions that the process still has."""
@@ -127,6 +132,10 @@ class ThisProcess(MemberProcess):
         """Return the current sum of the partitions of a mirror topic in this process."""
         runtime = self._local_worker.find(mirror.link)
         return copy_status_at(runtime.cursors(mirror.name) if runtime is not None else (), now)
+
+    def usage(self) -> Usage:
+        """Return the current counters of this process."""
+        return self._local_worker.usage()
 
     def refresh(self) -> None:
         """Update the attributes that a report of another process would contain."""

@@ -46,6 +46,13 @@ def for_report(statuses: Mapping[Key, PartitionStatus], now: int) -> tuple[dict[
     return reported, oldest
 
 
+class Usage(NamedTuple):
+    """Counters of a process: its CPU time, and by link the time for which fetches have waited for a bandwidth limit."""
+
+    cpu_seconds: float = 0.0
+    limited_seconds: Mapping[str, float] = {}
+
+
 class ShardGrant(NamedTuple):
     """Grant of a shard to the process that receives the command. See `model.shards.Grant`."""
 
@@ -119,6 +126,7 @@ class WorkerReport:
             the process; else 0.
         stalls: What has been failing in the process for too long.
         recently: By topic, the time for which `RECENTLY` stands in its statuses, also in unchanged ones.
+        usage: What limits its copies.
     """
 
     member_id: str
@@ -134,6 +142,7 @@ class WorkerReport:
     outranked_by: int = 0
     stalls: tuple[Stall, ...] = ()
     recently: Mapping[str, int] = field(default_factory=dict)
+    usage: Usage = field(default_factory=Usage)
 
     def encode(self) -> bytes:
         """Encode the report for another process."""
@@ -149,4 +158,5 @@ class WorkerReport:
         values["gone"] = tuple((topic, index) for topic, index in values["gone"])
         values["claimed"], values["undrained"] = tuple(values["claimed"]), tuple(values["undrained"])
         values["stalls"] = tuple(Stall(*stall) for stall in values["stalls"])
+        values["usage"] = Usage(*values["usage"])
         return WorkerReport(**values)

@@ -2,10 +2,11 @@
 
 import asyncio
 from collections.abc import Callable, Iterator, Mapping
+from time import process_time
 
 from clusterlink_engine.aio import Tasks, now_ms
 from clusterlink_engine.coordination.assignment import shard_of
-from clusterlink_engine.coordination.messages import Command, Key, ShardGrant
+from clusterlink_engine.coordination.messages import Command, Key, ShardGrant, Usage
 from clusterlink_engine.coordination.mirror_ends import OwnEnds
 from clusterlink_engine.coordination.partition_counts import PartitionCounts
 from clusterlink_engine.coordination.shared_records import decoded
@@ -387,6 +388,10 @@ class LocalWorker:
         """Return the cursors of a mirror topic, including those of links that are being stopped."""
         runtimes = [*self._runtimes.values(), *self._leaving]
         return [cursor for runtime in runtimes for cursor in runtime.cursors(topic)]
+
+    def usage(self) -> Usage:
+        """Return the counters of this process."""
+        return Usage(process_time(), {name: link.throttle.waited_seconds for name, link in self._runtimes.items()})
 
     def statuses(self) -> dict[Key, PartitionStatus]:
         """Return the status of all partitions that the process has."""

@@ -1,8 +1,9 @@
-"""Sentences about the cost of a copy. All clients show the same ones."""
+"""Sentences about the cost and the progress of a copy. All clients show the same ones."""
 
 from collections.abc import Mapping
 
 from clusterlink_engine.model.copy_cost import Estimate, Limit
+from clusterlink_engine.model.copy_progress import Progress
 from clusterlink_engine.model.properties import MAX_BYTES_PER_SECOND
 from clusterlink_engine.printable import byte_size, counted, duration
 
@@ -43,6 +44,26 @@ def estimate_text(found: Estimate, topics: int) -> str:
     remedy = _REMEDIES.get(found.limit, "") if found.is_long else ""
     cause = f"{limited} is limited by {_LIMITS[found.limit]}." if found.catch_up_seconds >= 1 else ""
     return f"{subject} {time}. {cause} {remedy}".rstrip()
+
+
+def progress_text(found: Progress) -> str:
+    """Return the sentences about a copy that is running."""
+    if found.fillers_left:
+        text = f"{_share(found.fillers_written, found.fillers_left, 'filler')} written"
+    else:
+        text = f"{_share(found.copied, found.lag, 'offset')} copied"
+    if found.seconds_left is not None:
+        text += f", {_about(found.seconds_left)} left"
+    elif found.is_falling_behind:
+        text += ", and the lag grows"
+    if found.fillers_left and found.lag:
+        text += f"; then {counted(found.lag, 'offset')} to copy"
+    cause = f" It is limited by {_LIMITS[found.limit]}." if found.limit else ""
+    return f"{counted(found.topics, 'mirror topic')}: {text}.{cause}"
+
+
+def _share(done: int, left: int, noun: str) -> str:
+    return f"{100 * done // (done + left) if left else 100} % of {counted(done + left, noun)}"
 
 
 def _about(seconds: float) -> str:

@@ -3,6 +3,7 @@
 import asyncio
 import platform
 import time
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, Metric
@@ -233,11 +234,6 @@ async def _partitions(
         "Number of offsets by which the mirror is behind its source, without those before the first record to copy.",
         labels=_PARTITION,
     )
-    fillers = GaugeMetricFamily(
-        "clusterlink_mirror_pending_fillers",
-        "Fillers that the mirror partition still needs before the first record to copy. No series if there are none.",
-        labels=_PARTITION,
-    )
     behind = GaugeMetricFamily(
         "clusterlink_mirror_lag_seconds",
         "Seconds since the mirror last had all records of its source, as far as this process knows. Also grows while "
@@ -292,7 +288,7 @@ async def _partitions(
     )
     statuses = local_worker.statuses()
     now = time.time_ns() // 1_000_000
-    lags = dict(paused)
+    lags, pending = dict(paused), Counter[str]()
     # Failures come from the stored state, because the process that now owns the partition may not have read it yet.
     for topic, index in local_worker.failed():
         if (topic, index) not in statuses and topic in view.mirrors:
@@ -318,8 +314,7 @@ async def _partitions(
         if topic in view.mirrors:
             labels = [view.mirrors[topic].link, topic, str(index)]
             lag.add_metric(labels, known.records)
-            if known.fillers:
-                fillers.add_metric(labels, known.fillers)
+            pending[labels[0]] += known.fillers
             behind.add_metric(labels, known.milliseconds(now) / 1000)
     for (topic, index), (record_count, byte_count) in local_worker.written().items():
         await turns.share()
@@ -329,4 +324,28 @@ async def _partitions(
             size.add_metric(labels, byte_count)
     for link, heard_at in local_worker.heard_at().items():
         heard.add_metric([link], silence_ms(heard_at, now) / 1000)
-    return (lag, fillers, behind, heard, end, blocked, transactions, failed, filled, lost, records, size)
+    return (
+        lag,
+        _pending_fillers(pending),
+        behind,
+        heard,
+        end,
+        blocked,
+        transactions,
+        failed,
+        filled,
+        lost,
+        records,
+        size,
+    )
+
+
+def _pending_fillers(by_link: Mapping[str, int]) -> Metric:
+    fillers = GaugeMetricFamily(
+        "clusterlink_link_pending_fillers",
+        "Fillers that the partitions of this process still need before their first records to copy.",
+        labels=["link"],
+    )
+    for link, count in by_link.items():
+        fillers.add_metric([link], count)
+    return fillers

@@ -233,6 +233,7 @@ class Following:
             outranked_by=self._local_worker.outranked_by,
             stalls=tuple(stalls()),
             recently=recently,
+            usage=self._local_worker.usage(),
         )
 
     async def store(self, records: Sequence[PartitionProgress]) -> None:

@@ -9,11 +9,13 @@ from math import inf, nan
 from clusterlink_engine.aio import Turns, now_ms
 from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.status.copies import Copies
 from clusterlink_engine.lifecycle.status.evidence import Evidence
 from clusterlink_engine.lifecycle.status.former_sources import FormerSource, FormerSources
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.samples import STEP_SECONDS, Point, Samples
 from clusterlink_engine.lifecycle.status.state_tracker import StateTracker
+from clusterlink_engine.model.copy_progress import Progress
 from clusterlink_engine.model.lag import Heard, TopicLag, all_heard, combined, total
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic
@@ -99,6 +101,7 @@ class LinkNow:
         stalls: What has been failing for too long, apart from the work for single mirror topics.
         tasks_failing_since: Time in seconds since 1970 since which a task has had errors, by its name.
         bytes_per_second: Size of the records that are copied at the moment.
+        copy: Progress of its backlog, or None if it has none.
     """
 
     link: Link
@@ -111,6 +114,7 @@ class LinkNow:
     stalls: Sequence[Stall] = ()
     tasks_failing_since: Mapping[str, float] = field(default_factory=dict)
     bytes_per_second: float = 0.0
+    copy: Progress | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,6 +140,7 @@ class Overview:
         self._states = states
         self._former_sources = former_sources
         self._evidence = Evidence()
+        self._copies = Copies(self._coordinator)
         self._topics: dict[str, TopicNow] = {}
         self._changed_names: set[str] = set()
         self._looking = asyncio.Lock()
@@ -228,6 +233,7 @@ class Overview:
                 continue  # It was deleted in the meantime, or its link is starting.
             copies = self._coordinator.copy_statuses(mirror, now)
             lag, heard = self._lag(mirror, copies, now)
+            self._copies.read(mirror, entered.state, lag, copies, now)
             topics[mirror.link].append(
                 TopicNow(
                     mirror,
@@ -250,8 +256,9 @@ class Overview:
         self._bytes.forget(mirrors)
         self._evidence.keep(mirrors.keys())
         records, sizes = (copied.rates(self._view.links, now) for copied in (self._records, self._bytes))
+        progress = self._copies.progress()
         links = [
-            self._link(link, topics[name], (records[name], sizes[name]), stalls[name, ""])
+            self._link(link, topics[name], (records[name], sizes[name]), stalls[name, ""], progress.get(name))
             for name, link in sorted(self._view.links.items())
         ]
         return Snapshot(now, [link for link in links if link is not None], stalls["", ""])
@@ -270,7 +277,12 @@ class Overview:
         return lag._replace(unknown_partitions=unknown, source_is_mirror=is_chained), heard
 
     def _link(
-        self, link: Link, topics: Sequence[TopicNow], rates: tuple[float, float], stalls: Sequence[Stall]
+        self,
+        link: Link,
+        topics: Sequence[TopicNow],
+        rates: tuple[float, float],
+        stalls: Sequence[Stall],
+        copy: Progress | None,
     ) -> LinkNow | None:
         runtime, entered = self._local_worker.find(link.name), self._states.link(link)
         if runtime is None or entered is None:
@@ -296,6 +308,7 @@ class Overview:
                 if (times := [task.failing_since for task in tasks if task.failing_since])
             },
             rates[1],
+            copy,
         )
 
 

@@ -75,6 +75,7 @@ function about(summary, problems, { feeds, role, refresh }) {
       ["State", summary && [state(summary.shown_state), " ", since(own ? own.since : found.state_since)]],
       ["Lag", shortLag(summary?.lag)],
       ["Throughput", summary?.lag && throughput(summary)],
+      ["Copy", summary?.copy_progress?.text],
       ["Remote cluster", found.remote_cluster.bootstrap_servers.join(", ")],
       ["Mode", found.mode],
       ["Topic prefix", found.topic_prefix],

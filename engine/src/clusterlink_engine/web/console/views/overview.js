@@ -33,6 +33,7 @@ export const overview = {
       isSettled && steps,
       verdict,
       !isSettled && steps,
+      copySection(links),
       linkSection(context),
       routeSection(routes, query),
       charts(feeds.history, query, changed),
@@ -67,6 +68,12 @@ function healthy({ links, routes }) {
     lag.as_of &&
       h("div", { class: "risk" }, h("p", { class: "title" }, number(lag.records)), h("p", null, lagUnit)),
   );
+}
+
+function copySection(links) {
+  const copying = links.filter((link) => link.copy_progress);
+  const entry = ({ name, copy_progress: { text } }) => h("p", { key: name }, to(["links", name], name), `, ${text}`);
+  return copying.length > 0 && section("Copies in progress", copying.map(entry));
 }
 
 function linkSection({ status, role, refresh }) {

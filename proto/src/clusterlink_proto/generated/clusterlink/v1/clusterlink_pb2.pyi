@@ -3464,6 +3464,7 @@ class LinkSummary(google.protobuf.message.Message):
     SLOWED_PARTITIONS_FIELD_NUMBER: builtins.int
     RECOVERY_FIELD_NUMBER: builtins.int
     IDLE_REASON_FIELD_NUMBER: builtins.int
+    COPY_PROGRESS_FIELD_NUMBER: builtins.int
     name: builtins.str
     state: global___LinkState.ValueType
     error_message: builtins.str
@@ -3501,6 +3502,10 @@ class LinkSummary(google.protobuf.message.Message):
     def recovery(self) -> global___Recovery:
         """Only from a failover until the end of its failback."""
 
+    @property
+    def copy_progress(self) -> global___CopyProgress:
+        """Only while mirror topics are seeded, or are more than 3 seconds behind. This alone is not a problem."""
+
     def __init__(
         self,
         *,
@@ -3518,11 +3523,62 @@ class LinkSummary(google.protobuf.message.Message):
         slowed_partitions: builtins.int = ...,
         recovery: global___Recovery | None = ...,
         idle_reason: builtins.str = ...,
+        copy_progress: global___CopyProgress | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["failover", b"failover", "lag", b"lag", "recovery", b"recovery"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["bootstrap_servers", b"bootstrap_servers", "bytes_per_second", b"bytes_per_second", "directions", b"directions", "error_message", b"error_message", "failover", b"failover", "idle_reason", b"idle_reason", "lag", b"lag", "mirror_topics", b"mirror_topics", "name", b"name", "records_per_second", b"records_per_second", "recovery", b"recovery", "shown_state", b"shown_state", "slowed_partitions", b"slowed_partitions", "state", b"state"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["copy_progress", b"copy_progress", "failover", b"failover", "lag", b"lag", "recovery", b"recovery"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["bootstrap_servers", b"bootstrap_servers", "bytes_per_second", b"bytes_per_second", "copy_progress", b"copy_progress", "directions", b"directions", "error_message", b"error_message", "failover", b"failover", "idle_reason", b"idle_reason", "lag", b"lag", "mirror_topics", b"mirror_topics", "name", b"name", "records_per_second", b"records_per_second", "recovery", b"recovery", "shown_state", b"shown_state", "slowed_partitions", b"slowed_partitions", "state", b"state"]) -> None: ...
 
 global___LinkSummary = LinkSummary
+
+@typing.final
+class CopyProgress(google.protobuf.message.Message):
+    """Copy of the backlog of a link. The numbers include mirror topics that have caught up meanwhile."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    TEXT_FIELD_NUMBER: builtins.int
+    MIRROR_TOPIC_COUNT_FIELD_NUMBER: builtins.int
+    OFFSETS_COPIED_FIELD_NUMBER: builtins.int
+    OFFSETS_LEFT_FIELD_NUMBER: builtins.int
+    FILLERS_WRITTEN_FIELD_NUMBER: builtins.int
+    FILLERS_LEFT_FIELD_NUMBER: builtins.int
+    SECONDS_LEFT_FIELD_NUMBER: builtins.int
+    IS_FALLING_BEHIND_FIELD_NUMBER: builtins.int
+    LIMIT_FIELD_NUMBER: builtins.int
+    text: builtins.str
+    """Sentences for users."""
+    mirror_topic_count: builtins.int
+    """Number of mirror topics that still have a backlog."""
+    offsets_copied: builtins.int
+    """Offsets of the sources that the mirrors have, and that they lack."""
+    offsets_left: builtins.int
+    fillers_written: builtins.int
+    """Fillers for the offsets before these."""
+    fillers_left: builtins.int
+    seconds_left: builtins.float
+    """At the speed of the last 30 seconds. While fillers are left, only the time for these. Not set if it is unknown."""
+    is_falling_behind: builtins.bool
+    """Whether the lag grows although records are copied."""
+    limit: builtins.str
+    """As in CopyEstimate, or CLIENTS_FIRST. Empty if it is unknown."""
+    def __init__(
+        self,
+        *,
+        text: builtins.str = ...,
+        mirror_topic_count: builtins.int = ...,
+        offsets_copied: builtins.int = ...,
+        offsets_left: builtins.int = ...,
+        fillers_written: builtins.int = ...,
+        fillers_left: builtins.int = ...,
+        seconds_left: builtins.float | None = ...,
+        is_falling_behind: builtins.bool = ...,
+        limit: builtins.str = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["_seconds_left", b"_seconds_left", "seconds_left", b"seconds_left"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_seconds_left", b"_seconds_left", "fillers_left", b"fillers_left", "fillers_written", b"fillers_written", "is_falling_behind", b"is_falling_behind", "limit", b"limit", "mirror_topic_count", b"mirror_topic_count", "offsets_copied", b"offsets_copied", "offsets_left", b"offsets_left", "seconds_left", b"seconds_left", "text", b"text"]) -> None: ...
+    def WhichOneof(self, oneof_group: typing.Literal["_seconds_left", b"_seconds_left"]) -> typing.Literal["seconds_left"] | None: ...
+
+global___CopyProgress = CopyProgress
 
 @typing.final
 class Recovery(google.protobuf.message.Message):
