@@ -62,6 +62,19 @@ async def test_production_and_staging_do_not_look_alike(browser: Browser) -> Non
     assert len(colours) == 2
 
 
+async def test_a_copy_in_progress_is_not_a_problem(browser: Browser) -> None:
+    def look(address: str) -> None:
+        browser.open(address)
+        browser.wait_for("No problems")
+        browser.wait_for("shop, 1 mirror topic: 25 % of 1,000 offsets copied.")
+        browser.open("about:blank")
+
+    link = _link("shop", records=750, REMOTE_TO_LOCAL=1)
+    link.copy_progress.text = "1 mirror topic: 25 % of 1,000 offsets copied."
+    async with showing(GetStatus=status_of([link])) as web:
+        await asyncio.to_thread(look, web.server.address)
+
+
 async def test_ten_links_with_the_one_that_lacks_records_first(browser: Browser) -> None:
     links = [
         _link("a-busy", records=9000, REMOTE_TO_LOCAL=40),

@@ -26,6 +26,7 @@ _READ = {
     *("ListLocalTopics", "ListSourceTopics"),
     *("GetRoute", "ListRoutes", "ListRouteClients"),
     *("GetLink", "ListLinks", "CheckLink", "GetMirrorTopic", "ListMirrorTopics", "GetVerification"),
+    "EstimateCopy",
     *("PlanFailover", "PlanFailback"),
 }
 _OF_GATEWAYS = {"SyncGateway", "ReadRouteEnds", "WatchMirrorEnds"}

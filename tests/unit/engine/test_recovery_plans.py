@@ -6,6 +6,7 @@ import pytest
 
 from clusterlink_engine.api.recovery.failback import plan_failback
 from clusterlink_engine.api.recovery.failover import plan_failover
+from clusterlink_engine.checks.copy_estimates import Estimated
 from clusterlink_engine.errors import FailedPreconditionError
 from clusterlink_engine.model.links import LinkMode
 from clusterlink_engine.model.mirrors import Phase, SourceAtFailover, Stop, Stopping
@@ -74,7 +75,9 @@ async def test_a_failback_restores_only_what_was_failed_over_before_its_confirma
 async def test_the_preview_of_a_failback_names_the_consumers_for_which_it_would_wait():
     refusal = FailedPreconditionError("Stop their consumers first.", field="name", reason="CONSUMER_GROUP_IN_USE_ERROR")
     leader = _leader(_mirror(Phase.STOPPED, Stop.FAILOVER))
+    leader.estimates.of = AsyncMock(return_value=Estimated(None, ["No response."]))
     plan = await plan_failback(leader, _methods(refusal), v1.PlanFailbackRequest(link="l"))
+    assert "The time of the copy is unknown. No response." in plan.preview
     assert plan.warnings == ["Stop their consumers first."]
 
 

@@ -343,9 +343,10 @@ async def _partitions(
 def _pending_fillers(by_link: Mapping[str, int]) -> Metric:
     fillers = GaugeMetricFamily(
         "clusterlink_link_pending_fillers",
-        "Fillers that the partitions of this process still need before their first records to copy.",
+        "Fillers that the partitions of this process still need before their first records to copy. No series if none.",
         labels=["link"],
     )
     for link, count in by_link.items():
-        fillers.add_metric([link], count)
+        if count:
+            fillers.add_metric([link], count)
     return fillers
