@@ -68,7 +68,7 @@ def test_from_the_check_to_the_failback(
     _fill(source, topic_name)
     engine.create_link("link", source, config={_LIMIT: "20000"}, mode=v1.LINK_MODE_BIDIRECTIONAL)
     text = "The copy of 1 topic (2."
-    assert text in engine.run("link", "check", "link", "--topic", topic_name).stdout
+    assert text in engine.run("link", "check", "link", "--topic", topic_name).stderr
     printed = engine.run("mirror", "create", topic_name, "--link", "link", "--dry-run", "-o", "json")
     found = json.loads(printed.stdout)["copy_estimate"]
     assert (found["seconds"], found["limit"]) == (pytest.approx(100, rel=0.1), "BANDWIDTH_LIMIT")
@@ -86,7 +86,7 @@ def test_from_the_check_to_the_failback(
     assert not engine.status().links[0].HasField("copy_progress")
     produce.write(source, topic_name, produce.random_bytes(1000))  # These are not copied back.
     assert text in engine.run("failback", "link", "--dry-run").stdout
-    assert text in engine.run("mirror", "truncate-and-restore", topic_name, "--dry-run").stdout
+    assert text in engine.run("mirror", "truncate-and-restore", topic_name, "--dry-run").stderr
 
 
 @pytest.mark.slow
@@ -112,7 +112,7 @@ def test_logs_with_a_history(
     half = _estimate(engine, "old", start_offset=(datetime.now(UTC) - timedelta(hours=50.5)).isoformat())
     assert half.fillers == 20 * 10**9 + 10_000
     assert half.record_bytes == pytest.approx(found["old"].record_bytes / 2)
-    assert '"busy" is limited by trans' in engine.run("mirror", "create", *shapes, "--link", "link", "--dry-run").stdout
+    assert '"busy" is limited by trans' in engine.run("mirror", "create", *shapes, "--link", "link", "--dry-run").stderr
 
     source.nodes[0].kill()
     assert not _estimate(engine, "old").HasField("seconds")

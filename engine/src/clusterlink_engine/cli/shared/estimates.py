@@ -23,9 +23,10 @@ def try_estimate(channel: grpc.Channel, request: v1.EstimateCopyRequest) -> v1.C
 
 
 def print_estimate(options: argparse.Namespace, found: v1.CopyEstimate | None) -> None:
-    """Print an estimate below a table. Scripts get it as a field."""
+    """Print an estimate on standard error, because programs may read the table above it."""
     if found and found.text and not is_for_scripts(options):
-        print("", *wrapped(printable(found.text), "", "", sys.stdout), sep="\n")
+        sys.stdout.flush()
+        print(*wrapped(printable(found.text), "", "", sys.stderr), sep="\n", file=sys.stderr)
 
 
 def show_with_estimate(
