@@ -69,8 +69,7 @@ def test_written_records_offset_syncs_and_the_process_are_measured(
     engine.wait_until_caught_up(topic_name, source_cluster)
 
     totals = _totals(engine)
-    fillers = aging.LOG_START
-    assert totals["clusterlink_mirror_written_records_total"] == 300 + 2 * (fillers + aging.VISIBLE_RECORDS)
+    assert totals["clusterlink_mirror_written_records_total"] == 300 + 2 * aging.VISIBLE_RECORDS
     assert 300_000 < totals["clusterlink_mirror_written_bytes_total"] < 400_000
     assert totals["clusterlink_buffer_limit_bytes"] > totals["clusterlink_buffer_used_bytes"] >= 0
     assert totals["process_cpu_seconds_total"] > 0
