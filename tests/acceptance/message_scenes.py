@@ -5,6 +5,8 @@ from collections.abc import Callable
 import grpc
 
 from clusterlink_engine.checks.permissions import WITHOUT_MARKERS, Feature
+from clusterlink_engine.model.copy_cost import Estimate, Limit
+from clusterlink_engine.model.copy_text import estimate_text
 from clusterlink_proto import v1
 from tests.acceptance.printed import Scene
 from tests.support.certificates import Authority
@@ -289,6 +291,16 @@ def _(s: Scene) -> None:
     s.engine.checks = [missing("cluster id", "it has the id a, not b", required=True)]
     s.show("plan")
     s.engine.inject("CheckNewLink", Fault(grpc.StatusCode.INTERNAL, message="The check was broken off"))
+    s.show("plan")
+
+
+@scene("Long copy")
+def _(s: Scene) -> None:
+    s.make(link())
+    s.write(link() + mirror())
+    s.engine.create_source_topic("orders")
+    cost = Estimate(2e9, 1e11, 9000, 15, 9000, 0, Limit.FILLERS, "")
+    s.engine.estimate = v1.CopyEstimate(text=estimate_text(cost, 1), is_long=True)
     s.show("plan")
 
 

@@ -72,6 +72,7 @@ class FakeEngine:
         passwords: All passwords that a link has received.
         waits_for: Explanation of what operations wait for. While it is set, they do not progress.
         checks: Result of every link check.
+        estimate: Result of every estimate on an existing link.
         groups: Consumer groups in every preview, and in the list of groups.
         findings: Findings of the readiness check in every preview.
         warnings: Warnings that a mirror topic gets when it becomes STOPPED.
@@ -100,6 +101,7 @@ class FakeEngine:
     passwords: dict[str, list[str]] = field(default_factory=dict)
     disposals: dict[str, v1.TopicDisposal.ValueType] = field(default_factory=dict)
     checks: list[v1.LinkCheck] = field(default_factory=list)
+    estimate: v1.CopyEstimate = field(default_factory=v1.CopyEstimate)
     waits_for: str = ""
     groups: list[v1.AffectedGroup] = field(default_factory=list)
     findings: list[v1.ReadinessFinding] = field(default_factory=list)
@@ -135,7 +137,7 @@ class FakeEngine:
                     services["LinkService"],
                     self._methods(
                         *("CreateLink", "GetLink", "ListLinks", "UpdateLink", "DeleteLink", "PauseLink", "ResumeLink"),
-                        *("CheckLink", "CheckNewLink", "ListConsumerGroups"),
+                        *("CheckLink", "CheckNewLink", "EstimateCopy", "ListConsumerGroups"),
                     ),
                 ),
                 rpc.handlers(
@@ -220,6 +222,9 @@ class FakeEngine:
 
     def _check_new_link(self, _request: v1.CheckNewLinkRequest) -> v1.CheckLinkResponse:
         return v1.CheckLinkResponse(checks=self.checks)
+
+    def _estimate_copy(self, _request: v1.EstimateCopyRequest) -> v1.CopyEstimate:
+        return self.estimate
 
     def _create_link(self, request: v1.CreateLinkRequest) -> v1.Link:
         wanted = request.link
