@@ -8,7 +8,7 @@ from functools import partial
 
 from benchmarks import broker_limits, delay_line, measuring
 from benchmarks import clusters as pair
-from benchmarks.clusters import ClusterPair, Endpoints, Topics, Unfinished
+from benchmarks.clusters import TIMEOUT, ClusterPair, Endpoints, Topics, Unfinished
 from benchmarks.contenders import Copier, engine
 from benchmarks.contenders.franz_go import franz_go
 from benchmarks.contenders.mirror_maker import TUNED, mirror_maker
@@ -17,6 +17,7 @@ from benchmarks.running import Job, Options, Rows, rounds
 from clusterlink_engine.devkit import ports
 from clusterlink_engine.devkit.settings import Listener
 from clusterlink_engine.lifecycle.steps.tail_release import LIVE_TAIL
+from clusterlink_proto import v1
 from tests.support.segments import Shape, batches, plant
 
 SHAPES: Mapping[str, tuple[str, Shape]] = {
@@ -68,8 +69,10 @@ def _case(options: Options, case: str, destination: str, *, round_trip: float = 
         broker = clusters.destination.nodes[0]
         with delay_line.running(port, broker.ports[_LISTENER], round_trip) if round_trip else nullcontext():
             for name, shape in shapes.items():
-                jobs = _Topic(clusters, endpoints, name, shape, options).jobs()
+                topic = _Topic(clusters, endpoints, name, shape, options)
+                jobs = topic.jobs()
                 rounds(result, options.runs, jobs, warm_up=list(jobs)[:1] if result.runs else list(jobs)[:2] * 2)
+                rounds(result, 1, topic.whole_copy())
     return result
 
 
@@ -98,6 +101,11 @@ class _Topic:
         rows = {f"{SHAPES[self.name][0]}: {who}": way for who, way in ways.items()}
         return {row: partial(self._run, row, way) for row, way in rows.items()}
 
+    def whole_copy(self) -> dict[str, Job]:
+        """Return the measurement of a compacted topic with its tail, which waits for the log cleaner."""
+        row = f"{SHAPES[self.name][0]}: {ENGINE}, with the tail, one run"
+        return {row: partial(self._run, row, partial(self._by_engine, with_tail=True))} if self.shape.stride > 1 else {}
+
     @property
     def _topics(self) -> Topics:
         return {self.name: self.shape.partitions}
@@ -108,13 +116,19 @@ class _Topic:
         finally:
             self.clusters.delete(self.clusters.destination, self._topics)
 
-    def _by_engine(self) -> dict[str, float]:
-        # The tail of a compacted topic waits for the log cleaner.
-        end = self.shape.end - (LIVE_TAIL if self.shape.stride > 1 else 0)
+    def _by_engine(self, *, with_tail: bool = False) -> dict[str, float]:
+        tail = LIVE_TAIL if self.shape.stride > 1 and not with_tail else 0
         with engine.linked(self.endpoints, self.clusters.new_directory()) as (api, pid):
+            asked = v1.EstimateCopyRequest(link=engine.LINK, source_topics=[self.name])
+            estimate = {} if tail else {"estimate_s": api.links.EstimateCopy(asked, timeout=TIMEOUT).seconds}
             began, used = time.monotonic(), measuring.usage(self.clusters, pid)
             engine.create_mirrors(api, self._topics)
-            return self._watch(pid, end * self.shape.partitions, began, used)
+            if with_tail:
+                get = partial(
+                    api.mirror_topics.GetMirrorTopic, v1.GetMirrorTopicRequest(name=self.name), timeout=TIMEOUT
+                )
+                pair.wait(lambda: get().state == v1.MIRROR_TOPIC_STATE_ACTIVE, "the fillers are gone", 600, pause=0.5)
+            return estimate | self._watch(pid, (self.shape.end - tail) * self.shape.partitions, began, used)
 
     def _by_copier(self, copier: Copier, *, counts_start: bool = True) -> dict[str, float]:
         began, used = time.monotonic(), measuring.usage(self.clusters)
@@ -140,7 +154,6 @@ class _Topic:
             "copy_s": now - began + rest,
             "copier_core": 100 * used.copier / (now - began),
             "destination_core": 100 * used.destination / (now - began),
-            "start_s": seen[0][0] - began,
         }
 
     def _arrived(self) -> int:

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 # All speeds of the model. They are those of the benchmarks' machine. Rates are per second.
 _PASSED_BYTES = 400e6  # For each process, as stored.
-_ENCODED_BYTES, _ENCODED_GZIP_BYTES = 150e6, 30e6  # For each process, uncompressed.
+_ENCODED_BYTES, _ENCODED_GZIP_BYTES = 150e6, 50e6  # For each process, uncompressed.
 _PARTITION_FILLERS, _BROKER_FILLERS = 5.5e6, 11e6
 _BROKER_APPENDS = 10_000  # Markers or batches.
 _WRITE_SECONDS = 0.001  # Time of a broker for one write.
