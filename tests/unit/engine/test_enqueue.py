@@ -31,7 +31,7 @@ class _Scene:
         self.core, self.queue = self.cursor.core, self.cursor.write.queue
 
     async def enqueue(self, *plan: PlanStep) -> None:
-        is_mergeable = self.cursor.write.is_mergeable
+        is_mergeable = self.cursor.is_mergeable
         enqueue(plan, self.batches, self.part, queue=self.queue, core=self.core, is_mergeable=is_mergeable)
         await encode(self.cursor)
 

@@ -16,7 +16,7 @@ _ENCODED_BYTES, _ENCODED_GZIP_BYTES = 150e6, 50e6  # For each process, uncompres
 _PARTITION_FILLERS, _BROKER_FILLERS = 5.5e6, 11e6
 _BROKER_APPENDS = 10_000  # Markers or batches.
 _WRITE_SECONDS = 0.001  # Time of a broker for one write.
-_START_SECONDS = 0.5  # Creation of the topic, and the first requests.
+_START_SECONDS, _START_ROUND_TRIPS = 0.5, 25  # Creation of the topic, and the first requests.
 _HEAD_CLEANUP_SECONDS, _GAP_CLEANUP_SECONDS = 15.0, 30.0  # Time until brokers have removed fillers.
 
 # Sizes of the data path.
@@ -167,7 +167,7 @@ def _estimate(logs: Sequence[Log], path: Path) -> Estimate:
     # Nothing is copied before the head of a topic is gone.
     head = max(_filler_seconds(max((log.head for log in logs), default=0), path), _shared_filler_seconds(heads, path))
     cleanup = _HEAD_CLEANUP_SECONDS * bool(heads) + _GAP_CLEANUP_SECONDS * bool(holes)
-    before = _START_SECONDS + head + cleanup
+    before = _START_SECONDS + _START_ROUND_TRIPS * path.destination_round_trip + head + cleanup
     backlog = _bottlenecks(logs, [_backlog(log, path) for log in logs], path)
     arriving = _bottlenecks(logs, [_work(log.rate, log.new_density or log.density, 0, path) for log in logs], path)
     slowest, busiest = max(backlog), max(arriving)

@@ -17,7 +17,7 @@ from collections.abc import Callable
 from time import monotonic
 
 from clusterlink_engine.aio import wait_for
-from clusterlink_engine.core.batch_header import FailureReason
+from clusterlink_engine.core.batch_header import BatchHeader, FailureReason
 from clusterlink_engine.core.copy_plan import Filler, Gap
 from clusterlink_engine.core.events import Fetched, LogState, PartitionStep, Probe, ProbeResult, Producer
 from clusterlink_engine.core.memory import Memory
@@ -170,12 +170,17 @@ class Cursor:
             self._follow_up(step)
             by_offset = {batch.header.base_offset: batch for batch in batches}
             part = write.part_of(frame)
-            enqueue(step.plan, by_offset, part, queue=write.queue, core=core, is_mergeable=write.is_mergeable)
+            enqueue(step.plan, by_offset, part, queue=write.queue, core=core, is_mergeable=self.is_mergeable)
         if self.on_end is not None:
             self.on_end(self)
         if core.failure is None:
             self.settled.set()
         self.queue_changed()
+
+    def is_mergeable(self, batch: BatchHeader) -> bool:
+        """Return whether a fetched batch is worth merging if it has to wait."""
+        round_trip = self.prober.round_trip if self.prober is not None else 0.0
+        return self.write.merging.is_worthwhile(batch, round_trip, monotonic())
 
     def queue_changed(self) -> None:
         """Notify the loops after batches were queued or encoded."""

@@ -18,8 +18,8 @@ RETRY_SECONDS = 600.0
 # CPU seconds that a batch costs the engine and the brokers, whatever its size.
 _BATCH_SECONDS: Final = 200e-6
 
-# So much of a round trip can be the broker's work on the bytes, which merging does not save.
-_BROKER_SECONDS: Final = 0.002
+# So much of a round trip does not count as distance, because a busy machine can cause it.
+_NEARBY_SECONDS: Final = 0.003
 
 # CPU seconds of the encoder for an uncompressed byte, by codec, and what its Python form adds for a record.
 _BYTE_SECONDS: Final = (5e-9, 20e-9, 5e-9, 5e-9, 10e-9)
@@ -60,7 +60,7 @@ class Merging:
         if batch.attributes & ~KNOWN_BITS or 2 * size > self.max_bytes(now):
             return False
         seconds = size * _BYTE_SECONDS[batch.attributes & CODEC_BITS] + batch.records * self._record_seconds
-        return seconds < _BATCH_SECONDS + max(round_trip - _BROKER_SECONDS, 0.0) / WINDOW
+        return seconds < _BATCH_SECONDS + max(round_trip - _NEARBY_SECONDS, 0.0) / WINDOW
 
     def reduce(self, size: int, now: float) -> None:
         """Merge less or nothing for RETRY_SECONDS, because a merged batch of this size has failed."""

@@ -7,6 +7,8 @@ a log, and moves log starts.
 import asyncio
 import logging
 from collections.abc import Callable, Collection, Iterable
+from math import inf
+from time import monotonic
 
 from clusterlink_engine.admin import destruction, own_producer, partitions, single_batches
 from clusterlink_engine.admin.brokers import topic_settings
@@ -41,6 +43,7 @@ class Prober:
     Attributes:
         node: Node id of the broker.
         is_reachable: Whether the last request got a response.
+        round_trip: Shortest time of a request in seconds, or 0 before the first. Writes would also measure the load.
     """
 
     def __init__(
@@ -68,6 +71,7 @@ class Prober:
         """
         self.node = node
         self.is_reachable = True
+        self.round_trip = 0.0
         self._cluster = cluster
         self._grace = grace
         self._watch_interval = watch_interval
@@ -166,7 +170,7 @@ class Prober:
         producers = await own_producer.producer_states(
             self._cluster, self.node, {cursor.key: cursor.write.producer_id for cursor in settled}
         )
-        starts = await partitions.log_starts(self._cluster, self.node, keys)
+        starts = await self._log_starts(keys)
         second = await partitions.log_ends(self._cluster, self.node, keys)
         watermarks = await partitions.high_watermarks(self._cluster, self.node, keys)
         steady: list[tuple[Cursor, ProbeResult]] = []
@@ -193,6 +197,12 @@ class Prober:
                 result = ProbeResult(end, watermarks[key].offset, starts[key].offset, producer, None, is_settled)
                 steady.append((cursor, result))
         await self._read(steady)
+
+    async def _log_starts(self, keys: list[TopicPartition]) -> dict[TopicPartition, partitions.LogEnd]:
+        began = monotonic()
+        starts = await partitions.log_starts(self._cluster, self.node, keys)
+        self.round_trip = min(monotonic() - began, self.round_trip or inf)
+        return starts
 
     async def _postpone_pending(self, cursors: Collection[Cursor]) -> list[Cursor]:
         """Postpone the cursors with a pending marker, and check whether it has arrived. Return the other cursors.
@@ -260,7 +270,7 @@ class Prober:
         copying = [cursor for cursor in self._cursors.values() if cursor.core.log_state is LogState.COPYING]
         if not copying:
             return
-        starts = await partitions.log_starts(self._cluster, self.node, [cursor.key for cursor in copying])
+        starts = await self._log_starts([cursor.key for cursor in copying])
         self.is_reachable = True
         for cursor in copying:
             if not starts[cursor.key].error:

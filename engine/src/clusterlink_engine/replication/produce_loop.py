@@ -4,7 +4,6 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterable
 from functools import partial
-from math import inf
 from time import monotonic
 
 from clusterlink_engine.core.send_window import WINDOW
@@ -34,16 +33,9 @@ _REQUEST_FILLERS = 50_000
 # Weight of a filler in the rate of backlogs. It has less than a byte, but the broker checks each one.
 _FILLER_WEIGHT = 8
 
-# The time of a larger request says more about its size than about the distance.
-_TIMED_BYTES = 1024 * 1024
-
 
 class ProduceLoop(BrokerWriter):
-    """Produce loop of one connection. `sink_cursors` always has all cursors of its sink.
-
-    Attributes:
-        round_trip: Shortest time of a write in seconds. Infinite if it is unknown.
-    """
+    """Produce loop of one connection. `sink_cursors` always has all cursors of its sink."""
 
     def __init__(
         self,
@@ -58,7 +50,6 @@ class ProduceLoop(BrokerWriter):
         self._sink_cursors = sink_cursors
         self._clients = clients
         self._responded_at = self._paced_until = 0.0
-        self.round_trip = inf
 
     def _possible_cursors(self) -> Iterable[Cursor]:
         return self._sink_cursors
@@ -154,8 +145,6 @@ class ProduceLoop(BrokerWriter):
             return
         self._pause(pause(throttle_ms))
         previous_at, self._responded_at = self._responded_at, monotonic()
-        if size < _TIMED_BYTES:
-            self.round_trip = min(self.round_trip, self._responded_at - sent_at)
         if sent_at >= self._paused_until:  # A delay by a quota says nothing about the load.
             self._clients.responded(sent_at, previous_at, self._responded_at, size)
         missing = [(cursor, generation) for cursor, generation, response in matched if response is None]

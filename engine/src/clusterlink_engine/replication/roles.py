@@ -49,16 +49,13 @@ class BatchWriter(Writer[Served], Protocol[Served]):
     clients: ClientsFirst
     on_moved: Callable[[], None]
 
-    @property
-    def round_trip(self) -> float:
-        """Shortest time of a write in seconds. 0 if it is unknown."""
-
 
 class LogReader(Protocol[Served]):
     """Loop that reads the log ends of mirrors from one broker, and deletes old records there."""
 
     node: int
     is_reachable: bool
+    round_trip: float
 
     def wake(self, cursor: Served) -> None:
         """Register that the cursor needs a probe or a deletion."""

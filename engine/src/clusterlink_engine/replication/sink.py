@@ -2,7 +2,6 @@
 
 from collections.abc import Callable
 from functools import partial
-from math import inf
 
 from clusterlink_engine.aio import run_all
 from clusterlink_engine.replication.clients_first import ClientsFirst
@@ -73,14 +72,6 @@ class Sink:
     def paused_seconds(self) -> float:
         """Seconds that writes were throttled by quotas of the broker, summed over the connections."""
         return sum((loop.paused_seconds for loop in self._loops + self._seed_loops), 0.0)
-
-    @property
-    def round_trip(self) -> float:
-        """Shortest time of a write in seconds. 0 if it is unknown."""
-        shortest = inf
-        for loop in self._loops + self._seed_loops:
-            shortest = min(shortest, loop.round_trip)
-        return shortest if shortest < inf else 0.0
 
     async def run(self) -> None:
         """Write until the task is cancelled. Back off and reconnect after errors."""

@@ -5,7 +5,6 @@ from collections import deque
 from time import monotonic
 from typing import Generic
 
-from clusterlink_engine.core.batch_header import BatchHeader
 from clusterlink_engine.core.copy_plan import Gap
 from clusterlink_engine.core.events import AppendError, LogState
 from clusterlink_engine.core.partition import Partition
@@ -137,10 +136,6 @@ class WriteState(Generic[C]):
         if self.queue.next_gap_end is not None:
             return (first + end + 1) // 2 if self._core.must_wait(first + 1) else None
         return end if self._core.must_wait(end) else None
-
-    def is_mergeable(self, batch: BatchHeader) -> bool:
-        """Return whether a fetched batch is worth merging if it has to wait."""
-        return self.merging.is_worthwhile(batch, self.sink.round_trip if self.sink is not None else 0.0, monotonic())
 
     @property
     def next_to_encode(self) -> int:
