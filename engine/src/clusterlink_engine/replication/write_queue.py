@@ -80,6 +80,7 @@ class WriteQueue:
         self.drops = 0
         self._waiting: deque[Piece] = deque()
         self._claimed = _UNCLAIMED  # Offset from which items are being encoded.
+        self._passed = 0  # Number of items at the front that are known not to be for the encoder.
 
     def __len__(self) -> int:
         """Return the number of batches and gaps."""
@@ -149,9 +150,11 @@ class WriteQueue:
     def next_to_encode(self, *, has_backlog: bool) -> int:
         """Return the place of a batch for the encoder among the items that are sent next, or -1."""
         if self._claimed == _UNCLAIMED:
-            for index in range(min(len(self._waiting), WINDOW)):
+            for index in range(self._passed, min(len(self._waiting), WINDOW)):
                 piece = self._waiting[index]
-                if isinstance(piece, Waiting) and (piece.is_for_encoder if has_backlog else piece.stage == UNENCODED):
+                if not isinstance(piece, Waiting) or not piece.is_for_encoder:
+                    self._passed += index == self._passed
+                elif has_backlog or piece.stage == UNENCODED:
                     return index
         return -1
 
@@ -180,11 +183,11 @@ class WriteQueue:
                 rest.first, rest.stage = end, UNENCODED
             _append(front, Filler(end, rest.end, rest.timestamp) if isinstance(rest, Filler) else rest, write_limit)
         self._waiting.extendleft(reversed(front))
-        self._claimed = _UNCLAIMED
+        self._claimed, self._passed = _UNCLAIMED, 0
 
     def pop_batch(self) -> Waiting:
         """Remove and return the next batch. The next item must be a batch or a filler."""
-        piece = self._waiting.popleft()
+        piece = self._pop()
         if isinstance(piece, Filler):
             count = min(piece.end - piece.first, _FILLER_RECORDS)
             if piece.first + count < piece.end:
@@ -197,17 +200,21 @@ class WriteQueue:
 
     def pop_gap(self, most: int) -> Gap:
         """Remove and return at most `most` offsets of the next gap. The next item must be a gap."""
-        piece = self._waiting.popleft()
+        piece = self._pop()
         assert isinstance(piece, Gap)  # noqa: S101 - the caller looked at `next_gap_end`
         gap = Gap(piece.first, min(piece.end, piece.first + most))
         if gap.end < piece.end:
             self._waiting.appendleft(Gap(gap.end, piece.end, piece.timestamp))
         return gap
 
+    def _pop(self) -> Piece:
+        self._passed = max(self._passed - 1, 0)
+        return self._waiting.popleft()
+
     def drop(self) -> None:
         """Discard the whole queue."""
         self.drops += 1
-        self._claimed = _UNCLAIMED
+        self._claimed, self._passed = _UNCLAIMED, 0
         for piece in self._waiting:
             _release(piece)
         self._waiting.clear()

@@ -96,11 +96,13 @@ static int append_snappy(Stream *stream, Reader records) {
     return 1;
 }
 
-static int join(Reader data, int64_t first, int codec, Stream *stream) {
+static int join(Reader data, int64_t first, Stream *streams) {
     for (Batch batch = {.last_offset = -1}; left(&data);) {
         Reader records;
         if (!next_batch(&data, &batch, &records)) return 0;
-        if (!has_records(&batch) || batch.last_offset < first || (batch.attributes & CODEC_BITS) != codec) continue;
+        int codec = batch.attributes & CODEC_BITS;
+        if (!codec || !has_records(&batch) || batch.last_offset < first) continue;
+        Stream *stream = streams + codec - 1;
         if (codec != SNAPPY) append(stream, records);
         else if (!append_snappy(stream, records)) return 0;
     }
@@ -113,17 +115,24 @@ PyObject *gather(PyObject *module, PyObject *args) {
     const uint8_t *bytes;
     Py_ssize_t size;
     long long first;
-    int codec;
-    if (!PyArg_ParseTuple(args, "y#Li:gather", &bytes, &size, &first, &codec)) return NULL;
+    if (!PyArg_ParseTuple(args, "y#L:gather", &bytes, &size, &first)) return NULL;
     Reader data = {bytes, bytes + size};
-    Stream counted = {0};
-    if (!join(data, first, codec, &counted)) return Py_NewRef(Py_None);
-    size_t prefix = codec == SNAPPY && counted.size ? varint_size(counted.snappy_size) : 0;
-    PyObject *result = PyBytes_FromStringAndSize(NULL, (Py_ssize_t)(prefix + counted.size));
-    if (result == NULL || !counted.size) return result;
-    Stream stream = {(uint8_t *)PyBytes_AsString(result), prefix, 0};
-    if (prefix) write_unsigned(stream.start, counted.snappy_size);
-    join(data, first, codec, &stream);
+    Stream counted[LAST_CODEC] = {0}, streams[LAST_CODEC];
+    if (!join(data, first, counted)) return Py_NewRef(Py_None);
+    PyObject *result = PyList_New(LAST_CODEC);
+    size_t total = 0;
+    for (int number = 0; result != NULL && number < LAST_CODEC; number++) {
+        size_t prefix = number + 1 == SNAPPY && counted[number].size ? varint_size(counted[number].snappy_size) : 0;
+        PyObject *stream = PyBytes_FromStringAndSize(NULL, (Py_ssize_t)(prefix + counted[number].size));
+        if (stream == NULL || PyList_SetItem(result, number, stream) < 0) {
+            Py_DECREF(result);
+            return NULL;
+        }
+        streams[number] = (Stream){(uint8_t *)PyBytes_AsString(stream), prefix, 0};
+        if (prefix) write_unsigned(streams[number].start, counted[number].snappy_size);
+        total += counted[number].size;
+    }
+    if (total) join(data, first, streams);
     return result;
 }
 

@@ -7,8 +7,8 @@ def cut(
 ) -> list[tuple[int, tuple[int, ...]]] | None:
     """Return the position and the header of what `splitting.cut_in_python` returns."""
 
-def gather(data: bytes, first: int, codec: int, /) -> bytes | None:
-    """Join the compressed records of the batches with a codec that reach the offset `first`, as one compressed stream."""
+def gather(data: bytes, first: int, /) -> list[bytes] | None:
+    """Join the compressed records of the batches that reach the offset `first`, to one stream for each codec."""
 
 def rewrite(
     data: bytes, plain: memoryview, ends: tuple[int, ...], out: memoryview, rules: tuple[int, ...], filler: bytes, /

@@ -64,14 +64,10 @@ def encode(data: bytes, codec: int, rules: Rules, scratch: memoryview, *, compil
 
 def rewrite_compiled(data: bytes, rules: Rules, plain: memoryview, out: memoryview) -> Rewritten | None:
     """Do what `rewrite_in_python` does, with the records of the runs in `out`. Return None if Python must do it."""
-    if _compiled is None:
+    if _compiled is None or (streams := _compiled.gather(data, rules.first)) is None:
         return None
-    packed, ends = 0, [0]
-    for codec in (GZIP, SNAPPY, LZ4, ZSTD):
-        stream = _compiled.gather(data, rules.first, codec)
-        if stream is None:
-            return None
-        packed += len(stream)
+    packed, ends = sum(map(len, streams)), [0]
+    for codec, stream in zip((GZIP, SNAPPY, LZ4, ZSTD), streams, strict=True):
         try:
             ends.append(ends[-1] + (decompress_into(codec, stream, plain[ends[-1] :]) if stream else 0))
         except CompressionError:
