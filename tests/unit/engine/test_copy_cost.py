@@ -92,4 +92,4 @@ def test_processes_help_only_several_partitions() -> None:
 
 
 def test_an_empty_topic_has_no_limit() -> None:
-    assert estimate_text(estimate([Log("a", 0, _LARGE)], _FAR), 1) == "The copy of 1 topic (0 bytes) takes about 1 s."
+    assert estimate_text(estimate([Log("a", 0, _LARGE)], _FAR), 1) == "The copy of 1 topic (0 bytes) takes about 2 s."

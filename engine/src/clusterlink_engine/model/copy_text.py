@@ -42,7 +42,11 @@ def estimate_text(found: Estimate, topics: int) -> str:
             time += f", or {_about(found.catch_up_seconds)} with the records that arrive meanwhile"
     limited = f'The topic "{found.topic}"' if found.topic and topics > 1 else "It"
     remedy = _REMEDIES.get(found.limit, "") if found.is_long else ""
-    cause = f"{limited} is limited by {_LIMITS[found.limit]}." if found.catch_up_seconds >= 1 else ""
+    cause = (
+        f"{limited} is limited by {_LIMITS[found.limit]}."
+        if found.catch_up_seconds >= 1 and (found.size or found.fillers or found.load)
+        else ""
+    )
     return f"{subject} {time}. {cause} {remedy}".rstrip()
 
 
