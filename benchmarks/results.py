@@ -67,15 +67,19 @@ _SUMMARY = (
     ("**TLS and SCRAM, 3 replicas, 200 partitions, lz4, beside a light client:** MB/s", HEADLINE, "mb_s"),
     ("the same, CPU time, s/GB", HEADLINE, "copier_cpu_gb"),
     ("**Without TLS, one replica:** full batches, MB/s", "w1", "mb_s"),
-    ("batches with lz4, MB/s", "w2", "mb_s"),
-    ("batches of one record, records/s", "w3", "records_s"),
-    ("one partition, 50 ms away, MB/s", "w7", "mb_s"),
     ("added latency, median, ms", "w5", "added_ms"),
     ("CPU time, s/GB", "w1", "copier_cpu_gb"),
     ("peak memory, MB", "w1", "peak_mb"),
-    ("**A first copy with its start,** records/s: batches of 128 KB", "peer/128 KB, not compressed", "records_s"),
-    ("batches of 16 KB with lz4", "peer/16 KB, lz4", "records_s"),
-    ("batches of 128 KB with zstd", "peer/128 KB, zstd", "records_s"),
+    (
+        "**First copy with lz4, 2 ms away, seconds:** 2,000,000 records in batches of 50",
+        "grown/batches of 50",
+        "copy_s",
+    ),
+    ("400,000 in batches of one", "grown/batches of one", "copy_s"),
+    ("400,000, compacted to a half, without the last 10,000 offsets", "grown/compacted to a half", "copy_s"),
+    ("400,000 in transactions of five", "grown/transactions of five", "copy_s"),
+    ("**Worst cases:** the same, 60 ms away", "grown_far/transactions of five", "copy_s"),
+    ("200,000 in four logs that start at offset 5 billion", "grown/starts at 5 billion", "copy_s"),
 )
 _NOT_COMPARED = {FETCH_ONLY, PRODUCE_ONLY, KERNEL, DIRECT, BROKER_LIMIT}
 
@@ -194,8 +198,7 @@ def summary(known: Mapping[str, Result]) -> list[str]:
         if key == "peak_mb":
             minutes = known[LONG_RUN].runs.values() if LONG_RUN in known else ()
             medians[0] = max((value for minute in minutes for value in minute[key]), default=None)
-        digits = COLUMNS[key].digits
-        rows.append([title, *("" if median is None else f"{median:,.{digits}f}" for median in medians)])
+        rows.append([title, *("" if median is None else _cell([median], key) for median in medians)])
     return _table(["", *copiers], rows)
 
 

@@ -91,5 +91,5 @@ async def test_the_mirror_gets_each_record_at_its_offset() -> None:
         fillers = [record.offset for record in play.records if record.key == FILLER_KEY]
         assert max(fillers, default=-1) == play.core.gaps.last_filler < play.core.gaps.bulk_until
         assert play.last_filler in (None, play.core.gaps.last_filler), "seeding would not wait for a later filler"
-        assert (play.write.written.records, play.write.written.fillers) == (len(play.log.records), len(fillers))
+        assert play.write.written.records == len(play.log.records)
         assert (play.end, play.budget.used) == (play.log.end, 0)

@@ -5,12 +5,16 @@ from math import inf
 import pytest
 
 from clusterlink_engine.checks.facts.copy.density import density_of
-from clusterlink_engine.model.copy_cost import Density, Limit, Log, Path, estimate
+from clusterlink_engine.core.send_window import WINDOW
+from clusterlink_engine.model import copy_cost
+from clusterlink_engine.model.copy_cost import CopyPath, Density, Limit, Log, estimate
 from clusterlink_engine.model.copy_text import estimate_text
+from clusterlink_engine.replication import gap_writers, merging, produce_loop, write_queue
 from clusterlink_engine.wire.records import batch
+from clusterlink_engine.wire.records.record import FILLER_KEY, tombstones
 from tests.support.segments import Shape, batches
 
-_FAR = Path(destination_round_trip=0.06)
+_FAR = CopyPath(destination_round_trip=0.06)
 _LARGE, _TINY = Density(300, 1 / 3000), Density(300, 1)
 _TRANSACTIONS = Density(250, 1 / 6, missing=1 / 6, gaps=1 / 6)
 
@@ -41,10 +45,10 @@ def test_the_size_of_a_log_is_better_than_its_sample() -> None:
 
 def test_fillers_share_the_brokers() -> None:
     logs = [Log("a", 0, _LARGE, head=5 * 10**9)] * 40
-    found = estimate(logs, Path())
+    found = estimate(logs, CopyPath())
     assert (found.size, found.fillers, found.limit, found.is_long) == (0, 200 * 10**9, Limit.FILLERS, True)
-    assert estimate(logs, Path(destination_brokers=2)).seconds == pytest.approx(found.seconds / 2, rel=0.05)
-    assert estimate(logs, Path(destination_brokers=100)).seconds == estimate(logs[:1], Path()).seconds
+    assert estimate(logs, CopyPath(destination_brokers=2)).seconds == pytest.approx(found.seconds / 2, rel=0.05)
+    assert estimate(logs, CopyPath(destination_brokers=100)).seconds == estimate(logs[:1], CopyPath()).seconds
 
 
 def test_partitions_share_the_round_trips_of_transactions() -> None:
@@ -61,7 +65,7 @@ def test_partitions_share_the_round_trips_of_transactions() -> None:
 
 def test_too_many_commits_never_catch_up() -> None:
     logs = [Log("large", 10**9, _LARGE), Log("busy", 0, _LARGE, rate=6 * 20, new_density=_TRANSACTIONS)]
-    assert not estimate(logs, Path()).never_catches_up
+    assert not estimate(logs, CopyPath()).never_catches_up
     found = estimate(logs, _FAR)
     assert (found.never_catches_up, found.is_long, found.catch_up_seconds) == (True, True, inf)
     assert "can never catch up" in estimate_text(found, 2)
@@ -69,7 +73,7 @@ def test_too_many_commits_never_catch_up() -> None:
 
 
 def test_topics_and_producers_share_a_bandwidth_limit() -> None:
-    log, path = Log("a", 1_000_000, _LARGE, rate=250), Path(bandwidth=300_000)
+    log, path = Log("a", 1_000_000, _LARGE, rate=250), CopyPath(bandwidth=300_000)
     found = estimate([log] * 2, path)
     assert (found.limit, found.topic, found.is_long) == (Limit.BANDWIDTH_LIMIT, "", True)
     assert estimate_text(found, 2).startswith(
@@ -87,9 +91,23 @@ def test_merging_helps_only_small_batches() -> None:
 
 def test_processes_help_only_several_partitions() -> None:
     log = Log("a", 10**9, _LARGE)
-    assert estimate([log], Path(processes=4)).seconds == estimate([log], Path()).seconds
-    assert estimate([log] * 4, Path(processes=4)).seconds < estimate([log] * 4, Path()).seconds / 3
+    assert estimate([log], CopyPath(processes=4)).seconds == estimate([log], CopyPath()).seconds
+    assert estimate([log] * 4, CopyPath(processes=4)).seconds < estimate([log] * 4, CopyPath()).seconds / 3
 
 
 def test_an_empty_topic_has_no_limit() -> None:
     assert estimate_text(estimate([Log("a", 0, _LARGE)], _FAR), 1) == "The copy of 1 topic (0 bytes) takes about 2 s."
+
+
+def test_the_topic_with_the_most_fillers_is_named() -> None:
+    assert estimate([Log("old", 0, _LARGE, head=10**10), Log("young", 10, _LARGE, head=3)], _FAR).topic == "old"
+
+
+def test_the_sizes_are_those_of_the_data_path() -> None:
+    assert copy_cost._IN_FLIGHT == WINDOW
+    assert copy_cost._MERGED_BYTES == merging.MAX_BYTES
+    assert copy_cost._REQUEST_BYTES == produce_loop._REQUEST_BYTES
+    assert copy_cost._BATCH_FILLERS == write_queue._FILLER_RECORDS
+    assert copy_cost._ROUND_TRIP_MARKERS == gap_writers._PARTITION_MARKERS
+    packed = len(tombstones(0, 100_000, FILLER_KEY, 0).view) / 100_000
+    assert packed == pytest.approx(copy_cost._PACKED_FILLER_BYTES, rel=0.3)

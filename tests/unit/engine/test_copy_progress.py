@@ -47,7 +47,7 @@ def test_a_partition_that_moves_is_not_progress() -> None:
 def test_fillers_come_first() -> None:
     begin = _BEGIN._replace(fillers_left=900, has_head=True)
     found = _after({"a": begin}, {"a": begin._replace(at=10, fillers_written=90, fillers_left=810)})
-    assert "10 % of 900 fillers written, about 90 s left; then 1,000 offsets to copy." in progress_text(found)
+    assert "10 % of 900 fillers written, about 90 s left; also 1,000 offsets to copy." in progress_text(found)
     assert _after({"a": begin._replace(fillers_left=0)}).limit is Limit.CLEANUP
 
 
@@ -65,3 +65,16 @@ def test_the_copy_ends_with_its_last_backlog() -> None:
     done = _LATER._replace(copied=1000, lag=0, is_behind=False)
     assert _after({"a": done, "b": _LATER})[:3] == (1, 1250, 750)
     assert CopyMeter().look({"a": done}) is None
+
+
+def test_the_tail_of_a_compacted_topic_has_a_speed_of_its_own() -> None:
+    tail = _LATER._replace(is_seeding=True, is_at_tail=True)
+    found = _after({"a": _BEGIN}, {"a": tail})
+    assert (found.limit, found.seconds_left) == (Limit.CLEANUP, None)
+    assert _after({"a": _BEGIN}, {"a": tail}, {"a": _LATER._replace(at=20, lag=740)}).seconds_left == 740
+
+
+def test_fillers_do_not_hide_a_topic_that_falls_behind() -> None:
+    old = _BEGIN._replace(fillers_left=900, has_head=True)
+    later = {"old": old._replace(at=30, fillers_left=600), "busy": _LATER._replace(at=30, lag=2000)}
+    assert progress_text(_after({"old": old, "busy": _BEGIN}, later)).endswith(" The lag of busy grows.")

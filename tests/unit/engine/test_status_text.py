@@ -130,7 +130,7 @@ def failed(*indexes: int) -> MirrorTopic:
             MirrorTopicState.SEEDING,
             SEEDING,
             [cursor(0, 1_000_000), cursor(1, 900_000)],
-            "seeding: all offsets are written; waiting for the brokers to delete the fillers",
+            "seeding: all fillers are written; waiting for the brokers to delete them",
         ),
         (
             MirrorTopicState.SEEDING,

@@ -3,7 +3,7 @@
 from math import isfinite
 
 from clusterlink_engine.api import convert, convert_mirrors
-from clusterlink_engine.checks.copy_estimates import MAX_SECONDS, Copy
+from clusterlink_engine.checks.copy_estimates import MAX_SECONDS, PlannedCopy
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.model.copy_progress import Progress
 from clusterlink_engine.model.copy_text import estimate_text, progress_text
@@ -29,7 +29,7 @@ async def estimate_copy(leader: Leader, request: v1.EstimateCopyRequest) -> v1.C
     if request.start_offset:
         check_start_offset(request.start_offset, "start_offset")
     direction = convert_mirrors.direction(request.direction) or Direction.REMOTE_TO_LOCAL
-    copy = Copy(link, request.source_topics, direction, request.start_offset, with_automatic=is_planned)
+    copy = PlannedCopy(link, request.source_topics, direction, request.start_offset, with_automatic=is_planned)
     return await estimated(leader, copy) or v1.CopyEstimate()
 
 
@@ -38,14 +38,15 @@ async def estimate_new_link(leader: Leader, request: v1.EstimateNewLinkRequest) 
     link = await leader.commands.links.validated(convert.link_spec(request.link))
     direction = convert_mirrors.direction(request.direction) or Direction.REMOTE_TO_LOCAL
     return (
-        await estimated(leader, Copy(link, request.source_topics, direction, with_automatic=True)) or v1.CopyEstimate()
+        await estimated(leader, PlannedCopy(link, request.source_topics, direction, with_automatic=True))
+        or v1.CopyEstimate()
     )
 
 
 async def add_estimate(
     leader: Leader,
     message: v1.MirrorTopic | v1.CheckLinkResponse | v1.RecoveryPlan,
-    copy: Copy,
+    copy: PlannedCopy,
     seconds: float = MAX_SECONDS,
 ) -> None:
     """Set `copy_estimate` of a preview, unless nothing is copied."""
@@ -53,7 +54,7 @@ async def add_estimate(
         message.copy_estimate.CopyFrom(found)
 
 
-async def estimated(leader: Leader, copy: Copy, seconds: float = MAX_SECONDS) -> v1.CopyEstimate | None:
+async def estimated(leader: Leader, copy: PlannedCopy, seconds: float = MAX_SECONDS) -> v1.CopyEstimate | None:
     """Describe the cost of a copy. None if it has no topics."""
     if (found := await leader.estimates.of(copy, seconds)) is None:
         return None

@@ -20,7 +20,7 @@ from clusterlink_engine.api.request_limits import check_link_update
 from clusterlink_engine.api.routes import route_methods
 from clusterlink_engine.api.verifications import verification_methods
 from clusterlink_engine.checks.actions import allowed
-from clusterlink_engine.checks.copy_estimates import Copy
+from clusterlink_engine.checks.copy_estimates import PlannedCopy
 from clusterlink_engine.checks.facts.preview import Rebuild, Removal, Retention
 from clusterlink_engine.checks.facts.status import TopicStatus
 from clusterlink_engine.checks.link_check import Results
@@ -146,7 +146,7 @@ async def _checked(
     leader: Leader, check: Awaitable[Results], link: Link, topics: Collection[str], seconds: float
 ) -> v1.CheckLinkResponse:
     """Describe the results of a link check, and estimate the copy within the same time limit."""
-    response, copy = v1.CheckLinkResponse(), Copy(link, topics, with_automatic=True)
+    response, copy = v1.CheckLinkResponse(), PlannedCopy(link, topics, with_automatic=True)
     results, _ = await asyncio.gather(check, add_estimate(leader, response, copy, seconds))
     response.MergeFrom(convert.checks(results))
     return response
@@ -169,7 +169,9 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
         spec = convert_mirrors.mirror_spec(request)
         message = describe(await topics.create(spec, request.client_token, validate_only=request.validate_only))
         if request.validate_only and request.estimate_copy:
-            await add_estimate(leader, message, Copy(leader.state.link(spec.link), [spec.source_topic], spec.direction))
+            await add_estimate(
+                leader, message, PlannedCopy(leader.state.link(spec.link), [spec.source_topic], spec.direction)
+            )
         return message
 
     async def update(request: v1.UpdateMirrorTopicRequest) -> v1.MirrorTopic:
@@ -243,7 +245,7 @@ async def _rebuild(leader: Leader, request: v1.RebuildMirrorTopicRequest) -> v1.
         flow, start = leader.local_worker.flow(mirror), mirror.start_on(link)
         is_same = await flow.source.cluster.unchanged({message.source_topic: message.source_topic_id})
         message.consequences.extend(consequences(Rebuild(message, not is_same, start)))
-        await add_estimate(leader, message, Copy(link, [mirror.source_topic], mirror.direction, start))
+        await add_estimate(leader, message, PlannedCopy(link, [mirror.source_topic], mirror.direction, start))
     return message
 
 

@@ -70,7 +70,7 @@ def _seeding(mirror: MirrorTopic, statuses: Statuses, seconds: float | None) -> 
             return sentence
         return f"{sentence}, about {duration(seconds * (total - done) / (done - before))} left"
     if total:
-        return "seeding: all offsets are written; waiting for the brokers to delete the fillers"
+        return "seeding: all fillers are written; waiting for the brokers to delete them"
     if any(status.fillers_may_return for status in statuses.values()):
         return "seeding: the fillers are deleted; waiting up to a minute for the brokers to write this to disk"
     return ""

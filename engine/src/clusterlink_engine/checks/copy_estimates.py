@@ -16,7 +16,7 @@ from clusterlink_engine.checks.facts.copy.source import SourceFacts
 from clusterlink_engine.errors import KafkaError, Side
 from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.steps.start_plan import removes_fillers
-from clusterlink_engine.model.copy_cost import Estimate, Path, estimate
+from clusterlink_engine.model.copy_cost import CopyPath, Estimate, estimate
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.links import EARLIEST, Direction, Link
 from clusterlink_engine.model.names import is_internal
@@ -42,8 +42,8 @@ _AT_ONCE = 4
 _PINGS = 3
 
 
-class Copy(NamedTuple):
-    """Copy that a user thinks about.
+class PlannedCopy(NamedTuple):
+    """Copy to estimate.
 
     Attributes:
         link: Its link, which need not exist.
@@ -66,7 +66,7 @@ class Estimated(NamedTuple):
     cost: Estimate | None
     caveats: Sequence[str]
     topics: int = 0
-    path: Path = Path()
+    path: CopyPath = CopyPath()
 
 
 class CopyEstimates:
@@ -77,7 +77,7 @@ class CopyEstimates:
         self._settings = settings
         self._existing, self._new = asyncio.Semaphore(_AT_ONCE), asyncio.Semaphore(_AT_ONCE)
 
-    async def of(self, copy: Copy, seconds: float = MAX_SECONDS) -> Estimated | None:
+    async def of(self, copy: PlannedCopy, seconds: float = MAX_SECONDS) -> Estimated | None:
         """Return the estimate of a copy, or None if it has no topics."""
         link, here, seconds = copy.link, self._settings.local_cluster, min(seconds, MAX_SECONDS)
         copy = copy._replace(with_automatic=copy.with_automatic and link.auto_create_mirror_topics.enable)
@@ -99,7 +99,9 @@ class CopyEstimates:
             log.exception("unexpected error in the estimate of a copy on link %s", link.name)
             return Estimated(None, ["The engine's log has the reason."])
 
-    async def _estimate(self, copy: Copy, source: Cluster, destination: Cluster, deadline: float) -> Estimated | None:
+    async def _estimate(
+        self, copy: PlannedCopy, source: Cluster, destination: Cluster, deadline: float
+    ) -> Estimated | None:
         link, is_inbound = copy.link, copy.direction is Direction.REMOTE_TO_LOCAL
         path = await asyncio.wait_for(self._path(link, source, destination), _CONNECT_SECONDS)
         names = {*copy.topics, *(await self._automatic(link, source) if copy.with_automatic and is_inbound else ())}
@@ -124,17 +126,18 @@ class CopyEstimates:
         taken = self._state.mirrors.keys() | self._state.detached.keys()
         return {name for name in selected if not is_internal(name) and link.topic_prefix + name not in taken} - mirrored
 
-    async def _path(self, link: Link, source: Cluster, destination: Cluster) -> Path:
+    async def _path(self, link: Link, source: Cluster, destination: Cluster) -> CopyPath:
         (to_source, _), (to_destination, brokers) = await all_of(map(_ping, (source, destination)))
         settings = self._settings.replication
         limits = settings.max_bytes_per_second, value_of(link.config, MAX_BYTES_PER_SECOND)
         has_transactions = self._local_worker.gaps.method is GapFillingMethod.TRANSACTIONS
-        return Path(
+        return CopyPath(
             source_round_trip=to_source,
             destination_round_trip=to_destination,
             destination_brokers=max(brokers, 1),
             processes=max(sum(shards > 0 for _, shards in self._coordinator.processes()), 1),
             produce_connections=settings.produce_connections,
+            seed_connections=settings.seed_connections,
             bandwidth=min(filter(None, limits), default=0),
             merges=settings.merge_batches != "off",
             has_markers=destination.side is Side.REMOTE or not has_transactions,

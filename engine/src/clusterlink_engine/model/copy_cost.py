@@ -13,16 +13,16 @@ from typing import NamedTuple
 # All speeds of the model. They are those of the benchmarks' machine. Rates are per second.
 _PASSED_BYTES = 400e6  # For each process, as stored.
 _ENCODED_BYTES, _ENCODED_GZIP_BYTES = 150e6, 50e6  # For each process, uncompressed.
-_PARTITION_FILLERS, _BROKER_FILLERS = 5.5e6, 11e6
+_PARTITION_FILLERS, _BROKER_FILLERS = 5.5e6, 11e6  # One core of a broker, and two.
 _BROKER_APPENDS = 10_000  # Markers or batches.
 _WRITE_SECONDS = 0.001  # Time of a broker for one write.
 _START_SECONDS, _START_ROUND_TRIPS = 0.5, 25  # Creation of the topic, and the first requests.
 _HEAD_CLEANUP_SECONDS, _GAP_CLEANUP_SECONDS = 15.0, 30.0  # Time until brokers have removed fillers.
 
-# Sizes of the data path.
+# Sizes of the data path, which this package may not import. A test compares them.
 _IN_FLIGHT = 5  # Batches of a partition, and requests of a connection.
 _MERGED_BYTES, _REQUEST_BYTES, _FETCH_BYTES = 1e6, 4 * 2**20, 48 * 2**20
-_FILLER_BYTES, _BATCH_FILLERS = 0.365, 100_000
+_PACKED_FILLER_BYTES, _BATCH_FILLERS = 0.365, 100_000
 _ROUND_TRIP_MARKERS = 500
 _TRANSACTION_ROUND_TRIPS = 5  # An empty transaction fills one offset.
 
@@ -95,7 +95,7 @@ class Log(NamedTuple):
     leader: int = 0
 
 
-class Path(NamedTuple):
+class CopyPath(NamedTuple):
     """Way from the source to the mirrors. Round trips are in seconds, and a bandwidth of 0 is unlimited."""
 
     source_round_trip: float = 0.0
@@ -103,6 +103,7 @@ class Path(NamedTuple):
     destination_brokers: int = 1
     processes: int = 1
     produce_connections: int = 2
+    seed_connections: int = 4
     bandwidth: int = 0
     merges: bool = True
     has_markers: bool = True
@@ -142,7 +143,7 @@ class Estimate(NamedTuple):
     @property
     def filler_size(self) -> float:
         """Bytes of the fillers on the network."""
-        return self.fillers * _FILLER_BYTES
+        return self.fillers * _PACKED_FILLER_BYTES
 
     @property
     def never_catches_up(self) -> bool:
@@ -155,14 +156,14 @@ class Estimate(NamedTuple):
         return self.catch_up_seconds > _LONG_SECONDS
 
 
-def estimate(logs: Sequence[Log], path: Path) -> Estimate:
+def estimate(logs: Sequence[Log], path: CopyPath) -> Estimate:
     """Return the cost of copying these partitions at the same time."""
     # The engine merges only while that helps.
     choices = [_estimate(logs, path._replace(merges=merges)) for merges in {False, path.merges}]
     return min(choices, key=lambda found: (found.catch_up_seconds, max(found.load, 1), found.seconds))
 
 
-def _estimate(logs: Sequence[Log], path: Path) -> Estimate:
+def _estimate(logs: Sequence[Log], path: CopyPath) -> Estimate:
     heads, holes = sum(log.head for log in logs), sum(map(_holes, logs))
     # Nothing is copied before the head of a topic is gone.
     head = max(_filler_seconds(max((log.head for log in logs), default=0), path), _shared_filler_seconds(heads, path))
@@ -176,7 +177,8 @@ def _estimate(logs: Sequence[Log], path: Path) -> Estimate:
     else:
         pairs = zip(backlog, arriving, strict=True)
         catch_up = max((before + old.seconds) / (1 - new.seconds) for old, new in pairs)
-        cause = max(slowest, Bottleneck(head, Limit.FILLERS), Bottleneck(cleanup, Limit.CLEANUP))
+        oldest = max(((log.head, log.topic) for log in logs if log.head), default=(0, ""))[1]
+        cause = max(slowest, Bottleneck(head, Limit.FILLERS, oldest), Bottleneck(cleanup, Limit.CLEANUP))
     size, seconds = sum(map(_size, logs)), before + slowest.seconds
     return Estimate(size, heads + holes, seconds, cleanup, catch_up, busiest.seconds, cause.limit, cause.topic)
 
@@ -214,11 +216,11 @@ def _scaled(log: Log) -> Density:
     return density._replace(size=density.size * factor, batches=min(density.batches * factor, 1), missing=missing)
 
 
-def _backlog(log: Log, path: Path) -> _Work:
+def _backlog(log: Log, path: CopyPath) -> _Work:
     return _work(log.offsets, _scaled(log), log.bulk, path)
 
 
-def _work(offsets: float, density: Density, bulk: int, path: Path) -> _Work:
+def _work(offsets: float, density: Density, bulk: int, path: CopyPath) -> _Work:
     size, batches, gaps = offsets * density.size, offsets * density.batches, (offsets - bulk) * density.gaps
     plain, fillers, encoded = size * density.expansion, bulk * density.missing, density.recoded
     if (path.merges or fillers) and batches > 2 * plain / _MERGED_BYTES:
@@ -228,7 +230,7 @@ def _work(offsets: float, density: Density, bulk: int, path: Path) -> _Work:
     return _Work(size, cpu_seconds, max(batches, gaps), gaps, (offsets - bulk) * density.missing, fillers)
 
 
-def _bottlenecks(logs: Sequence[Log], works: Sequence[_Work], path: Path) -> list[Bottleneck]:
+def _bottlenecks(logs: Sequence[Log], works: Sequence[_Work], path: CopyPath) -> list[Bottleneck]:
     """Return the time of each shared resource and of each partition, always in the same order."""
     fetched: defaultdict[int, float] = defaultdict(float)
     for log, work in zip(logs, works, strict=True):
@@ -249,7 +251,7 @@ def _bottlenecks(logs: Sequence[Log], works: Sequence[_Work], path: Path) -> lis
     ]
 
 
-def _of_partition(topic: str, work: _Work, path: Path) -> Bottleneck:
+def _of_partition(topic: str, work: _Work, path: CopyPath) -> Bottleneck:
     write = _write_seconds(path)
     if path.has_markers:
         filling = max(work.gaps, work.markers / _ROUND_TRIP_MARKERS) * write + work.markers / _BROKER_APPENDS
@@ -265,13 +267,14 @@ def _of_partition(topic: str, work: _Work, path: Path) -> Bottleneck:
     return Bottleneck(*max(writing, fetching, (work.cpu_seconds, Limit.CPU)), topic)
 
 
-def _write_seconds(path: Path) -> float:
+def _write_seconds(path: CopyPath) -> float:
     return path.destination_round_trip + _WRITE_SECONDS
 
 
-def _filler_seconds(fillers: float, path: Path) -> float:
+def _filler_seconds(fillers: float, path: CopyPath) -> float:
     return fillers / min(_PARTITION_FILLERS, _IN_FLIGHT * _BATCH_FILLERS / _write_seconds(path))
 
 
-def _shared_filler_seconds(fillers: float, path: Path) -> float:
-    return fillers / _BROKER_FILLERS / path.destination_brokers
+def _shared_filler_seconds(fillers: float, path: CopyPath) -> float:
+    rate = min(_BROKER_FILLERS, _PARTITION_FILLERS * path.seed_connections * path.processes)
+    return fillers / rate / path.destination_brokers

@@ -1,7 +1,7 @@
 """Measure the copy of a link's backlog: how far it is, the time left, and what limits it. Pure.
 
-The share that is copied follows from offsets alone, so a new engine leader shows the same. It needs some seconds for
-the rest. All times are in seconds.
+The share that is copied follows from offsets alone, so a new engine leader shows the same. The time left and the
+limit need two seconds of readings. All times are in seconds.
 """
 
 from collections import deque
@@ -36,6 +36,7 @@ class Reading(NamedTuple):
         is_behind: Whether it has a backlog.
         is_seeding: Whether it has fillers, or will get them.
         has_head: Whether no record is copied before brokers have removed fillers.
+        is_at_tail: Whether a compacted topic is copied up to its tail, which waits for the log cleaner.
         is_slowed: Whether it is throttled for clients of the destination.
         has_fetched: Whether most partitions with a lag have records that wait for the destination.
         records: Counter of the written records.
@@ -54,6 +55,7 @@ class Reading(NamedTuple):
     is_behind: bool = True
     is_seeding: bool = False
     has_head: bool = False
+    is_at_tail: bool = False
     is_slowed: bool = False
     has_fetched: bool = True
     records: int = 0
@@ -71,6 +73,7 @@ class Progress(NamedTuple):
         seconds_left: Time until it has caught up, or while fillers are left, until these are written. None if unknown.
         is_falling_behind: Whether the lag grows although records are copied.
         limit: What limits the slowest mirror topic. None if unknown.
+        falling_behind: Names of the mirror topics whose lag grows although their records are copied.
     """
 
     topics: int
@@ -81,6 +84,7 @@ class Progress(NamedTuple):
     seconds_left: float | None
     is_falling_behind: bool
     limit: Limit | None
+    falling_behind: tuple[str, ...] = ()
 
 
 class _Window:
@@ -93,7 +97,9 @@ class _Window:
     def add(self, reading: Reading) -> None:
         readings, last = self._readings, self.last
         # The counters of a partition start again in another process.
-        if (reading.partitions, reading.has_head) != (last.partitions, last.has_head) or reading.size < last.size:
+        stage, last_stage = ((each.partitions, each.has_head) for each in (reading, last))
+        # The speed before and at the tail says nothing about the rest.
+        if stage != last_stage or reading.is_at_tail or reading.size < last.size:
             readings.clear()
         while len(readings) > 1 and reading.at - readings[1].at >= _WINDOW_SECONDS:
             readings.popleft()
@@ -111,7 +117,7 @@ class _Window:
 
     @property
     def is_falling_behind(self) -> bool:
-        return self.seconds >= _WINDOW_SECONDS and self.rate("lag") > 0 and self.rate("size") > 0
+        return self.seconds >= _WINDOW_SECONDS and self.rate("lag") > 0 and self.rate("copied") > 0
 
     def limit(self) -> Limit | None:
         first, last, size = self._readings[0], self.last, self.rate("size")
@@ -119,7 +125,7 @@ class _Window:
         causes = (
             (last.is_slowed, Limit.CLIENTS_FIRST),
             (last.fillers_left, Limit.FILLERS),
-            (last.has_head or (last.is_seeding and not last.lag), Limit.CLEANUP),
+            (last.has_head or last.is_at_tail or (last.is_seeding and not last.lag), Limit.CLEANUP),
             (self.seconds < _MIN_SECONDS, None),
             (_growth(first.limited_seconds, last.limited_seconds) > _LIMITED * self.seconds, Limit.BANDWIDTH_LIMIT),
             (not is_moving, Limit.CLEANUP if last.is_seeding else None),
@@ -163,7 +169,10 @@ class CopyMeter:
         is_falling = slowest.is_falling_behind and not left
         if limit is Limit.GAPS:  # The only limit at which a topic does not get faster when the others have finished.
             seconds = _time_left([slowest], work)
-        return Progress(len(behind), copied, lag, written, left, seconds, is_falling and seconds is None, limit)
+        falling = tuple(name for name, each in self._windows.items() if each.last.is_behind and each.is_falling_behind)
+        return Progress(
+            len(behind), copied, lag, written, left, seconds, is_falling and seconds is None, limit, falling
+        )
 
 
 def _growth(before: Mapping[str, float], after: Mapping[str, float]) -> float:

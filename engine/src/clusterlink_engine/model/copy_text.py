@@ -5,12 +5,12 @@ from collections.abc import Mapping
 from clusterlink_engine.model.copy_cost import Estimate, Limit
 from clusterlink_engine.model.copy_progress import Progress
 from clusterlink_engine.model.properties import MAX_BYTES_PER_SECOND
-from clusterlink_engine.printable import byte_size, counted, duration
+from clusterlink_engine.printable import byte_size, counted, duration, some_of
 
 _LIMITS: Mapping[Limit, str] = {
-    Limit.FILLERS: "fillers: the destination has to write one for each offset that is not copied",
+    Limit.FILLERS: "fillers: to keep offsets equal, the engine writes and deletes one for each old offset without a record",
     Limit.CLEANUP: "the wait for the destination's brokers to remove fillers",
-    Limit.GAPS: "transactions or other gaps: each one costs its partition at least two round trips to the destination",
+    Limit.GAPS: "transactions or compaction: each gap costs its partition at least two round trips to the destination",
     Limit.ROUND_TRIPS: "the round trip to the destination: a partition writes five batches in each",
     Limit.BANDWIDTH_LIMIT: f"the bandwidth limit ({MAX_BYTES_PER_SECOND} or replication.max_bytes_per_second)",
     Limit.CLIENTS_FIRST: "the clients of the destination, for which it is throttled",
@@ -20,7 +20,7 @@ _LIMITS: Mapping[Limit, str] = {
 }
 
 _REMEDIES: Mapping[Limit, str] = {
-    Limit.GAPS: "Use larger transactions, or run the engine closer to the destination.",
+    Limit.GAPS: "If transactions cause the gaps, commit less often, or stop the producers during the copy.",
     Limit.ROUND_TRIPS: 'Use larger batches or more partitions, and replication.merge_batches = "auto".',
     Limit.BANDWIDTH_LIMIT: "Raise the limit.",
     Limit.CPU: "Add processes with --workers.",
@@ -29,24 +29,23 @@ _REMEDIES: Mapping[Limit, str] = {
 # Less than this is within the error of the estimate.
 _NOTABLE_FACTOR = 1.5
 
+# A shorter copy is mostly the creation of its topics.
+_NOTABLE_SECONDS = 10
+
 
 def estimate_text(found: Estimate, topics: int) -> str:
     """Return the sentences about an estimate for a number of topics."""
     fillers = f" and {counted(round(found.fillers), 'filler')}" if found.fillers >= 1 else ""
     subject = f"The copy of {counted(topics, 'topic')} ({byte_size(found.size)}{fillers})"
+    time = f"takes {_about(found.seconds)}"
     if found.never_catches_up:
-        time = f"can never catch up, because producers write {found.load:,.1f} times as fast as it can copy"
-    else:
-        time = f"takes {_about(found.seconds)}"
-        if found.catch_up_seconds > _NOTABLE_FACTOR * found.seconds or (found.is_long and found.load):
-            time += f", or {_about(found.catch_up_seconds)} with the records that arrive meanwhile"
+        time += f", and can never catch up while producers write {found.load:,.1f} times as fast as it copies"
+    elif found.is_long or found.catch_up_seconds > _NOTABLE_FACTOR * found.seconds:
+        longer = _about(found.catch_up_seconds)
+        time += f", or {longer} with the records that arrive meanwhile" if longer != _about(found.seconds) else ""
     limited = f'The topic "{found.topic}"' if found.topic and topics > 1 else "It"
     remedy = _REMEDIES.get(found.limit, "") if found.is_long else ""
-    cause = (
-        f"{limited} is limited by {_LIMITS[found.limit]}."
-        if found.catch_up_seconds >= 1 and (found.size or found.fillers or found.load)
-        else ""
-    )
+    cause = f"{limited} is limited by {_LIMITS[found.limit]}." if found.catch_up_seconds >= _NOTABLE_SECONDS else ""
     return f"{subject} {time}. {cause} {remedy}".rstrip()
 
 
@@ -61,8 +60,10 @@ def progress_text(found: Progress) -> str:
     elif found.is_falling_behind:
         text += ", and the lag grows"
     if found.fillers_left and found.lag:
-        text += f"; then {counted(found.lag, 'offset')} to copy"
+        text += f"; also {counted(found.lag, 'offset')} to copy"
     cause = f" It is limited by {_LIMITS[found.limit]}." if found.limit else ""
+    if found.falling_behind and not found.is_falling_behind:
+        cause += f" The lag of {some_of(found.falling_behind)} grows."
     return f"{counted(found.topics, 'mirror topic')}: {text}.{cause}"
 
 

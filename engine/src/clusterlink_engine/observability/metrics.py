@@ -283,7 +283,7 @@ async def _partitions(
     )
     size = CounterMetricFamily(
         "clusterlink_mirror_written_bytes",
-        "Size of the written records as they are stored, so compressed batches count with their compressed size.",
+        "Size of the written records and fillers as they are stored, so after compression.",
         labels=_PARTITION,
     )
     statuses = local_worker.statuses()

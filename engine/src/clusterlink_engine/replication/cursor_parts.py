@@ -48,13 +48,12 @@ class Written:
     Attributes:
         attempts: Number of batches and gaps that were sent. If it is unchanged, nothing was written.
         records: Number of records that the mirror's leader has acknowledged, without fillers.
-        fillers: Number of fillers that it has acknowledged.
-        size: Size of all these batches in bytes, as they are stored.
+        size: Size of the acknowledged batches in bytes, as they are stored.
         offsets_filled: Number of offsets that were filled with markers or empty transactions.
     """
 
     def __init__(self) -> None:
-        self.attempts = self.records = self.fillers = self.size = self.offsets_filled = 0
+        self.attempts = self.records = self.size = self.offsets_filled = 0
 
 
 class Sealing:

@@ -29,7 +29,7 @@ log = logging.getLogger(__name__)
 _QUICK_BYTES: Final = 64 * 1024
 _QUICK_OFFSETS: Final = 500
 
-# A job may decompress this multiple of what is expected. If that is too little, it is repeated with the same factor more.
+# A job may decompress this multiple of what is expected. If that is too little, it is retried with this multiple again.
 _RESERVE: Final = 3
 
 # One job may fill this share of the free memory, because thousands of partitions can have fillers.

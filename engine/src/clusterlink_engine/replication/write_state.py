@@ -188,7 +188,6 @@ class WriteState(Generic[C]):
     def appended(self, sent: Waiting) -> None:
         """Count a batch that the broker has appended."""
         self.written.records += sent.batch.header.records - sent.fillers
-        self.written.fillers += sent.fillers
         self.written.size += len(sent.batch.view)
         if self.refusal.code:
             self.refusal.clear()

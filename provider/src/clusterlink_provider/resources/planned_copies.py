@@ -34,7 +34,7 @@ class _Copy:
     topics: set[str] = field(default_factory=set)
     estimated: int = 0
     delay: float = 0.0
-    is_collected: bool = False
+    is_collecting: bool = False
 
 
 class PlannedCopies:
@@ -67,9 +67,9 @@ class PlannedCopies:
             copy = self._copies[link, direction]
             copy.topics.add(source_topic)
             is_too_soon = copy.delay > _DELAY_SECONDS and len(copy.topics) < 2 * copy.estimated
-            if copy.is_collected or is_too_soon or link in self._ended:
+            if copy.is_collecting or is_too_soon or link in self._ended:
                 return
-            copy.is_collected = True
+            copy.is_collecting = True
         self._warn(diagnostics, link, self._collect(link, direction, copy))
 
     def _collect(self, link: str, direction: _Direction, copy: _Copy) -> v1.CopyEstimate | None:
@@ -85,7 +85,7 @@ class PlannedCopies:
             found = self._ask(link, direction, topics[:_MAX_TOPICS])
             with self._lock:
                 if found is None or len(copy.topics) == len(topics):
-                    copy.estimated, copy.is_collected = len(topics), False
+                    copy.estimated, copy.is_collecting = len(topics), False
                     copy.delay += time.monotonic() - began
                     return found
 

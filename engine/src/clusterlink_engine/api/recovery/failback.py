@@ -7,7 +7,7 @@ from itertools import chain
 from clusterlink_engine.api import convert_mirrors
 from clusterlink_engine.api.copies import add_estimate
 from clusterlink_engine.api.recovery.planner import Methods, Planner, listed, without_route
-from clusterlink_engine.checks.copy_estimates import Copy
+from clusterlink_engine.checks.copy_estimates import PlannedCopy
 from clusterlink_engine.errors import FailedPreconditionError, KafkaError, Side
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.model import failovers
@@ -159,9 +159,10 @@ class _Failback(Planner):
             f"The former sources of {listed(self._stopped)} are deleted on the remote cluster, and re-created as mirrors. "
             f"This discards {counted(count, 'offset')} that only they have."
         )
-        copy = Copy(self.link, [mirror.name for mirror in stopped], Direction.LOCAL_TO_REMOTE)
+        copy = PlannedCopy(self.link, [mirror.name for mirror in stopped], Direction.LOCAL_TO_REMOTE)
         await add_estimate(self._leader, self.plan, copy)
-        self.plan.preview.append(self.plan.copy_estimate.text)
+        estimate = self.plan.copy_estimate
+        (self.plan.warnings if estimate.is_long else self.plan.preview).append(estimate.text)
         if growing := [topic.name for topic in described.values() if topic.former_source.growing]:
             self.plan.warnings.append(
                 f"Written to on the remote cluster in the last minute: {some_of(growing)}. Stop the producers there, or "

@@ -53,6 +53,10 @@ class Copies:
             is_behind=is_behind,
             is_seeding=is_seeding,
             has_head=mirror.seed.has_head,
+            is_at_tail=is_seeding
+            and any(each.bulk_until for each in statuses)
+            and all(each.waits_at >= 0 or each.log_end >= each.bulk_until for each in statuses)
+            and not mirror.seed.has_head,
             is_slowed=any(each.is_slowed for each in statuses),
             has_fetched=2 * sum(each.fetch_offset > each.log_end for each in statuses) > lag.partitions,
             records=sum(each.records_written for each in statuses),

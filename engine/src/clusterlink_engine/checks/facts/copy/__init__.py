@@ -1,1 +1,1 @@
-"""What the estimate of a copy needs to know of both clusters."""
+"""What the estimate of a copy needs to know of the source."""

@@ -22,7 +22,7 @@ from clusterlink_engine.lifecycle.steps.tail_release import bulk_offsets
 from clusterlink_engine.model.copy_cost import UNSAMPLED, Density, Log
 from clusterlink_engine.model.links import EARLIEST, LATEST
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, has_policy
-from clusterlink_engine.printable import counted, some_of
+from clusterlink_engine.printable import some_of
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.metadata import TopicInfo
 from clusterlink_engine.wire.protocol import fetch
@@ -43,8 +43,7 @@ _MAX_BYTES = 16 * 1024 * 1024
 # Sample of a tiered log. Older offsets may be in remote storage, which is slow, and can cost money.
 _LAST_OFFSETS = 200
 
-# The rate of producers is their average over this time. It is shorter if they began later, but not so short that one
-# burst counts as a rate.
+# The rate of producers is their average over this time. If they began later, it is shorter, down to the second value.
 _RATE_MS, _MIN_RATE_MS = 300_000, 10_000
 
 
@@ -138,7 +137,7 @@ class SourceFacts:
         """Yield sentences about what is unknown."""
         whole = {name for name, some in self._partitions.items() if len(some) == len(some[0].topic.partitions)}
         if unread := sorted(set(self._names) - whole):
-            yield f"The offsets of {counted(len(unread), 'topic')} could not be read completely: {some_of(unread)}."
+            yield f"Not counted, or only in part, because they do not exist or cannot be read: {some_of(unread)}."
         if unknown := sorted(self._partitions.keys() - self._settings.keys()):
             yield f"It is unknown whether these topics are compacted or tiered: {some_of(unknown)}."
         if not (self._old or self._new) and any(self._wanted_samples()):

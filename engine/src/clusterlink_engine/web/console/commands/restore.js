@@ -87,9 +87,9 @@ export function restore({ link, name }, role, done) {
 
 /** Describe the copy in each direction. A restore copies against the direction that a mirror topic had. */
 function costs(link, ready, { start_offset }) {
-  const turned = (one) => (one.mirror_topic.direction === "LOCAL_TO_REMOTE" ? "REMOTE_TO_LOCAL" : "LOCAL_TO_REMOTE");
+  const reversed = (one) => (one.mirror_topic.direction === "LOCAL_TO_REMOTE" ? "REMOTE_TO_LOCAL" : "LOCAL_TO_REMOTE");
   return Promise.all(
-    [...Map.groupBy(ready, turned)].map(([direction, some]) =>
+    [...Map.groupBy(ready, reversed)].map(([direction, some]) =>
       estimateCopy({ link, direction, start_offset, source_topics: some.map(({ name }) => name) }),
     ),
   );

@@ -3721,7 +3721,7 @@ class RecoveryPlan(google.protobuf.message.Message):
     def time(self) -> google.protobuf.timestamp_pb2.Timestamp: ...
     @property
     def copy_estimate(self) -> global___CopyEstimate:
-        """With the preview of a failback that restores topics. Its text is also in `preview`."""
+        """With the preview of a failback that restores topics. Its text is also in `preview`, or in `warnings` if it is long."""
 
     def __init__(
         self,
