@@ -1,11 +1,12 @@
 """Keys that a compacted source deletes while its mirror is behind are deleted on the mirror, too."""
 
+import time
 from collections.abc import Callable, Iterable
 
 import pytest
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
-from tests.support import produce, reading, sources, topics
+from tests.support import produce, raw, reading, sources, topics
 from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
 
@@ -68,6 +69,8 @@ def test_keys_that_are_deleted_while_a_mirror_is_paused(
     engine.create_mirror("link", topic_name)
     engine.wait_until_caught_up(topic_name, source_cluster)
     engine.pause(topic_name)
+    # The first hole is inside a batch. Without a key, it waited for the search, which waited for the holes behind it.
+    raw.write(bootstrap, topic_name, raw.keyed([b"a", b"b", b"b", b"c"], time.time_ns() // 1_000_000), 1)
     sources.write_transactions(bootstrap, topic_name, partitions=1, rounds=20, seed=5)
     deleted = {b"key-%d" % number for number in range(0, 3000, 2)}
     delete_for_good(source_cluster, topic_name, deleted)

@@ -30,6 +30,7 @@ def described(leader: int, epoch: int, brokers: int = 3) -> Metadata:
 class _Cluster:
     """As much of a cluster as placing needs."""
 
+    turns = None
     side = "remote"
     last_responder = "one"
     asked_another = 0

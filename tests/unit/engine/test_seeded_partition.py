@@ -19,6 +19,7 @@ from clusterlink_engine.wire.protocol.fetch import FetchedPartition
 from clusterlink_engine.wire.protocol.produce import Acknowledgement
 from tests.fake_broker.mirroring import PRODUCER_ID, batch, cursor, encode
 from tests.support.fetches import response
+from tests.support.logs import Record, encoded
 from tests.support.stored import with_fields
 from tests.unit.engine.test_convert import LINK, MIRROR
 
@@ -128,6 +129,14 @@ def test_a_tombstone_that_the_source_removes_between_two_fetches_is_sought() -> 
     assert not partition.lost_tombstones.is_sought
     partition.fetched(response(newest, now=now))
     assert partition.lost_tombstones.is_sought
+
+
+async def test_a_lost_tombstone_takes_a_hole_inside_a_batch_before_a_later_gap() -> None:
+    mirrored = cursor(0)
+    mirrored.core.lost_tombstones.resume()
+    mirrored.core.lost_tombstones.add([b"deleted"], _END)
+    await _fetch(mirrored, encoded([Record(offset, 0, b"key", b"", ()) for offset in (0, 2)]), batch(9))
+    assert mirrored.core.lost_tombstones.are_written(_write(mirrored))
 
 
 # The mirror topic's record says up to which offset a process may write. So it does not matter which process had the

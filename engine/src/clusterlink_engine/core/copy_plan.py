@@ -174,6 +174,22 @@ def read(batches: Iterable[BatchHeader], aborted: Sequence[tuple[int, int]], wan
     return Reading(pieces, wanted, None)
 
 
+def with_gaps_in_order(batches: Sequence[BatchHeader], wanted: int) -> Sequence[BatchHeader]:
+    """Return the batches before the first possible gap that follows a batch with holes.
+
+    The holes inside a batch are found only when it is encoded, and so after the gaps of the plan.
+    """
+    follows_holes = False
+    for number, batch in enumerate(batches):
+        may_be_gap = batch.base_offset > wanted or not has_records(batch) or batch.attributes & TRANSACTIONAL_BIT
+        if follows_holes and may_be_gap:
+            return batches[:number]
+        if batch.last_offset >= wanted:
+            follows_holes |= has_records(batch) and has_holes(batch)
+            wanted = batch.last_offset + 1
+    return batches
+
+
 def unended(aborted: Iterable[tuple[int, int]], batches: Iterable[BatchHeader]) -> list[tuple[int, int]]:
     """Return the aborted transactions that do not end within these batches.
 

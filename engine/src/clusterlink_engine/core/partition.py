@@ -36,7 +36,7 @@ from collections.abc import Sequence
 
 from clusterlink_engine.core import failures
 from clusterlink_engine.core.batch_header import CONTROL_BIT, BatchHeader, FailureReason
-from clusterlink_engine.core.copy_plan import Filler, Gap, PlanStep
+from clusterlink_engine.core.copy_plan import Filler, Gap, PlanStep, with_gaps_in_order
 from clusterlink_engine.core.events import AppendError, Fetched, LogState, PartitionStep, Probe, ProbeResult, Producer
 from clusterlink_engine.core.gap_division import GapDivision
 from clusterlink_engine.core.gap_filling import MarkerFilling
@@ -356,6 +356,8 @@ class Partition:
         if not self.may_fetch:
             return []
         first = self.fetch_offset
+        if self.lost_tombstones.needs_holes:
+            batches = with_gaps_in_order(batches, first)  # An earlier hole without a key would wait for good.
         steps = self._source.plan(
             batches, aborted, log_start=self.log_start, log_end=self.log_end, write_limit=self.write_limit
         )
