@@ -7,12 +7,14 @@ import pytest
 from clusterlink_engine.core.batch_header import BatchHeader, FailureReason
 from clusterlink_engine.core.copy_plan import Copy, PlanStep, Recode
 from clusterlink_engine.core.events import ProbeResult, Producer
+from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.replication.enqueue import enqueue
 from clusterlink_engine.replication.memory_budget import Budget, BufferUsage, Frame
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_engine.wire.records.batch import split
 from tests.fake_broker.mirroring import cursor, encode
 from tests.property.test_records import ZSTD, made
+from tests.support.fetches import response
 from tests.support.logs import Record, encoded
 
 
@@ -154,3 +156,14 @@ async def test_a_batch_that_expands_far_more_than_expected_gets_more_memory() ->
     await scene.enqueue(Recode(batch.header, 10))
     assert scene.ranges[-1][1] == 20
     assert scene.cursor.write.may_send
+
+
+def test_a_last_marker_is_compared_although_the_queue_is_discarded_before_the_encoder_runs() -> None:
+    core = Partition("orders-0", 7)
+    found = ProbeResult(10, 10, 0, Producer(1, -1), BatchHeader(9, 9, 1, 0x30, 2, 78, 7, 1, -1), settled=True)
+    core.probed(found)
+    core.fetched(response(BatchHeader(9, 11, 2, 0, 2, 90, -1, -1, -1)))
+    assert core.fetch_offset == 12
+    core.refetch()
+    core.probed(found._replace(last_batch=None))
+    assert core.fetch_offset == 9

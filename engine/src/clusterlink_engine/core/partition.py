@@ -36,7 +36,7 @@ from collections.abc import Sequence
 
 from clusterlink_engine.core import failures
 from clusterlink_engine.core.batch_header import CONTROL_BIT, BatchHeader, FailureReason
-from clusterlink_engine.core.copy_plan import Filler, Gap, PlanStep, with_gaps_in_order
+from clusterlink_engine.core.copy_plan import Filler, Gap, PlanStep, Recode, with_gaps_in_order
 from clusterlink_engine.core.events import AppendError, Fetched, LogState, PartitionStep, Probe, ProbeResult, Producer
 from clusterlink_engine.core.gap_division import GapDivision
 from clusterlink_engine.core.gap_filling import MarkerFilling
@@ -123,6 +123,7 @@ class Partition:
         self._window = SendWindow()
         self._late = LateBatches(is_settled=settled)
         self._fill: Fill | None = None  # In flight.
+        self._undecoded_end = -1  # Log end whose last offset waits for `tail_decoded`.
         # Newest timestamp in the last source batch before `log_end`, in milliseconds. -1 if unknown.
         self._newest_timestamp = -1
         self._ownership = LogOwnership(name, producer_id, start_offset)
@@ -361,6 +362,8 @@ class Partition:
         steps = self._source.plan(
             batches, aborted, log_start=self.log_start, log_end=self.log_end, write_limit=self.write_limit
         )
+        if steps and isinstance(steps[0], Recode) and steps[0].first < self.log_end:
+            self._undecoded_end = self.log_end
         if steps and first < self._log_start.fillers[1]:
             self._log_start.keep_from(first)
         return [part for step in steps for part in (self.gaps.divide(step) if isinstance(step, Gap) else [step])]
@@ -394,9 +397,10 @@ class Partition:
         Args:
             first_record: First offset in the batch that has a record.
         """
-        if first_record >= self.log_end or self.log_state is not LogState.COPYING:
+        if self.log_state is not LogState.COPYING:
             return None
-        return self._fail_with_name(failures.marker_displaced(self.log_end))
+        self._undecoded_end = -1
+        return self._fail_with_name(failures.marker_displaced(self.log_end)) if first_record < self.log_end else None
 
     def _settle_refusal(self) -> PartitionStep | None:
         """Fail the partition if a source batch cannot be mirrored and everything before it is acknowledged."""
@@ -605,7 +609,8 @@ class Partition:
         last, is_first = result.last_batch, self._ownership.certain is None
         ends_in_marker = last is not None and bool(last.attributes & CONTROL_BIT)
         # A comparison that has not happened yet is kept, because later probes do not read the last batch.
-        compares_last = ends_in_marker if is_first else self._source.compares_last and result.log_end == self.log_end
+        is_pending = self._source.compares_last or self._undecoded_end == self.log_end
+        compares_last = ends_in_marker if is_first else is_pending and result.log_end == self.log_end
         if last is not None and not ends_in_marker and result.log_end > self.gaps.bulk_until:
             # Only source records have usable timestamps. Markers and fillers have different ones.
             self._newest_timestamp = last.max_timestamp
