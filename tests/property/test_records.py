@@ -1,6 +1,7 @@
 """Records that are encoded again, against batches that kafka-python made and reads, in all codecs."""
 
 import itertools
+import random
 import struct
 import subprocess
 import sys
@@ -161,6 +162,15 @@ def test_records_of_many_blocks(codec: int) -> None:
     runs = recode(batch, 1)
     assert [record.value for run in runs for record in seen(run.view, run.header.base_offset)] == values[1:]
     assert [record.value for run in recode(batch, 0) for record in seen(run.view, 0)] == values
+
+
+@pytest.mark.parametrize("codec", [GZIP, ZSTD])
+def test_a_batch_is_compressed_harder_before_it_is_divided(codec: int) -> None:
+    draw = random.Random(1)
+    words = [draw.randbytes(3).hex().encode() for _ in range(300)]
+    batch = made(codec, [b" ".join(draw.choices(words, k=30)) for _ in range(500)])
+    (quick,) = recode(batch)
+    assert len(recode(batch, 0, quick.header.size - 1)) == 1
 
 
 def test_a_batch_that_would_grow_is_divided() -> None:

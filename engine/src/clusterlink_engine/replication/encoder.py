@@ -145,7 +145,10 @@ def _replace(cursor: Cursor, job: Job, encoded: Encoded) -> None:
     pieces: list[Waiting | Gap | Filler | Tombstones] = []
     position, timestamp = job.first, source.batch.header.max_timestamp
     for batch, fillers in encoded.batches:
-        waiting, timestamp = Waiting(batch, part, MERGED if job.merges else READY, fillers), batch.header.max_timestamp
+        waiting, timestamp = (
+            Waiting(batch, part, MERGED if job.may_grow else READY, fillers),
+            batch.header.max_timestamp,
+        )
         if position < waiting.first:
             pieces += core.gaps.divide(Gap(position, waiting.first, timestamp, is_hole=True, since=job.since))
         pieces.append(waiting)
@@ -166,7 +169,7 @@ def _failed(cursor: Cursor, job: Job, error: ValueError, room: int) -> None:
     log.error("%s: the source sent damaged records at offset %d or later: %s", cursor.core.name, job.first, error)
     cursor.plan_again()
     merging.expansion = 1.0
-    if job.merges:
+    if job.may_grow:
         merging.reduce(0, monotonic())
     else:
         cursor.fetch.failed(Code.CORRUPT_MESSAGE)

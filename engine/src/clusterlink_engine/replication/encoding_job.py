@@ -30,13 +30,13 @@ class Job:
         max_bytes: Largest size of a new batch.
         max_gap: Longest gap that gets fillers from the encoder.
         plain_bytes: Expected size of the batches without compression.
-        merges: Whether a new batch can have more than the records of one source batch.
+        may_grow: Whether a new batch can be larger than a source batch.
         since: Timestamp before the first hole inside a batch. See `Gap`.
     """
 
     def __init__(self, waiting: Waiting, merging: Merging, now: float) -> None:
         """Start with one batch or span."""
-        header, limit = waiting.batch.header, merging.max_bytes(now)
+        header, limit = waiting.batch.header, merging.allowed_bytes(now)
         self.batches = [waiting]
         self.first, self.end = waiting.first, waiting.end
         self.codec = header.attributes & CODEC_BITS
@@ -44,7 +44,7 @@ class Job:
         self.max_bytes = limit if limit and header.batches > 1 else max(limit, header.size)
         self.max_gap = 0
         self.plain_bytes = merging.plain_bytes(header)
-        self.merges = limit > 0 or header.batches > 1
+        self.may_grow = limit > 0 or header.batches > 1
         self.since = _since(waiting)
 
 

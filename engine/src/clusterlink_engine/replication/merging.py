@@ -41,14 +41,18 @@ class Merging:
     def __init__(self, *, is_wanted: bool, is_compiled: bool = True) -> None:
         self.topic_bytes = MAX_BYTES
         self.expansion = _USUAL_EXPANSION
-        self._wanted_bytes = MAX_BYTES if is_wanted else 0
+        self._is_wanted = is_wanted
         self._record_seconds = 0.0 if is_compiled else _PYTHON_RECORD_SECONDS
         self._reduced_bytes = 0
         self._reduced_until = 0.0
 
     def max_bytes(self, now: float) -> int:
         """Return the largest size of a merged batch. 0 means that nothing is merged."""
-        return min(self._reduced_bytes if now < self._reduced_until else self._wanted_bytes, self.topic_bytes)
+        return self.allowed_bytes(now) if self._is_wanted else 0
+
+    def allowed_bytes(self, now: float) -> int:
+        """Return the size up to which a batch may grow when it is encoded."""
+        return min(self._reduced_bytes if now < self._reduced_until else MAX_BYTES, self.topic_bytes)
 
     def plain_bytes(self, batch: BatchHeader) -> int:
         """Return the expected size of a batch without compression."""

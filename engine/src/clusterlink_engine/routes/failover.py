@@ -164,7 +164,11 @@ def _last_batches(stage: Stage) -> tuple[dict[tuple[str, int], list[FetchedBatch
     for mirror in stage.mirrors:
         for index, end in sorted(mirror.end_offsets.items()):
             known = stage.parts.state.progress(mirror.name, mirror.topic_id, index).last_batches
-            if end and (known is None or known.until < end):
+            # The encoder divides a batch that has grown too large. If the mirror has only a part, a repeat doubles it.
+            is_divided = known is not None and any(
+                0 < end - each.batch.offset < each.batch.records for each in known.batches
+            )
+            if end and (known is None or known.until < end or is_divided):
                 unknown.append(f"{mirror.name}-{index}")
             if known is not None:
                 fetched[mirror.name, index] = [

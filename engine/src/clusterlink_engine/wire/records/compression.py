@@ -14,6 +14,7 @@ MAX_BYTES = 128 * 1024 * 1024
 
 # The default levels take up to three times as long. A large batch at this level is usually smaller than its parts were.
 _LEVEL = 1
+HIGH_LEVEL = 9
 
 # Codecs whose frames can follow each other in one stream.
 _STREAMS: dict[int, Any] = {GZIP: cramjam.gzip, LZ4: cramjam.lz4, ZSTD: cramjam.zstd}
@@ -67,13 +68,13 @@ def decompress_into(codec: int, data: bytes | memoryview, out: memoryview) -> in
         raise CompressionError(f"cannot decompress the records to at most {len(out)} bytes ({error})") from error
 
 
-def compress(codec: int, data: bytes | bytearray | memoryview, level: int = _LEVEL) -> bytes:
+def compress(codec: int, data: bytes | bytearray | memoryview, level: int = 0) -> bytes:
     """Compress the records of a batch with a codec that `decompress` supports."""
     if codec == SNAPPY:
         return _xerial(data)
     if codec == LZ4:
         return _lz4_frame(data)
-    return bytes(_STREAMS[codec].compress(data, level=level) if codec else data)
+    return bytes(_STREAMS[codec].compress(data, level=level or _LEVEL) if codec else data)
 
 
 def _xerial(data: bytes | bytearray | memoryview) -> bytes:

@@ -11,7 +11,15 @@ batch. So the C code joins the compressed records of all batches to one stream, 
 from typing import NamedTuple
 
 from clusterlink_engine.wire.records.batch import Batch
-from clusterlink_engine.wire.records.compression import GZIP, LZ4, SNAPPY, ZSTD, CompressionError, decompress_into
+from clusterlink_engine.wire.records.compression import (
+    GZIP,
+    HIGH_LEVEL,
+    LZ4,
+    SNAPPY,
+    ZSTD,
+    CompressionError,
+    decompress_into,
+)
 from clusterlink_engine.wire.records.native import module as _compiled
 from clusterlink_engine.wire.records.record import Run
 from clusterlink_engine.wire.records.rewriting import FILLER, Rewritten, Rules, rewrite_in_python
@@ -51,7 +59,7 @@ def encode(data: bytes, codec: int, rules: Rules, scratch: memoryview, *, compil
     while True:
         found = rewrite_compiled(data, rules, scratch[:half], scratch[half:]) if compiled else None
         runs, end, expansion = found or rewrite_in_python(data, rules, scratch[:half])
-        batches = [(run.batch(codec), run.fillers) for run in runs]
+        batches = [(_packed(run, codec, largest), run.fillers) for run in runs]
         excess = [
             len(run.records)
             for run, (batch, _) in zip(runs, batches, strict=True)
@@ -60,6 +68,12 @@ def encode(data: bytes, codec: int, rules: Rules, scratch: memoryview, *, compil
         if not excess:
             return Encoded(batches, end, max((run.last_filler for run in runs), default=-1), expansion)
         rules = rules._replace(max_bytes=min(excess) * 2 // 3, divides=True)
+
+
+def _packed(run: Run, codec: int, max_bytes: int) -> Batch:
+    """Return a run as a batch. Compress it harder if it is too large, because its producer may have done so too."""
+    batch = run.batch(codec)
+    return run.batch(codec, HIGH_LEVEL) if batch.header.size > max_bytes and codec in (GZIP, ZSTD) else batch
 
 
 def rewrite_compiled(data: bytes, rules: Rules, plain: memoryview, out: memoryview) -> Rewritten | None:

@@ -133,9 +133,9 @@ class Run:
         self.count += 1
         self.newest = max(self.newest, timestamp)
 
-    def batch(self, codec: int = NONE) -> Batch:
+    def batch(self, codec: int = NONE, level: int = 0) -> Batch:
         """Return the records as a batch, with base offset 0 and without a producer, to be patched."""
-        return _batch(self, codec, compress(codec, self.records) if codec else self.records)
+        return _batch(self, codec, compress(codec, self.records, level) if codec else self.records)
 
 
 def tombstone(key: bytes) -> bytes:
