@@ -9,6 +9,7 @@ from clusterlink_engine.core.send_window import WINDOW
 from clusterlink_engine.model import copy_cost
 from clusterlink_engine.model.copy_cost import CopyPath, Density, Limit, Log, estimate
 from clusterlink_engine.model.copy_text import estimate_text
+from clusterlink_engine.model.filler_sizes import SEPARATE_FILLER_BYTES
 from clusterlink_engine.replication import gap_writers, merging, produce_loop, write_queue
 from clusterlink_engine.wire.records import batch
 from clusterlink_engine.wire.records.record import FILLER_KEY, tombstones
@@ -110,4 +111,10 @@ def test_the_sizes_are_those_of_the_data_path() -> None:
     assert copy_cost._BATCH_FILLERS == write_queue._FILLER_RECORDS
     assert copy_cost._ROUND_TRIP_MARKERS == gap_writers._PARTITION_MARKERS
     packed = len(tombstones(0, 100_000, FILLER_KEY, 0).view) / 100_000
-    assert packed == pytest.approx(copy_cost._PACKED_FILLER_BYTES, rel=0.3)
+    assert packed == pytest.approx(SEPARATE_FILLER_BYTES, rel=0.3)
+
+
+@pytest.mark.parametrize(("codec", "stride", "size"), [("none", 1000, 26), ("lz4", 1000, 5), ("none", 10_000, 0.365)])
+def test_fillers_between_records_have_the_codec_of_the_topic(codec: str, stride: int, size: float) -> None:
+    found = estimate([Log("a", 10**9, _sampled(Shape(records=400, stride=stride, codec=codec)), bulk=10**9)], _FAR)
+    assert found.filler_size / found.fillers == pytest.approx(size)

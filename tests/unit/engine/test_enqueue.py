@@ -136,11 +136,11 @@ async def test_batches_are_merged_only_if_they_would_wait(count: int, expected: 
 
 
 async def test_fillers_go_inside_a_batch_unless_the_gap_is_long() -> None:
-    scene = _Scene([10, 12, 15, 50_000, 50_002], merges=True)
-    scene.core.gaps.bulk_until = 60_000
+    scene = _Scene([10, 12, 15, 2000, 2002], merges=True)
+    scene.core.gaps.bulk_until = 3000
     await scene.enqueue(Recode(scene.batches[10].header, 10))
-    assert scene.ranges == [(10, 16), (16, 50_000), (50_000, 50_003)]
-    assert scene.core.gaps.last_filler == 50_001
+    assert scene.ranges == [(10, 16), (16, 2000), (2000, 2003)]
+    assert scene.core.gaps.last_filler == 2001
 
 
 async def test_a_hole_that_may_hide_a_tombstone_gets_no_filler() -> None:

@@ -10,6 +10,8 @@ from enum import StrEnum
 from math import inf
 from typing import NamedTuple
 
+from clusterlink_engine.model.filler_sizes import SEPARATE_FILLER_BYTES, embedded_filler_bytes, max_embedded_gap
+
 # All speeds of the model. They are those of the benchmarks' machine. Rates are per second.
 _PASSED_BYTES = 400e6  # For each process, as stored.
 _ENCODED_BYTES, _ENCODED_GZIP_BYTES = 150e6, 50e6  # For each process, uncompressed.
@@ -22,7 +24,7 @@ _HEAD_CLEANUP_SECONDS, _GAP_CLEANUP_SECONDS = 15.0, 30.0  # Time until brokers h
 # Sizes of the data path, which this package may not import. A test compares them.
 _IN_FLIGHT = 5  # Batches of a partition, and requests of a connection.
 _MERGED_BYTES, _REQUEST_BYTES, _FETCH_BYTES = 1e6, 4 * 2**20, 48 * 2**20
-_PACKED_FILLER_BYTES, _BATCH_FILLERS = 0.365, 100_000
+_BATCH_FILLERS = 100_000
 _ROUND_TRIP_MARKERS = 500
 _TRANSACTION_ROUND_TRIPS = 5  # An empty transaction fills one offset.
 
@@ -129,6 +131,7 @@ class Estimate(NamedTuple):
         load: Seconds that the copy needs for what producers write in one second.
         limit: What takes the most time, or why the copy never catches up.
         topic: Topic with this limit. Empty if all topics share it.
+        filler_size: Bytes of the fillers on the network.
     """
 
     size: float
@@ -139,11 +142,7 @@ class Estimate(NamedTuple):
     load: float
     limit: Limit
     topic: str
-
-    @property
-    def filler_size(self) -> float:
-        """Bytes of the fillers on the network."""
-        return self.fillers * _PACKED_FILLER_BYTES
+    filler_size: float
 
     @property
     def never_catches_up(self) -> bool:
@@ -159,7 +158,7 @@ class Estimate(NamedTuple):
 def estimate(logs: Sequence[Log], path: CopyPath) -> Estimate:
     """Return the cost of copying these partitions at the same time."""
     # The engine merges only while that helps.
-    choices = [_estimate(logs, path._replace(merges=merges)) for merges in {False, path.merges}]
+    choices = [_estimate(logs, path._replace(merges=merges)) for merges in dict.fromkeys((path.merges, False))]
     return min(choices, key=lambda found: (found.catch_up_seconds, max(found.load, 1), found.seconds))
 
 
@@ -180,7 +179,10 @@ def _estimate(logs: Sequence[Log], path: CopyPath) -> Estimate:
         oldest = max(((log.head, log.topic) for log in logs if log.head), default=(0, ""))[1]
         cause = max(slowest, Bottleneck(head, Limit.FILLERS, oldest), Bottleneck(cleanup, Limit.CLEANUP))
     size, seconds = sum(map(_size, logs)), before + slowest.seconds
-    return Estimate(size, heads + holes, seconds, cleanup, catch_up, busiest.seconds, cause.limit, cause.topic)
+    filler_size = heads * SEPARATE_FILLER_BYTES + sum(_holes(log) * _filler_bytes(_scaled(log), path) for log in logs)
+    return Estimate(
+        size, heads + holes, seconds, cleanup, catch_up, busiest.seconds, cause.limit, cause.topic, filler_size
+    )
 
 
 class _Work(NamedTuple):
@@ -200,6 +202,16 @@ def _size(log: Log) -> float:
 
 def _holes(log: Log) -> float:
     return log.bulk * _scaled(log).missing if log.bulk else 0.0
+
+
+def _embeds_fillers(density: Density, path: CopyPath) -> bool:
+    longest = max_embedded_gap(int(_MERGED_BYTES), is_compressed=density.expansion > 1)
+    return path.merges and density.missing <= density.gaps * longest
+
+
+def _filler_bytes(density: Density, path: CopyPath) -> float:
+    embedded = embedded_filler_bytes(is_compressed=density.expansion > 1)
+    return embedded if _embeds_fillers(density, path) else SEPARATE_FILLER_BYTES
 
 
 def _scaled(log: Log) -> Density:
@@ -223,8 +235,10 @@ def _backlog(log: Log, path: CopyPath) -> _Work:
 def _work(offsets: float, density: Density, bulk: int, path: CopyPath) -> _Work:
     size, batches, gaps = offsets * density.size, offsets * density.batches, (offsets - bulk) * density.gaps
     plain, fillers, encoded = size * density.expansion, bulk * density.missing, density.recoded
-    if (path.merges or fillers) and batches > 2 * plain / _MERGED_BYTES:
+    if path.merges and batches > 2 * plain / _MERGED_BYTES:
         batches, encoded = plain / _MERGED_BYTES, 1.0
+    if not _embeds_fillers(density, path):
+        batches = max(batches, gaps) + 2 * bulk * density.gaps
     encoding = plain * (density.gzip / _ENCODED_GZIP_BYTES + (1 - density.gzip) / _ENCODED_BYTES)
     cpu_seconds = encoded * encoding + (1 - encoded) * size / _PASSED_BYTES
     return _Work(size, cpu_seconds, max(batches, gaps), gaps, (offsets - bulk) * density.missing, fillers)

@@ -5,18 +5,13 @@ from typing import Final
 from clusterlink_engine.core.batch_header import has_holes
 from clusterlink_engine.core.copy_plan import Filler, Gap
 from clusterlink_engine.core.partition import Partition
+from clusterlink_engine.model.filler_sizes import PLAIN_FILLER_BYTES, max_embedded_gap
 from clusterlink_engine.replication.merging import Merging
 from clusterlink_engine.replication.write_queue import Waiting, WriteQueue
 from clusterlink_engine.wire.records.batch import CODEC_BITS, peek
 
 MAX_PLAIN_BYTES: Final = 1_800_000
 """Expected uncompressed size of a job. It gives two batches, and takes some milliseconds."""
-
-MAX_GAP: Final = 20_000
-"""Longest gap whose fillers share batches with records. A longer one fills batches of its own."""
-
-FILLER_BYTES: Final = 25
-"""Uncompressed size of a filler."""
 
 _MAX_BATCHES: Final = 2000
 
@@ -59,18 +54,18 @@ def job_at(index: int, queue: WriteQueue, core: Partition, merging: Merging, now
         return job
     if not limit or not _may_join(waiting, core, job.max_bytes):
         return job
-    job.max_gap = MAX_GAP
-    if isinstance(before, Filler) and _is_short_gap(before, core):
+    job.max_gap = max_embedded_gap(limit, is_compressed=bool(job.codec))
+    if isinstance(before, Filler) and _is_short_gap(before, job, core):
         job.first = before.first
     records = waiting.batch.header.records
     for piece in pieces if job.max_bytes == limit else ():
-        if isinstance(piece, Filler) and piece.first == job.end and _is_short_gap(piece, core):
+        if isinstance(piece, Filler) and piece.first == job.end and _is_short_gap(piece, job, core):
             continue
         if not isinstance(piece, Waiting) or not _may_join(piece, core, limit):
             break
         header = piece.batch.header
         records, size = records + header.records, job.plain_bytes + merging.plain_bytes(header)
-        is_full = size + FILLER_BYTES * (piece.end - job.first - records) > MAX_PLAIN_BYTES
+        is_full = size + PLAIN_FILLER_BYTES * (piece.end - job.first - records) > MAX_PLAIN_BYTES
         if is_full or len(job.batches) == _MAX_BATCHES or header.attributes & CODEC_BITS != job.codec:
             break
         job.batches.append(piece)
@@ -86,9 +81,9 @@ def _may_join(waiting: Waiting, core: Partition, max_bytes: int) -> bool:
     return not has_holes(header) or core.gaps.takes_fillers(Gap(waiting.first, waiting.end, -1, True, _since(waiting)))
 
 
-def _is_short_gap(filler: Filler, core: Partition) -> bool:
+def _is_short_gap(filler: Filler, job: Job, core: Partition) -> bool:
     """Return whether fillers take a short gap. Those below the source's log start keep their own batches and timestamps."""
-    return filler.end - filler.first <= MAX_GAP and filler.first >= core.deletable[0]
+    return filler.end - filler.first <= job.max_gap and filler.first >= core.deletable[0]
 
 
 def _since(waiting: Waiting) -> int:
