@@ -8,6 +8,7 @@ import logging
 from collections.abc import Collection, Sequence
 from contextlib import closing, suppress
 from typing import NamedTuple
+from weakref import WeakValueDictionary
 
 from clusterlink_engine.admin.topic_admin import TopicAdmin
 from clusterlink_engine.admin.topic_limits import Candidate, TopicLimits
@@ -35,7 +36,7 @@ _CONNECT_SECONDS = 4.0
 # Share of the time for reading the source. The rest is for the calculation.
 _READING = 0.8
 
-# Maximum number of concurrent estimates for existing links, and also for new ones, so that viewers cannot delay admins.
+# Maximum number of concurrent estimates for each link, and for all new ones. So a cluster that hangs delays no other link.
 _AT_ONCE = 4
 
 # A round trip is the shortest of this many, because this process or the broker can be busy.
@@ -75,7 +76,7 @@ class CopyEstimates:
     def __init__(self, parts: Parts, settings: Settings) -> None:
         self._state, self._local_worker, self._coordinator = parts
         self._settings = settings
-        self._existing, self._new = asyncio.Semaphore(_AT_ONCE), asyncio.Semaphore(_AT_ONCE)
+        self._slots: WeakValueDictionary[str, asyncio.Semaphore] = WeakValueDictionary()  # By link id.
 
     async def of(self, copy: PlannedCopy, seconds: float = MAX_SECONDS) -> Estimated | None:
         """Return the estimate of a copy, or None if it has no topics."""
@@ -85,7 +86,7 @@ class CopyEstimates:
             return None
         there, deadline = link.remote, asyncio.get_running_loop().time() + seconds * _READING
         try:
-            async with asyncio.timeout(seconds), self._existing if link.link_id else self._new:
+            async with asyncio.timeout(seconds), self._slots.setdefault(link.link_id, asyncio.Semaphore(_AT_ONCE)):
                 remote = Cluster(Side.REMOTE, there.bootstrap_servers, there.security, cluster_id=there.cluster_id)
                 with closing(remote), closing(Cluster(Side.LOCAL, here.bootstrap_servers, here)) as local:
                     ends = (remote, local) if copy.direction is Direction.REMOTE_TO_LOCAL else (local, remote)
@@ -93,7 +94,7 @@ class CopyEstimates:
         except KafkaError as error:
             return Estimated(None, [str(error)])
         except TimeoutError:
-            return Estimated(None, ["A cluster did not respond in time."])
+            return Estimated(None, ["A cluster did not respond in time, or the engine is busy with other estimates."])
         except Exception:
             # A remote cluster may send data that no version of Kafka sends.
             log.exception("unexpected error in the estimate of a copy on link %s", link.name)
