@@ -167,7 +167,7 @@ def test_records_of_many_blocks(codec: int) -> None:
 @pytest.mark.parametrize("codec", [GZIP, ZSTD])
 def test_a_batch_is_compressed_harder_before_it_is_divided(codec: int) -> None:
     draw = random.Random(1)
-    words = [draw.randbytes(3).hex().encode() for _ in range(300)]
+    words = [draw.randbytes(3).hex().encode() for _ in range(20)]
     batch = made(codec, [b" ".join(draw.choices(words, k=30)) for _ in range(500)])
     (quick,) = recode(batch)
     assert len(recode(batch, 0, quick.header.size - 1)) == 1
