@@ -351,6 +351,8 @@ async def test_a_bomb_of_records_is_not_decoded(broker: FakeBroker, running: Run
     struct.pack_into(">I", bomb, 17, crc32c(bytes(bomb[21:])))
     broker.handlers[FETCH] = fetched({}, bytes(bomb))
     await until(lambda: running.cursor.fetch.retry.error == Code.CORRUPT_MESSAGE, "the bomb to be refused")
+    running.cursor.fetch.responded(running.cursor.core, 10, 0)
+    assert running.cursor.fetch.retry.error, "a fetch that was in flight does not end the failure"
 
 
 async def test_a_log_that_goes_back_is_not_read_for_ever(broker: FakeBroker, cluster: Cluster) -> None:

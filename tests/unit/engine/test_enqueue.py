@@ -120,8 +120,6 @@ async def test_a_damaged_batch_is_reported_and_fetched_again() -> None:
     scene = _Scene([10, 13])
     scene.batches[10].view[61:] = bytes(len(scene.batches[10].view) - 61)
     await scene.enqueue(Recode(scene.batches[10].header, 10))
-    scene.cursor.probed(ProbeResult(10, 10, 0, Producer(0, 9), None, settled=True))
-    await scene.enqueue(Recode(scene.batches[10].header, 10))  # Now on its own.
     assert scene.cursor.fetch.retry.error == Code.CORRUPT_MESSAGE
     assert scene.core.may_probe
     assert not scene.queue

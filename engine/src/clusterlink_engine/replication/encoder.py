@@ -169,7 +169,8 @@ def _failed(cursor: Cursor, job: Job, error: ValueError, room: int) -> None:
     log.error("%s: the source sent damaged records at offset %d or later: %s", cursor.core.name, job.first, error)
     cursor.plan_again()
     merging.expansion = 1.0
-    if job.may_grow:
+    first = job.batches[0]
+    if job.may_grow and (len(job.batches) > 1 or first.batch.header.batches > 1 or first.stage == MERGEABLE):
         merging.reduce(0, monotonic())
     else:
         cursor.fetch.failed(Code.CORRUPT_MESSAGE)

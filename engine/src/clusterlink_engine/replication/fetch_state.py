@@ -5,6 +5,7 @@ import logging
 from time import monotonic
 from typing import Generic
 
+from clusterlink_engine.core.events import LogState
 from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.replication.cursor_parts import FetchRetry
 from clusterlink_engine.replication.lag import Lag
@@ -44,7 +45,9 @@ class FetchState(Generic[C]):
 
     def responded(self, core: Partition, high_watermark: int, now: int) -> None:
         """Register a response that the core has processed. `now` is in milliseconds since 1970."""
-        self.retry.reset()
+        # The encoder finds a damaged batch while the next fetch is in flight. That response does not end the failure.
+        if core.log_state is not LogState.PROBING:
+            self.retry.reset()
         self.lag.seen(now, high_watermark)
         due_at = core.trim_due_at
         if due_at is not None and due_at != self._trim_due_at:
