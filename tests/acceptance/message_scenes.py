@@ -299,7 +299,7 @@ def _(s: Scene) -> None:
     s.make(link())
     s.write(link() + mirror())
     s.engine.create_source_topic("orders")
-    cost = Estimate(2e9, 1e11, 9000, 15, 9000, 0, Limit.FILLERS, "")
+    cost = Estimate(2e9, 1e11, 9000, 15, 9000, 0, Limit.FILLERS, "", 4e10)
     s.engine.estimate = v1.CopyEstimate(text=estimate_text(cost, 1), is_long=True)
     s.show("plan")
 
