@@ -64,6 +64,13 @@ def test_partitions_share_the_round_trips_of_transactions() -> None:
     assert compacted.seconds - compacted.cleanup_seconds == pytest.approx(found.seconds / 6, rel=0.1)
 
 
+def test_the_log_cleaner_takes_time_for_each_filler() -> None:
+    """A broker took 134 s for this topic."""
+    logs = [Log("a", 20_000_000, _sampled(Shape(records=400, stride=1000)), bulk=19_990_000)] * 4
+    found = estimate(logs, CopyPath(destination_round_trip=0.002))
+    assert (found.limit, found.seconds) == (Limit.CLEANUP, pytest.approx(134, rel=0.3))
+
+
 def test_too_many_commits_never_catch_up() -> None:
     logs = [Log("large", 10**9, _LARGE), Log("busy", 0, _LARGE, rate=6 * 20, new_density=_TRANSACTIONS)]
     assert not estimate(logs, CopyPath()).never_catches_up

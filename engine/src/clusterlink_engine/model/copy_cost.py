@@ -20,6 +20,7 @@ _BROKER_APPENDS = 10_000  # Markers or batches.
 _WRITE_SECONDS = 0.001  # Time of a broker for one write.
 _START_SECONDS, _START_ROUND_TRIPS = 0.5, 25  # Creation of the topic, and the first requests.
 _HEAD_CLEANUP_SECONDS, _GAP_CLEANUP_SECONDS = 15.0, 30.0  # Time until brokers have removed fillers.
+_CLEANED_FILLERS = 1e6  # The log cleaner of a broker has one thread by default, and reads each filler twice.
 
 # Sizes of the data path, which this package may not import. A test compares them.
 _IN_FLIGHT = 5  # Batches of a partition, and requests of a connection.
@@ -167,6 +168,7 @@ def _estimate(logs: Sequence[Log], path: CopyPath) -> Estimate:
     # Nothing is copied before the head of a topic is gone.
     head = max(_filler_seconds(max((log.head for log in logs), default=0), path), _shared_filler_seconds(heads, path))
     cleanup = _HEAD_CLEANUP_SECONDS * bool(heads) + _GAP_CLEANUP_SECONDS * bool(holes)
+    cleanup += max(holes / path.destination_brokers, *map(_holes, logs), 0.0) / _CLEANED_FILLERS
     before = _START_SECONDS + _START_ROUND_TRIPS * path.destination_round_trip + head + cleanup
     backlog = _bottlenecks(logs, [_backlog(log, path) for log in logs], path)
     arriving = _bottlenecks(logs, [_work(log.rate, log.new_density or log.density, 0, path) for log in logs], path)
