@@ -53,7 +53,7 @@ def grown_replicas(options: Options) -> Result:
 
 
 def _case(options: Options, case: str, destination: str, *, round_trip: float = 0.0, replicas: int = 1) -> Result:
-    what = f"records of 330 B with lz4, to {destination}; copies are extrapolated after {options.seconds:.0f} s"
+    what = f"records of 330 B with lz4, to {destination}; the engine is extrapolated after {options.seconds:.0f} s"
     result = options.result(case, f"Grown topics, {destination}", what)
     shapes = {name: SHAPES[name][1] for name in options.shapes or SHAPES}
     port = ports.free_port()
@@ -136,6 +136,8 @@ class _Topic:
             if not counts_start:
                 pair.wait(lambda: self._arrived() > 0, "the first record has arrived", pause=_PAUSE)
                 began, used = time.monotonic(), measuring.usage(self.clusters, pid)
+            # They are not extrapolated, because Java is slow in its first seconds.
+            pair.wait(lambda: self._arrived() >= self.shape.records, "all records have arrived", pause=_PAUSE)
             return self._watch(pid, self.shape.records, began, used)
 
     def _watch(self, pid: int, offsets: int, began: float, used: measuring.Usage) -> dict[str, float]:
