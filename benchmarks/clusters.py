@@ -15,6 +15,8 @@ from clusterlink_engine.devkit.settings import Listener, Value
 
 TIMEOUT = 180.0
 SCRAM = "SCRAM-SHA-512"
+LOGS = Path(__file__).parents[1] / "build" / "bench-logs"
+"""The brokers' logs. They outlast a run, to explain a broker that has failed."""
 
 Topics = Mapping[str, int]
 """Number of partitions by topic."""
@@ -147,7 +149,14 @@ def running(
     """Start two clusters as in `KafkaCluster`, with a heap for long runs."""
     source, destination = (
         kafka.KafkaCluster(
-            version, nodes, settings, name=name, listeners=listeners, users=users, java_options=kafka.LARGE
+            version,
+            nodes,
+            settings,
+            name=name,
+            listeners=listeners,
+            users=users,
+            java_options=kafka.LARGE,
+            log_directory=LOGS,
         )
         for name, nodes in (("source", 1), ("destination", destination_nodes))
     )
@@ -164,7 +173,7 @@ def single(version: str, listeners: Mapping[str, Listener] | None = None) -> Ite
     """Start one broker, which is both source and destination."""
     directory = guard.scratch_directory("bench")
     try:
-        with kafka.KafkaCluster(version, listeners=listeners, java_options=kafka.LARGE) as cluster:
+        with kafka.KafkaCluster(version, listeners=listeners, java_options=kafka.LARGE, log_directory=LOGS) as cluster:
             yield ClusterPair(cluster, cluster, directory)
     finally:
         guard.discard(directory)
