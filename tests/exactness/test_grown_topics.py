@@ -1,5 +1,6 @@
 """Topics as applications leave them: small batches in every codec, compaction, and offsets in the billions."""
 
+import re
 from collections.abc import Mapping
 from dataclasses import replace
 
@@ -52,6 +53,9 @@ def test_each_shape_is_copied_exactly_in_large_batches(
         end = shape.end - 10_000 * (shape.stride > 1)
         batches = [batch for base, batch in raw.batches(leader, name, 0, 0, end) if base < end]
         assert max(map(len, batches)) <= _MAX_BYTES
+        # A segment for each marker of the tail would use up the broker's open files.
+        log = destination_cluster.nodes[0].log_file.read_text()
+        assert 2 * (shape.stride > 1) <= len(re.findall(rf"={name}-0,.*Rolled new log segment", log)) < 30, name
         assert len(batches) < max(shape.batches / 3, 40), name
         with_records = [batch for batch in batches if b"key-" in bytes(raw.uncompressed(batch))]
         assert {raw.attributes(batch) & raw.CODEC for batch in with_records} == {list(CODECS).index(codec)}

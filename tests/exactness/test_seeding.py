@@ -1,9 +1,12 @@
 """Heads and holes that are too many for markers: fillers that are gone once the mirror is ACTIVE."""
 
+import itertools
+import re
 import time
 from collections.abc import Callable
 
 import pytest
+from confluent_kafka import Producer
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from tests.exactness.test_kinds_of_source import assert_exact
@@ -230,3 +233,25 @@ def test_seeding_ends_although_the_cleaner_never_runs(source_cluster, start_clus
     engine.create_mirror("link", topic_name)
     wait_until(lambda: "copied again" in engine.log(), 400, "the seeding to give up")
     assert_exact(source_cluster, destination, engine, topic_name, visible, strict=False)
+
+
+@pytest.mark.slow
+def test_a_short_partition_closes_no_segments_while_a_long_one_is_cleaned(
+    source_cluster, destination_cluster, start_engine, topic_name
+):
+    bootstrap, engine = source_cluster.bootstrap_servers, start_engine()
+    sources.many_holes(source_cluster, topic_name, 100_000)
+    topics.grow(bootstrap, topic_name, 2)
+    topics.alter(bootstrap, topic_name, {"segment.ms": "3600000"})
+    engine.create_link("link", bootstrap)
+    engine.create_mirror("link", topic_name)
+    producer, keys = Producer({"bootstrap.servers": bootstrap}), itertools.count()
+
+    def write_until_active():
+        producer.produce(topic_name, b"live", b"%d" % next(keys), partition=1)
+        return not producer.flush(60) and engine.state(topic_name) == "ACTIVE"
+
+    wait_until(write_until_active, 120, "the seeding to end")
+    engine.wait_until_caught_up(topic_name, source_cluster)
+    assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name)[1] == next(keys)
+    assert not re.findall(rf"={topic_name}-1,.*Rolled new log", destination_cluster.nodes[0].log_file.read_text())

@@ -67,7 +67,7 @@ async def test_tiny_batches_that_are_released_are_written_although_more_follow()
     assert ends == [4, 6, 7, 8]
 
 
-async def test_a_long_gap_is_released_in_halves() -> None:
+async def test_a_long_gap_is_released_offset_by_offset() -> None:
     """As one portion, it left nothing that could close a segment for the log cleaner."""
     mirrored = cursor(0)
     mirrored.limit_writes(0)
@@ -81,7 +81,7 @@ async def test_a_long_gap_is_released_in_halves() -> None:
         assert mirrored.write.waits_at is None
         mirrored.filled(mirrored.write.next_gap(500)[0].end)
         ends.append(mirrored.core.log_end)
-    assert ends == [4, 6, 7, 8]
+    assert ends == list(range(1, 9))
 
 
 def _with_head() -> Cursor:

@@ -3,7 +3,7 @@
 from clusterlink_engine.lifecycle.steps.tail_release import LIVE_TAIL, TailRelease
 
 
-def test_a_long_tail_is_copied_without_a_pause() -> None:
+def test_a_long_tail_is_copied_without_a_pause_while_it_closes_no_segment() -> None:
     release = TailRelease()
     assert all(release.is_due(has_horizon=False, behind=LIVE_TAIL - second, now=second) for second in range(100))
 
@@ -19,3 +19,13 @@ def test_a_portion_that_closed_no_segment_is_followed_by_the_next_one() -> None:
     release = TailRelease()
     due = [now for now in range(50) if release.is_due(has_horizon=False, behind=3, now=now)]
     assert due == [0, 20, 40]
+
+
+def test_a_cleaner_that_takes_a_day_gets_few_segments() -> None:
+    release, due = TailRelease(), [0]
+    for now in range(1, 86_400):
+        if release.is_due(has_horizon=now > 40_000, behind=LIVE_TAIL, now=now, timestamp=1000 * due[-1]):
+            due.append(now)
+    assert {1, 40_001} <= set(due)
+    assert len(due) < 50
+    assert release.waits

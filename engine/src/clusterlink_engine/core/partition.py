@@ -184,6 +184,11 @@ class Partition:
         return self.write_limit is not None and end > self.write_limit
 
     @property
+    def is_in_tail(self) -> bool:
+        """Whether a compacted topic is written in portions while its fillers are removed. Each marker closes a segment."""
+        return self.write_limit is not None and self.next_offset >= self.gaps.bulk_until > 0 and not self.is_sealing
+
+    @property
     def may_fetch(self) -> bool:
         """Whether the response to a fetch at `fetch_offset` could be used."""
         return self._follows_source and self._source.refusal is None
@@ -542,6 +547,9 @@ class Partition:
         self._window.continue_after_gap(self._ownership.filling, fill.epoch)
         self._ownership.certain = Certainty(log_end, self._window.epoch, self._window.next_sequence)
         self._late.log_seen(log_end, self._newest_timestamp)
+        if self.is_in_tail and self.write_limit != log_end:
+            self.write_limit = log_end
+            return self._probe()  # The rest of the portion is fetched again, so it needs no memory while it waits.
         return self._settle_refusal() or self._trim_if_due()
 
     def lost(self) -> PartitionStep | None:

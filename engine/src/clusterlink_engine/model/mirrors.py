@@ -358,7 +358,11 @@ class MirrorTopic(Named):
         """
         if self.phase is not Phase.SEEDING:
             return None
-        return self.origin.first_offsets.get(index, 0) if self.seed.has_head else self.seed.seed_until.get(index)
+        first = self.origin.first_offsets.get(index, 0)
+        if self.seed.has_head:
+            return first
+        # A partition without fillers waits too, because each append can close a segment while the others are cleaned.
+        return self.seed.seed_until.get(index, first) if self.seed.seed_until else None
 
     def missing_of(self, source: SourceAtFailover) -> TopicLag:
         """Return the records that it lacked at its failover."""

@@ -127,14 +127,14 @@ class WriteState(Generic[C]):
     def waits_at(self) -> int | None:
         """End offset of the next portion if only `core.write_limit` prevents its writing. Otherwise None.
 
-        A portion is a batch, or the first half of a gap. The whole tail of a compacted topic can be one gap, and
+        A portion is a batch, or one offset of a gap. The whole tail of a compacted topic can be one gap, and
         seeding needs several portions. See `lifecycle.steps.tail_release`.
         """
         if not self.queue or not self._core.is_idle or self._core.waits_for_store:
             return None
         first, end = self._core.next_offset, self.queue.next_end
         if self.queue.next_gap_end is not None:
-            return (first + end + 1) // 2 if self._core.must_wait(first + 1) else None
+            return first + 1 if self._core.must_wait(first + 1) else None
         return end if self._core.must_wait(end) else None
 
     @property
@@ -171,7 +171,7 @@ class WriteState(Generic[C]):
         end = (
             self.queue.next_end if self._core.write_limit is None else min(self.queue.next_end, self._core.write_limit)
         )
-        gap = self.queue.pop_gap(min(most, end - self._core.next_offset))
+        gap = self.queue.pop_gap(1 if self._core.is_in_tail else min(most, end - self._core.next_offset))
         self.written.attempts += 1
         self._filling = gap
         return gap, self._core.begin_fill(gap, end)

@@ -76,6 +76,11 @@ _LOOK_SECONDS = 1.0
 _CLEANER_SECONDS = 90.0
 _MARKERS_PER_SECOND = 10_000
 
+_CLEANER_IS_LATE = (
+    "seeding: the brokers have not removed all fillers yet. They do when their log cleaner runs, and may need a new record "
+    "at the source for that. If they stay, the topic is copied again without fillers"
+)
+
 # A broker applies a setting shortly after it shows the new value.
 _SETTING_SECONDS = 1.0
 
@@ -152,11 +157,12 @@ class Seeding:
             timeout = max(_CLEANER_SECONDS, progress_at - began_at + _bulk_size(self._mirror) / _MARKERS_PER_SECOND)
             while remaining := await self._remaining(fillers, before):
                 await self._allow_keyless(self._is_keyless_rejected())
-                self._release_portions(remaining)
+                await self._release_portions(remaining)
                 # `before` itself means that a replica could not be checked, which says nothing about its cleaner.
-                if remaining is before or remaining != before or not self._is_in_reserve(remaining):
+                if remaining is before or remaining != before or not self._waits_for_cleaner(remaining):
                     before, progress_at = remaining, clock()
                 self.is_overdue = clock() - progress_at > timeout
+                self.waits_for = _CLEANER_IS_LATE if clock() - progress_at > _CLEANER_SECONDS / 3 else None
                 await asyncio.sleep(_LOOK_SECONDS)
         self.waits_for, self.is_overdue = None, False
 
@@ -244,11 +250,14 @@ class Seeding:
         statuses = self._working()
         return statuses is not None and all(_has_head(status) and _is_at_limit(status) for status in statuses.values())
 
-    def _is_in_reserve(self, partitions: Collection[int]) -> bool:
+    def _waits_for_cleaner(self, partitions: Collection[int]) -> bool:
         """Return whether partitions are copied, apart from the portions that wait for the cleaner."""
         statuses, planned = self._working() or {}, self._mirror.seed.seed_until
         due = {index: planned.get(index, 0) + LIVE_TAIL - RESERVE for index in partitions}
-        return all(index in statuses and statuses[index].log_end >= end for index, end in due.items())
+        return all(
+            index in statuses and (statuses[index].log_end >= end or self._releases[index].waits)
+            for index, end in due.items()
+        )
 
     def _fillers(self) -> dict[int, tuple[int, int]]:
         """Return the offsets at which each partition may have fillers: the last filler if it is known, else all offsets."""
@@ -262,32 +271,34 @@ class Seeding:
                 fillers[index] = (status.log_start, status.bulk_until)  # Written before a restart or a pause.
         return fillers
 
-    def _release_portions(self, remaining: Mapping[int, bool]) -> None:
-        """Let partitions write their next portion, which may close a segment. Set `waits_for` if none is left.
-
-        `remaining` is what `_remaining` returned.
-        """
-        statuses, now = self._coordinator.statuses(self._name), asyncio.get_running_loop().time()
-        portions = {
-            (self._name, index): status.waits_at
-            for index, status in statuses.items()
-            if status.waits_at >= 0
-            and (
-                index not in remaining
-                or self._releases[index].is_due(
-                    has_horizon=remaining[index], behind=status.source_last_stable - status.log_end, now=now
-                )
-            )
-        }
+    async def _release_portions(self, remaining: Mapping[int, bool]) -> None:
+        """Let partitions write their next portion, which may close a segment. `remaining` is what `_remaining` returned."""
+        statuses = self._coordinator.statuses(self._name)
+        waiting = {index: status for index, status in statuses.items() if index in remaining and status.waits_at >= 0}
+        portions, clock = {}, asyncio.get_running_loop().time
+        for index, timestamp in (await self._last_timestamps(waiting)).items():
+            behind = waiting[index].source_last_stable - waiting[index].log_end
+            release = self._releases[index]
+            if release.is_due(has_horizon=remaining[index], behind=behind, now=clock(), timestamp=timestamp):
+                portions[self._name, index] = waiting[index].waits_at
         self._coordinator.limit_writes(portions)
-        ended = [status for status in statuses.values() if status.log_end >= status.source_last_stable >= 0]
-        self.waits_for = (
-            "seeding: all records are copied, but the brokers have not removed all fillers yet. They do when their log "
-            "cleaner runs, and may need a new record at the source for that. If they stay, the topic is copied again "
-            "without fillers"
-            if len(ended) == len(statuses)
-            else None
-        )
+
+    async def _last_timestamps(self, statuses: Mapping[int, PartitionStatus]) -> dict[int, int]:
+        """Return the newest timestamp in the last batch of the partitions that can be read."""
+        name, found = self._name, {}
+        by_leader: defaultdict[int, list[single_batches.LogOffset]] = defaultdict(list)
+        try:
+            partitions = (await self._cluster.metadata([name])).topics[name].partitions
+            for index, status in statuses.items():
+                at = single_batches.LogOffset(name, self._mirror.topic_id, index, status.log_end - 1)
+                by_leader[partitions[index].leader].append(at)
+            for leader, offsets in by_leader.items():
+                found.update(await single_batches.batches_at(self._cluster, leader, offsets))
+        except (KafkaError, KeyError) as error:
+            log.warning("seeding of %s: %s", name, error)
+        return {
+            index: last.max_timestamp if last else -1 for (_, index), last in found.items() if not isinstance(last, int)
+        }
 
     async def _remaining(self, fillers: Mapping[int, tuple[int, int]], before: dict[int, bool]) -> dict[int, bool]:
         """Return the partitions of which a replica still has fillers. If a replica cannot be checked, return `before`.

@@ -3,6 +3,9 @@
 Each portion may close a segment, which the log cleaner needs twice: before it gives the last filler a
 delete horizon, and before it removes the filler. By default it runs every 15 s. If the source is idle, the
 tail is all there is, so the last portions are kept until the cleaner has made progress.
+
+Each segment takes open files and memory maps, and a broker that runs out of them ends. So a partition closes only a few
+segments for each step of the cleaner, and a portion ends with its first marker.
 """
 
 # Number of offsets at the end of a compacted topic whose gaps are filled by markers instead of fillers. Their appends close
@@ -13,8 +16,11 @@ LIVE_TAIL = 10_000
 RESERVE = LIVE_TAIL // 2
 
 # Time after which the next portion is copied although the cleaner has made no progress. Not every portion closes a
-# segment: its records may be as old as those before it.
+# segment: its records may be as old as those before it. Later pauses grow, because a large log is cleaned for hours.
 _TIMEOUT_SECONDS = 20.0
+
+# Segments for each step of the cleaner. One would do, but timestamps that are out of order can feign a closed segment.
+_SEGMENTS = 3
 
 
 def bulk_offsets(offsets: int) -> int:
@@ -23,21 +29,35 @@ def bulk_offsets(offsets: int) -> int:
 
 
 class TailRelease:
-    """Portions of one partition's tail."""
+    """Portions of one partition's tail.
+
+    Attributes:
+        waits: Whether the partition has written all that it may until the cleaner makes progress.
+    """
 
     def __init__(self) -> None:
+        self.waits = False
         self._had_horizon: bool | None = None  # None until the first portion is released.
-        self._overdue_at = 0.0
+        self._progress_at = self._overdue_at = 0.0
+        self._newest = -1
+        self._closed = 0
 
-    def is_due(self, *, has_horizon: bool, behind: int, now: float) -> bool:
+    def is_due(self, *, has_horizon: bool, behind: int, now: float, timestamp: int = -1) -> bool:
         """Return whether the next portion is copied now. The caller then copies it.
 
         Args:
             has_horizon: Whether the cleaner has given the fillers a delete horizon (KIP-534).
             behind: Number of offsets that are not copied yet.
             now: Time in seconds.
+            timestamp: Newest timestamp in the mirror's last batch, or -1. A batch that is newer than all before it
+                by more than `segment.ms` has closed a segment.
         """
-        if behind <= RESERVE and has_horizon == self._had_horizon and now < self._overdue_at:
+        self._closed += timestamp > self._newest + 1
+        self._newest = max(self._newest, timestamp)
+        if has_horizon != self._had_horizon:
+            self._had_horizon, self._closed, self._overdue_at, self._progress_at = has_horizon, 0, now, now
+        self.waits = behind <= RESERVE or self._closed >= _SEGMENTS
+        if self.waits and now < self._overdue_at:
             return False
-        self._had_horizon, self._overdue_at = has_horizon, now + _TIMEOUT_SECONDS
+        self._overdue_at = now + max(_TIMEOUT_SECONDS, (now - self._progress_at) / 2)
         return True
