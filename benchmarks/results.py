@@ -78,7 +78,8 @@ _SUMMARY = (
     ("400,000 in batches of one", "grown/batches of one", "copy_s"),
     ("400,000, compacted to a half, without the last 10,000 offsets", "grown/compacted to a half", "copy_s"),
     ("400,000 in transactions of five", "grown/transactions of five", "copy_s"),
-    ("**Worst case:** 200,000 in four logs that start at offset 5 billion", "grown/starts at 5 billion", "copy_s"),
+    ("**Worst cases:** the same, 60 ms away", "grown_far/transactions of five", "copy_s"),
+    ("200,000 in four logs that start at offset 5 billion", "grown/starts at 5 billion", "copy_s"),
 )
 _NOT_COMPARED = {FETCH_ONLY, PRODUCE_ONLY, KERNEL, DIRECT, BROKER_LIMIT}
 
