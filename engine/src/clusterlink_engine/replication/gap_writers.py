@@ -38,7 +38,8 @@ _PARTITION_MARKERS = 500
 _MAX_RESPONSE_BYTES = 1024 * 1024
 
 # Linger time, as a multiple of the duration of the last marker request. The batch before the next gap takes
-# about as long, because it waits for the same replicas.
+# about as long, because it waits for the same replicas. The limit comes on top of one round trip: after a shorter wait,
+# partitions fall into two groups that take turns, at half the speed.
 _LINGER_FACTOR = 2.0
 _MAX_LINGER_SECONDS = 0.05
 
@@ -138,7 +139,9 @@ class MarkerWriter(BrokerWriter):
         self._stop_lingering()
         self._expected = {filling.cursor for filling in fillings if filling.cursor.write.will_fill_soon}
         if self._expected:
-            seconds = min(_LINGER_FACTOR * (monotonic() - self._sent_at), _MAX_LINGER_SECONDS)
+            prober = fillings[0].cursor.prober
+            limit = _MAX_LINGER_SECONDS + (prober.round_trip if prober is not None else 0.0)
+            seconds = min(_LINGER_FACTOR * (monotonic() - self._sent_at), limit)
             self._linger_timer = asyncio.get_running_loop().call_later(seconds, self._stop_lingering)
 
     def _stop_lingering(self) -> None:
