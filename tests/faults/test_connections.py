@@ -219,6 +219,43 @@ def test_a_connection_can_break_after_transactions_have_filled_the_first_gap(
     assert found.equal, str(found)
 
 
+async def _repeat_marker(destination, engine, topic, times):
+    with closing(Cluster(Side.LOCAL, [destination.bootstrap_servers], Security())) as cluster:
+        await cluster.metadata([])
+        producer = await init_producer(cluster, transactional_ids(engine.state_topic, 0)[0])
+        for _ in range(times):
+            await add_partitions(cluster, producer, [(topic, 0)])
+            await end_transaction(cluster, producer)
+
+
+def test_the_next_process_compares_all_markers_at_the_log_end(
+    source_cluster, destination_cluster, start_engine, topic_name
+):
+    """In both topics, the last marker lies in a gap of the source. In one, an earlier marker covers a record."""
+    source, destination = source_cluster.bootstrap_servers, destination_cluster.bootstrap_servers
+    engine = start_engine(settings={"replication": {"gap_filling": "transactions"}})
+    engine.create_link("link", source)
+    names = covered, harmless = f"{topic_name}-covered", f"{topic_name}-harmless"
+    for name in names:
+        topics.create(source, name)
+        engine.create_mirror("link", name)
+    for name in names:
+        engine.wait_until_caught_up(name, source_cluster)
+    engine.stop()
+    end = topics.log_ends(source, covered)[0]
+    produce.write(source, covered, produce.varied(1))
+    for name in names:
+        sources.abort(source, name, partitions=1, records=8)
+        produce.write(source, name, produce.varied(3))
+        asyncio.run(_repeat_marker(destination_cluster, engine, name, 6))
+    engine.start()
+    wait_until(lambda: engine.state(covered) == "FAILED", 60, "the markers to be noticed")
+    assert f"marker at offset {end}, where the source has a record" in engine.log()
+    engine.wait_until_caught_up(harmless, source_cluster)
+    found = compare_topics(source, destination, harmless, raw=False)
+    assert found.equal, str(found)
+
+
 def test_a_surplus_marker_is_noticed_although_the_broker_does_not_know_the_producer(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,
@@ -239,15 +276,7 @@ def test_a_surplus_marker_is_noticed_although_the_broker_does_not_know_the_produ
     proxy.stall(frozenset({FETCH}))
     wait_until(lambda: proxy.held, 30, "a fetch to be held")
     produce.write(source, topic_name, produce.varied(3))
-
-    async def write_surplus_marker() -> None:
-        with closing(Cluster(Side.LOCAL, [destination_cluster.bootstrap_servers], Security())) as cluster:
-            await cluster.metadata([])
-            producer = await init_producer(cluster, transactional_ids(engine.state_topic, 0)[0])
-            await add_partitions(cluster, producer, [(topic_name, 0)])
-            await end_transaction(cluster, producer)
-
-    asyncio.run(write_surplus_marker())
+    asyncio.run(_repeat_marker(destination_cluster, engine, topic_name, 1))
     wait_until(lambda: engine.state(topic_name) == "FAILED", 20, "the marker to be noticed")
     assert "Another client wrote offset 2 of" in engine.log()
 

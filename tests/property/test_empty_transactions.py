@@ -171,7 +171,6 @@ def test_the_next_owner_finds_a_marker_at_the_offset_of_a_record(
     _assert_failed(writer, MirrorError.FOREIGN_WRITE)
 
 
-@pytest.mark.xfail(raises=AssertionError, reason="The next owner compares only the last offset with the source.")
 def test_the_next_owner_finds_two_markers_that_cover_a_record_and_its_marker() -> None:
     broker, writer = _copied(["1", "m"], ["1", "m", "1"], FirstSequence.ANY)
     broker.repeat_marker()
@@ -179,6 +178,28 @@ def test_the_next_owner_finds_two_markers_that_cover_a_record_and_its_marker() -
     writer.restart()
     finish(broker, [writer])
     _assert_failed(writer, MirrorError.FOREIGN_WRITE)
+
+
+@settings(max_examples=300)
+@given(before=_BEFORE, after=KINDS, rule=RULES, repeats=st.integers(1, 12), cuts=st.integers(0, 5))
+def test_the_next_owner_fails_exactly_if_repeated_markers_cover_a_record(before, after, rule, repeats, cuts):
+    broker, writer = _copied([*before, "m"], ["1", *after, "4", "4", "4"], rule)
+    if cuts % 2:  # The markers begin somewhere in `after`, also inside a gap or a batch with holes.
+        for _ in range(repeats):
+            writer.work()
+    for _ in range(repeats):
+        if broker.end < writer.source.end - 1:
+            broker.repeat_marker()
+    has_room = not broker.misplaced
+    writer.restart()
+    for _ in range(cuts):
+        writer.work()
+        writer.cut(0)
+    finish(broker, [writer])
+    if has_room:
+        assert_exact_with_gaps(broker, writer.source.batches, writer)
+    else:
+        _assert_failed(writer, MirrorError.FOREIGN_WRITE)
 
 
 @settings(max_examples=100)

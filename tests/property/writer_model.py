@@ -115,10 +115,11 @@ class Writer:
             if isinstance(piece, Recode):
                 if piece.first < partition.log_end:
                     records = [offset for offset in kept(piece.batch) if offset >= piece.first]
-                    self.apply(partition.tail_decoded(records[0] if records else piece.end))
+                    self.apply(partition.tail_decoded(records[0] if records else partition.log_end))
                     if partition.log_state is LogState.FAILED:
                         return
-                self.queue.extend(_recoded(piece, max(piece.first, partition.log_end)))
+                if piece.end > partition.log_end:
+                    self.queue.extend(_recoded(piece, max(piece.first, partition.log_end)))
             else:
                 self.queue.append(piece)
         for piece in islice(self.queue, waiting, None):
@@ -311,6 +312,9 @@ class Writer:
         result = ProbeResult(end, self.broker.watermark, self.broker.log_start, producer, last, self.settled)
         if (markers_from := self.partition.markers_from(result)) is not None:
             result = result._replace(marker_ids=self.broker.marker_ids(markers_from))
+        if (lowest := self.partition.run_from(result)) is not None:
+            ends = [entry.base + entry.size for entry in self.broker.entries if entry.sequence != MARKER]
+            result = result._replace(run_start=max([lowest, *ends]))
         step = self.partition.probed(result)
         if self.partition.log_state is LogState.COPYING:
             self.wanted, self.settled, self.unsteady_readings = None, False, 0

@@ -12,9 +12,9 @@ def _batch(first: int, last: int, *, attributes: int = 0, epoch: int = 0) -> Bat
     return BatchHeader(first, last, last - first + 1, attributes, 2, 100, -1, -1, -1, epoch)
 
 
-def _position(offset: int, *, compares_last: bool = False) -> SourcePosition:
+def _position(offset: int) -> SourcePosition:
     position = SourcePosition([], StoreRequest())
-    position.move(offset, compares_last=compares_last)
+    position.move(offset)
     return position
 
 
@@ -39,22 +39,21 @@ def test_what_is_delayed_is_fetched_again_later(write_limit: int | None, end: in
 
 
 def test_the_marker_of_an_earlier_owner_is_compared_with_the_source() -> None:
-    position = _position(10, compares_last=True)
-    assert position.offset == 9
+    position = _position(9)
     marker = _batch(9, 9, attributes=CONTROL_BIT)
     assert _plan(position, marker, _batch(10, 19)) == [Copy(_batch(10, 19))]
     assert position.refusal is None
 
 
 def test_a_marker_at_the_offset_of_a_record_is_refused() -> None:
-    position = _position(10, compares_last=True)
+    position = _position(9)
     assert _plan(position, _batch(9, 19)) == []
     assert position.refusal is not None
     assert "transaction marker at offset 9, where the source has a record" in position.refusal.message
 
 
 def test_a_deleted_record_is_not_compared() -> None:
-    position = _position(10, compares_last=True)
+    position = _position(9)
     position.skip_comparisons(log_start=10, log_end=10)
     assert _plan(position, _batch(10, 19)) == [Copy(_batch(10, 19))]
 

@@ -1,12 +1,17 @@
 """Read and write transaction markers, independently of the data path: WriteTxnMarkers (API key 27, KIP-98)."""
 
+from collections.abc import Mapping
+from contextlib import closing
+
 from kafka.protocol.producer.transaction import WriteTxnMarkersRequest, WriteTxnMarkersResponse
 
 from clusterlink_engine.admin.single_batches import LogOffset, fetch_one
 from clusterlink_engine.core.batch_header import CONTROL_BIT
 from clusterlink_engine.core.events import NO_MARKER
 from clusterlink_engine.wire.cluster import Cluster, as_many
+from clusterlink_engine.wire.connection import Connection
 from clusterlink_engine.wire.error_codes import Code, broker_error
+from clusterlink_engine.wire.protocol.types import TopicPartition
 from clusterlink_engine.wire.protocol.write_txn_markers import HIGHEST, LOWEST, Marker
 from clusterlink_engine.wire.records import batch
 
@@ -24,27 +29,59 @@ async def marker_ids(cluster: Cluster, node: int, at: LogOffset, end: int) -> fr
     Raises:
         KafkaError: The request failed.
     """
+    with closing(await cluster.open(node)) as connection:
+        return await _marker_ids(connection, at, end)
+
+
+async def run_starts(cluster: Cluster, node: int, lowest: Mapping[LogOffset, int]) -> dict[TopicPartition, int | None]:
+    """Find the first of the consecutive markers that end with a given one.
+
+    Args:
+        cluster: Cluster to read from.
+        node: Node id of the partitions' leader.
+        lowest: For one marker of each partition, the offset at which the search ends.
+
+    Returns:
+        Offset by partition. None if the broker did not return the batches.
+
+    Raises:
+        KafkaError: The request failed.
+    """
+    if not lowest:
+        return {}
+    with closing(await cluster.open(node)) as connection:
+        return {(at.topic, at.partition): await _run_start(connection, at, first) for at, first in lowest.items()}
+
+
+async def _run_start(connection: Connection, at: LogOffset, lowest: int) -> int | None:
+    step = 1  # A log cannot be read backwards, and most runs are short. So this is an exponential search.
+    while step and at.offset > lowest:
+        before = at._replace(offset=max(at.offset - step, lowest))
+        ids = await _marker_ids(connection, before, at.offset)
+        if not isinstance(ids, frozenset):
+            return None
+        at, step = (at, step // 2) if NO_MARKER in ids else (before, step * 2)
+    return at.offset
+
+
+async def _marker_ids(connection: Connection, at: LogOffset, end: int) -> frozenset[int] | int | None:
     found: set[int] = set()
-    connection = await cluster.open(node)
-    try:
-        while at.offset < end:
-            response = await fetch_one(connection, at, _FETCH_BYTES)
-            entry = next(iter(response.partitions), None)
-            if entry is None or response.error or entry.error:
-                return response.error or (entry.error if entry is not None else None)
-            try:
-                headers = [fetched.header for fetched in batch.split(entry.records)][: end - at.offset]
-            except batch.TornBatchError as error:
-                raise connection.violated(f"sent a damaged batch of {at.topic}-{at.partition} ({error})") from error
-            if not headers:
-                return None
-            for offset, header in enumerate(headers, at.offset):
-                if not header.attributes & CONTROL_BIT or not header.base_offset == header.last_offset == offset:
-                    return frozenset({*found, NO_MARKER})
-                found.add(header.producer_id)
-            at = at._replace(offset=at.offset + len(headers))
-    finally:
-        connection.close()
+    while at.offset < end:
+        response = await fetch_one(connection, at, _FETCH_BYTES)
+        entry = next(iter(response.partitions), None)
+        if entry is None or response.error or entry.error:
+            return response.error or (entry.error if entry is not None else None)
+        try:
+            headers = [fetched.header for fetched in batch.split(entry.records)][: end - at.offset]
+        except batch.TornBatchError as error:
+            raise connection.violated(f"sent a damaged batch of {at.topic}-{at.partition} ({error})") from error
+        if not headers:
+            return None
+        for offset, header in enumerate(headers, at.offset):
+            if not header.attributes & CONTROL_BIT or not header.base_offset == header.last_offset == offset:
+                return frozenset({*found, NO_MARKER})
+            found.add(header.producer_id)
+        at = at._replace(offset=at.offset + len(headers))
     return frozenset(found)
 
 

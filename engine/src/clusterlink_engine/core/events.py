@@ -67,6 +67,7 @@ class ProbeResult(NamedTuple):
             allow it.
         marker_ids: Producer ids of the markers from `Partition.markers_from` to `log_end`. They include
             NO_MARKER if an offset has anything else, or nothing. None if these offsets were not read.
+        run_start: First of the consecutive markers at the log end, but at least `Partition.run_from`. None if that is None.
     """
 
     log_end: int
@@ -77,6 +78,7 @@ class ProbeResult(NamedTuple):
     settled: bool
     refused_for_good: bool = False
     marker_ids: frozenset[int] | None = None
+    run_start: int | None = None
 
 
 class Fetched(NamedTuple):

@@ -68,13 +68,13 @@ def foreign_writer(name: str, first_end: int, last_end: int, own_end: int) -> Fa
     )
 
 
-def marker_displaced(log_end: int) -> FailureReason:
-    """Return the reason for a marker before the log end that has the offset of a record."""
+def marker_displaced(offset: int) -> FailureReason:
+    """Return the reason for a marker that has the offset of a record."""
     return FailureReason(
         MirrorError.FOREIGN_WRITE,
-        f"the mirror has a transaction marker at offset {log_end - 1}, where the source has a record. The marker was written "
+        f"the mirror has a transaction marker at offset {offset}, where the source has a record. The marker was written "
         "twice or too late.",
-        log_end - 1,
+        offset,
     )
 
 

@@ -20,6 +20,9 @@ from clusterlink_engine.model.states import MirrorError
 LAST_EPOCH = 2**15 - 1
 """Largest epoch of a producer, because the protocol uses a signed 16-bit number."""
 
+# Markers that the next owner compares with the source. A coordinator repeats a marker once for each failed attempt.
+_MAX_RUN = 10_000
+
 
 class Fill(NamedTuple):
     """Gap that is being filled, from `first` to `end` (exclusive), with markers of this epoch."""
@@ -242,6 +245,15 @@ class LogOwnership:
         if certain is None or certain.offset < self._gap_first or self._lacks_batches(producer):
             return None
         return max(self._gap_first, log_start) if self._written_end(certain) < log_end <= self._gap_end else None
+
+    def run_from(self, last: BatchHeader | None, log_start: int) -> int | None:
+        """Return the lowest offset that can have a repeated marker which an earlier owner did not notice, or None.
+
+        A batch behind it would have been displaced. So only the run of markers at the log end can have one.
+        """
+        if self.certain is not None or last is None or last.producer_id not in self.filling.other_ids:
+            return None
+        return max(last.base_offset - _MAX_RUN, log_start, self._start_offset)
 
     def is_ours(self, last: BatchHeader | None) -> bool:
         """Return whether this link wrote the last batch, according to the batch header."""

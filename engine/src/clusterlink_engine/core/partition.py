@@ -36,7 +36,7 @@ from collections.abc import Sequence
 
 from clusterlink_engine.core import failures
 from clusterlink_engine.core.batch_header import CONTROL_BIT, BatchHeader, FailureReason
-from clusterlink_engine.core.copy_plan import Filler, Gap, PlanStep, Recode, with_gaps_in_order
+from clusterlink_engine.core.copy_plan import Filler, Gap, PlanStep, with_gaps_in_order
 from clusterlink_engine.core.events import AppendError, Fetched, LogState, PartitionStep, Probe, ProbeResult, Producer
 from clusterlink_engine.core.gap_division import GapDivision
 from clusterlink_engine.core.gap_filling import MarkerFilling
@@ -123,7 +123,9 @@ class Partition:
         self._window = SendWindow()
         self._late = LateBatches(is_settled=settled)
         self._fill: Fill | None = None  # In flight.
-        self._undecoded_end = -1  # Log end whose last offset waits for `tail_decoded`.
+        self._compare_from = (
+            -1
+        )  # From here to `began_at`, an earlier owner has left markers that the source must confirm.
         # Newest timestamp in the last source batch before `log_end`, in milliseconds. -1 if unknown.
         self._newest_timestamp = -1
         self._ownership = LogOwnership(name, producer_id, start_offset)
@@ -151,7 +153,7 @@ class Partition:
     def fetch_offset(self) -> int:
         """Offset at which the next fetch starts.
 
-        It is never below `next_offset`, except when the last offset of the mirror has to be compared with
+        It is never below `next_offset`, except when the last markers of the mirror have to be compared with
         the source.
         """
         return self._source.offset
@@ -367,8 +369,6 @@ class Partition:
         steps = self._source.plan(
             batches, aborted, log_start=self.log_start, log_end=self.log_end, write_limit=self.write_limit
         )
-        if steps and isinstance(steps[0], Recode) and steps[0].first < self.log_end:
-            self._undecoded_end = self.log_end
         if steps and first < self._log_start.fillers[1]:
             self._log_start.keep_from(first)
         return [part for step in steps for part in (self.gaps.divide(step) if isinstance(step, Gap) else [step])]
@@ -395,17 +395,16 @@ class Partition:
         return PartitionStep(plan=[filler], lost=lost, must_store=self.unstored)
 
     def tail_decoded(self, first_record: int) -> PartitionStep | None:
-        """Compare the last offset of the mirror, which has a marker, with the source's batch at this offset.
+        """Compare the markers at the end of the mirror with a batch that the source has at their offsets.
 
         Call this only for a `Recode` that starts before `log_end`, and before any part of it is written.
 
         Args:
-            first_record: First offset in the batch that has a record.
+            first_record: First needed offset in the batch that has a record. At least `log_end` if there is none.
         """
         if self.log_state is not LogState.COPYING:
             return None
-        self._undecoded_end = -1
-        return self._fail_with_name(failures.marker_displaced(self.log_end)) if first_record < self.log_end else None
+        return self._fail_with_name(failures.marker_displaced(first_record)) if first_record < self.log_end else None
 
     def _settle_refusal(self) -> PartitionStep | None:
         """Fail the partition if a source batch cannot be mirrored and everything before it is acknowledged."""
@@ -595,6 +594,10 @@ class Partition:
         """Return the offset from which a probe has to read `marker_ids`, or None. See `LogOwnership`."""
         return self._ownership.markers_from(result.producer, result.log_start, result.log_end)
 
+    def run_from(self, result: ProbeResult) -> int | None:
+        """Return the offset down to which a probe has to search for `run_start`, or None. See `LogOwnership`."""
+        return self._ownership.run_from(result.last_batch, result.log_start)
+
     def probed(self, result: ProbeResult) -> PartitionStep | None:
         """Process the result of a probe. Continue at the log end if this link wrote everything before it."""
         if not self.may_probe:
@@ -616,9 +619,8 @@ class Partition:
             self.began_at = result.log_end
         last, is_first = result.last_batch, self._ownership.certain is None
         ends_in_marker = last is not None and bool(last.attributes & CONTROL_BIT)
-        # A comparison that has not happened yet is kept, because later probes do not read the last batch.
-        is_pending = self._source.compares_last or self._undecoded_end == self.log_end
-        compares_last = ends_in_marker if is_first else is_pending and result.log_end == self.log_end
+        if is_first:
+            self._compare_from = result.log_end - ends_in_marker if result.run_start is None else result.run_start
         if last is not None and not ends_in_marker and result.log_end > self.gaps.bulk_until:
             # Only source records have usable timestamps. Markers and fillers have different ones.
             self._newest_timestamp = last.max_timestamp
@@ -643,7 +645,8 @@ class Partition:
             self._source.move(self.log_end)
             return self._seed(self._first_offset, lost=0)
         else:
-            self._source.move(self.log_end, compares_last=compares_last)
+            # Only a write shows that the comparison has ended, because a batch can wait for the encoder.
+            self._source.move(self._compare_from if self.log_end == self.began_at else self.log_end)
         return self._trim_if_due()
 
     # Transitions.

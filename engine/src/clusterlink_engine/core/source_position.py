@@ -6,7 +6,7 @@ It turns fetched batches into plan steps, and checks that they continue the log 
 from collections.abc import Iterable, Sequence
 
 from clusterlink_engine.core.batch_header import BatchHeader, FailureReason, has_holes
-from clusterlink_engine.core.copy_plan import Gap, PlanStep, Recode, read
+from clusterlink_engine.core.copy_plan import Copy, Gap, PlanStep, Recode, read
 from clusterlink_engine.core.failures import marker_displaced
 from clusterlink_engine.core.memory import NO_EPOCH, Epochs, StoreRequest
 from clusterlink_engine.core.source_history import Dispute, SourceHistory
@@ -16,10 +16,10 @@ class SourcePosition:
     """Offset at which the next fetch starts, and what is known about the source's log before it.
 
     Attributes:
-        offset: Offset of the next fetch. -1 before the first probe.
+        offset: Offset of the next fetch. -1 before the first probe. It is below the mirror's log end while the last
+            markers of an earlier owner are compared: one that was written late or twice has the offset of a record.
         refusal: Reason why the records at `offset` cannot be mirrored. None if they can.
         newest_timestamp: Newest timestamp in the last batch before `offset`, in milliseconds. -1 if unknown.
-        compares_last: Whether the last offset of the mirror still has to be compared with the source. See `move`.
     """
 
     def __init__(self, epochs: Epochs, store_request: StoreRequest) -> None:
@@ -27,7 +27,6 @@ class SourcePosition:
         self.offset = -1
         self.refusal: FailureReason | None = None
         self.newest_timestamp = -1
-        self.compares_last = False
         self._history = SourceHistory(epochs)
         self._store_request = store_request
 
@@ -41,17 +40,10 @@ class SourcePosition:
         """Leader epochs of the fetched records."""
         return self._history.epochs
 
-    def move(self, offset: int, *, compares_last: bool = False) -> None:
-        """Fetch from another offset on, and end all comparisons.
-
-        Args:
-            offset: Log end of the mirror, or a planned one.
-            compares_last: Whether to fetch the offset before it, too. An earlier owner filled this offset
-                with a marker. If the marker was written late or twice, it has the offset of a record.
-        """
-        self.offset = offset - compares_last
+    def move(self, offset: int) -> None:
+        """Fetch from another offset on, and end the comparison of leader epochs."""
+        self.offset = offset
         self.refusal = self._history.dispute = None
-        self.compares_last = compares_last
 
     def skip(self, end: int) -> None:
         """Continue at the offset `end`, because the source has no records before it any more."""
@@ -68,9 +60,7 @@ class SourcePosition:
         if self._history.dispute is not None:
             self.offset = self._history.skip_below(log_start, self.offset)
             self._store_unless_disputed()
-        if self.compares_last and log_start > self.offset:
-            self.compares_last = False
-            self.offset = log_end
+        self.offset = max(self.offset, min(log_start, log_end))
 
     def diverged(self, epoch: int, end_offset: int) -> FailureReason | None:
         """Process a response that says that the source's log differs from the fetched records (KIP-595).
@@ -119,13 +109,12 @@ class SourcePosition:
                 self.newest_timestamp = batch.max_timestamp
                 break
         steps = reading.pieces
-        if self.compares_last and steps:
-            self.compares_last = False
-            rest = _behind_gap(steps[0], log_end)
-            if rest is None:
-                self.offset, self.refusal = log_end, marker_displaced(log_end)
+        if self.offset < log_end:
+            rest = _behind_markers(steps, log_end)
+            if isinstance(rest, FailureReason):
+                self.offset, self.refusal = log_end, rest
                 return []
-            steps[:1] = rest
+            steps = rest
         self.refusal = reading.refusal
         if not self._note_epochs(batches, reading.end, log_start, log_end):
             return []
@@ -159,10 +148,19 @@ class SourcePosition:
         return True
 
 
-def _behind_gap(step: PlanStep, log_end: int) -> list[PlanStep] | None:
-    """Return the part of a step after a log end. Return None if the offset before the log end has a record."""
-    if isinstance(step, Gap):
-        return [step._replace(first=log_end)] if step.end > log_end else []
-    if isinstance(step, Recode) and has_holes(step.batch):
-        return [step]  # Its holes are known only after decoding. See `Partition.tail_decoded`.
-    return None
+def _behind_markers(steps: Iterable[PlanStep], log_end: int) -> list[PlanStep] | FailureReason:
+    """Return what is left of steps if markers fill their offsets up to a log end, or a refusal if a record has one."""
+    left: list[PlanStep] = []
+    exact_below = log_end
+    for step in steps:
+        first = step.batch.base_offset if isinstance(step, Copy) else step.first
+        if first >= log_end:
+            left.append(step)
+        elif isinstance(step, Gap):
+            left += [step._replace(first=log_end)] if step.end > log_end else []
+        else:
+            exact_below = min(exact_below, first)
+            if not (isinstance(step, Recode) and has_holes(step.batch)):
+                return marker_displaced(first)._replace(exact_below=exact_below)
+            left.append(step)  # Its holes are known only after decoding. See `Partition.tail_decoded`.
+    return left

@@ -138,7 +138,7 @@ def _replace(cursor: Cursor, job: Job, encoded: Encoded) -> None:
         write.merging.expansion = max(encoded.expansion, 1.0)
     if job.first < core.log_end:
         write.queue.replace(job.end, [], core.write_limit)
-        cursor.tail_decoded(job.first if encoded.batches else job.end)
+        cursor.tail_decoded(encoded.batches[0][0].header.base_offset if encoded.batches else core.log_end)
         return
     assert source.part is not None  # noqa: S101 - each fetched batch has one
     part = source.part.retain_copies([batch.header.size for batch, _ in encoded.batches])

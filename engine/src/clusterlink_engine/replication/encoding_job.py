@@ -50,7 +50,7 @@ def job_at(index: int, queue: WriteQueue, core: Partition, merging: Merging, now
     assert isinstance(waiting, Waiting)  # noqa: S101 - the index is that of `next_to_encode`
     job, limit = Job(waiting, merging, now), merging.max_bytes(now)
     if job.first < core.log_end:
-        job.end = core.log_end  # The mirror ends in a marker, and the source must have no record there.
+        job.end = min(job.end, core.log_end)  # The mirror ends in markers, and the source must have no record there.
         return job
     if not limit or not _may_join(waiting, core, job.max_bytes):
         return job

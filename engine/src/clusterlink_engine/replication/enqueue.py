@@ -54,7 +54,7 @@ def _add_unencoded(queue: WriteQueue, item: Recode, waiting: Waiting, part: Part
     """
     end, is_divisible = item.end, has_holes(item.batch)
     if core.write_limit is not None and core.must_wait(end):
-        end = max(core.write_limit, core.log_end, item.first) if is_divisible else item.first
+        end = max(core.write_limit, min(core.log_end, end), item.first) if is_divisible else item.first
     if end > item.first:
         part.retain(item.batch.size)
         waiting.first, waiting.end = item.first, end

@@ -12,8 +12,9 @@ from time import monotonic
 
 from clusterlink_engine.admin import destruction, own_producer, partitions, single_batches
 from clusterlink_engine.admin.brokers import topic_settings
-from clusterlink_engine.admin.markers import marker_ids
+from clusterlink_engine.admin.markers import marker_ids, run_starts
 from clusterlink_engine.aio import wait_for
+from clusterlink_engine.core.batch_header import BatchHeader
 from clusterlink_engine.core.events import LogState, ProbeResult, Producer
 from clusterlink_engine.errors import BrokerRefusedError, KafkaError
 from clusterlink_engine.model.topic_settings import allows
@@ -224,11 +225,18 @@ class Prober:
     async def _read(self, readings: Collection[tuple[Cursor, ProbeResult]]) -> None:
         """Pass the results to the core. Read batches first if only they show who wrote the log end."""
         wanted = [
-            single_batches.LogOffset(cursor.topic, cursor.topic_id, cursor.index, result.log_end - 1)
+            _at(cursor, result.log_end - 1)
             for cursor, result in readings
             if result.log_end > result.log_start and cursor.core.needs_last_batch(result.producer, result.log_end)
         ]
         batches = await single_batches.batches_at(self._cluster, self.node, wanted)
+        lowest = {
+            _at(cursor, result.log_end - 1): first
+            for cursor, result in readings
+            if isinstance(last := batches.get(cursor.key), BatchHeader)
+            and (first := cursor.core.run_from(result._replace(last_batch=last))) is not None
+        }
+        runs = await run_starts(self._cluster, self.node, lowest)
         markers = {cursor: await self._marker_ids(cursor, result) for cursor, result in readings}
         for_good = await self._refused_for_good(
             [cursor for cursor, _ in readings if cursor.core.batch_refusal is not None]
@@ -241,15 +249,17 @@ class Prober:
                 self._retry_later(cursor, last, "Fetch")
             elif isinstance(ids, int):
                 self._retry_later(cursor, ids, "Fetch")
+            elif cursor.key in runs and runs[cursor.key] is None:
+                cursor.unreadable(f"Fetch for {cursor.core.name} does not return its last markers.")
             else:
-                cursor.probed(result._replace(last_batch=last, refused_for_good=cursor in for_good, marker_ids=ids))
+                read = result._replace(last_batch=last, marker_ids=ids, run_start=runs.get(cursor.key))
+                cursor.probed(read._replace(refused_for_good=cursor in for_good))
 
     async def _marker_ids(self, cursor: Cursor, result: ProbeResult) -> frozenset[int] | int | None:
         first = cursor.core.markers_from(result)
         if first is None:
             return None
-        at = single_batches.LogOffset(cursor.topic, cursor.topic_id, cursor.index, first)
-        return await marker_ids(self._cluster, self.node, at, result.log_end)
+        return await marker_ids(self._cluster, self.node, _at(cursor, first), result.log_end)
 
     async def _refused_for_good(self, cursors: Collection[Cursor]) -> set[Cursor]:
         """Return the cursors whose last batch was refused although the leader's settings have allowed it for some time."""
@@ -337,6 +347,10 @@ class Prober:
         if moved:
             self._on_moved()
         cursor.unreadable(f"{request} for {cursor.core.name} ends with {name_of(code)}.")
+
+
+def _at(cursor: Cursor, offset: int) -> single_batches.LogOffset:
+    return single_batches.LogOffset(cursor.topic, cursor.topic_id, cursor.index, offset)
 
 
 def _reason_to_trim(cursor: Cursor) -> destruction.Reason:
