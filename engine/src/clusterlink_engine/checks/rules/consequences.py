@@ -40,6 +40,18 @@ def cutover_is_harmless(facts: CutoverRequest) -> Iterator[Finding]:
         yield Finding("PRODUCERS_REJECTED", Severity.ERROR, text)
 
 
+@rule(CutoverRequest, "DIRECTIONS_DIFFER")
+def reverse_has_one_direction(facts: CutoverRequest) -> Iterator[Finding]:
+    """Check that a reverse sends the producers of all its topics to the same cluster."""
+    inbound = [mirror.name for mirror in facts.mirrors if not _is_remote(mirror)]
+    if facts.action not in _STOPS and 0 < len(inbound) < len(facts.mirrors):
+        text = (
+            f"The mirror topics have different directions, and each is swapped: {some_of(inbound)} will be LOCAL_TO_REMOTE, "
+            "and the others REMOTE_TO_LOCAL. To give all of them the same direction, name it (--direction)."
+        )
+        yield Finding("DIRECTIONS_DIFFER", Severity.WARNING, text)
+
+
 @rule(RoutedFailover, "ROUTE_FAILS_OVER", "ROUTE_STOPS_WRITES")
 def routes_are_untouched(facts: RoutedFailover) -> Iterator[Finding]:
     """Check that a failover has no topic to which a route leads."""

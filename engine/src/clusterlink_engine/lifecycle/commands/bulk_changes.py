@@ -16,7 +16,6 @@ from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop, StopComm
 from clusterlink_engine.lifecycle.status.former_sources import FormerSources
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop, StopOptions, TopicDisposal
-from clusterlink_engine.printable import some_of
 from clusterlink_engine.state.store import StateStore
 
 log = logging.getLogger(__name__)
@@ -161,10 +160,7 @@ class BulkChanges:
             if change.names or not change.link:
                 raise InvalidArgumentError("`all` needs `link`, and does not allow `names`.", field="all")
             self.state.link(change.link, "link")
-            mirrors = [mirror for mirror in self.mirror_topics.list(change.link) if _applies(change.action, mirror)]
-            if change.action in _REVERSALS and change.direction is None:
-                _require_one_direction(mirrors)
-            return [mirror.name for mirror in mirrors]
+            return [mirror.name for mirror in self.mirror_topics.list(change.link) if _applies(change.action, mirror)]
         if not change.names:
             raise InvalidArgumentError("`names` is empty; name mirror topics, or set `link` and `all`.", field="names")
         return list(dict.fromkeys(change.names))
@@ -225,22 +221,6 @@ def _portions(change: Change, names: Sequence[str]) -> Iterator[Sequence[str]]:
     if change.action in _IN_ONE_TRANSACTION:
         size = _AT_ONCE if change.validate_only and not change.is_together else max(len(names), 1)
     return (names[start : start + size] for start in range(0, len(names), size))
-
-
-def _require_one_direction(mirrors: Sequence[MirrorTopic]) -> None:
-    """Raise InvalidArgumentError if a reverse would send the producers of some topics to each cluster."""
-    # In the last phase of a reverse, the direction has changed already.
-    inbound = [
-        mirror.name
-        for mirror in mirrors
-        if (mirror.direction is Direction.REMOTE_TO_LOCAL) != (mirror.phase is Phase.REVERSING)
-    ]
-    if 0 < len(inbound) < len(mirrors):
-        raise InvalidArgumentError(
-            f"The mirror topics have different directions: {some_of(inbound)} would become LOCAL_TO_REMOTE, and the others "
-            "REMOTE_TO_LOCAL. Name the direction that all of them should have (--direction).",
-            field="direction",
-        )
 
 
 def _applies(action: Action, mirror: MirrorTopic) -> bool:
