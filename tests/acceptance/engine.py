@@ -61,7 +61,7 @@ class RealEngine:
             assert {states.get(name) for name in names or states} == {v1.MIRROR_TOPIC_STATE_ACTIVE}, states
             return True
 
-        wait_until(are_active, 60, "the mirror topics to be ACTIVE")
+        wait_until(are_active, "the mirror topics to be ACTIVE")
 
     def fail_mirror_topic(self, name: str) -> None:
         """Write a record into a mirror topic, and wait until the engine has noticed."""
@@ -73,14 +73,14 @@ class RealEngine:
             topic = client.get_mirror_topic(name)
             return topic is not None and topic.error == "FOREIGN_WRITE"
 
-        wait_until(failed, 30, f"{name} to fail")
+        wait_until(failed, f"{name} to fail")
 
     def clean_up(self) -> None:
         """Delete what the test has created, on the engine and on both clusters."""
         client = EngineClient(self.endpoint)
         for link in client.list_links():
             for name in [topic.name for topic in client.list_mirror_topics(link.name)]:
-                state = wait_until(lambda name=name: _settled_state(client, name), 30, f"{name} to be settled")  # type: ignore[misc]
+                state = wait_until(lambda name=name: _settled_state(client, name), f"{name} to be settled")  # type: ignore[misc]
                 # The topic of a STOPPED one is deleted below.
                 is_stopped = state == v1.MIRROR_TOPIC_STATE_STOPPED
                 disposal = v1.TOPIC_DISPOSAL_KEEP_TOPIC if is_stopped else v1.TOPIC_DISPOSAL_DELETE_TOPIC

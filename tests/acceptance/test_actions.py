@@ -54,7 +54,7 @@ def _mirror(engine: RealEngine) -> None:
     )
     for name in _TOPICS:
         client.create_mirror_topic(v1.MirrorTopic(link="home", source_topic=name), token="", seconds=60)
-    wait_until(lambda: states(client) == {"ACTIVE"}, 60, "the mirror topics to be ACTIVE")
+    wait_until(lambda: states(client) == {"ACTIVE"}, "the mirror topics to be ACTIVE")
 
 
 def states(client: EngineClient) -> set[str]:
@@ -191,7 +191,7 @@ def test_interrupt(terraform: Terraform, client: EngineClient, engine: RealEngin
     terraform.write(action("reverse", direction="LOCAL_TO_REMOTE", timeout="5m"))
     with open_transaction(engine.remote_bootstrap, "orders"):
         process = terraform.start("apply", "-json", "-auto-approve", "-invoke=action.clusterlink_reverse.it")
-        wait_until(lambda: "PENDING_SYNCHRONIZE" in states(client), 60, "the reverse to wait")
+        wait_until(lambda: "PENDING_SYNCHRONIZE" in states(client), "the reverse to wait")
         process.send_signal(signal.SIGINT)
         result = terraform.finish(process)
         assert result.code == 1
@@ -246,7 +246,7 @@ def test_each_action_in_the_middle(
     if kind == "truncate_and_restore":
         for name in _TOPICS:
             client.stop_mirror_topic(name, "home", v1.MIRROR_TOPIC_STOP_FAILOVER, seconds=60)
-        wait_until(lambda: states(client) == {"STOPPED"}, 60, "the failover")
+        wait_until(lambda: states(client) == {"STOPPED"}, "the failover")
     stopped, ended = threading.Event(), threading.Event()
     stop = EngineClient.stop
 

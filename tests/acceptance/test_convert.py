@@ -78,16 +78,16 @@ def test_the_result_replaces_a_running_mirror_maker(
         return {name.removeprefix(beginning) for name in names if name.startswith(f"{beginning}mm")}
 
     def assert_mirrored(beginning: str) -> None:
-        wait_until(lambda: local(beginning) == set(copied), 60, "the mirror topics")
+        wait_until(lambda: local(beginning) == set(copied), "the mirror topics")
         for name in copied:
             assert_becomes_equal(source_cluster, destination_cluster, name, beginning + name)
         wait_until(
-            lambda: groups.committed(destination, "mm-billing", f"{beginning}mm.orders", 1) == {0: 42}, 60, "the offset"
+            lambda: groups.committed(destination, "mm-billing", f"{beginning}mm.orders", 1) == {0: 42}, "the offset"
         )
 
     with mirror_maker(settings)(Endpoints(source, destination), [r"mm\..*", "mm-pay-(eu|us)"], directory):
-        wait_until(lambda: local(prefix) == set(copied), 120, "MirrorMaker 2 to create its copies")
-        wait_until(lambda: topics.log_ends(destination, f"{prefix}mm.orders") == {0: 90}, 60, "its records")
+        wait_until(lambda: local(prefix) == set(copied), "MirrorMaker 2 to create its copies")
+        wait_until(lambda: topics.log_ends(destination, f"{prefix}mm.orders") == {0: 90}, "its records")
         assert commands.run("convert", str(directory / "mirror-maker.properties")) == 0
         printed = capsys.readouterr().out.replace(
             '"clusterlink" {}', f'"clusterlink" {{ endpoint = "{engine.endpoint}" }}'
@@ -98,7 +98,7 @@ def test_the_result_replaces_a_running_mirror_maker(
         _write(terraform, printed)
         terraform.apply()
         terraform.expect_no_changes()
-        wait_until(lambda: "TOPIC_EXISTS_ERROR" in str(client.list_links()), 60, "the link to report the copies")
+        wait_until(lambda: "TOPIC_EXISTS_ERROR" in str(client.list_links()), "the link to report the copies")
         assert topics.log_ends(destination, f"{prefix}mm.orders") == {0: 90}
 
         # With another prefix, both run side by side.

@@ -54,7 +54,7 @@ def _fill(engine: RealEngine, topic: str) -> None:
 
 
 def _wait_for_records(engine: RealEngine, topic: str) -> None:
-    wait_until(lambda: topics.log_ends(engine.local_bootstrap, topic) == {0: RECORDS}, 60, f"the records of {topic}")
+    wait_until(lambda: topics.log_ends(engine.local_bootstrap, topic) == {0: RECORDS}, f"the records of {topic}")
     engine.wait_until_active(topic)
 
 
@@ -104,7 +104,7 @@ def test_several_resources_are_promoted_while_a_group_works_off_a_backlog(
         _wait_for_records(engine, inbox)
         terraform.write(config("PROMOTED", is_blocked=True))
         running = terraform.start("apply", "-json", "-auto-approve")
-        wait_until(lambda: all(one.stop for one in client.list_mirror_topics("old", outputs)), 60, "the promotes")
+        wait_until(lambda: all(one.stop for one in client.list_mirror_topics("old", outputs)), "the promotes")
         for offset in range(20, RECORDS, 20):
             time.sleep(0.4)  # The speed of the application.
             assert v1.MIRROR_TOPIC_STATE_STOPPED not in {one.state for one in client.list_mirror_topics("old")}
@@ -123,7 +123,7 @@ def test_several_resources_are_promoted_while_a_group_works_off_a_backlog(
     terraform.write(config("PROMOTED", is_blocked=False))
     assert "Producers will be unblocked" in warnings(terraform.apply())
     terraform.expect_no_changes()
-    wait_until(lambda: _accepts(engine, inbox), 30, "the source to accept records")
+    wait_until(lambda: _accepts(engine, inbox), "the source to accept records")
 
 
 @pytest.mark.slow
@@ -160,7 +160,7 @@ def test_a_link_becomes_bidirectional_after_a_failover(
         terraform.write(link(engine, topic_name) + mirror("o", topic_name))
         terraform.apply()
         _wait_for_records(engine, topic_name)
-        wait_until(lambda: client.list_consumer_groups("old", "").groups, 60, "the offsets to be copied")
+        wait_until(lambda: client.list_consumer_groups("old", "").groups, "the offsets to be copied")
         stopped = mirror("o", topic_name, 'status = "FAILED_OVER"')
         terraform.write(
             link(engine, topic_name) + stopped + 'data "clusterlink_consumer_groups" "all" {\n  link = "old"\n}\n'
@@ -191,7 +191,7 @@ def test_a_link_is_destroyed_by_detaching_its_automatic_mirror_topics(
     terraform.write(link(engine, topic_name, automatic))
     terraform.apply()
     wait_until(
-        lambda: {one.state for one in client.list_mirror_topics()} == {v1.MIRROR_TOPIC_STATE_ACTIVE}, 60, "the topic"
+        lambda: {one.state for one in client.list_mirror_topics()} == {v1.MIRROR_TOPIC_STATE_ACTIVE}, "the topic"
     )
     _wait_for_records(engine, topic_name)
     refused = terraform.apply("-destroy", check=False)

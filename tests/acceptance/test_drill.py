@@ -79,12 +79,8 @@ def test_failover_restore_and_return(
         for topic in TOPICS:
             engine.wait_until_caught_up(topic, primary)
             assert_becomes_equal(primary, dr, topic, raw=False)
-        wait_until(
-            is_in_step,
-            60,
-            "the group's offsets to come over",
-        )
-        wait_until(lambda: _acls(primary) <= _acls(dr), 60, "the ACL to come over")
+        wait_until(is_in_step, "the group's offsets to come over")
+        wait_until(lambda: _acls(primary) <= _acls(dr), "the ACL to come over")
         assert terraform.plan(*given).code == 0
 
         # The disaster.
@@ -107,7 +103,7 @@ def test_failover_restore_and_return(
             topic: sum(topics.log_ends(primary.bootstrap_servers, topic).values()) - sum(ends.values())
             for topic, ends in common.items()
         }
-        wait_until(lambda: engine.run("link", "list").stdout.count("ACTIVE") == 1, 60, "the primary to be seen")
+        wait_until(lambda: engine.run("link", "list").stdout.count("ACTIVE") == 1, "the primary to be seen")
         assert terraform.plan(*lost).code == 0
         for topic in TOPICS:
             asked = engine.run("mirror", "truncate-and-restore", topic, "--dry-run").stdout
@@ -115,11 +111,7 @@ def test_failover_restore_and_return(
             engine.run("mirror", "truncate-and-restore", topic, "--yes")
             assert_becomes_equal(dr, primary, topic, raw=False)
         engine.verify("primary", "--at-rest")
-        wait_until(
-            is_in_step,
-            60,
-            "the group's offsets to come back",
-        )
+        wait_until(is_in_step, "the group's offsets to come back")
         for topic in TOPICS:
             terraform.plan(*lost).error("Mirror topic was reversed", f"primary/{topic} ", 'status = "ACTIVE"')
         assert set(terraform.apply(*given).actions.values()) == {"update"}, "it takes note, and changes nothing"
@@ -134,11 +126,7 @@ def test_failover_restore_and_return(
             assert_becomes_equal(primary, dr, topic, raw=False, own_until=own[topic])
         billing.read(primary.bootstrap_servers)
         assert sorted(billing.seen) == reading.visible(primary.bootstrap_servers, "orders"), "a record twice, or none"
-        wait_until(
-            is_in_step,
-            60,
-            "the group's offsets to come over again",
-        )
+        wait_until(is_in_step, "the group's offsets to come over again")
         assert terraform.plan(*given).code == 0
         engine.verify("primary", "--at-rest")
         terraform.run("destroy", "-json", "-auto-approve", "-input=false", *given)

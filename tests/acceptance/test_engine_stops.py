@@ -63,7 +63,7 @@ def test_apply_completes_a_link_although_the_engine_restarts(
     own_terraform.write(link)
     own_engine.crash_at(point)
     process = own_terraform.start(*APPLY)
-    own_engine.wait(60)
+    own_engine.wait()
     own_engine.start()
     result = own_terraform.finish(process)
     assert result.code == 0, result.output
@@ -88,7 +88,7 @@ def test_apply_completes_a_mirror_topic_although_the_engine_restarts(
     own_engine.crash_at(point)
     own_terraform.write(link + mirrors(topic_name))
     process = own_terraform.start(*APPLY)
-    own_engine.wait(60)
+    own_engine.wait()
     own_engine.start()
     result = own_terraform.finish(process)
     assert result.code == 0, result.output
@@ -118,9 +118,9 @@ def test_next_apply_replaces_a_mirror_topic_that_was_created_after_a_timeout(
     result = own_terraform.apply(check=False)
     assert result.code == 1
     assert result.error("Cannot reach the engine", own_engine.endpoint)
-    own_engine.wait(10)
+    own_engine.wait()
     own_engine.start()
-    wait_until(lambda: own_engine.state(topic_name) == "ACTIVE", 30, "the engine to finish")
+    wait_until(lambda: own_engine.state(topic_name) == "ACTIVE", "the engine to finish")
     address = f'clusterlink_mirror_topic.x["{topic_name}"]'
     assert own_terraform.state[address]["tainted"]
     own_terraform.apply()
@@ -143,7 +143,7 @@ def test_restarting_the_engine_during_apply_loses_nothing(
     own_terraform.write(link + mirrors(*names))
     client = EngineClient(own_engine.endpoint)
     process = own_terraform.start(*APPLY, "-parallelism=1")
-    wait_until(lambda: list(client.list_mirror_topics()), 60, "the first mirror topic")
+    wait_until(lambda: list(client.list_mirror_topics()), "the first mirror topic")
     own_engine.stop()
     own_engine.start()
     result = own_terraform.finish(process)

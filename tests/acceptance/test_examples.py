@@ -139,9 +139,9 @@ def test_disaster_recovery_includes_automatic_mirror_topics(terraform: Terraform
     )
     terraform.apply(*given)
     engine.create_source_topic(f"{prefix}later", is_empty=True)
-    wait_until(lambda: topics.exists(engine.local_bootstrap, f"{prefix}later"), 60, "the later topic to be mirrored")
+    wait_until(lambda: topics.exists(engine.local_bootstrap, f"{prefix}later"), "the later topic to be mirrored")
     names = (f"{prefix}later", f"{prefix}orders")
-    wait_until(lambda: _are_active(engine, *names), 60, "both topics to be ACTIVE")
+    wait_until(lambda: _are_active(engine, *names), "both topics to be ACTIVE")
     terraform.apply(*given)
     assert _outputs(terraform)["topics"] == dict.fromkeys(names, "ACTIVE")
     assert terraform.plan(*given).code == 0
@@ -230,7 +230,7 @@ def test_drift_of_an_automatic_mirror_topic_is_found(
         topic = client.get_mirror_topic("shop.returns")
         return topic is not None and topic.state == v1.MIRROR_TOPIC_STATE_ACTIVE
 
-    wait_until(is_active, 60, "the automatic mirror topic")
+    wait_until(is_active, "the automatic mirror topic")
     untouched = check()
     assert untouched.returncode == 0, untouched.stdout + untouched.stderr
     assert "Warning" not in untouched.stdout
@@ -308,13 +308,13 @@ def test_hundreds_of_mirror_topics_are_found_and_imported_as_they_are(
         link.auto_create_mirror_topics.CopyFrom(everything)
         client.create_link(link, token="", seconds=60)
     mirrored = [f"{prefix}.{name}" for prefix in "abc" for name in names]
-    wait_until(lambda: _are_active(engine, *mirrored), 600, "300 topics to be mirrored")
+    wait_until(lambda: _are_active(engine, *mirrored), "300 topics to be mirrored", deadline=600)
     for name in ("a.bulk-000", "b.bulk-001"):
         client.set_mirror_topic_paused(name, f"link-{name[0]}", True, seconds=60)
     for name, stop in (("a.bulk-002", v1.MIRROR_TOPIC_STOP_PROMOTE), ("c.bulk-003", v1.MIRROR_TOPIC_STOP_FAILOVER)):
         client.stop_mirror_topic(name, f"link-{name[0]}", stop, seconds=60)
         engine.source_topics.append(name)  # so that its topic is deleted after the test
-        wait_until(lambda name=name: _has_stopped(client, name), 60, f"{name} to be STOPPED")  # type: ignore[misc]
+        wait_until(lambda name=name: _has_stopped(client, name), f"{name} to be STOPPED")  # type: ignore[misc]
     engine.fail_mirror_topic("b.bulk-004")
 
     _use(terraform, "bulk-import")
@@ -334,7 +334,7 @@ def test_hundreds_of_mirror_topics_are_found_and_imported_as_they_are(
     # Later, only what is new is found.
     topics.create(source.bootstrap_servers, "bulk-later", is_empty=True)
     later = [f"{prefix}.bulk-later" for prefix in "abc"]
-    wait_until(lambda: _are_active(engine, *later), 120, "the later topic to be mirrored")
+    wait_until(lambda: _are_active(engine, *later), "the later topic to be mirrored")
     (terraform.directory / "managed.json").write_text(terraform.run("state", "pull").output)
     found = terraform.run("query", *given, "-json")
     shown = [event["list_resource_found"] for event in found.events if event["type"] == "list_resource_found"]
@@ -387,9 +387,9 @@ def test_read_replica_mirrors_new_topics(terraform: Terraform, engine: RealEngin
         }
     )
     terraform.apply(*given)
-    wait_until(lambda: _are_active(engine, f"{prefix}orders"), 60, "the topic to be mirrored")
+    wait_until(lambda: _are_active(engine, f"{prefix}orders"), "the topic to be mirrored")
     engine.create_source_topic(f"{prefix}later", is_empty=True)
-    wait_until(lambda: _are_active(engine, f"{prefix}later"), 60, "the later topic to be mirrored")
+    wait_until(lambda: _are_active(engine, f"{prefix}later"), "the later topic to be mirrored")
     terraform.apply(*given)
     assert _outputs(terraform)["topics"] == [f"{prefix}later", f"{prefix}orders"]
     assert terraform.plan(*given).code == 0
@@ -422,7 +422,7 @@ def test_operations_with_the_commands_of_the_readme(
         assert names == (f"MIRROR_TOPIC_STATE_{state}", f"MIRROR_DIRECTION_{direction}")
 
     after: dict[str, Callable[[], object]] = {
-        "check_link": lambda: wait_until(lambda: _are_active(engine, topic), 60, "the topic to be mirrored"),
+        "check_link": lambda: wait_until(lambda: _are_active(engine, topic), "the topic to be mirrored"),
         "verify.home": lambda: expect("ACTIVE", "REMOTE_TO_LOCAL"),
         "reverse.to_local": lambda: expect("ACTIVE", "LOCAL_TO_REMOTE"),
         "reverse.to_remote": lambda: expect("ACTIVE", "REMOTE_TO_LOCAL"),
@@ -515,7 +515,5 @@ def _are_active(engine: RealEngine, *names: str) -> bool:
 
 def _wait_until_caught_up(local: str, ends: Mapping[str, Mapping[int, int]]) -> None:
     wait_until(
-        lambda: all(topics.log_ends(local, name) == found for name, found in ends.items()),
-        30,
-        "the topics to be mirrored",
+        lambda: all(topics.log_ends(local, name) == found for name, found in ends.items()), "the topics to be mirrored"
     )

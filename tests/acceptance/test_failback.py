@@ -46,7 +46,7 @@ def reversed_topic(terraform: Terraform, engine: RealEngine, client: EngineClien
         assert topic is not None
         return (topic.direction, topic.state) == (v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE, v1.MIRROR_TOPIC_STATE_ACTIVE)
 
-    wait_until(is_reversed, 60, "the mirror topic to be reversed")
+    wait_until(is_reversed, "the mirror topic to be reversed")
     return terraform
 
 

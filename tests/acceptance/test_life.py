@@ -353,7 +353,7 @@ def test_automatic_mirror_topics_are_listed_and_imported(
   }
 """
     terraform.step(link(engine, automatic), {LINK: "create"})
-    wait_until(lambda: client.get_mirror_topic("auto-orders"), 60, "the link to make the mirror topic")
+    wait_until(lambda: client.get_mirror_topic("auto-orders"), "the link to make the mirror topic")
     imported = """
 data "clusterlink_mirror_topics" "all" {}
 locals {
@@ -383,7 +383,7 @@ def test_a_source_topic_may_appear_during_apply(terraform: Terraform, engine: Re
     assert blamed(unchecked) == "link         = clusterlink_link.primary.name"
     arguments = ("apply", "-json", "-auto-approve", "-input=false")
     process = terraform.start(*arguments)
-    wait_until(lambda: client.get_link("from-primary") is not None, 60, "the link")
+    wait_until(lambda: client.get_link("from-primary") is not None, "the link")
     engine.create_source_topic("orders", is_empty=True)
     assert terraform.finish(process, arguments).code == 0
     terraform.expect_no_changes()

@@ -81,14 +81,14 @@ def test_the_command_of_the_message_moves_the_replicas(
         assert _command(terraform.apply(check=False).error("is 1, and 3 is wanted")) == command
         assert terraform.state[ORDERS]["replication_factor"] == 1
         run(command)
-        wait_until(lambda: _replicas(local) == [3, 3, 3], 60, "three replicas")
+        wait_until(lambda: _replicas(local) == [3, 3, 3], "three replicas")
         terraform.apply()
         terraform.expect_no_changes()
 
         # The engine does not watch a paused mirror topic, but apply looks at the topic itself.
         terraform.write(_config(source_cluster, 2, 'status = "PAUSED"'))
         run(_command(terraform.apply(check=False).error("is 3, and 2 is wanted")))
-        wait_until(lambda: _replicas(local) == [2, 2, 2], 60, "two replicas")
+        wait_until(lambda: _replicas(local) == [2, 2, 2], "two replicas")
         terraform.apply()
         terraform.expect_no_changes()
 
@@ -135,7 +135,7 @@ def test_replicas_that_are_being_moved_are_no_drift(
         # One byte per second, so that it does not end.
         tool += ["--reassignment-json-file", str(plan), "--execute", "--throttle", "1"]
         subprocess.run(tool, check=True, capture_output=True, timeout=120)
-        wait_until(lambda: _replicas(local) == [2], 60, "the move to begin")
+        wait_until(lambda: _replicas(local) == [2], "the move to begin")
         topic = EngineClient(engine.endpoint).get_mirror_topic("orders")
         assert topic is not None
         EngineClient(engine.endpoint).update_mirror_topic(topic, ["replication_factor"], seconds=30)

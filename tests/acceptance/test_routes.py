@@ -25,7 +25,7 @@ APPS = "clusterlink_route.apps"
 class _Gateway(GatewayProcess):
     def leave(self):
         self._process.terminate()
-        wait_until(lambda: not self.running, 60, "the gateway to leave")
+        wait_until(lambda: not self.running, "the gateway to leave")
 
 
 @pytest.fixture
@@ -162,9 +162,7 @@ def test_the_example_with_its_link_and_mirror_topics(unlinked, tmp_path, residen
     producer = Producer({"bootstrap.servers": drill.bootstrap})
     producer.produce(topic, b"before")
     assert not producer.flush(30)
-    wait_until(
-        lambda: "no idempotence" in drill.engine.run("route", "clients", ROUTE).stdout, 30, "the gateway's report"
-    )
+    wait_until(lambda: "no idempotence" in drill.engine.run("route", "clients", ROUTE).stdout, "the gateway's report")
     set_values(active="LOCAL")
     refused = terraform.apply(check=False)
     assert "Switchover has risks" in _titles(refused)

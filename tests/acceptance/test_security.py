@@ -304,5 +304,5 @@ def test_a_proxy_with_a_login_is_added_and_removed(terraform: Terraform, secured
 
 def _wait_until_caught_up(secured: KafkaCluster, engine: RealEngine, name: str) -> None:
     ends = topics.log_ends(secured.bootstrap_servers, name)
-    wait_until(lambda: topics.log_ends(engine.local_bootstrap, name) == ends, 60, f"{name} to be mirrored")
+    wait_until(lambda: topics.log_ends(engine.local_bootstrap, name) == ends, f"{name} to be mirrored")
     engine.wait_until_active(name)

@@ -41,7 +41,7 @@ def has_everything(engine: RealEngine) -> Callable[[str], None]:
         def is_equal() -> bool:
             return topics.log_ends(engine.local_bootstrap, name) == topics.log_ends(engine.remote_bootstrap, name)
 
-        wait_until(is_equal, 30, f"{name} to be mirrored")
+        wait_until(is_equal, f"{name} to be mirrored")
 
     return wait
 
@@ -109,7 +109,7 @@ def test_rebuild_mirrors_the_current_source(
     topics.delete(engine.remote_bootstrap, "orders")
     topics.create(engine.remote_bootstrap, "orders", 2)
     produce.write(engine.remote_bootstrap, "orders", produce.varied(20, partitions=2))
-    wait_until(lambda: (found := client.get_mirror_topic("orders")) and found.error, 30, "the mirror topic to fail")
+    wait_until(lambda: (found := client.get_mirror_topic("orders")) and found.error, "the mirror topic to fail")
     applied.write(link(engine, SOON) + mirror(REBUILD))
     assert applied.apply(check=False).error("has failed", "only copy")["address"] == ORDERS
     applied.step(link(engine, SOON) + mirror('on_failed = "REBUILD_EVEN_IF_ONLY_COPY"'), {ORDERS: "update"})
@@ -162,7 +162,6 @@ def test_mirror_topic_without_a_source_can_only_be_failed_over(
         lambda: (
             (found := client.get_mirror_topic("orders")) and found.state == v1.MIRROR_TOPIC_STATE_SOURCE_UNAVAILABLE
         ),
-        60,
         "the source to be missed",
     )
     terraform.expect_no_changes()
@@ -196,7 +195,7 @@ def test_the_topic_of_a_stopped_mirror_is_deleted_only_with_data(applied: Terraf
     planned = applied.plan("-destroy")
     assert [item["summary"] for item in planned.diagnostics("warning")] == ["Topic will be deleted with its data"]
     applied.destroy()
-    wait_until(lambda: not topics.exists(engine.local_bootstrap, "orders"), 30, "the topic to be deleted")
+    wait_until(lambda: not topics.exists(engine.local_bootstrap, "orders"), "the topic to be deleted")
 
 
 @pytest.mark.parametrize("on_destroy", ["KEEP_TOPIC", "DELETE_TOPIC", "DELETE_TOPIC_WITH_DATA"])
@@ -205,7 +204,7 @@ def test_on_destroy_of_a_live_mirror_topic(applied: Terraform, engine: RealEngin
         applied.step(link(engine, SOON) + mirror(f'on_destroy = "{on_destroy}"'), {ORDERS: "update"})
     applied.destroy()
     is_kept = on_destroy == "KEEP_TOPIC"
-    wait_until(lambda: topics.exists(engine.local_bootstrap, "orders") == is_kept, 30, "the topic to be as wanted")
+    wait_until(lambda: topics.exists(engine.local_bootstrap, "orders") == is_kept, "the topic to be as wanted")
 
 
 def test_destroying_a_link_fails_over_the_remaining_mirror_topics(
@@ -228,7 +227,7 @@ def test_destroying_a_link_fails_over_the_remaining_mirror_topics(
 """
     terraform.step(link(engine, automatic) + mirror(), {LINK: "create", ORDERS: "create"})
     for name in ("auto-a", "auto-b"):
-        wait_until(lambda name=name: client.get_mirror_topic(name), 60, f"{name} to be made")  # type: ignore[misc]
+        wait_until(lambda name=name: client.get_mirror_topic(name), f"{name} to be made")  # type: ignore[misc]
         has_everything(name)
     engine.wait_until_active()
     planned = terraform.plan("-destroy")

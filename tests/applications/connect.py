@@ -40,7 +40,9 @@ class Connect(Application):
         with self._source_file.open("a") as file:
             file.writelines(f"{line}\n" for line in lines)
         wait_until(
-            lambda: {line for _, line in self._committed(self.input)}.issuperset(lines), 60, "the source connector", 0.2
+            lambda: {line for _, line in self._committed(self.input)}.issuperset(lines),
+            "the source connector",
+            pause=0.2,
         )
 
     def _launch(self):
@@ -73,4 +75,4 @@ class Connect(Application):
             with urllib.request.urlopen(request, timeout=60):  # noqa: S310 - the worker on loopback
                 return True
 
-        wait_until(is_accepted, 60, f"the worker to accept the {role} connector", 0.5)
+        wait_until(is_accepted, f"the worker to accept the {role} connector", pause=0.5)

@@ -2,7 +2,7 @@
 
 from clusterlink_proto import v1
 from tests.support import topics
-from tests.support.waiting import MAX_WAIT, wait_until
+from tests.support.waiting import wait_until
 
 
 def mirror(engine, source, topic):
@@ -29,7 +29,7 @@ def fail_over_with_seal(engine, source, destination, topic):
     try:
         engine.start()
         engine.failover(topic)
-        wait_until(lambda: engine.state(topic) == "STOPPED", MAX_WAIT, "the failover")
+        wait_until(lambda: engine.state(topic) == "STOPPED", "the failover")
     finally:
         source.nodes[0].resume()
     assert engine.mirror(topic).sealed_partitions == [0]

@@ -44,7 +44,9 @@ class Move:
             *("--config", f"consumer.offset.sync.ms={sync_ms}"),
         )
         for topic in application.topics:
-            wait_until(lambda topic=topic: topics.log_ends(here, topic), 60, f"the application to create {topic}", 0.2)
+            wait_until(
+                lambda topic=topic: topics.log_ends(here, topic), f"the application to create {topic}", pause=0.2
+            )
             self.engine.create_mirror("link", topic, name=topic + suffix)
         self._settings = {name + suffix: own for name, own in aftermath.settings_of(here, application.topics).items()}
         cutover.wait_for_state(self.engine, self._mirrors(), "ACTIVE")
@@ -60,11 +62,11 @@ class Move:
     def wait_for_share(self, share):
         application = self.application
         wanted = share * application.expected(application.lines).total()
-        wait_until(lambda: application.results().total() >= wanted, 60, f"{wanted:.0f} results", 0.2)
+        wait_until(lambda: application.results().total() >= wanted, f"{wanted:.0f} results", pause=0.2)
 
     def wait_for_copies(self):
         """Wait for the first copied offsets, and for the whole input, so that no result is missing with its line."""
-        wait_until(lambda: self.preview("failover"), 60, "the first copy of the offsets", 0.2)
+        wait_until(lambda: self.preview("failover"), "the first copy of the offsets", pause=0.2)
         self.engine.wait_until_caught_up(self.application.input + self._suffix, self.source)
 
     def preview(self, command):
@@ -105,7 +107,9 @@ class Move:
         application.start(self.destination)
         later = application.feed(_LATER_LINES)
         own_words = {line.split()[0] for line in later}
-        wait_until(lambda: own_words <= application.results().keys(), 300, "the results on the destination", 0.5)
+        wait_until(
+            lambda: own_words <= application.results().keys(), "the results on the destination", pause=0.5, deadline=300
+        )
         application.assert_has_committed()
         application.stop()
         settings = aftermath.settings_of(application.bootstrap, self._settings)

@@ -30,9 +30,8 @@ def test_settings_are_copied_changed_and_removed(new_move, kind, name, values):
         wanted = {name: value} if value else {}
         wait_until(
             lambda wanted=wanted: group_settings.own(move.destination, group) == wanted,
-            60,
             f"the settings {wanted}",
-            0.2,
+            pause=0.2,
         )
     assert not cutover.offset_errors(move.engine)
 
@@ -69,6 +68,6 @@ def test_a_share_group_is_named_if_the_destination_cannot_set_its_start_offsets(
     move.link()
     move.work(600, 0.2)
     move.application.stop()
-    assert quoted in wait_until(lambda: cutover.offset_errors(move.engine)["SHARE_GROUPS_UNSUPPORTED"], 60, "the error")
+    assert quoted in wait_until(lambda: cutover.offset_errors(move.engine)["SHARE_GROUPS_UNSUPPORTED"], "the error")
     move.run("promote")
     assert [warning.code for warning in move.warnings() if quoted in warning.message] == ["OFFSETS_REFUSED"]

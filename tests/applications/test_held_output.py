@@ -24,9 +24,8 @@ def _hold_output(move, suffix):
     # Readers of committed results are delayed, too. So the progress is read from the log ends.
     wait_until(
         lambda: sum(topics.log_ends(application.bootstrap, application.output).values()) > before + 1000,
-        60,
         "the application to go on",
-        0.2,
+        pause=0.2,
     )
 
 

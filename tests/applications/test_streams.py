@@ -85,11 +85,10 @@ def test_records_that_are_purged_from_a_repartition_topic_are_not_lost(new_move)
     move.work(600, 1)
     wait_until(
         lambda: all(start > ends[index] for index, start in _log_starts(move.source, repartition).items()),
-        60,
         "Streams to purge records that the mirror lacks",
     )
     engine.run("mirror", "resume", repartition)
-    wait_until(lambda: engine.log().count("Kafka Streams has purged") >= len(ends), 60, "the engine to notice")
+    wait_until(lambda: engine.log().count("Kafka Streams has purged") >= len(ends), "the engine to notice")
     move.work(_LINES, 0.45)
 
     assert not any(partition.offsets_lost for partition in engine.mirror(repartition).partitions)

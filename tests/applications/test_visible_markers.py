@@ -115,7 +115,7 @@ def test_the_markers_of_a_compacted_mirror_are_returned_until_new_records_let_th
         _write(source_cluster, topic_name, 1)
         return _records(source_cluster, topic_name)[0][0] == 300
 
-    wait_until(is_compacted, MAX_WAIT, "the cleaner of the source", pause=0.5)
+    wait_until(is_compacted, "the cleaner of the source", pause=0.5)
     topics.alter(source, topic_name, _KAFKA_DEFAULTS)
     engine = start_engine()
     endings.mirror(engine, source_cluster, topic_name)
@@ -127,13 +127,13 @@ def test_the_markers_of_a_compacted_mirror_are_returned_until_new_records_let_th
         assert _without_markers(found) == written, library
 
     topics.alter(source, topic_name, _EAGER)
-    wait_until(lambda: topics.settings(mirror, topic_name).items() >= _EAGER.items(), MAX_WAIT, "the settings")
+    wait_until(lambda: topics.settings(mirror, topic_name).items() >= _EAGER.items(), "the settings")
 
     def is_cleaned():
         _write(source_cluster, topic_name, 1)
         return not _markers(destination_cluster, topic_name)
 
-    wait_until(is_cleaned, MAX_WAIT, "the cleaner of the mirror", pause=0.5)
+    wait_until(is_cleaned, "the cleaner of the mirror", pause=0.5)
     engine.kill()  # A new process judges the log by what is left of it.
     engine.start()
     _write(source_cluster, topic_name, 1)

@@ -12,7 +12,7 @@ from kio.schema.metadata.v7.request import MetadataRequest
 from clusterlink_engine.devkit.settings import SASL
 from tests.comparison.relay import Relays
 from tests.support import calls, cutover
-from tests.support.waiting import MAX_WAIT, wait_until
+from tests.support.waiting import wait_until
 from tests.switchover import disaster
 
 
@@ -97,7 +97,7 @@ class LeaderChange(Move):
                 calls.send(address, ElectLeadersRequest(election_type=0, topic_partitions=None))
             return not topics
 
-        wait_until(have_moved, MAX_WAIT, "the new leaders", 0.2)
+        wait_until(have_moved, "the new leaders", pause=0.2)
 
 
 class Switchover(Move):

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from tests.comparison import judge
 from tests.comparison.relay import Loss
 from tests.support import groups, topics
-from tests.support.waiting import MAX_WAIT, wait_until
+from tests.support.waiting import wait_until
 from tests.switchover.judge import Record, fault
 
 USER, PASSWORD = "app", "comparison"
@@ -232,7 +232,7 @@ class Scenario:
             return not late
 
         try:
-            wait_until(are_done, MAX_WAIT, kind, pause)
+            wait_until(are_done, kind, pause=pause)
         except AssertionError as error:
             if error.__cause__:
                 raise

@@ -89,7 +89,7 @@ def _check_console(browser: Browser, address: str, problem: v1.Problem) -> None:
         browser.open(address + page)
         browser.wait_for(problem.title)
         labels = [one.label for one in problem.actions if (page, one.code) != (topic_page, "DESCRIBE")]
-        wait_until(lambda labels=labels: _controls(browser) == labels, 10, f"the actions {labels}")  # type: ignore[misc]
+        wait_until(lambda labels=labels: _controls(browser) == labels, f"the actions {labels}")  # type: ignore[misc]
         browser.click("On the command line")
         _check_text(browser.text, problem, [one.command for one in problem.actions])
 
@@ -133,8 +133,8 @@ def test_no_client_offers_to_rebuild_the_only_copy(
     engine.wait_until_caught_up(topic_name, source_cluster)
     topics.delete(source, topic_name)
     topics.create(source, topic_name)
-    wait_until(lambda: engine.mirror(topic_name).problem.code == "MAY_BE_ONLY_COPY", 60, "the failure")
-    wait_until(lambda: "Do not rebuild" in engine.run("status", code=1).stdout, 60, "the status to show the failure")
+    wait_until(lambda: engine.mirror(topic_name).problem.code == "MAY_BE_ONLY_COPY", "the failure")
+    wait_until(lambda: "Do not rebuild" in engine.run("status", code=1).stdout, "the status to show the failure")
 
     problem = engine.mirror(topic_name).problem
     assert [one.code for one in problem.actions] == ["DESCRIBE", "FAILOVER"]
@@ -152,7 +152,7 @@ def test_no_client_offers_to_rebuild_the_only_copy(
     browser.click("Cancel")
     browser.click("Fail over …")
     browser.click("Fail over 1 mirror topic")
-    wait_until(lambda: engine.state(topic_name) == "STOPPED", 60, "the failover")
+    wait_until(lambda: engine.state(topic_name) == "STOPPED", "the failover")
     assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name)[0] >= aging.LOG_END + 40
 
 

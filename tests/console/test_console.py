@@ -35,7 +35,7 @@ def test_looking_and_failing_over_by_keyboard(
         browser.press(Keys.TAB)
         return browser.focused.text.startswith("Fail over")
 
-    wait_until(is_at_failover, 60, "the focus to reach the button")
+    wait_until(is_at_failover, "the focus to reach the button")
     browser.press(Keys.ENTER)
     browser.wait_for("About 7 records will be lost")
     browser.press(Keys.ESCAPE)
@@ -46,7 +46,7 @@ def test_looking_and_failing_over_by_keyboard(
     assert engine.state(topic_name) == "PAUSED"
     assert browser.focused.text == "Cancel"
     browser.press(Keys.TAB, Keys.ENTER)
-    wait_until(lambda: engine.state(topic_name) == "STOPPED", 60, "the mirror topic to be failed over")
+    wait_until(lambda: engine.state(topic_name) == "STOPPED", "the mirror topic to be failed over")
     browser.wait_for("STOPPED")
 
     engine.kill()

@@ -79,7 +79,7 @@ def test_a_failover_and_a_failback_that_saves_the_discarded_records(
     _mirror(engine, source_cluster, names, group)
     groups.commit(source, group, names[0], {0: 25})
     wait_until(
-        lambda: groups.committed(destination_cluster.bootstrap_servers, group, names[0], 1) == {0: 25}, 60, "the group"
+        lambda: groups.committed(destination_cluster.bootstrap_servers, group, names[0], 1) == {0: 25}, "the group"
     )
     # A group without members at the source repeats nothing.
     with groups.member(source, group, names[0]):
@@ -100,7 +100,7 @@ def test_a_failover_and_a_failback_that_saves_the_discarded_records(
     browser.wait_for("Not all consumer groups are known: no coordinator")
     browser.wait_for(" s old may skip records")
     browser.click("Fail over 2 mirror topics")
-    wait_until(lambda: {engine.state(name) for name in names} == {"STOPPED"}, 60, "the failover")
+    wait_until(lambda: {engine.state(name) for name in names} == {"STOPPED"}, "the failover")
     browser.open(f"{engine.http_address}/#/links/dr")
     browser.wait_for("STOPPED")
     assert not browser.offers("Restore all …")
@@ -119,19 +119,19 @@ def test_a_failover_and_a_failback_that_saves_the_discarded_records(
     browser.click("Download the records")
     browser.wait_for("The records are downloaded.")
     browser.click("2 partitions")
-    wait_until(file.exists, 60, "the download")
+    wait_until(file.exists, "the download")
     file.unlink()
 
     produce.write(source, names[1], produce.varied(1))
     browser.wait_for("The former source has received more records.")
     assert not browser.offers("Discard them and restore")
     browser.click("Download the records")
-    wait_until(file.exists, 60, "the second download")
+    wait_until(file.exists, "the second download")
     engine.run("mirror", "truncate-and-restore", *names, "--dry-run", "--save-to", str(tmp_path))
     assert file.read_bytes() == b"".join((tmp_path / f"{name}.jsonl").read_bytes() for name in names)
     browser.click("Discard them and restore")
     browser.wait_for("2 mirror topics are being restored.")
-    wait_until(lambda: {engine.state(name) for name in names} == {"ACTIVE"}, 120, "the restore")
+    wait_until(lambda: {engine.state(name) for name in names} == {"ACTIVE"}, "the restore")
 
     browser.open(f"{engine.http_address}/#/links/dr")
     browser.wait_for(names[1])
@@ -147,7 +147,6 @@ def test_a_failover_and_a_failback_that_saves_the_discarded_records(
     browser.wait_for("2 mirror topics are being reversed.")
     wait_until(
         lambda: {engine.mirror(name).direction for name in names} == {v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL},
-        60,
         "the reverse",
     )
 
@@ -227,8 +226,8 @@ def test_a_failback_takes_one_button(source_cluster, start_engine, topic_name, b
     browser.click("Interrupt")
 
     browser.click("Fail back …")
-    wait_until(lambda: browser.offers("Fail back") or browser.offers("Discard them and fail back"), 60, "the preview")
+    wait_until(lambda: browser.offers("Fail back") or browser.offers("Discard them and fail back"), "the preview")
     browser.click("Fail back" if browser.offers("Fail back") else "Discard them and fail back")
-    wait_until(lambda: "has failed back" in browser.text, 120, "the failback")
+    wait_until(lambda: "has failed back" in browser.text, "the failback")
     assert len((tmp_path / "dr.jsonl").read_text().splitlines()) == 3
     assert engine.mirror(topic_name).direction == v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL

@@ -25,7 +25,6 @@ StartEngine = Callable[..., EngineProcess]
 
 log = logging.getLogger(__name__)
 
-_SECONDS = 120.0
 _RECORDS = 40  # Log end of each topic before the load.
 _AT = 25  # Offset at which the consumers stop at the source.
 _BACKLOG = 10
@@ -62,7 +61,7 @@ def _wait_for_all(engine: EngineProcess, names: list[str], direction: "v1.Mirror
         assert not others, others
         return True
 
-    wait_until(is_done, _SECONDS, "all mirror topics to be ACTIVE")
+    wait_until(is_done, "all mirror topics to be ACTIVE")
 
 
 def _next_offset(bootstrap: str, group: str, topic: str) -> int | None:
@@ -72,7 +71,7 @@ def _next_offset(bootstrap: str, group: str, topic: str) -> int | None:
     )
     try:
         consumer.subscribe([topic])
-        (message,) = wait_until(lambda: consumer.consume(1, 0.2), _SECONDS, f"a record of {topic}")
+        (message,) = wait_until(lambda: consumer.consume(1, 0.2), f"a record of {topic}")
         assert message.error() is None, message.error()
         return message.offset()
     finally:
@@ -85,9 +84,9 @@ def _wait_until_shown(engine: EngineProcess, prometheus: Prometheus, browser: Br
     The status and the console come first: as soon as a new connection has timed out, they show that error instead.
     """
     text = "has not responded for"
-    wait_until(lambda: text in engine.run("status", code=1).stdout, 60, "the status to show the silence")
-    wait_until(lambda: text in browser.text, 60, "the console to show the silence")
-    wait_until(lambda: "ClusterlinkSourceSilent" in prometheus.alerts(), 60, "the alert")
+    wait_until(lambda: text in engine.run("status", code=1).stdout, "the status to show the silence")
+    wait_until(lambda: text in browser.text, "the console to show the silence")
+    wait_until(lambda: "ClusterlinkSourceSilent" in prometheus.alerts(), "the alert")
     assert prometheus.query("max(clusterlink_link_last_heard_seconds) > 5")
 
 
@@ -124,13 +123,13 @@ def test_the_source_fails_under_load_and_returns(
     )
     for name in names:
         engine.wait_until_caught_up(name, source_cluster)
-        wait_until(lambda name=name: groups.committed(destination, group, name, 1) == {0: _AT}, _SECONDS, "the group")  # type: ignore[misc]
+        wait_until(lambda name=name: groups.committed(destination, group, name, 1) == {0: _AT}, "the group")  # type: ignore[misc]
     engine.run("status")
 
     # One mirror topic has a backlog, so the failover loses records.
     engine.pause(late)
     produce.write(source, late, produce.varied(_BACKLOG))
-    wait_until(lambda: engine.mirror(late).lag.records == _BACKLOG, _SECONDS, "the backlog to be known")
+    wait_until(lambda: engine.mirror(late).lag.records == _BACKLOG, "the backlog to be known")
 
     rules = tmp_path / "alerts.yaml"
     rules.write_text(re.sub(r"(?m)^(    for:) .*", r"\1 1s", (generate.FOLDER / "alerts.yaml").read_text()))
@@ -161,9 +160,7 @@ def test_the_source_fails_under_load_and_returns(
         produce.write(destination, name, produce.varied(5))
 
     # The loss is counted, and is not higher than what the source has.
-    ends = wait_until(
-        lambda: {name: topics.log_ends(source, name)[0] for name in names}, _SECONDS, "the source to respond"
-    )
+    ends = wait_until(lambda: {name: topics.log_ends(source, name)[0] for name in names}, "the source to respond")
     for name in names:
         lost = engine.mirror(name).missing_at_failover.records
         assert (_BACKLOG if name == late else 0) <= lost <= ends[name] - _RECORDS, (name, lost, ends)

@@ -139,7 +139,7 @@ def test_picking_topics_acl_fields_and_events(
         link = engine.status().links[0]
         return link.bytes_per_second > 60 * link.records_per_second > 0  # Each record has a batch header of 61 bytes.
 
-    wait_until(has_bytes, 60, "the throughput in bytes")
+    wait_until(has_bytes, "the throughput in bytes")
 
     browser.click("Change …")
     browser.driver.find_element(By.ID, "field-acls").send_keys(" ")

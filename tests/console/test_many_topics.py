@@ -38,7 +38,7 @@ def test_a_thousand_mirror_topics(
     auto = v1.AutoCreateMirrorTopics(enable=True, filters=[v1.Filter(name=topic_name, pattern_type="PREFIXED")])
     engine.create_link("shop", source_cluster.bootstrap_servers, auto_create_mirror_topics=auto)
     browser.open(engine.http_address)
-    wait_until(lambda: f"{_COUNT:,} ACTIVE" in browser.text, 300, "all topics to be mirrored", pause=1)
+    wait_until(lambda: f"{_COUNT:,} ACTIVE" in browser.text, "all topics to be mirrored", pause=1, deadline=300)
     process = psutil.Process(engine.pid)
 
     browser.open("about:blank")

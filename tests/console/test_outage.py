@@ -37,7 +37,7 @@ def _fill_charts(source: KafkaCluster, engine: EngineProcess) -> None:
         return len([entry for entry in history.measurements if entry.records_per_second > 0]) >= _MEASUREMENTS
 
     try:
-        wait_until(is_filled, 60, "the charts to have enough measurements", pause=1)
+        wait_until(is_filled, "the charts to have enough measurements", pause=1)
     finally:
         writer.stop()
 
@@ -84,7 +84,7 @@ def test_an_outage(start_cluster: Callable[..., KafkaCluster], start_engine: Sta
     # The source hangs while a mirror topic is paused, so records are missing.
     engine.pause("shop.orders")
     produce.write(source.bootstrap_servers, "shop.orders", produce.varied(1234, 2))
-    wait_until(lambda: engine.mirror("shop.orders").lag.records == 1234, 60, "the backlog to be known")
+    wait_until(lambda: engine.mirror("shop.orders").lag.records == 1234, "the backlog to be known")
     source.nodes[0].suspend()
     browser.wait_for("The source of from-primary does not respond")
     browser.wait_for("1,234\nrecords not copied yet")
@@ -99,7 +99,7 @@ def test_an_outage(start_cluster: Callable[..., KafkaCluster], start_engine: Sta
     picture(browser, "failover", has_phone=False)
     assert {engine.state(name) for name in _TOPICS}.isdisjoint({"PENDING_STOPPED", "STOPPED"})
     browser.click("Fail over 5 mirror topics")
-    wait_until(lambda: {engine.state(name) for name in _TOPICS} == {"STOPPED"}, 60, "the failover of all mirror topics")
+    wait_until(lambda: {engine.state(name) for name in _TOPICS} == {"STOPPED"}, "the failover of all mirror topics")
     browser.wait_for("5 STOPPED")
     browser.wait_for("Fail back when the remote cluster has returned.")
     for text in (_ADDRESS, "clusterlink failback", "Known to be missing: 1,234 records."):

@@ -252,7 +252,7 @@ def test_an_operator_cancels_one_switchover_and_completes_the_next(
     browser.wait_for(f"writes {drill.inputs[0]}")
     start()
     browser.wait_for("Write stall so far")
-    wait_until(lambda: drill.name in "".join(_texts(browser, ".waits")), 20, "the open transaction to be named")
+    wait_until(lambda: drill.name in "".join(_texts(browser, ".waits")), "the open transaction to be named")
     assert [problem["code"] for problem in status(1)["problems"]] == ["WRITES_HELD"]
     browser.click("Cancel the switchover …")
     browser.click("Abort")
@@ -269,7 +269,7 @@ def test_an_operator_cancels_one_switchover_and_completes_the_next(
 
     drill.gateways[0].kill()
     browser.wait_for("A gateway of route apps is silent")
-    text = wait_until(lambda: engine.run("status", code=1).stdout, 10, "the status to show the silent gateway")
+    text = wait_until(lambda: engine.run("status", code=1).stdout, "the status to show the silent gateway")
     assert "GATEWAY_SILENT  route apps of link dr, since" in text
     assert 'clusterlink_problems{code="GATEWAY_SILENT",link="dr"} 1' in engine.metrics()
     browser.click("Events of this route")
@@ -316,7 +316,7 @@ async def test_a_failover_shows_its_loss_before_and_after(browser):
         browser.click("Fail over …")
         browser.wait_for(loss.summary)
         browser.driver.find_element(By.ID, "field-dead-0").click()
-        wait_until(lambda: _sent(web, "FailoverRoute")[-1].dead_gateways, 60, "the next preview")
+        wait_until(lambda: _sent(web, "FailoverRoute")[-1].dead_gateways, "the next preview")
         browser.wait_for(loss.summary)
         assert all(request.validate_only for request in _sent(web, "FailoverRoute"))
         browser.click("Fail over")
@@ -346,7 +346,7 @@ async def test_a_route_becomes_synchronous_and_shows_its_protection(browser):
         browser.click("Acknowledgements …")
         browser.driver.find_element(By.XPATH, "//label[contains(., 'standby has it too')]").click()
         browser.fill("Go on without the standby after", "10s")
-        wait_until(lambda: _sent(web, "UpdateRoute")[-1].route.sync_timeout_ms == 10_000, 60, "the preview")
+        wait_until(lambda: _sent(web, "UpdateRoute")[-1].route.sync_timeout_ms == 10_000, "the preview")
         browser.click("Change the route")
         browser.wait_for("The route apps is changed.")
         (sent,) = [request.route for request in _sent(web, "UpdateRoute") if not request.validate_only]

@@ -105,8 +105,8 @@ def test_only_mirror_topics_that_were_previewed_are_changed(
         "options.body.includes('\"validate_only\":true') ? new Promise(() => { window.waits = true; }) "
         ": send(address, options)"
     )
-    wait_until(lambda: browser.evaluate("return window.waits"), 60, "the next preview to be asked for")
+    wait_until(lambda: browser.evaluate("return window.waits"), "the next preview to be asked for")
     engine.create_mirror("from-primary", names[2])
     browser.click("Fail over 2 mirror topics")
     browser.wait_for("2 mirror topics are being failed over.")
-    wait_until(lambda: [engine.state(name) for name in names] == ["STOPPED", "STOPPED", "ACTIVE"], 60, "the failover")
+    wait_until(lambda: [engine.state(name) for name in names] == ["STOPPED", "STOPPED", "ACTIVE"], "the failover")

@@ -46,7 +46,7 @@ def delete_for_good(cluster: KafkaCluster, topic: str, keys: set[bytes]) -> None
         with reading.consumer(cluster.bootstrap_servers, "read_uncommitted") as reader:
             return not any(key in keys for _, (key, *_) in reading.records(reader, topic, 0, first, end))
 
-    wait_until(are_forgotten, 120, "the source to forget the keys")
+    wait_until(are_forgotten, "the source to forget the keys")
 
 
 def assert_equal(source: KafkaCluster, destination: KafkaCluster, engine: EngineProcess, topic: str) -> None:
@@ -79,7 +79,7 @@ def test_keys_that_are_deleted_while_a_mirror_is_paused(
     engine.resume(topic_name)
     before = topics.log_ends(destination_cluster.bootstrap_servers, topic_name)
     wait_until(
-        lambda: topics.log_ends(destination_cluster.bootstrap_servers, topic_name) != before, 30, "the mirror to go on"
+        lambda: topics.log_ends(destination_cluster.bootstrap_servers, topic_name) != before, "the mirror to go on"
     )
     engine.kill()
     engine.start()
@@ -104,5 +104,5 @@ def test_more_deleted_keys_than_fit_into_memory(
     engine.stop()
     delete_for_good(source_cluster, topic_name, {b"key-%d" % number for number in range(0, count, 100)})
     engine.start()
-    wait_until(lambda: engine.is_caught_up(topic_name, source_cluster), 600, "the deleted keys")
+    wait_until(lambda: engine.is_caught_up(topic_name, source_cluster), "the deleted keys", deadline=600)
     assert_equal(source_cluster, destination_cluster, engine, topic_name)

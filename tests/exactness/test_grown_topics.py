@@ -74,7 +74,7 @@ def test_a_mirror_beyond_offset_two_to_the_32(start_cluster, start_engine) -> No
     engine.create_link("link", source.bootstrap_servers)
     engine.create_mirror("link", "old")
     for offset in range(2**28, 2**32, 2**28):
-        wait_until(lambda offset=offset: topics.log_ends(mirror, "old")[0] >= offset, 300, f"offset {offset}")
+        wait_until(lambda offset=offset: topics.log_ends(mirror, "old")[0] >= offset, f"offset {offset}", deadline=300)
         assert topics.log_starts(mirror, "old")[0] > offset - 2 * TRIM_STEP
         if offset == 2**31:
             engine.kill()

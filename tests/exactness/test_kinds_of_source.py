@@ -100,7 +100,7 @@ def assert_exact(
         ends = topics.log_ends(destination.bootstrap_servers, topic)
         return engine.state(topic) == "ACTIVE" and ends == topics.log_ends(source.bootstrap_servers, topic)
 
-    wait_until(is_there, 90, f"{topic} to be mirrored")
+    wait_until(is_there, f"{topic} to be mirrored")
     if not strict:
         wrong = compare_compacted(source.bootstrap_servers, destination.bootstrap_servers, topic)
         assert not wrong, f"{len(wrong)} differences: {wrong[:10]}"

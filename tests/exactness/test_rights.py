@@ -108,9 +108,9 @@ def test_least_rights_at_the_source(
     assert "PERMISSION_MISSING" not in problems()
     (right,) = [each for each in granted if each[3] is AclOperation.DESCRIBE_CONFIGS]
     rights.take_away(secured.bootstrap_servers, "reader", right)
-    wait_until(lambda: "PERMISSION_MISSING" in problems(), 30, "the status to name the missing permission")
+    wait_until(lambda: "PERMISSION_MISSING" in problems(), "the status to name the missing permission")
     rights.grant(secured.bootstrap_servers, "reader", [right])
-    wait_until(lambda: not problems(), 30, "the status to be healthy")
+    wait_until(lambda: not problems(), "the status to be healthy")
 
 
 def test_least_rights_for_groups(secured: KafkaCluster, start_engine: StartEngine, topic_name: str) -> None:
@@ -141,17 +141,17 @@ def test_least_rights_for_groups(secured: KafkaCluster, start_engine: StartEngin
     def is_at(name: str) -> bool:
         return groups.committed(secured.bootstrap_servers, f"far.{group}-{name}", mirror, 1) == {0: 3}
 
-    wait_until(lambda: is_at("may"), 30, "the group to be synced")
+    wait_until(lambda: is_at("may"), "the group to be synced")
 
     def errors() -> list[str]:
         tasks = engine.links.GetLink(v1.GetLinkRequest(name="link"), timeout=30).tasks
         return [error.code for task in tasks if task.name == "ConsumerOffsetSync" for error in task.errors]
 
-    wait_until(lambda: errors() == ["AUTHORIZATION_ERROR"], 30, "the missing right to be told")
+    wait_until(lambda: errors() == ["AUTHORIZATION_ERROR"], "the missing right to be told")
     assert not is_at("not")
     rights.grant(secured.bootstrap_servers, "markers", [rights.group(f"far.{group}", AclOperation.READ)])
-    wait_until(lambda: is_at("not"), 30, "the other group to be synced")
-    wait_until(lambda: not errors(), 30, "the task to be without errors")
+    wait_until(lambda: is_at("not"), "the other group to be synced")
+    wait_until(lambda: not errors(), "the task to be without errors")
 
 
 @pytest.mark.slow
@@ -181,7 +181,7 @@ def test_the_right_to_write_markers_is_given_later(
     assert_exact(source_cluster, secured, engine, topic_name, count)
     rights.take_away(secured.bootstrap_servers, "later", rights.MARKERS)
     count += sources.write_transactions(bootstrap, topic_name, partitions=1, rounds=20, seed=3)
-    wait_until(lambda: "could not be filled: CLUSTER_AUTHORIZATION_FAILED" in engine.log(), 30, "a refused marker")
+    wait_until(lambda: "could not be filled: CLUSTER_AUTHORIZATION_FAILED" in engine.log(), "a refused marker")
     rights.grant(secured.bootstrap_servers, "later", [rights.MARKERS])
     assert_exact(source_cluster, secured, engine, topic_name, count)
     assert engine.links.GetLink(v1.GetLinkRequest(name="link")).gap_filling == v1.GAP_FILLING_MARKERS
@@ -235,24 +235,23 @@ def test_least_rights_of_failback(
     rights.grant(secured.bootstrap_servers, "turner", [right for right in needed if right[1] != "*"])
     reverse = ["mirror", "reverse-and-start", topic_name, "--dry-run"]
     wait_until(
-        lambda: "cannot see open transactions" in " ".join(engine.run(*reverse, code=1).stdout.split()), 30, "a refusal"
+        lambda: "cannot see open transactions" in " ".join(engine.run(*reverse, code=1).stdout.split()), "a refusal"
     )
     engine.run(*reverse, "--ignore-transactions")
     rights.grant(secured.bootstrap_servers, "turner", needed)
     for direction in (v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE, v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL):
-        wait_until(lambda: engine.reverse(topic_name), 30, "the rights to be known")
+        wait_until(lambda: engine.reverse(topic_name), "the rights to be known")
         wait_until(
             lambda wanted=direction: (  # type: ignore[misc]
                 engine.mirror(topic_name).direction == wanted and engine.state(topic_name) == "ACTIVE"
             ),
-            60,
             "the mirror topic to be turned",
         )
     groups.commit(secured.bootstrap_servers, group, topic_name, {0: 7})
     engine.failover(topic_name)
-    wait_until(lambda: engine.state(topic_name) == "STOPPED", 60, "the mirror topic to be STOPPED")
+    wait_until(lambda: engine.state(topic_name) == "STOPPED", "the mirror topic to be STOPPED")
     engine.restore(topic_name)
-    wait_until(lambda: engine.state(topic_name) == "ACTIVE", 60, "the topic to be restored")
+    wait_until(lambda: engine.state(topic_name) == "ACTIVE", "the topic to be restored")
     assert groups.committed(secured.bootstrap_servers, group, topic_name, 2) == {0: 7}
     found = compare_topics(destination_cluster.bootstrap_servers, secured.bootstrap_servers, topic_name, raw=False)
     assert found.equal, str(found)

@@ -80,10 +80,10 @@ def test_an_overtaken_mirror_is_not_active_before_its_deletion_is_on_disk_althou
     topics.delete_records(source, topic_name, start)
     produce.write(source, topic_name, produce.varied(10))
     engine.resume(topic_name)
-    wait_until(lambda: topics.log_starts(mirror, topic_name) == start, 60, "the fillers to be deleted")
+    wait_until(lambda: topics.log_starts(mirror, topic_name) == start, "the fillers to be deleted")
     engine.kill()
     engine.start()
-    wait_until(lambda: engine.state(topic_name) == "ACTIVE", 60, "the mirror to be ACTIVE")
+    wait_until(lambda: engine.state(topic_name) == "ACTIVE", "the mirror to be ACTIVE")
     engine.stop()
     destination.nodes[0].kill()
     destination.nodes[0].start()
@@ -169,7 +169,6 @@ def test_a_log_start_that_moves_moves_the_mirrors(
         moved = {0: start}
         wait_until(
             lambda moved=moved: topics.log_starts(destination_cluster.bootstrap_servers, topic_name) == moved,  # type: ignore[misc]
-            30,
             "the log start to follow",
         )
     produce.write(source_cluster.bootstrap_servers, topic_name, produce.varied(50, seed=2))
@@ -195,9 +194,7 @@ def test_a_mirror_that_begins_later(
     engine.create_link("link", source_cluster.bootstrap_servers, mirror_start_offset=where)
     engine.create_mirror("link", topic_name)
     first, end = (aging.LOG_END + 500, aging.LOG_END + 550) if where == "latest" else (100, 550)
-    wait_until(
-        lambda: topics.log_starts(destination_cluster.bootstrap_servers, topic_name) == {0: first}, 30, "the head"
-    )
+    wait_until(lambda: topics.log_starts(destination_cluster.bootstrap_servers, topic_name) == {0: first}, "the head")
     produce.write(source_cluster.bootstrap_servers, topic_name, produce.varied(50))
     engine.wait_until_caught_up(topic_name, source_cluster)
     for isolation in ("read_committed", "read_uncommitted"):
@@ -216,7 +213,7 @@ def test_a_compacted_topic_without_timestamps(source_cluster, destination_cluste
     for first in range(0, 11_000, 1000):
         time.sleep(0.12)  # what segments are rolled by
         raw.write(bootstrap, topic_name, raw.keyed([b"%d" % key for key in range(first, first + 1000)], -1), 1)
-    wait_until(lambda: len(reading.visible(bootstrap, topic_name)) < 12_000, 120, "the cleaner")
+    wait_until(lambda: len(reading.visible(bootstrap, topic_name)) < 12_000, "the cleaner")
     engine = start_engine()
     engine.create_link("link", bootstrap)
     engine.create_mirror("link", topic_name)
@@ -231,7 +228,7 @@ def test_seeding_ends_although_the_cleaner_never_runs(source_cluster, start_clus
     engine = start_engine(destination.bootstrap_servers)
     engine.create_link("link", source_cluster.bootstrap_servers)
     engine.create_mirror("link", topic_name)
-    wait_until(lambda: "copied again" in engine.log(), 400, "the seeding to give up")
+    wait_until(lambda: "copied again" in engine.log(), "the seeding to give up", deadline=400)
     assert_exact(source_cluster, destination, engine, topic_name, visible, strict=False)
 
 

@@ -46,7 +46,7 @@ async def ended(broker: FakeBroker) -> None:
     async def closed() -> bool:
         return broker.closed == broker.opened
 
-    await wait_until_async(closed, MAX_WAIT, "the client to close the connection")
+    await wait_until_async(closed, "the client to close the connection")
 
 
 async def test_responses_come_whole_whatever_the_pieces(broker: FakeBroker) -> None:

@@ -52,7 +52,7 @@ async def test_brokers_that_are_gone_take_nothing() -> None:
         running.add(len(asyncio.all_tasks()) - before)
         return cluster.readings >= _READINGS
 
-    await until(has_read, "many readings", 30)
+    await until(has_read, "many readings")
     # The metadata, a sink with its connections, a gap writer and a prober; while they end, those of one more broker.
     assert max(running) <= 1 + 2 * (settings.produce_connections + settings.seed_connections + 3)
     assert all(each.prober is not None and each.write.sink is not None for each in cursors)

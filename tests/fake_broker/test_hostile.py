@@ -5,7 +5,6 @@ import random
 import struct
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
-from functools import partial
 from typing import Any
 
 import pytest
@@ -43,10 +42,9 @@ from tests.fake_broker.broker import (
     sending,
 )
 from tests.fake_broker.mirroring import batch, cursor, fetch_response, offsets_response, source_of
-from tests.support import waiting
+from tests.support.waiting import until
 
 _MAX_WAIT = 20.0
-until = partial(waiting.until, deadline=_MAX_WAIT)
 _LIMIT = 1 << 24
 
 

@@ -31,7 +31,7 @@ def test_callers_whose_deadline_passes(
             engine.mirror_topics.CreateMirrorTopic(v1.CreateMirrorTopicRequest(mirror_topic=mirror), timeout=1)
     finally:
         broker.resume()
-    wait_until(lambda: engine.state(topic_name) == "ACTIVE", 60, "the mirror to be set up")
+    wait_until(lambda: engine.state(topic_name) == "ACTIVE", "the mirror to be set up")
     assert_becomes_equal(source_cluster, destination_cluster, topic_name)
     request = v1.DeleteMirrorTopicRequest(name=topic_name, topic_disposal=v1.TOPIC_DISPOSAL_DELETE_TOPIC)
     broker.suspend()
@@ -40,9 +40,7 @@ def test_callers_whose_deadline_passes(
             engine.mirror_topics.DeleteMirrorTopic(request, timeout=1)
     finally:
         broker.resume()
-    wait_until(
-        lambda: not topics.exists(destination_cluster.bootstrap_servers, topic_name), 60, "the topic to be deleted"
-    )
+    wait_until(lambda: not topics.exists(destination_cluster.bootstrap_servers, topic_name), "the topic to be deleted")
 
 
 @pytest.mark.slow
@@ -64,7 +62,7 @@ def test_a_local_cluster_that_dies_during_a_create(
     def created() -> bool:
         return bool(engine.mirror_topics.CreateMirrorTopic(request).state == v1.MIRROR_TOPIC_STATE_ACTIVE)
 
-    wait_until(created, 60, "the create to get a response")
+    wait_until(created, "the create to get a response")
     assert response.exception(60) is None or response.code() in (
         grpc.StatusCode.UNAVAILABLE,
         grpc.StatusCode.FAILED_PRECONDITION,

@@ -171,7 +171,7 @@ def test_how_often_a_dying_broker_fails_a_partition_that_is_filled_by_transactio
             destination.nodes[0].start()
             time.sleep(randomness.uniform(0, 0.8))
             load.stop()
-            wait_until(lambda: _is_done(engine, source, name), 60, "the mirror to catch up, or to fail")
+            wait_until(lambda: _is_done(engine, source, name), "the mirror to catch up, or to fail")
             if engine.state(name) == "FAILED":
                 failures += 1
                 found = [partition for partition in engine.mirror(name).partitions if partition.error]

@@ -148,11 +148,11 @@ def test_a_marker_that_is_delayed_on_an_open_connection_is_written_once(
         engine.wait_until_caught_up(topic, source_cluster)
     proxy.stall(frozenset({WRITE_MARKERS}))
     sources.abort(source, topic_name, partitions=1, records=1)
-    wait_until(lambda: proxy.held, 30, "the marker to be sent")
+    wait_until(lambda: proxy.held, "the marker to be sent")
     if fault == "another connection ends":
         proxy.make_faults(frozenset({PRODUCE}), lose_response=1.0)
         produce.write(source, other, produce.varied(1))
-        wait_until(lambda: proxy.faults, 30, "the connection to end")
+        wait_until(lambda: proxy.faults, "the connection to end")
         proxy.make_faults(frozenset())
     else:
         _hide_leader(proxy, topic_name)
@@ -182,7 +182,7 @@ def test_an_interrupted_transaction_fills_its_gap_once(
     engine.wait_until_caught_up(topic_name, source_cluster)
     proxy.make_faults(frozenset({END_TRANSACTION, INIT_PRODUCER_ID}), cut_request=1.0)
     sources.abort(source, topic_name, partitions=1, records=1)
-    wait_until(lambda: proxy.faults, 30, "the end of the transaction to be cut")
+    wait_until(lambda: proxy.faults, "the end of the transaction to be cut")
     proxy.make_faults(frozenset({INIT_PRODUCER_ID}), cut_request=1.0)
     produce.write(source, topic_name, produce.varied(10))
     time.sleep(3)  # Time in which the partition could be probed, and its gap filled.
@@ -212,7 +212,7 @@ def test_a_connection_can_break_after_transactions_have_filled_the_first_gap(
     engine.wait_until_caught_up(topic_name, source_cluster)
     proxy.make_faults(frozenset({PRODUCE}), cut_request=1.0)
     produce.write(source, topic_name, produce.varied(1))
-    wait_until(lambda: proxy.faults, 30, "the next batch to be cut")
+    wait_until(lambda: proxy.faults, "the next batch to be cut")
     proxy.heal()
     engine.wait_until_caught_up(topic_name, source_cluster)
     found = compare_topics(source, destination_cluster.bootstrap_servers, topic_name, raw=False)
@@ -249,7 +249,7 @@ def test_the_next_process_compares_all_markers_at_the_log_end(
         produce.write(source, name, produce.varied(3))
         asyncio.run(_repeat_marker(destination_cluster, engine, name, 6))
     engine.start()
-    wait_until(lambda: engine.state(covered) == "FAILED", 60, "the markers to be noticed")
+    wait_until(lambda: engine.state(covered) == "FAILED", "the markers to be noticed")
     assert f"marker at offset {end}, where the source has a record" in engine.log()
     engine.wait_until_caught_up(harmless, source_cluster)
     found = compare_topics(source, destination, harmless, raw=False)
@@ -274,10 +274,10 @@ def test_a_surplus_marker_is_noticed_although_the_broker_does_not_know_the_produ
     engine.create_mirror("link", topic_name)
     engine.wait_until_caught_up(topic_name, source_cluster)
     proxy.stall(frozenset({FETCH}))
-    wait_until(lambda: proxy.held, 30, "a fetch to be held")
+    wait_until(lambda: proxy.held, "a fetch to be held")
     produce.write(source, topic_name, produce.varied(3))
     asyncio.run(_repeat_marker(destination_cluster, engine, topic_name, 1))
-    wait_until(lambda: engine.state(topic_name) == "FAILED", 20, "the marker to be noticed")
+    wait_until(lambda: engine.state(topic_name) == "FAILED", "the marker to be noticed")
     assert "Another client wrote offset 2 of" in engine.log()
 
 

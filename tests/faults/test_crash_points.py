@@ -52,7 +52,7 @@ def test_create_mirror_topic(
     engine.crash_at(point)
     with pytest.raises(grpc.RpcError):
         engine.create_mirror("link", topic, token=_TOKEN)
-    engine.wait(10)
+    engine.wait()
     engine.start()
     begun = point != "write:1:before"
     if retried:
@@ -60,7 +60,7 @@ def test_create_mirror_topic(
     else:
         assert _names(engine) == ([topic] if begun else [])
     if retried or begun:
-        wait_until(lambda: engine.state(topic) == "ACTIVE", 30, "the mirror to be set up")
+        wait_until(lambda: engine.state(topic) == "ACTIVE", "the mirror to be set up")
         assert_becomes_equal(source_cluster, destination_cluster, topic)
     else:
         assert not topics.exists(destination_cluster.bootstrap_servers, topic)
@@ -78,13 +78,13 @@ def test_delete_mirror_topic(
     engine.crash_at(point)
     with pytest.raises(grpc.RpcError):
         engine.delete_mirror(topic)
-    engine.wait(10)
+    engine.wait()
     engine.start()
     if point == "write:1:before":
         assert engine.state(topic) == "ACTIVE"
         engine.delete_mirror(topic)
-    wait_until(lambda: _names(engine) == [], 30, "the record to be gone")
-    wait_until(lambda: not topics.exists(destination_cluster.bootstrap_servers, topic), 30, "the topic to be gone")
+    wait_until(lambda: _names(engine) == [], "the record to be gone")
+    wait_until(lambda: not topics.exists(destination_cluster.bootstrap_servers, topic), "the topic to be gone")
 
 
 @pytest.mark.parametrize("point", in_part(around("write", "write:2", "log_ends"), "write:2:before"))
@@ -99,11 +99,11 @@ def test_detach_mirror_topic(
     engine.crash_at(point)
     with pytest.raises(grpc.RpcError):
         engine.delete_mirror(topic, keep=True)
-    engine.wait(10)
+    engine.wait()
     engine.start()
     produce.write(source_cluster.bootstrap_servers, topic, produce.varied(500, partitions=2))
     if point != "write:1:before":
-        wait_until(lambda: _names(engine) == [], 30, "the topic to be detached")
+        wait_until(lambda: _names(engine) == [], "the topic to be detached")
         engine.create_mirror("link", topic)
     assert_becomes_equal(source_cluster, destination_cluster, topic)
     assert engine.state(topic) == "ACTIVE"
@@ -122,7 +122,7 @@ def test_create_link(source_cluster: KafkaCluster, start_engine: StartEngine, po
     )
     with pytest.raises(grpc.RpcError):
         engine.links.CreateLink(request)
-    engine.wait(10)
+    engine.wait()
     engine.start()
     stored = [link.name for link in engine.links.ListLinks(v1.ListLinksRequest()).links]
     assert stored == (["link"] if point == "write:1:after" else [])

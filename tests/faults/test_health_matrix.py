@@ -90,8 +90,8 @@ class _Scene:
             auto_create_mirror_topics=v1.AutoCreateMirrorTopics(enable=True, filters=[v1.Filter(name=self.new)]),
         )
         rights.create(self.here, self.old_acl)
-        wait_until(lambda: self.old_acl in rights.present(self.there, self.busy), 60, "the first ACL", 1)
-        wait_until(lambda: not self.problems(), 60, "a healthy start", 1)
+        wait_until(lambda: self.old_acl in rights.present(self.there, self.busy), "the first ACL", pause=1)
+        wait_until(lambda: not self.problems(), "a healthy start", pause=1)
 
     def work(self):
         for command in (self.engine.promote, self.engine.delete_mirror):
@@ -176,7 +176,7 @@ def _run(clusters, directory, cell):
         said = _watch(scene, name, began)
         scene.proxies[side].heal()
         with suppress(AssertionError):
-            wait_until(scene.has_recovered, 150, "the recovery", 2)
+            wait_until(scene.has_recovered, "the recovery", pause=2, deadline=150)
         assert (scene.problems(), scene.undone()) == ([], ""), f"after {said}; see {scene.engine.log_file}"
         compare.assert_mirrors(scene.here, scene.there, scene.busy, raw=False)
         return said if cell else {at: set(proxy.seen) for at, proxy in scene.proxies.items()}

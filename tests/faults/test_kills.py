@@ -37,13 +37,13 @@ def _write_share(source: KafkaCluster, topic: str, number: int) -> None:
 
 def _copied(destination: KafkaCluster, topic: str) -> int:
     """Count the records on the mirror. A broker that has just started may need a moment."""
-    ends = wait_until(lambda: topics.log_ends(destination.bootstrap_servers, topic), 30, "the mirror's log ends")
+    ends = wait_until(lambda: topics.log_ends(destination.bootstrap_servers, topic), "the mirror's log ends")
     return sum(ends.values())
 
 
 def _wait_until_moving(destination: KafkaCluster, topic: str, before: int) -> None:
     """Wait until more of the topic has been copied than `before`."""
-    wait_until(lambda: _copied(destination, topic) > before, 60, "the copying to begin")
+    wait_until(lambda: _copied(destination, topic) > before, "the copying to begin")
 
 
 @pytest.mark.parametrize("seed", [1])
@@ -111,7 +111,6 @@ def test_a_broker_is_killed_ten_times(
     starts = dict.fromkeys(range(_PARTITIONS), aging.LOG_START)
     wait_until(
         lambda: topics.delete_records(source_cluster.bootstrap_servers, topic_name, starts) or True,
-        30,
         "the old records to be deleted again",
     )
     assert_becomes_equal(source_cluster, destination_cluster, topic_name)

@@ -46,14 +46,13 @@ def test_each_node_is_killed_in_turn(
         sources.write_transactions(source.bootstrap_servers, topic_name, partitions=_PARTITIONS, rounds=60, seed=number)
         wait_until(
             lambda known=before: sum(topics.log_ends(destination.bootstrap_servers, topic_name).values()) > known,  # type: ignore[misc]
-            60,
             "the copying to begin",
         )
         node.kill()
         produce.write(
             source.bootstrap_servers, topic_name, produce.varied(6_000, _PARTITIONS, seed=100 + number), settings=small
         )
-        assert_becomes_equal(source, destination, topic_name, deadline=120, raw=False)
+        assert_becomes_equal(source, destination, topic_name, raw=False)
         node.start()
     assert engine.state(topic_name) == "ACTIVE"
 
@@ -95,16 +94,16 @@ def test_replicas_fall_out_and_leaders_move_while_gaps_are_filled(
         for number in range(6):
             sleeper, victim = three.nodes[number % 3], three.nodes[(number + 1) % 3]
             sleeper.suspend()
-            wait_until(lambda: min(_in_sync(three, topic_name)) < 3, 60, "a replica to fall out")
+            wait_until(lambda: min(_in_sync(three, topic_name)) < 3, "a replica to fall out")
             sleeper.resume()
-            wait_until(lambda: min(_in_sync(three, topic_name)) == 3, 60, "the replica to be in sync again")
+            wait_until(lambda: min(_in_sync(three, topic_name)) == 3, "the replica to be in sync again")
             engine.start_again_if_dropped()
             victim.kill()
-            wait_until(lambda: max(_in_sync(three, topic_name)) < 3, 60, "the dead node to be noticed")
+            wait_until(lambda: max(_in_sync(three, topic_name)) < 3, "the dead node to be noticed")
             victim.start()
     finally:
         writing.clear()
         writer.join()
     engine.start_again_if_dropped()
-    assert_becomes_equal(source_cluster, three, topic_name, deadline=120, raw=False)
+    assert_becomes_equal(source_cluster, three, topic_name, raw=False)
     assert engine.state(topic_name) == "ACTIVE"

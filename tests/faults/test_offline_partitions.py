@@ -88,7 +88,7 @@ def test_the_other_partitions_of_the_transaction_continue(
 
     # All gaps arrive in one response, so they are filled by one transaction.
     source_proxy.stall(frozenset({FETCH}))
-    wait_until(lambda: source_proxy.held, _SECONDS, "a fetch to be held")
+    wait_until(lambda: source_proxy.held, "a fetch to be held")
     for name in (topic_name, replicated):
         sources.abort(source, name, partitions=_NODES, records=1)
         produce.write(source, name, produce.varied(30, _NODES))
@@ -98,7 +98,7 @@ def test_the_other_partitions_of_the_transaction_continue(
         else:
             proxy.stall(frozenset({END_TRANSACTION}))
     source_proxy.heal()
-    wait_until(lambda: any(proxy.faults or proxy.held for proxy in proxies), _SECONDS, "the commit to be sent")
+    wait_until(lambda: any(proxy.faults or proxy.held for proxy in proxies), "the commit to be sent")
     victim.kill()
     for proxy in proxies:
         proxy.heal()
@@ -108,9 +108,9 @@ def test_the_other_partitions_of_the_transaction_continue(
         ends = topics.log_ends(source, topic_name)
         return all(mirrored.get(index) == ends[index] for index in online)
 
-    wait_until(have_caught_up, _SECONDS, "the partitions that are online to catch up")
+    wait_until(have_caught_up, "the partitions that are online to catch up")
     engine.wait_until_caught_up(replicated, source_cluster)
     victim.start()
     for name in (topic_name, replicated):
-        assert_becomes_equal(source_cluster, destination, name, deadline=120, raw=False)
+        assert_becomes_equal(source_cluster, destination, name, raw=False)
         assert engine.state(name) == "ACTIVE"

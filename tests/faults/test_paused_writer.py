@@ -34,7 +34,7 @@ def test_late_batches_of_a_paused_process_are_refused(
         other.wait_until_caught_up(topic_name, source_cluster)
         network.stall(frozenset({PRODUCE}))
         _write(source_cluster, topic_name)
-        wait_until(lambda: network.held, 30, "a batch to be on its way")
+        wait_until(lambda: network.held, "a batch to be on its way")
         with sleeper.asleep():
             if verb == "failover":
                 source.stall(frozenset({FETCH}))
@@ -43,8 +43,8 @@ def test_late_batches_of_a_paused_process_are_refused(
             ends, sealed = topics.log_ends(there, topic_name), other.mirror(topic_name).sealed_partitions
             released = network.responses[PRODUCE]
             network.heal()
-            wait_until(lambda: network.responses[PRODUCE] > released, 30, "the broker to respond to the late batch")
-        assert sleeper.wait(30) == 1
+            wait_until(lambda: network.responses[PRODUCE] > released, "the broker to respond to the late batch")
+        assert sleeper.wait() == 1
         assert topics.log_ends(there, topic_name) == ends
         if verb == "failover":
             assert f"end with a seal: {topic_name}-{sealed[0]}" in result

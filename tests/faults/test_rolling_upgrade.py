@@ -93,7 +93,7 @@ def _replace(running: list[_Process], release: _Release, stack: ExitStack, *, sh
         new = release.process()
         stack.callback(new.close)
         new.start()
-        wait_until(lambda: new.http("/readyz")[0] == 200, 60, "the new process to be ready")  # noqa: B023 - called here
+        wait_until(lambda: new.http("/readyz")[0] == 200, "the new process to be ready")  # noqa: B023 - called here
         running[number] = new
         if shares_work:
             new.wait_for_shares(*running)
@@ -103,7 +103,7 @@ def _replace(running: list[_Process], release: _Release, stack: ExitStack, *, sh
 def _compare(source: KafkaCluster, destination: KafkaCluster, load: Load) -> None:
     for topic in load.topics:
         if topic in load.compacted:
-            wait_until(lambda: caught_up(source, destination, topic), 60, f"{topic} to be mirrored")  # noqa: B023
+            wait_until(lambda: caught_up(source, destination, topic), f"{topic} to be mirrored")  # noqa: B023
             assert not compare_compacted(source.bootstrap_servers, destination.bootstrap_servers, topic)
         else:
             assert_becomes_equal(source, destination, topic, raw=False)
@@ -114,14 +114,14 @@ def _work_as_usual(engine: _Process, source: KafkaCluster, prefix: str) -> dict[
     states = {f"{prefix}-added": "ACTIVE", f"{prefix}-promoted": "STOPPED", f"{prefix}-failed-over": "STOPPED"}
     topics.create_many(source.bootstrap_servers, states)
     for name in states:
-        wait_until(lambda: topics.exists(source.bootstrap_servers, name), 60, name)  # noqa: B023 - called here
+        wait_until(lambda: topics.exists(source.bootstrap_servers, name), name)  # noqa: B023 - called here
         cutover.add_records(source, name, 10)
         groups.commit(source.bootstrap_servers, f"{prefix}-group", name, {0: 5})
         engine.create_mirror("link", name)
         engine.wait_until_caught_up(name, source)
     engine.promote(f"{prefix}-promoted")
     engine.failover(f"{prefix}-failed-over")
-    wait_until(lambda: {name: engine.state(name) for name in states} == states, 60, "the mirror topics to stop")
+    wait_until(lambda: {name: engine.state(name) for name in states} == states, "the mirror topics to stop")
     return states
 
 
@@ -169,7 +169,7 @@ def test_a_rolling_upgrade_under_load_and_the_rollback(
             if release is current:
                 states |= _work_as_usual(running[0], source_cluster, topic_name)
             assert {topic: running[0].state(topic) for topic in states} == states
-            wait_until(lambda: _commands(running[0]) >= {"CreateLink", "PromoteMirrorTopic"}, 60, "events of both")
+            wait_until(lambda: _commands(running[0]) >= {"CreateLink", "PromoteMirrorTopic"}, "events of both")
 
 
 @pytest.mark.parametrize("commit", _COMMITS)

@@ -74,7 +74,7 @@ def test_the_partitions_of_the_other_broker_go_on(
         ends = topics.log_ends(destination.bootstrap_servers, topic_name)
         return all(ends[number] == wanted[number] for number in others)
 
-    wait_until(there, 60, f"partitions {others} to be copied while {stalled} stall")
+    wait_until(there, f"partitions {others} to be copied while {stalled} stall")
     ends = topics.log_ends(destination.bootstrap_servers, topic_name)
     for number in stalled:
         assert ends[number] == aging.LOG_END + 1, f"partition {number} did not stall"

@@ -64,7 +64,7 @@ def _delete(cluster: KafkaCluster, topic: str) -> None:
 def _restored(cluster: KafkaCluster, engine: EngineProcess, times: int = 1) -> None:
     """Wait until the engine has written everything into a new topic, which is compacted."""
     wait_until(
-        lambda: engine.log().count("contains the complete state again") >= times, 90, "the new topic to have everything"
+        lambda: engine.log().count("contains the complete state again") >= times, "the new topic to have everything"
     )
     assert topics.settings(cluster.bootstrap_servers, engine.state_topic)["cleanup.policy"] == "compact"
 
@@ -82,7 +82,7 @@ def _goes_on(source: KafkaCluster, local: KafkaCluster, engine: EngineProcess, t
     engine.kill()
     engine.start()
     assert [link.name for link in engine.links.ListLinks(v1.ListLinksRequest(), timeout=30).links] == ["link"]
-    wait_until(lambda: engine.state(topic) == "ACTIVE", 30, "the mirror topic to be ACTIVE")
+    wait_until(lambda: engine.state(topic) == "ACTIVE", "the mirror topic to be ACTIVE")
     assert_becomes_equal(source, local, topic, raw=False)
 
 
@@ -127,7 +127,7 @@ def test_another_client_re_creates_it_with_another_policy(
         topics.create(destination_cluster.bootstrap_servers, engine.state_topic, config={"cleanup.policy": "delete"})
         return True
 
-    wait_until(is_replaced, 30, "the test to be quicker than the engine")
+    wait_until(is_replaced, "the test to be quicker than the engine")
     _restored(destination_cluster, engine)
     _goes_on(source_cluster, destination_cluster, engine, topic_name)
     topics.alter(destination_cluster.bootstrap_servers, engine.state_topic, {"cleanup.policy": "delete"})
@@ -180,20 +180,20 @@ def test_an_engine_waits_at_its_start_for_permissions_of_the_local_cluster(
         (ResourceType.GROUP, "GROUP_AUTHORIZATION_FAILED"),
         (ResourceType.TRANSACTIONAL_ID, "Cannot claim the state topic"),
     ):
-        wait_until(lambda wanted=name: wanted in engine.log(), 30, f"{name} to be told")  # type: ignore[misc]
+        wait_until(lambda wanted=name: wanted in engine.log(), f"{name} to be told")  # type: ignore[misc]
         rights.grant(here, _USER, [right for right in granted if right[0] is kind])
     assert f"--add --allow-principal User:{_USER} --operation Read --topic {state_topic}" in engine.log()
     engine.wait_ready()
     assert engine.pid == pid
     (group,) = (right for right in granted if right[0] is ResourceType.GROUP)
     rights.take_away(here, _USER, group)  # The process cannot write without heartbeats, and must say why.
-    wait_until(lambda: "Heartbeat of the group" in engine.log(), 30, "the loss of the permission to be told")
+    wait_until(lambda: "Heartbeat of the group" in engine.log(), "the loss of the permission to be told")
     engine.kill()
     rights.grant(here, _USER, [group])
     (read,) = (right for right in granted if right[1::2] == (state_topic, AclOperation.READ))
     rights.take_away(here, _USER, read)
     engine.launch()
-    wait_until(lambda: "Cannot read the state topic" in engine.log(), 30, "the missing permission to be told")
+    wait_until(lambda: "Cannot read the state topic" in engine.log(), "the missing permission to be told")
     rights.grant(here, _USER, [read])
     engine.wait_ready()
 
@@ -255,9 +255,9 @@ async def test_a_missing_permission_delays_changes_and_ends_nothing(
     try:
         await store.open(Claim(instance_id="one", host="here", pid=1, version="1"), 30)
         rights.take_away(here, _USER, write)
-        await wait_until_async(is_refused, 30, "the missing permission to have an effect")
+        await wait_until_async(is_refused, "the missing permission to have an effect")
         rights.grant(here, _USER, [write])
-        await wait_until_async(is_taken, 30, "the state to be written again")
+        await wait_until_async(is_taken, "the state to be written again")
         assert (await reader.read(30))["acls/link"] == record
         assert not lost
     finally:
@@ -283,7 +283,7 @@ def test_a_process_that_may_not_take_over_yet_tries_again(
     first.wait_for_shares(second)
     rights.take_away(here, _USER, claim)
     first.kill()
-    wait_until(lambda: "must lead, but cannot yet" in second.log(), 60, "the other process to try")
+    wait_until(lambda: "must lead, but cannot yet" in second.log(), "the other process to try")
     rights.grant(here, _USER, [claim])
     second.wait_for_shares()
     sources.write_transactions(source_cluster.bootstrap_servers, topic_name, partitions=1, rounds=5, seed=2)
@@ -417,7 +417,7 @@ async def test_a_new_topic_is_followed(destination_cluster: KafkaCluster, topic_
         assert not lost
         found = await latter.open(Claim(instance_id="latter", host="there", pid=2, version="1"), 30)
         assert sorted(found) == ["acls/link", "acls/other"]
-        await until(lambda: lost, "the former process to notice", 30)
+        await until(lambda: lost, "the former process to notice")
         assert [type(error) for error in lost] == [StateFencedError]
         with pytest.raises(StateFencedError):
             await former.recreate(record)
@@ -439,7 +439,7 @@ def test_it_is_deleted_again_and_again_while_it_is_written(
         while not ended.is_set():
             link = v1.Link(name="link", config={_AGE: str(acknowledged[-1] + 1)})
             request = v1.UpdateLinkRequest(link=link, update_mask=FieldMask(paths=["config"]))
-            wait_until(lambda: engine.links.UpdateLink(request, timeout=60), 120, "a change to be taken")  # noqa: B023
+            wait_until(lambda: engine.links.UpdateLink(request, timeout=60), "a change to be taken")  # noqa: B023
             acknowledged.append(acknowledged[-1] + 1)
 
     changing = threading.Thread(target=change, name="changes")
@@ -447,7 +447,7 @@ def test_it_is_deleted_again_and_again_while_it_is_written(
     try:
         for times in range(1, _DELETIONS + 1):
             before = len(acknowledged)
-            wait_until(lambda: len(acknowledged) > before + 4, 120, "changes to be taken")  # noqa: B023
+            wait_until(lambda: len(acknowledged) > before + 4, "changes to be taken")  # noqa: B023
             _delete(three, engine.state_topic)
             _restored(three, engine, times)
     finally:

@@ -79,8 +79,8 @@ def test_owners_that_cut_differently_take_over_from_each_other(
             return topics.log_ends(destination_cluster.bootstrap_servers, topic_name)
 
         # A broker that has just started may need a moment before it responds.
-        before = wait_until(ends, 30, "the mirror's log ends")
-        wait_until(lambda: all(ends()[p] > end for p, end in before.items()), 60, "each partition to be written to")
+        before = wait_until(ends, "the mirror's log ends")
+        wait_until(lambda: all(ends()[p] > end for p, end in before.items()), "each partition to be written to")
         time.sleep(randomness.uniform(0, 0.3))  # the random moment itself
 
     with _written(source_cluster.bootstrap_servers, topic_name):

@@ -44,13 +44,13 @@ def test_a_source_that_lost_records_in_an_unclean_election(
     engine.kill()
     source.nodes[1].launch()
     rest = ",".join(node.address for node in source.nodes[1:])
-    wait_until(lambda: topics.log_ends(rest, topic_name) == {0: 100}, 60, "the unclean election")
+    wait_until(lambda: topics.log_ends(rest, topic_name) == {0: 100}, "the unclean election")
     for name in (topic_name, f"{topic_name}-restarted"):
         produce.write(rest, name, produce.varied(80, seed=2))
     engine.start()
     engine.resume(f"{topic_name}-restarted")
     for name in (topic_name, f"{topic_name}-restarted"):
-        wait_until(lambda name=name: engine.state(name) == "FAILED", 60, "the mirror to stop")  # type: ignore[misc]
+        wait_until(lambda name=name: engine.state(name) == "FAILED", "the mirror to stop")  # type: ignore[misc]
         mirror = engine.mirror(name)
         assert mirror.error == "UNEXPECTED_TRUNCATION"
         assert "up to offset 149" in mirror.error_message

@@ -36,7 +36,7 @@ def _ends(cluster: KafkaCluster, topic: str) -> dict[int, int]:
 
 
 def _assert_exact(source: KafkaCluster, destination: KafkaCluster, topic: str) -> None:
-    wait_until(lambda: _ends(destination, topic) == _ends(source, topic), 60, f"{topic} to be mirrored")
+    wait_until(lambda: _ends(destination, topic) == _ends(source, topic), f"{topic} to be mirrored")
     assert_mirrors(source.bootstrap_servers, destination.bootstrap_servers, topic, raw=False)
 
 
@@ -86,7 +86,7 @@ def test_two_engines_share_the_work_and_the_calls(
     second.create_mirror("link", topic_name)
     _assert_exact(source_cluster, destination_cluster, topic_name)
     second.delete_mirror(topic_name)
-    wait_until(lambda: not topics.exists(destination_cluster.bootstrap_servers, topic_name), 20, "the topic to be gone")
+    wait_until(lambda: not topics.exists(destination_cluster.bootstrap_servers, topic_name), "the topic to be gone")
 
 
 @pytest.mark.slow
@@ -135,7 +135,7 @@ def test_processes_that_ask_who_calls_share_the_work_and_the_calls(
         assert engine.state(topic_name) == "PAUSED"
         assert 'PauseMirrorTopic by the token "the-operator"' in engine.log()
         engine.resume(topic_name)
-        wait_until(lambda engine=engine: engine.state(topic_name) == "ACTIVE", 60, "the mirror topic to go on")  # type: ignore[misc]
+        wait_until(lambda engine=engine: engine.state(topic_name) == "ACTIVE", "the mirror topic to go on")  # type: ignore[misc]
 
 
 @pytest.mark.slow
@@ -180,7 +180,7 @@ def test_a_process_that_is_killed_is_replaced(
     _write(source_cluster, topic_name, 4)
     third.wait_for_shares()
     _assert_exact(source_cluster, destination_cluster, topic_name)
-    wait_until(lambda: f"pid {pid} on " in "".join(_gone(third)), 60, "the status to show that a process is gone")
+    wait_until(lambda: f"pid {pid} on " in "".join(_gone(third)), "the status to show that a process is gone")
 
 
 @pytest.mark.slow
@@ -205,7 +205,6 @@ def test_a_process_that_slept_wakes_up_beside_its_successor(
         _write(source_cluster, topic_name, seed)
         wait_until(
             lambda known=before: sum(_ends(destination_cluster, topic_name).values()) > known,  # type: ignore[misc]
-            30,
             "the copying to begin",
         )
         time.sleep(seed * 0.01)  # another moment each time; nothing is waited for
@@ -213,7 +212,7 @@ def test_a_process_that_slept_wakes_up_beside_its_successor(
             _write(source_cluster, topic_name, 100 + seed)
             other.wait_for_shares()
             _write(source_cluster, topic_name, 200 + seed)
-        assert sleeper.wait(30) == 1
+        assert sleeper.wait() == 1
         assert "This process stops." in sleeper.log()
         assert "Traceback" not in sleeper.log()
         _assert_exact(source_cluster, destination_cluster, topic_name)
@@ -244,15 +243,15 @@ def test_a_leader_that_slept_moves_no_group_back(
     second = start_engine(state_topic=first.state_topic)
     first.wait_for_shares(second)
     groups.commit(here, topic_name, topic_name, {0: 5})
-    wait_until(lambda: groups.committed(there, topic_name, topic_name, 1) == {0: 5}, 30, "the group to be synced")
+    wait_until(lambda: groups.committed(there, topic_name, topic_name, 1) == {0: 5}, "the group to be synced")
     groups.commit(here, topic_name, topic_name, {0: 6})  # a round is under way, or soon will be
     with first.asleep(notices=notices):
         second.wait_for_shares()
         second.promote(topic_name)
-        wait_until(lambda: second.state(topic_name) == "STOPPED", 60, "the mirror topic to be STOPPED")
+        wait_until(lambda: second.state(topic_name) == "STOPPED", "the mirror topic to be STOPPED")
         assert groups.committed(there, topic_name, topic_name, 1) == {0: 6}
         groups.commit(there, topic_name, topic_name, {0: 90})
-    assert first.wait(30) == 1
+    assert first.wait() == 1
     assert groups.committed(there, topic_name, topic_name, 1) == {0: 90}
     assert second.stop() == 0
 
@@ -271,7 +270,7 @@ def test_an_engine_started_twice_by_mistake_works_and_listens_when_the_other_one
     assert "Retrying until the address is free." in second.log()
     _write(source_cluster, topic_name, 1)
     assert first.stop() == 0
-    wait_until(lambda: bool(first.shards()), 30, "the other process to listen there")
+    wait_until(lambda: bool(first.shards()), "the other process to listen there")
     _write(source_cluster, topic_name, 2)
     _assert_exact(source_cluster, destination_cluster, topic_name)
 
@@ -306,7 +305,7 @@ def test_processes_of_several_machines_share_the_work_and_the_calls(
     _write(source_cluster, topic_name, 1)
     _assert_exact(source_cluster, destination_cluster, topic_name)
     idle = start_engine(state_topic=first.state_topic, wait=False)
-    wait_until(lambda: "cannot be reached from here" in idle.log(), 30, "one without peers to say so")
+    wait_until(lambda: "cannot be reached from here" in idle.log(), "one without peers to say so")
     first.kill()
     _write(source_cluster, topic_name, 2)
     second.wait_for_shares()

@@ -26,7 +26,7 @@ def _write(source: KafkaCluster, topic: str, seed: int) -> None:
 
 def _assert_exact(source: KafkaCluster, destination: KafkaCluster, topic: str) -> None:
     here, there = source.bootstrap_servers, destination.bootstrap_servers
-    wait_until(lambda: topics.log_ends(there, topic) == topics.log_ends(here, topic), 60, f"{topic} to be mirrored")
+    wait_until(lambda: topics.log_ends(there, topic) == topics.log_ends(here, topic), f"{topic} to be mirrored")
     assert_mirrors(here, there, topic, raw=False)
 
 
@@ -37,7 +37,7 @@ def _wait_for_shares(engine: EngineProcess) -> set[int]:
         workers = engine.workers()
         return workers if engine.shards() == dict.fromkeys(workers, 32) else set()
 
-    return wait_until(shared, 40, "the workers to share the work")
+    return wait_until(shared, "the workers to share the work")
 
 
 @pytest.fixture
@@ -105,7 +105,7 @@ def test_a_worker_that_is_killed_is_replaced(
     before = topics.log_ends(destination_cluster.bootstrap_servers, topic_name)
     _write(source_cluster, topic_name, 1)
     wait_until(
-        lambda: topics.log_ends(destination_cluster.bootstrap_servers, topic_name) != before, 30, "the copying to begin"
+        lambda: topics.log_ends(destination_cluster.bootstrap_servers, topic_name) != before, "the copying to begin"
     )
     os.kill(victim, signal.SIGKILL)
     _write(source_cluster, topic_name, 2)
@@ -127,7 +127,7 @@ def test_no_worker_outlives_its_supervisor(
     """The supervisor is killed: the workers stop in order, and an engine that is started after them has everything."""
     workers = engine.workers()
     engine.kill()
-    wait_until(lambda: not any(psutil.pid_exists(pid) for pid in workers), 40, "the workers to end")
+    wait_until(lambda: not any(psutil.pid_exists(pid) for pid in workers), "the workers to end")
     assert engine.log().count("app.process: stopped") == 2
     _write(source_cluster, topic_name, 1)
     engine.start()
@@ -139,6 +139,6 @@ def test_no_worker_outlives_its_supervisor(
 def test_what_keeps_one_process_from_starting_keeps_the_workers_from_it(start_engine: StartEngine) -> None:
     """The exit code is that of one process, and no worker is restarted again and again."""
     engine = start_engine(state_keys=["this is no key"], workers=2, wait=False)
-    assert engine.wait(60) == 2
+    assert engine.wait() == 2
     assert "clusterlink: state.key_file: " in engine.log()
     assert "restarting it" not in engine.log()

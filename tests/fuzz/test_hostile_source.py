@@ -94,7 +94,7 @@ def test_a_hostile_source_harms_only_its_own_mirrors(
         assert resident < _MAX_RESIDENT
         assert process.cpu_times().user < 0.9 * (time.time() - process.create_time()), "it is busy with the damaged one"
         proxy.heal()
-        wait_until(lambda: _has_ended(engine, bad, source_cluster), 60, "the link to recover, or to have failed")
+        wait_until(lambda: _has_ended(engine, bad, source_cluster), "the link to recover, or to have failed")
         assert process.is_running()
         assert_mirrors(source, destination, good)
         _assert_nothing_else(source, destination, bad)
@@ -144,5 +144,5 @@ def _resident_until(process: psutil.Process, proxy: Proxy, faults: int) -> int:
         most = max(most, process.memory_info().rss)
         return proxy.faults > faults
 
-    wait_until(are_damaged, 60, f"{faults} responses to be damaged")
+    wait_until(are_damaged, f"{faults} responses to be damaged")
     return most

@@ -100,14 +100,12 @@ def test_rights_that_are_taken_away_at_the_old_primary_after_a_failover_stay(
     engine.create_mirror("link", topic_name)
     rights.wait_for(destination.bootstrap_servers, f"{topic_name}-another", of_another)
     engine.failover(topic_name)
-    wait_until(lambda: engine.state(topic_name) == "STOPPED", 60, "the mirror topic to be STOPPED")
+    wait_until(lambda: engine.state(topic_name) == "STOPPED", "the mirror topic to be STOPPED")
     rights.delete(source.bootstrap_servers, of_topic)
     rights.delete(source.bootstrap_servers, of_another)
     rights.wait_for(destination.bootstrap_servers, f"{topic_name}-another")
     assert of_topic in rights.present(destination.bootstrap_servers, topic_name)
-    wait_until(
-        lambda: [error.code for error in _errors(engine)] == ["NOTHING_SELECTED", "LEFT_ALONE"], 30, "both notes"
-    )
+    wait_until(lambda: [error.code for error in _errors(engine)] == ["NOTHING_SELECTED", "LEFT_ALONE"], "both notes")
     engine.delete_mirror(topic_name, keep=True)  # the record of the STOPPED one; the topic stays
     rights.create(source.bootstrap_servers, of_another)
     rights.wait_for(destination.bootstrap_servers, f"{topic_name}-another", of_another)
@@ -139,7 +137,7 @@ def test_an_engine_that_dies_beside_the_cluster_knows_what_it_made(
         rights.create(source.bootstrap_servers, acl)
     else:
         rights.delete(source.bootstrap_servers, acl)
-    engine.wait(30)
+    engine.wait()
     engine.start()
     if creates:
         rights.wait_for(destination.bootstrap_servers, topic_name, acl, foreign)
@@ -156,7 +154,7 @@ def test_a_cluster_without_an_authorizer_is_told(
     destination = secured_clusters[1]
     engine = start_engine(destination.bootstrap_servers, state_topic=f"_state-{topic_name}")
     engine.create_link("link", source_cluster.bootstrap_servers, acl_sync=_sync(v1.AclFilter()))
-    wait_until(lambda: [error.code for error in _errors(engine)] == ["SECURITY_DISABLED_ERROR"], 30, "the task to tell")
+    wait_until(lambda: [error.code for error in _errors(engine)] == ["SECURITY_DISABLED_ERROR"], "the task to tell")
 
 
 def test_what_makes_no_sense_is_refused(

@@ -148,8 +148,8 @@ def test_wrong_credentials_of_the_local_cluster(
     """The engine ends with one line that says which cluster refused whom."""
     way = Way(SASL, "SASL_PLAINTEXT", None, ways.client(server, sasl) if isinstance(sasl, str) else sasl)
     engine = start_engine(secured.sasl_bootstrap_servers, settings={"local_cluster": way.local()}, wait=False)
-    assert engine.wait(30) == 1
-    wait_until(lambda: re.search(message, engine.log()) is not None, 5, "the message")
+    assert engine.wait() == 1
+    wait_until(lambda: re.search(message, engine.log()) is not None, "the message")
     assert "wrong-one" not in engine.log()
     assert "Traceback" not in engine.log()
 
@@ -165,7 +165,7 @@ def test_an_engine_waits_for_the_endpoint_of_its_tokens(
         settings = {"local_cluster": way.local()}
         engine = start_engine(secured.sasl_bootstrap_servers, settings=settings, wait=False)
         message = r"waiting for the local cluster: Cannot get a token .*: cannot connect to .*: Connection refused"
-        wait_until(lambda: re.search(message, engine.log()) is not None, 30, "the engine to wait")
+        wait_until(lambda: re.search(message, engine.log()) is not None, "the engine to wait")
     finally:
         server.start()
     engine.wait_ready()
@@ -252,7 +252,7 @@ def test_a_link_whose_tokens_end(
 
         produce.write(secured.bootstrap_servers, topic_name, produce.varied(100))
         assert_becomes_equal(secured, secured, topic_name, f"mirror.{topic_name}")
-        wait_until(lambda: link().error == "AUTHENTICATION_ERROR", 40, "the link to tell that there is no token")
+        wait_until(lambda: link().error == "AUTHENTICATION_ERROR", "the link to tell that there is no token")
         assert link().state == v1.LINK_STATE_UNAVAILABLE
         assert "of the remote cluster: cannot connect to the token endpoint" in link().error_message
     finally:
@@ -260,7 +260,7 @@ def test_a_link_whose_tokens_end(
         server.start()
         server.lifetime = 300.0
     produce.write(secured.bootstrap_servers, topic_name, produce.varied(100, seed=1))
-    wait_until(lambda: link().state == v1.LINK_STATE_ACTIVE, 60, "the link to work again")
+    wait_until(lambda: link().state == v1.LINK_STATE_ACTIVE, "the link to work again")
     assert_becomes_equal(secured, secured, topic_name, f"mirror.{topic_name}")
 
 

@@ -12,7 +12,7 @@ from clusterlink_proto import v1
 from tests.support import produce, topics
 from tests.support.engine import EngineProcess
 from tests.support.mirrored import StartEngine
-from tests.support.waiting import wait_until
+from tests.support.waiting import MAX_WAIT, wait_until
 
 log = logging.getLogger(__name__)
 
@@ -32,7 +32,7 @@ def _mirrored(source: KafkaCluster, engine: EngineProcess, prefix: str, count: i
         active = [mirror for mirror in found if mirror.state == v1.MIRROR_TOPIC_STATE_ACTIVE]
         return len(active) == count and all(_is_complete(mirror) for mirror in active)
 
-    wait_until(are_copied, 60 + count, f"{count} topics to be mirrored")
+    wait_until(are_copied, f"{count} topics to be mirrored", deadline=MAX_WAIT + count)
     return names
 
 
@@ -54,7 +54,7 @@ def test_each_mirror_topic_has_its_own_result(
     stopped, failed, *others = names
     engine.run("mirror", "promote", stopped)
     produce.write(destination_cluster.bootstrap_servers, failed, produce.varied(1))
-    wait_until(lambda: engine.state(failed) == "FAILED", 30, "the foreign write to be noticed")
+    wait_until(lambda: engine.state(failed) == "FAILED", "the foreign write to be noticed")
 
     mistyped = engine.run("mirror", "promote", *names, "odrers", code=1)
     assert mistyped.stderr == 'clusterlink: There is no mirror topic "odrers".\n'

@@ -220,7 +220,7 @@ def test_a_single_pod_gets_company(start_cluster: Callable[..., KafkaCluster], t
             pod = Pod(stateful_set, number, content, network, directory)
             stack.callback(pod.close)
             pod.start()
-            wait_until(partial(_is_ready, pod), 90, f"the {name} pod to be ready")
+            wait_until(partial(_is_ready, pod), f"the {name} pod to be ready")
             return pod
 
         old = started(before, 0, secrets_of(before), "old")
@@ -228,7 +228,7 @@ def test_a_single_pod_gets_company(start_cluster: Callable[..., KafkaCluster], t
         assert old.stop() == 0, old.log
         replaced = started(after, 0, content, "replaced")
         network.write_hosts(new.etc / "hosts")
-        wait_until(lambda: replaced.run("status").count("32 shards") == 2, 60, "both pods to share the work")
+        wait_until(lambda: replaced.run("status").count("32 shards") == 2, "both pods to share the work")
         for pod in (new, replaced):
             assert pod.stop() == 0, pod.log
 
@@ -272,7 +272,7 @@ def test_two_pods_share_the_work_over_tls(
         for pod in pods:
             network.write_hosts(pod.etc / "hosts")
         for pod in pods:
-            wait_until(partial(_is_ready, pod), 90, f"{pod.name} to be ready")
+            wait_until(partial(_is_ready, pod), f"{pod.name} to be ready")
         said = pods[0].run("status")
         assert "clusterlink-0 (pid 1, 32 shards)" in said
         assert "clusterlink-1 (pid 1, 32 shards)" in said

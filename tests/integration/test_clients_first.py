@@ -67,7 +67,7 @@ def _assert_not_slowed(engine: EngineProcess, copied: Callable[[], int]) -> None
     """Check that nothing waits for clients while a part of the backlog is copied."""
     before, goal = _slowed_seconds(engine), copied() + 10_000
     assert goal < _RECORDS
-    wait_until(lambda: copied() >= goal, 30, "more of the backlog")
+    wait_until(lambda: copied() >= goal, "more of the backlog")
     assert (_slowed_seconds(engine), _slowed_partitions(engine)) == (before, 0)
 
 
@@ -91,35 +91,35 @@ def test_a_backlog_is_throttled_for_a_client_until_a_promote_waits(
         return sum(topics.log_ends(destination, topic_name).values())
 
     engine.create_mirror("link", topic_name)
-    wait_until(lambda: copied() > 30_000, 30, "some seconds of copying")
+    wait_until(lambda: copied() > 30_000, "some seconds of copying")
     assert _slowed_seconds(engine) == 0, "there is no client yet"
 
     with _client(destination, f"{topic_name}-client"):
-        wait_until(lambda: _slowed_partitions(engine) == _PARTITIONS, 30, "the status to show the slowed backlog")
-        wait_until(lambda: _slowed_seconds(engine) > 0, 30, "the metric to show it")
+        wait_until(lambda: _slowed_partitions(engine) == _PARTITIONS, "the status to show the slowed backlog")
+        wait_until(lambda: _slowed_seconds(engine) > 0, "the metric to show it")
         assert not engine.status().problem_count
 
         produce.write(source, live, produce.random_bytes(10, 1000, partitions=1, seed=2))
         assert_becomes_equal(source_cluster, destination_cluster, live)
 
         _configure(engine, {CLIENTS_FIRST: "0"})
-        wait_until(lambda: not _slowed_partitions(engine), 30, "the property to take effect")
+        wait_until(lambda: not _slowed_partitions(engine), "the property to take effect")
         _assert_not_slowed(engine, copied)
 
         _configure(engine, {})
-        wait_until(lambda: _slowed_partitions(engine) > 0, 40, "the backlog to be slowed again")
+        wait_until(lambda: _slowed_partitions(engine) > 0, "the backlog to be slowed again")
         _configure(engine, _GENEROUS)
-        wait_until(lambda: not _slowed_partitions(engine), 30, "the larger budget to take effect")
+        wait_until(lambda: not _slowed_partitions(engine), "the larger budget to take effect")
         _assert_not_slowed(engine, copied)
 
         _configure(engine, {})
-        wait_until(lambda: _slowed_partitions(engine) > 0, 40, "the backlog to be slowed again")
+        wait_until(lambda: _slowed_partitions(engine) > 0, "the backlog to be slowed again")
         engine.promote(topic_name)
-        wait_until(lambda: not _slowed_partitions(engine), 30, "the promote to take effect")
+        wait_until(lambda: not _slowed_partitions(engine), "the promote to take effect")
         _configure(engine, {})
         _assert_not_slowed(engine, copied)
         _configure(engine, {MAX_BYTES_PER_SECOND: "0"})
-        wait_until(lambda: engine.state(topic_name) == "STOPPED", 60, "the promote to end")
+        wait_until(lambda: engine.state(topic_name) == "STOPPED", "the promote to end")
     assert copied() == _RECORDS + _PARTITIONS * aging.LOG_END
 
 
@@ -133,14 +133,14 @@ def test_fillers_are_throttled_for_a_client(start_cluster, destination_cluster, 
     engine.create_link("link", source.bootstrap_servers, config=_TIGHT)
     for name in (live, topic_name):
         engine.create_mirror("link", name)
-    wait_until(lambda: min(topics.log_ends(destination, topic_name).values()) > 10**6, 60, "fillers everywhere")
+    wait_until(lambda: min(topics.log_ends(destination, topic_name).values()) > 10**6, "fillers everywhere")
     produce.write(source.bootstrap_servers, live, produce.varied(10))
     assert_becomes_equal(source, destination_cluster, live)
     assert _slowed_seconds(engine) == 0, "there is no client yet"
     with _client(destination, f"{topic_name}-client"):
-        wait_until(lambda: _slowed_partitions(engine) == _PARTITIONS, 30, "the status to show the slowed seeding")
+        wait_until(lambda: _slowed_partitions(engine) == _PARTITIONS, "the status to show the slowed seeding")
         goal = max(topics.log_ends(destination, topic_name).values()) + 300_000
-        wait_until(lambda: min(topics.log_ends(destination, topic_name).values()) > goal, 60, "all to continue")
+        wait_until(lambda: min(topics.log_ends(destination, topic_name).values()) > goal, "all to continue")
         assert _slowed_seconds(engine) > 0
-    wait_until(lambda: not _slowed_partitions(engine), 30, "the throttle to end with the client")
+    wait_until(lambda: not _slowed_partitions(engine), "the throttle to end with the client")
     engine.delete_mirror(topic_name, with_data=True)

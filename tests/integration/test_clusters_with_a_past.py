@@ -16,7 +16,7 @@ _DEFAULTS = ("retention.ms", "segment.bytes", "message.timestamp.type", "compres
 def _defaults(cluster, topic):
     client = topics.admin(cluster.bootstrap_servers)
     client.create_topics([NewTopic(topic)])[topic].result(30)
-    partitions = wait_until(lambda: topics.log_ends(cluster.bootstrap_servers, topic), 30, "the topic")
+    partitions = wait_until(lambda: topics.log_ends(cluster.bootstrap_servers, topic), "the topic")
     settings = topics.settings(cluster.bootstrap_servers, topic)
     return [cluster.nodes[0].node_id, len(partitions), *(settings[name] for name in _DEFAULTS)]
 

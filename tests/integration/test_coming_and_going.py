@@ -52,7 +52,7 @@ def test_topics_that_come_and_go_leave_nothing_behind(
             topics.create(source, name)
             produce.write(source, name, produce.varied(20))
         for name in names:
-            wait_until(lambda name=name: engine.is_caught_up(name, source_cluster), 60, f"{name} to be mirrored")  # type: ignore[misc]
+            wait_until(lambda name=name: engine.is_caught_up(name, source_cluster), f"{name} to be mirrored")  # type: ignore[misc]
         # Otherwise the periodic check for readiness would connect to the source's coordinator at any later time.
         engine.links.GetLinkReadiness(v1.GetLinkReadinessRequest(link="link"), timeout=30)
         for name in names:
@@ -73,4 +73,4 @@ def test_topics_that_come_and_go_leave_nothing_behind(
         assert now.resident < before.resident + 20 * _MIB, now
         return True
 
-    wait_until(is_as_before, 30, f"the engine to hold what it held before ({before})")
+    wait_until(is_as_before, f"the engine to hold what it held before ({before})")

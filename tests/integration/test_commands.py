@@ -155,7 +155,7 @@ def test_failback(
     assert_becomes_equal(source_cluster, destination_cluster, topic_name)
     engine.run("mirror", "pause", topic_name)
     produce.write(here, topic_name, [produce.Record(b"key", b"never mirrored", partition=1)] * 3)
-    wait_until(lambda: engine.mirror(topic_name).lag.records == 3, 30, "the backlog to be known")
+    wait_until(lambda: engine.mirror(topic_name).lag.records == 3, "the backlog to be known")
     shown = engine.run("mirror", "failover", topic_name, "--yes")
     for text in (shown.stderr, engine.run("mirror", "describe", topic_name).stdout):
         assert "3 records of 1 partition are missing as of" in text

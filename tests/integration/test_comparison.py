@@ -172,7 +172,7 @@ def abort(bootstrap: str, topic: str, value: bytes) -> None:
     assert producer.flush(30) == 0
     producer.abort_transaction(30)
     # The response comes before the marker is in the log.
-    wait_until(lambda: topics.log_ends(bootstrap, topic)[0] == before + 2, 30, "the marker of the aborted transaction")
+    wait_until(lambda: topics.log_ends(bootstrap, topic)[0] == before + 2, "the marker of the aborted transaction")
 
 
 def test_aborted_record_that_a_careless_consumer_sees_is_found(pair: Pair, records: Records) -> None:

@@ -23,7 +23,7 @@ def _link(engine, primary, *options):
 
 
 def _wait_for_mirror(engine, name):
-    wait_until(lambda: name in engine.run("mirror", "list").stdout, 60, f"a mirror topic for {name}")
+    wait_until(lambda: name in engine.run("mirror", "list").stdout, f"a mirror topic for {name}")
     wait_for_state(engine, [name], "ACTIVE")
 
 
@@ -126,7 +126,7 @@ def test_filters_that_are_newer_than_the_reverse_copy_only_newer_topics(
     _new_topic(destination_cluster, older)
     assert "stay behind" in engine.run("mirror", "reverse-and-start", *_ALL, "--dry-run").stderr
     engine.run("link", "update", "dr", "--include-topics", f"{topic_name}-*")
-    wait_until(lambda: "older topics" in engine.log(), 60, "the older topics to be stored")
+    wait_until(lambda: "older topics" in engine.log(), "the older topics to be stored")
     _new_topic(destination_cluster, newer)
     _wait_for_mirror(engine, newer)
     assert not topics.exists(source_cluster.bootstrap_servers, older)
@@ -164,7 +164,7 @@ def test_a_primary_that_was_built_again_is_failed_back_to(start_cluster, destina
     add_records(rebuilt, failed_over, 5)
     engine.wait_until_caught_up(failed_over, rebuilt)
     engine.verify("dr", "--at-rest")
-    wait_until(lambda: not engine.status().problems, 60, "the next run of each task")
+    wait_until(lambda: not engine.status().problems, "the next run of each task")
 
 
 def test_a_rebuild_follows_a_source_that_was_created_again_before_the_mirror_has_failed(

@@ -80,21 +80,19 @@ def test_the_tutorial(start_cluster: Callable[..., KafkaCluster], tmp_path: Path
         engine = Container("engine", defined["engine"]["command"], defined["engine"]["environment"], network, tmp_path)
         stack.callback(engine.close)
         engine.start("engine")
-        wait_until(
-            lambda: engine.run(*defined["engine"]["healthcheck"]["test"][2:]), MAX_WAIT, "the engine to be healthy"
-        )
+        wait_until(lambda: engine.run(*defined["engine"]["healthcheck"]["test"][2:]), "the engine to be healthy")
 
         read: list[str] = []
         for verb, *arguments in commands():
             if verb == "pause":
                 clusters[arguments[0]].nodes[0].suspend()
-                wait_until(lambda: "SILENT" in engine.run("status", code=1), MAX_WAIT, "the status to show the failure")
+                wait_until(lambda: "SILENT" in engine.run("status", code=1), "the status to show the failure")
             elif verb == "unpause":
                 clusters[arguments[0]].nodes[0].resume()
             elif arguments[:2] == ["engine", "clusterlink"]:
                 engine.run(*arguments[2:])
                 if "create" in arguments:
-                    wait_until(lambda: "ACTIVE" in engine.run("mirror", "list"), MAX_WAIT, "the mirror topic")
+                    wait_until(lambda: "ACTIVE" in engine.run("mirror", "list"), "the mirror topic")
             elif verb == "exec":
                 with start_kafka_tool(subprocess.PIPE, *arguments[1:]) as tool:
                     read.append(tool.communicate(timeout=MAX_WAIT)[0])
@@ -130,7 +128,7 @@ def test_the_tutorial_of_the_switchover(
 
     def wait_for_orders(cluster: KafkaCluster) -> None:
         before = topics.log_ends(cluster.bootstrap_servers, "orders")[0]
-        wait_until(lambda: topics.log_ends(cluster.bootstrap_servers, "orders")[0] > before + 1, MAX_WAIT, "orders")
+        wait_until(lambda: topics.log_ends(cluster.bootstrap_servers, "orders")[0] > before + 1, "orders")
 
     log = tmp_path / "services.log"
     with ExitStack() as stack:
@@ -148,7 +146,7 @@ def test_the_tutorial_of_the_switchover(
         )
         stack.callback(engine.close)
         engine.start()
-        wait_until(lambda: "Created topic" in log.read_text(), MAX_WAIT, "the topic")
+        wait_until(lambda: "Created topic" in log.read_text(), "the topic")
         moves = 0
         for verb, *arguments in commands(SWITCHOVER_FILE):
             if verb == "exec":

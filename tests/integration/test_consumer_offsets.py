@@ -62,7 +62,6 @@ def _task(engine: EngineProcess) -> v1.LinkTask:
 def _wait_until_at(cluster: KafkaCluster, group: str, topic: str, offsets: dict[int, int]) -> None:
     wait_until(
         lambda: groups.committed(cluster.bootstrap_servers, group, topic, PARTITIONS) == offsets,
-        60,
         f"{group} to be at {offsets}",
     )
 
@@ -74,7 +73,7 @@ def _wait_for_error(engine: EngineProcess, text: str) -> None:
             error.code == "CONSUMER_GROUP_IN_USE_ERROR" and text in error.message for error in task.errors
         )
 
-    wait_until(told, 60, f"the task to say {text!r}")
+    wait_until(told, f"the task to say {text!r}")
 
 
 def _update(engine: EngineProcess, sync: v1.ConsumerOffsetSync) -> None:
@@ -122,7 +121,7 @@ def test_selected_groups_follow_the_source_on_mirrored_topics_only(
     _wait_until_at(destination_cluster, follower, topic_name, {0: ends[0], 1: 50})
     assert _task(engine).state == v1.TASK_STATE_ACTIVE
     _update(engine, v1.ConsumerOffsetSync())
-    wait_until(lambda: _task(engine).state == v1.TASK_STATE_NOT_CONFIGURED, 30, "the task to end")
+    wait_until(lambda: _task(engine).state == v1.TASK_STATE_NOT_CONFIGURED, "the task to end")
 
 
 def test_groups_follow_on_healthy_partitions_when_another_one_has_failed(
@@ -134,7 +133,7 @@ def test_groups_follow_on_healthy_partitions_when_another_one_has_failed(
     groups.commit(here, group, topic_name, {0: 10, 1: 10})
     _wait_until_at(destination_cluster, group, topic_name, {0: 10, 1: 10})
     produce.write(there, topic_name, [produce.Record(b"key", b"foreign")])
-    wait_until(lambda: engine.state(topic_name) == "FAILED", 60, "the foreign write to be noticed")
+    wait_until(lambda: engine.state(topic_name) == "FAILED", "the foreign write to be noticed")
     groups.commit(here, group, topic_name, {0: 20, 1: 20})
     _wait_until_at(destination_cluster, group, topic_name, {0: 10, 1: 20})
 
@@ -175,7 +174,7 @@ def test_a_group_that_works_on_the_mirror_is_left_alone_and_reported(
     engine.start()
     _wait_for_error(engine, "ahead of the source")
     engine.promote(topic_name)  # completes without a group that has its own place
-    wait_until(lambda: engine.state(topic_name) == "STOPPED", 60, "the mirror topic to be STOPPED")
+    wait_until(lambda: engine.state(topic_name) == "STOPPED", "the mirror topic to be STOPPED")
     assert groups.committed(there, group, topic_name, PARTITIONS) == {0: 60, 1: 20}
 
 
@@ -193,12 +192,12 @@ def test_a_promote_ends_with_a_last_sync_and_nothing_is_moved_after_it(
     group = f"{topic_name}-last"
     groups.commit(here, group, topic_name, {0: 44, 1: 55})
     engine.promote(topic_name)
-    wait_until(lambda: engine.state(topic_name) == "STOPPED", 60, "the mirror topic to be STOPPED")
+    wait_until(lambda: engine.state(topic_name) == "STOPPED", "the mirror topic to be STOPPED")
     assert groups.committed(there, group, topic_name, PARTITIONS) == {0: 44, 1: 55}
     _update(engine, _sync(_mine(topic_name)))
     groups.commit(here, group, topic_name, {0: 90, 1: 90})
     groups.commit(here, group, second, {0: 11})
-    wait_until(lambda: groups.committed(there, group, second, 1) == {0: 11}, 60, "the other topic to be synced")
+    wait_until(lambda: groups.committed(there, group, second, 1) == {0: 11}, "the other topic to be synced")
     assert groups.committed(there, group, topic_name, PARTITIONS) == {0: 44, 1: 55}
 
 
@@ -228,13 +227,13 @@ def test_a_consumer_goes_on_where_it_was_in_the_middle_of_a_transactional_stream
         if verb == "failover":
             _wait_until_at(destination_cluster, f"{topic_name}-mover", topic_name, group.places(here))
             engine.failover(topic_name)
-            wait_until(lambda: engine.state(topic_name) == "STOPPED", 60, "the mirror topic to be STOPPED")
+            wait_until(lambda: engine.state(topic_name) == "STOPPED", "the mirror topic to be STOPPED")
     finally:
         writing.clear()  # what is written after the last look of a promote would not be there
         writer.join()
     if verb == "promote":
         engine.promote(topic_name)
-        wait_until(lambda: engine.state(topic_name) == "STOPPED", 60, "the mirror topic to be STOPPED")
+        wait_until(lambda: engine.state(topic_name) == "STOPPED", "the mirror topic to be STOPPED")
     group.read(there)
     ends = topics.log_ends(there, topic_name)
     assert sorted(group.seen) == [place for place in reading.visible(here, topic_name) if place[1] < ends[place[0]]]

@@ -34,7 +34,7 @@ def _wait_for_progress(engine: EngineProcess, limit: str) -> None:
         found = engine.status().links[0].copy_progress
         return found.limit == limit and found.seconds_left > 0
 
-    wait_until(is_measured, 50, f"a copy that is limited by {limit}")
+    wait_until(is_measured, f"a copy that is limited by {limit}")
 
 
 def _fill(bootstrap: str, topic: str) -> None:
@@ -49,7 +49,7 @@ def _plant(cluster: KafkaCluster, shapes: dict[str, Shape]) -> None:
         topics.create(cluster.bootstrap_servers, name, shape.partitions, config=shape.config, is_empty=True)
     segments.plant(cluster, shapes)
     for name in shapes:
-        wait_until(lambda name=name: topics.log_ends(cluster.bootstrap_servers, name), 60, "the leaders")  # type: ignore[misc]
+        wait_until(lambda name=name: topics.log_ends(cluster.bootstrap_servers, name), "the leaders")  # type: ignore[misc]
 
 
 @pytest.fixture
@@ -82,7 +82,7 @@ def test_from_the_check_to_the_failback(
     engine.wait_until_caught_up(topic_name, source_cluster)
 
     engine.failover(topic_name)
-    wait_until(lambda: engine.state(topic_name) == "STOPPED", 60, "the failover")
+    wait_until(lambda: engine.state(topic_name) == "STOPPED", "the failover")
     assert not engine.status().links[0].HasField("copy_progress")
     produce.write(source, topic_name, produce.random_bytes(1000))  # These are not copied back.
     assert text in engine.run("failback", "link", "--dry-run").stdout
@@ -125,14 +125,14 @@ def test_progress_of_two_processes(
     source, engine = start_cluster(), start_engine(far[1], workers=2)
     old, commits = Shape(records=20_000, start=5 * 10**9), Shape(records=4000, batch=5, is_transactional=True)
     _plant(source, {"old": old, "commits": commits})
-    wait_until(lambda: sum(map(bool, engine.shards().values())) == 2, 60, "both processes")
+    wait_until(lambda: sum(map(bool, engine.shards().values())) == 2, "both processes")
     engine.create_link("link", source.bootstrap_servers)
     engine.create_mirror("link", "commits")
     _wait_for_progress(engine, "GAPS")
-    wait_until(lambda: not engine.status().links[0].HasField("copy_progress"), 120, "the end of the copy")
+    wait_until(lambda: not engine.status().links[0].HasField("copy_progress"), "the end of the copy")
 
     engine.create_mirror("link", "old")
-    wait_until(lambda: not engine.mirror("old").lag.unknown_partitions, 60, "the lag")
+    wait_until(lambda: not engine.mirror("old").lag.unknown_partitions, "the lag")
     _wait_for_progress(engine, "FILLERS")
     assert "% of 20,000,000,000 fillers written" in engine.run("status").stdout
     assert engine.status().links[0].lag.records == engine.mirror("old").lag.records == old.records
@@ -144,9 +144,9 @@ def test_progress_of_two_processes(
         ]
         assert (len(lines), sum(float(line.split()[-1]) for line in lines)) == (old.partitions, total)
     engine.pause("old")
-    wait_until(lambda: engine.mirror("old").lag.records == old.records, 30, "the lag of the paused topic")
+    wait_until(lambda: engine.mirror("old").lag.records == old.records, "the lag of the paused topic")
     engine.failover("old")
-    wait_until(lambda: engine.state("old") == "STOPPED", 90, "the failover")
+    wait_until(lambda: engine.state("old") == "STOPPED", "the failover")
     assert engine.mirror("old").missing_at_failover.records == old.records
 
 
@@ -174,5 +174,5 @@ def test_without_describe_on_the_cluster(
         sasl=v1.Sasl(mechanism="SCRAM-SHA-256", username="alice", password="s"),  # noqa: S106 - of this cluster
     )
     request = v1.EstimateNewLinkRequest(link=v1.Link(name="new", remote_cluster=remote), source_topics=[topic_name])
-    wait_until(lambda: not engine.links.EstimateNewLink(request, timeout=30).caveats, 30, "the permissions")
+    wait_until(lambda: not engine.links.EstimateNewLink(request, timeout=30).caveats, "the permissions")
     assert engine.links.EstimateNewLink(request, timeout=30).record_bytes == pytest.approx(2e6, rel=0.1)

@@ -76,7 +76,7 @@ def test_a_group_without_progress_is_named_after_a_while_unless_groups_are_ignor
         assert f'"{topic_name}" (60 records)' in warning["message"]
         engine.run("link", "update", "link", "--config", f"{GROUP_WAIT_MS}=600000")
         member.subscribe([ignored])
-        wait_until(lambda: member.poll(0.2) and member.assignment()[0].topic == ignored, 60, "the other topic")
+        wait_until(lambda: member.poll(0.2) and member.assignment()[0].topic == ignored, "the other topic")
         engine.run("mirror", "promote", ignored, "--timeout", "0", code=3)
         wait_for_detail(engine, ignored, f"has not processed {RECORDS - aging.LOG_START} records")
         engine.run("mirror", "promote", ignored, "--ignore-groups", "--timeout", "60")
@@ -100,7 +100,7 @@ def test_a_producer_that_writes_now_and_then_loses_nothing(
     writer = produce.Writer(here, blocked, 1, b"a record that is too large for the block: %d")
     try:
         assert "stay blocked" in engine.run("mirror", "promote", blocked, "--block-producers", "--timeout", "60").stderr
-        wait_until(lambda: writer.refused, 30, "the producer to be refused")
+        wait_until(lambda: writer.refused, "the producer to be refused")
     finally:
         writer.stop()
     assert topics.log_ends(there, blocked) == {0: RECORDS + len(writer.acknowledged)}
@@ -111,7 +111,7 @@ def test_a_producer_that_writes_now_and_then_loses_nothing(
     assert [
         one["name"] for one in as_json(engine, "mirror", "unblock-producers", "--link", "link", "--all")["results"]
     ] == [blocked]
-    wait_until(lambda: _accepts(source_cluster, blocked), 30, "the source to accept records")
+    wait_until(lambda: _accepts(source_cluster, blocked), "the source to accept records")
     assert topics.settings(here, blocked)["max.message.bytes"] == limit
     assert "its producers were not blocked" in engine.run("mirror", "unblock-producers", blocked).stdout
 
@@ -159,7 +159,7 @@ def test_topics_that_are_reversed_together_never_have_different_phases(
     engine.crash_at(point)
     with suppress(grpc.RpcError):
         engine.mirror_topics.ChangeMirrorTopics(request, timeout=60)
-    engine.wait(60)
+    engine.wait()
     stored = dict(reading.keys_and_values(destination_cluster.bootstrap_servers, engine.state_topic))
     mirrors = [records.decode(f"mirror/{name}", stored[f"mirror/{name}".encode()]) for name in names]
     assert len({(mirror.phase, mirror.direction, mirror.joint_stop) for mirror in mirrors}) == 1

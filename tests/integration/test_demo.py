@@ -23,7 +23,9 @@ def test_applications_move_there_and_back_and_ctrl_c_leaves_nothing(tmp_path: Pa
     environment = {**os.environ, "TMPDIR": str(scratch), "CLUSTERLINK_TOKEN": "not a token"}
     with output.open("wb") as file, subprocess.Popen(command, env=environment, stdout=file, stderr=file) as demo:
         try:
-            wait_until(lambda: "route describe apps" in output.read_text() or demo.poll() is not None, 400, "the demo")
+            wait_until(
+                lambda: "route describe apps" in output.read_text() or demo.poll() is not None, "the demo", deadline=400
+            )
             printed = output.read_text()
             assert demo.poll() is None, printed
             started = psutil.Process(demo.pid).children(recursive=True)

@@ -13,7 +13,7 @@ from clusterlink_proto import v1
 from tests.support import produce, topics
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
-from tests.support.waiting import wait_until
+from tests.support.waiting import MAX_WAIT, wait_until
 
 StartEngine = Callable[..., EngineProcess]
 
@@ -56,7 +56,7 @@ def test_selected_topics_are_mirrored_and_those_that_come_later_too(
     engine.create_link(
         "link", here.bootstrap_servers, auto_create_mirror_topics=auto, config={"metadata.max.age.ms": "1000"}
     )
-    wait_until(lambda: set(_mirrors(engine)) == {first}, 30, "the first topic to be mirrored")
+    wait_until(lambda: set(_mirrors(engine)) == {first}, "the first topic to be mirrored")
     assert _mirrors(engine)[first].automatic
     engine.wait_until_caught_up(first, here)
     assert_becomes_equal(here, destination_cluster, first)
@@ -65,28 +65,28 @@ def test_selected_topics_are_mirrored_and_those_that_come_later_too(
         task = _task(engine)
         return [error.code for error in task.errors] == ["TOPIC_EXISTS_ERROR"] and taken in task.errors[0].message
 
-    wait_until(told, 30, "the task to tell of the taken name")
+    wait_until(told, "the task to tell of the taken name")
     _create(here, later)
-    wait_until(lambda: set(_mirrors(engine)) == {first, later}, 30, "the later topic to be mirrored")
+    wait_until(lambda: set(_mirrors(engine)) == {first, later}, "the later topic to be mirrored")
     engine.stop()
     engine.start()
     topics.delete(destination_cluster.bootstrap_servers, taken)
-    wait_until(lambda: set(_mirrors(engine)) == {first, later, taken}, 30, "the free name to be taken")
+    wait_until(lambda: set(_mirrors(engine)) == {first, later, taken}, "the free name to be taken")
     for name in (later, taken):
         engine.wait_until_caught_up(name, here)
         assert_becomes_equal(here, destination_cluster, name)
-    wait_until(lambda: _task(engine).state == v1.TASK_STATE_ACTIVE, 30, "the task to be without errors")
+    wait_until(lambda: _task(engine).state == v1.TASK_STATE_ACTIVE, "the task to be without errors")
     # The end that a user gives a mirror topic is one.
     engine.delete_mirror(first, keep=True)
     engine.failover(later)
-    wait_until(lambda: engine.state(later) == "STOPPED", 30, "the mirror topic to be STOPPED")
+    wait_until(lambda: engine.state(later) == "STOPPED", "the mirror topic to be STOPPED")
     another = f"{topic_name}-another"
     _create(here, another)
-    wait_until(lambda: another in _mirrors(engine), 30, "another topic to be mirrored")
+    wait_until(lambda: another in _mirrors(engine), "another topic to be mirrored")
     assert set(_mirrors(engine)) == {later, taken, another}
     assert engine.state(later) == "STOPPED"
     _set(engine, v1.AutoCreateMirrorTopics())
-    wait_until(lambda: _task(engine).state == v1.TASK_STATE_NOT_CONFIGURED, 30, "the task to end")
+    wait_until(lambda: _task(engine).state == v1.TASK_STATE_NOT_CONFIGURED, "the task to end")
     assert set(_mirrors(engine)) == {later, taken, another}
 
 
@@ -98,7 +98,7 @@ def test_they_get_the_prefix(
     engine.create_link(
         "link", source_cluster.bootstrap_servers, topic_prefix="far.", auto_create_mirror_topics=_auto(topic_name)
     )
-    wait_until(lambda: set(_mirrors(engine)) == {f"far.{topic_name}"}, 30, "the topic to be mirrored")
+    wait_until(lambda: set(_mirrors(engine)) == {f"far.{topic_name}"}, "the topic to be mirrored")
     engine.wait_until_caught_up(f"far.{topic_name}", source_cluster)
 
 
@@ -128,10 +128,10 @@ def test_two_clusters_that_mirror_everything_from_each_other_do_not_mirror_mirro
             config={"metadata.max.age.ms": "1000"},
         )
     for engine, expected in zip(engines, (here + first, there + second), strict=True):
-        wait_until(lambda e=engine, n=expected: n in _mirrors(e), 60, f"{expected} to be mirrored")  # type: ignore[misc]
+        wait_until(lambda e=engine, n=expected: n in _mirrors(e), f"{expected} to be mirrored")  # type: ignore[misc]
     # The round that finds these has seen the mirrors of the other cluster, too.
     _create(source_cluster, later)
-    wait_until(lambda: here + later in _mirrors(engines[0]), 60, "the later topic to be mirrored")
+    wait_until(lambda: here + later in _mirrors(engines[0]), "the later topic to be mirrored")
     assert set(_mirrors(engines[0])) == {here + first, here + later}
     assert set(_mirrors(engines[1])) == {there + second}
     assert [list(_task(engine).errors) for engine in engines] == [[], []]
@@ -150,10 +150,12 @@ def test_very_many_topics_are_mirrored_at_once(
     began = time.monotonic()
     topics.create_many(source_cluster.bootstrap_servers, names)
     client = topics.admin(source_cluster.bootstrap_servers)
-    wait_until(lambda: client.list_topics(timeout=30).topics.keys() >= set(names), 180, "the source topics")
+    wait_until(lambda: client.list_topics(timeout=30).topics.keys() >= set(names), "the source topics", deadline=180)
     # A broker lists a topic before it has created its log, and the link would report that.
     ends = {TopicPartition(name, 0): OffsetSpec.latest() for name in names}
-    wait_until(lambda: [end.result(30) for end in client.list_offsets(ends).values()], 180, "the logs of the source")
+    wait_until(
+        lambda: [end.result(30) for end in client.list_offsets(ends).values()], "the logs of the source", deadline=180
+    )
     needed = time.monotonic() - began
     engine = start_engine()
     began = time.monotonic()
@@ -162,7 +164,7 @@ def test_very_many_topics_are_mirrored_at_once(
     def active() -> int:
         return sum(mirror.state == v1.MIRROR_TOPIC_STATE_ACTIVE for mirror in _mirrors(engine).values())
 
-    wait_until(lambda: active() == count, 60 + 3 * needed, "all topics to be mirrored")
+    wait_until(lambda: active() == count, "all topics to be mirrored", deadline=MAX_WAIT + 3 * needed)
     assert list(_task(engine).errors) == []
     for name in names[:: count // 3]:
         produce.write(source_cluster.bootstrap_servers, name, produce.varied(5))

@@ -57,7 +57,7 @@ def test_three_nodes_survive_the_loss_of_a_leader(start_cluster: Callable[..., K
     def replicated() -> bool:
         return len(client.list_topics(topic_name, timeout=10).topics[topic_name].partitions[0].isrs) == 3
 
-    wait_until(replicated, 30, "three replicas in sync")
+    wait_until(replicated, "three replicas in sync")
 
 
 @pytest.mark.slow
@@ -118,8 +118,8 @@ def test_brokers_end_with_their_killed_owner() -> None:
     assert processes.birth(pid) is not None
     with owner:
         owner.kill()
-    wait_until(lambda: processes.birth(pid) is None, 15, "the end of the orphaned broker")
-    wait_until(lambda: not directory.exists(), 15, "the removal of its directory")
+    wait_until(lambda: processes.birth(pid) is None, "the end of the orphaned broker")
+    wait_until(lambda: not directory.exists(), "the removal of its directory")
 
 
 def test_next_start_clears_away_what_a_lost_guard_left() -> None:
@@ -132,7 +132,7 @@ def test_next_start_clears_away_what_a_lost_guard_left() -> None:
     assert directory.exists()
 
     guard.remove_stale()
-    wait_until(lambda: processes.birth(pid) is None, 15, "the end of the orphaned broker")
+    wait_until(lambda: processes.birth(pid) is None, "the end of the orphaned broker")
     assert not directory.exists()
 
 

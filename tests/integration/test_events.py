@@ -59,24 +59,23 @@ def test_the_story_of_a_failover(
     for name in (orders, payments):
         leader.create_mirror("dr", name)
     produce.write(bootstrap, orders, produce.varied(10))
-    wait_until(lambda: leader.is_caught_up(orders, source_cluster), 60, "the mirror topic to have all records")
+    wait_until(lambda: leader.is_caught_up(orders, source_cluster), "the mirror topic to have all records")
 
     # The other process knows its caller, and the leader executes the command.
     other.pause(orders)
     produce.write(bootstrap, orders, produce.varied(25))
-    wait_until(lambda: leader.mirror(orders).lag.records == 25, 60, "the lag to be known")
+    wait_until(lambda: leader.mirror(orders).lag.records == 25, "the lag to be known")
     other.run("mirror", "failover", orders, "--yes", code=1)
     monkeypatch.setenv("CLUSTERLINK_TOKEN", OPERATOR)
     other.run("mirror", "failover", orders, "--yes")
-    wait_until(lambda: leader.state(orders) == "STOPPED", 60, "the failover to be complete")
+    wait_until(lambda: leader.state(orders) == "STOPPED", "the failover to be complete")
 
     # Another client writes to a mirror topic.
     leader.wait_until_caught_up(payments, source_cluster)
     produce.write(destination_cluster.bootstrap_servers, payments, produce.varied(1))
-    wait_until(lambda: leader.state(payments) == "FAILED", 60, "the foreign write to be noticed")
+    wait_until(lambda: leader.state(payments) == "FAILED", "the foreign write to be noticed")
     wait_until(
         lambda: "FOREIGN_WRITE" in [one.state for one in events(other, mirror_topic=payments)],
-        60,
         "the failure to be an event",
     )
 
@@ -100,8 +99,8 @@ def test_the_story_of_a_failover(
     assert "25 records of 1 partition are missing" in last["message"]
 
     leader.kill()
-    wait_until(lambda: story(other) == expected, 60, "the next leader to know the events")
-    wait_until(lambda: "LEADING" in [event.state for event in events(other)], 60, "the new leader to say so")
+    wait_until(lambda: story(other) == expected, "the next leader to know the events")
+    wait_until(lambda: "LEADING" in [event.state for event in events(other)], "the new leader to say so")
 
 
 @pytest.mark.slow
@@ -131,9 +130,9 @@ def test_without_permission_for_the_topic_events_stay_in_memory_until_it_is_gran
         with engine.api() as api:
             return [*api.engine.GetEngine(v1.GetEngineRequest(), timeout=30).warnings]
 
-    wait_until(lambda: "TOPIC_AUTHORIZATION_FAILED" in " ".join(warnings()), 60, "the engine to say what is missing")
+    wait_until(lambda: "TOPIC_AUTHORIZATION_FAILED" in " ".join(warnings()), "the engine to say what is missing")
     source.nodes[0].kill()
-    wait_until(lambda: "UNAVAILABLE" in [event.state for event in events(engine)], 60, "the failure to be an event")
+    wait_until(lambda: "UNAVAILABLE" in [event.state for event in events(engine)], "the failure to be an event")
     in_memory = events(engine)
     # The config sync reports its own error, whenever one of its runs meets the dead source.
     others = [event for event in in_memory if not event.message.startswith("TopicConfigsSync: ")]
@@ -143,7 +142,7 @@ def test_without_permission_for_the_topic_events_stay_in_memory_until_it_is_gran
     assert engine.log().count("events cannot be stored") == 1
 
     rights.grant(local.bootstrap_servers, "alice", for_events)
-    wait_until(lambda: not warnings() and events(engine)[: len(in_memory)] == in_memory, 60, "the events to be stored")
+    wait_until(lambda: not warnings() and events(engine)[: len(in_memory)] == in_memory, "the events to be stored")
     settings = topics.settings(local.bootstrap_servers, f"{state_topic}-events")
     assert (settings["cleanup.policy"], settings["retention.ms"]) == ("delete", "7776000000")
 
@@ -159,7 +158,7 @@ def test_what_a_command_destroys_is_in_the_history_with_its_offsets(
     engine.crash_at("delete_topic:1:after")
     with suppress(grpc.RpcError):
         engine.restore(topic_name)
-    engine.wait(30)
+    engine.wait()
     engine.start()
     cutover.wait_for_state(engine, [topic_name], "ACTIVE")
     engine.run("mirror", "delete", topic_name, "--delete-topic", "--yes")

@@ -14,14 +14,16 @@ from tests.support.waiting import wait_until
 
 def _wait_for(engine, *codes):
     wait_until(
-        lambda: [problem.code for problem in engine.status().problems] == list(codes), 60, f"the problems {codes}", 0.5
+        lambda: [problem.code for problem in engine.status().problems] == list(codes),
+        f"the problems {codes}",
+        pause=0.5,
     )
 
 
 def _move(cluster, topic, partition, node):
     with closing(KafkaAdminClient(bootstrap_servers=cluster.bootstrap_servers.split(","))) as admin:
         admin.alter_partition_reassignments({TopicPartition(topic, partition): [node]})
-    wait_until(lambda: topics.leaders(cluster.bootstrap_servers, topic)[partition] == node, 60, "the new leader")
+    wait_until(lambda: topics.leaders(cluster.bootstrap_servers, topic)[partition] == node, "the new leader")
 
 
 def test_records_that_were_lost_to_retention(source_cluster, start_engine, topic_name):
@@ -76,7 +78,7 @@ def test_a_source_broker_that_is_cut_off_from_its_cluster(start_cluster, start_e
             bootstrap=proxies[min(proxies)].bootstrap_servers,
             config={"metadata.max.age.ms": "200"},
         )
-        wait_until(lambda: max(proxy.seen["Metadata"] for proxy in proxies.values()) > 60, 60, "a broker for metadata")
+        wait_until(lambda: max(proxy.seen["Metadata"] for proxy in proxies.values()) > 60, "a broker for metadata")
         node = max(proxies, key=lambda node: proxies[node].seen["Metadata"])
         (partition,) = [
             index for index, leader in topics.leaders(source.bootstrap_servers, topic_name).items() if leader == node

@@ -26,7 +26,7 @@ def _wait_until_turned(engine: EngineProcess, topic: str, direction: "v1.MirrorD
     def is_turned() -> bool:
         return engine.mirror(topic).direction == direction and engine.state(topic) in ("ACTIVE", "PAUSED")
 
-    wait_until(is_turned, 60, "the mirror topic to be turned")
+    wait_until(is_turned, "the mirror topic to be turned")
 
 
 def test_there_and_back_again(
@@ -65,9 +65,9 @@ def test_a_reverse_holds_producers_off_and_loses_nothing_that_was_acknowledged(
         source_cluster.bootstrap_servers, topic_name, PARTITIONS, b"a value that is longer than what passes, number %d"
     )
     try:
-        wait_until(lambda: len(writer.acknowledged) > 100, 30, "some records to be written")
+        wait_until(lambda: len(writer.acknowledged) > 100, "some records to be written")
         engine.reverse(topic_name)
-        wait_until(lambda: writer.refused, 60, "a record to be refused")
+        wait_until(lambda: writer.refused, "a record to be refused")
     finally:
         writer.stop()  # a producer that goes on would write to the mirror
     own = topics.log_ends(source_cluster.bootstrap_servers, topic_name)
@@ -105,16 +105,16 @@ def test_a_reverse_waits_while_records_come_and_a_cancel_lets_producers_go(
     writer = produce.Writer(here, topic_name, PARTITIONS, b"%d")
     try:
         engine.reverse(topic_name)
-        wait_until(lambda: size() != before, 60, "the hold")
+        wait_until(lambda: size() != before, "the hold")
         assert engine.state(topic_name) == "PENDING_SYNCHRONIZE"
         with refused("STOPPING"):
             engine.promote(topic_name)
         if patiently:
-            wait_until(lambda: size() == before, 60, "a break of the hold")
-            wait_until(lambda: size() != before, 60, "the hold again")
+            wait_until(lambda: size() == before, "a break of the hold")
+            wait_until(lambda: size() != before, "the hold again")
         assert engine.mirror(topic_name).state_detail
         assert engine.cancel_promote(topic_name).state == v1.MIRROR_TOPIC_STATE_ACTIVE
-        wait_until(lambda: size() == before, 60, "the end of the hold")
+        wait_until(lambda: size() == before, "the end of the hold")
     finally:
         writer.stop()
     assert_becomes_equal(source_cluster, destination_cluster, topic_name, raw=False)
@@ -163,7 +163,7 @@ def test_an_old_primary_that_went_its_own_way_is_restored(
     alone = {index: end - common[index] for index, end in topics.log_ends(here, topic_name).items()}
     assert all(alone.values())
     engine.failover(topic_name)
-    wait_until(lambda: engine.state(topic_name) == "STOPPED", 60, "the mirror topic to be STOPPED")
+    wait_until(lambda: engine.state(topic_name) == "STOPPED", "the mirror topic to be STOPPED")
     write(destination_cluster, topic_name, 3)
     group = f"{topic_name}-group"
     groups.commit(here, group, topic_name, {0: common[0] - 5, 1: common[1] + 5}, metadata="place")
@@ -179,7 +179,7 @@ def test_an_old_primary_that_went_its_own_way_is_restored(
         assert {part.partition: part.offset_truncated_to for part in response.partitions} == common
         assert response.messages_truncated == sum(alone.values())
     assert engine.state(topic_name) in ("PENDING_SETUP_FOR_RESTORE", "PENDING_RESTORE", "ACTIVE")
-    wait_until(lambda: engine.state(topic_name) == "ACTIVE", 60, "the topic to be restored")
+    wait_until(lambda: engine.state(topic_name) == "ACTIVE", "the topic to be restored")
     assert_becomes_equal(destination_cluster, source_cluster, topic_name, raw=False)
     assert groups.committed(here, group, topic_name, PARTITIONS) == {0: common[0] - 5, 1: common[1]}
     assert groups.metadata(here, group, topic_name, PARTITIONS)[0] == ("place", None)
@@ -204,7 +204,7 @@ def test_who_may_not_turn(
     with refused("LINK_NOT_BIDIRECTIONAL"):
         engine.reverse(topic_name)
     engine.failover(topic_name)
-    wait_until(lambda: engine.state(topic_name) == "STOPPED", 60, "the mirror topic to be STOPPED")
+    wait_until(lambda: engine.state(topic_name) == "STOPPED", "the mirror topic to be STOPPED")
     with refused("LINK_NOT_BIDIRECTIONAL"):
         engine.restore(topic_name)
     with pytest.raises(grpc.RpcError) as caught:
@@ -248,9 +248,7 @@ def test_a_reversed_mirror_goes_on_whatever_dies_and_is_left_when_its_cluster_is
         assert_becomes_equal(destination_cluster, source, topic_name, raw=False, own_until=own)
     source.nodes[0].kill()
     write(destination_cluster, topic_name, 60)
-    wait_until(
-        lambda: "the remote cluster" in engine.mirror(topic_name).state_detail, 60, "it to be said what is missing"
-    )
+    wait_until(lambda: "the remote cluster" in engine.mirror(topic_name).state_detail, "it to be said what is missing")
     assert engine.state(topic_name) == "ACTIVE"
     engine.delete_mirror(topic_name, keep=True)
     engine.links.DeleteLink(v1.DeleteLinkRequest(name="link"), timeout=60)
@@ -268,13 +266,13 @@ def test_a_restore_goes_on_where_no_other_topic_is(
     source = start_cluster(settings={"log.cleaner.backoff.ms": 200})
     engine = mirrored(source, destination_cluster, start_engine(), topic_name, mode=BOTH_WAYS)
     engine.failover(topic_name)
-    wait_until(lambda: engine.state(topic_name) == "STOPPED", 60, "the mirror topic to be STOPPED")
+    wait_until(lambda: engine.state(topic_name) == "STOPPED", "the mirror topic to be STOPPED")
     engine.crash_at("delete_topic:1:after")
     with suppress(grpc.RpcError):
         engine.restore(topic_name)
-    engine.wait(60)
+    engine.wait()
     engine.start()
-    wait_until(lambda: engine.state(topic_name) == "ACTIVE", 60, "the topic to be restored")
+    wait_until(lambda: engine.state(topic_name) == "ACTIVE", "the topic to be restored")
     assert_becomes_equal(destination_cluster, source, topic_name, raw=False)
     settings = topics.settings(source.bootstrap_servers, topic_name)
     assert settings["message.timestamp.before.max.ms"] == FORCED["message.timestamp.before.max.ms"]
@@ -296,7 +294,7 @@ def test_an_engine_that_dies_at_any_step_of_a_reverse_ends_in_the_same_place(
     engine.crash_at(point)
     with suppress(grpc.RpcError):
         engine.reverse(topic_name)
-    engine.wait(60)
+    engine.wait()
     engine.start()
     if engine.state(topic_name) == "ACTIVE" and engine.mirror(topic_name).direction == HOME:
         engine.reverse(topic_name)  # it died before the wish was stored
@@ -325,17 +323,17 @@ def test_an_engine_that_dies_at_any_step_of_a_restore_ends_in_the_same_place(
     group = f"{topic_name}-group"
     groups.commit(here, group, topic_name, {0: common[0] - 5, 1: common[1] + 5})
     engine.failover(topic_name)
-    wait_until(lambda: engine.state(topic_name) == "STOPPED", 60, "the mirror topic to be STOPPED")
+    wait_until(lambda: engine.state(topic_name) == "STOPPED", "the mirror topic to be STOPPED")
     write(source_cluster, topic_name, 2)
     write(destination_cluster, topic_name, 3)
     engine.crash_at(point)
     with suppress(grpc.RpcError):
         engine.restore(topic_name)
-    engine.wait(60)
+    engine.wait()
     engine.start()
     if engine.state(topic_name) == "STOPPED":
         engine.restore(topic_name)  # it died before the wish was stored
-    wait_until(lambda: engine.state(topic_name) == "ACTIVE", 60, "the topic to be restored")
+    wait_until(lambda: engine.state(topic_name) == "ACTIVE", "the topic to be restored")
     assert_becomes_equal(destination_cluster, source_cluster, topic_name, raw=False)
     assert groups.committed(here, group, topic_name, PARTITIONS) == {0: common[0] - 5, 1: common[1]}
 

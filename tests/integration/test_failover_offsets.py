@@ -22,7 +22,7 @@ def test_offsets_are_never_ahead_of_the_output(source_cluster, destination_clust
     engine = linked(source_cluster, start_engine(), topic_name, names)
 
     def wait_until_copied(offset):
-        wait_until(lambda: groups.committed(there, topic_name, inbox, 1) == {0: offset}, 60, f"the offset {offset}")
+        wait_until(lambda: groups.committed(there, topic_name, inbox, 1) == {0: offset}, f"the offset {offset}")
 
     groups.commit(here, topic_name, inbox, {0: 20})
     wait_until_copied(20)
@@ -32,7 +32,7 @@ def test_offsets_are_never_ahead_of_the_output(source_cluster, destination_clust
     other.flush(30)
     add_records(source_cluster, output, 40)
     groups.commit(here, topic_name, inbox, {0: 60})
-    wait_until(lambda: _age(engine) > 3000, 60, "the offsets to grow old")
+    wait_until(lambda: _age(engine) > 3000, "the offsets to grow old")
     assert groups.committed(there, topic_name, inbox, 1) == {0: 20}
     ages = [
         float(line.split()[1])
@@ -50,10 +50,10 @@ def test_offsets_are_never_ahead_of_the_output(source_cluster, destination_clust
     engine.run("link", "update", "link", "--config", f"{OFFSET_WAIT_MS}=500")
     groups.commit(here, topic_name, inbox, {0: 70})
     wait_until_copied(70)
-    wait_until(lambda: output in offset_errors(engine).get("OFFSETS_AHEAD", ""), 30, "the report")
+    wait_until(lambda: output in offset_errors(engine).get("OFFSETS_AHEAD", ""), "the report")
     assert "MAY SKIP RECORDS" in engine.run("mirror", "failover", *names, "--dry-run").stderr
     other.commit_transaction(60)
-    wait_until(lambda: not offset_errors(engine), 30, "the report to end")
+    wait_until(lambda: not offset_errors(engine), "the report to end")
     assert "SKIP" not in engine.run("mirror", "failover", *names, "--dry-run").stderr
 
 
@@ -72,7 +72,7 @@ def test_the_last_committed_offset_is_copied_while_the_next_transaction_is_open(
             if offset == 30:
                 producer.commit_transaction(60)
         linked(source_cluster, start_engine(), topic_name, [topic_name])
-        wait_until(lambda: groups.committed(there, topic_name, topic_name, 1) == {0: 30}, 30, "the committed offset")
+        wait_until(lambda: groups.committed(there, topic_name, topic_name, 1) == {0: 30}, "the committed offset")
         producer.abort_transaction(60)
 
 
@@ -91,7 +91,7 @@ def test_a_failover_asks_the_source_how_much_is_missing(source_cluster, secured_
     denied = rights.acl(topic_name, "User:alice", AclOperation.ALL, AclPermissionType.DENY)
     rights.create(local.bootstrap_servers, denied)
     add_records(source_cluster, topic_name, 1)
-    wait_until(lambda: engine.mirror(topic_name).lag.age_ms > 2000, 60, "the fetches to stop")
+    wait_until(lambda: engine.mirror(topic_name).lag.age_ms > 2000, "the fetches to stop")
     add_records(source_cluster, topic_name, 99)
     assert engine.mirror(topic_name).lag.records <= 1
     assert "100 records of 1 partition are missing" in engine.run("mirror", "failover", topic_name, "--no-wait").stderr
@@ -131,7 +131,7 @@ def test_a_coordinator_that_hangs_delays_only_its_own_groups(start_cluster, star
 
         for name in names:
             groups.commit(here, name, topic_name, {0: 11})
-        wait_until(lambda: at(11) == set(names), 60, "all groups")
+        wait_until(lambda: at(11) == set(names), "all groups")
         admin = topics.admin(clusters[side].bootstrap_servers)
         nodes = {name: found.result(30).coordinator.id for name, found in admin.describe_consumer_groups(names).items()}
         leader = topics.leaders(clusters[side].bootstrap_servers, topic_name)[0]
@@ -139,12 +139,12 @@ def test_a_coordinator_that_hangs_delays_only_its_own_groups(start_cluster, star
         others = {name for name in names if nodes[name] != hanging}
         assert others
         proxies[hanging].stall(frozenset({8, 9, 16}))  # OffsetCommit, OffsetFetch and ListGroups
-        wait_until(lambda: proxies[hanging].held, 30, "a request to hang")
+        wait_until(lambda: proxies[hanging].held, "a request to hang")
         for offset in (12, 13, 14):
             for name in names:
                 groups.commit(here, name, topic_name, {0: offset})
             wait_until(
-                lambda offset=offset: at(offset) == others or is_alarmed(), 25, "the groups of the other coordinator"
+                lambda offset=offset: at(offset) == others or is_alarmed(), "the groups of the other coordinator"
             )
             assert not is_alarmed()
         ages = {
@@ -152,7 +152,7 @@ def test_a_coordinator_that_hangs_delays_only_its_own_groups(start_cluster, star
         }
         assert ages[late] > max(ages[name] for name in others)
         proxies[hanging].heal()
-        wait_until(lambda: at(14) == set(names), 60, "all groups")
+        wait_until(lambda: at(14) == set(names), "all groups")
 
 
 def _with_held_output(source, destination, engine, name, **link):
@@ -164,14 +164,14 @@ def _with_held_output(source, destination, engine, name, **link):
         return groups.committed(destination.bootstrap_servers, name, inbox, 1)
 
     groups.commit(source.bootstrap_servers, name, inbox, {0: 20})
-    wait_until(lambda: copied() == {0: 20}, 60, "the first offset")
+    wait_until(lambda: copied() == {0: 20}, "the first offset")
     other = cutover.transactional(source, name)
     other.begin_transaction()
     other.produce(output, b"holds the partition back")
     other.flush(30)
     add_records(source, output, 40)
     groups.commit(source.bootstrap_servers, name, inbox, {0: 60})
-    wait_until(lambda: _age(engine) > 3000, 60, "a run that waits for the output")
+    wait_until(lambda: _age(engine) > 3000, "a run that waits for the output")
     return inbox, output, other, copied
 
 
@@ -182,7 +182,7 @@ def test_a_source_that_dies_during_the_wait_leaves_the_safe_offsets(
     source, engine = start_cluster(), start_engine()
     *_, copied = _with_held_output(source, destination_cluster, engine, topic_name, config={OFFSET_WAIT_MS: "10000"})
     source.nodes[0].kill()
-    wait_until(lambda: _age(engine) > 16_000 or copied() != {0: 20}, 60, "the end of the wait")
+    wait_until(lambda: _age(engine) > 16_000 or copied() != {0: 20}, "the end of the wait")
     assert copied() == {0: 20}
 
 
@@ -194,7 +194,7 @@ def test_an_output_that_is_failed_over_first_still_holds_offsets_back(
     _, output, other, copied = _with_held_output(source_cluster, destination_cluster, engine, topic_name)
     engine.run("mirror", "failover", output)
     age = _age(engine)
-    wait_until(lambda: _age(engine) > age + 3000 or copied() != {0: 20}, 60, "further runs")
+    wait_until(lambda: _age(engine) > age + 3000 or copied() != {0: 20}, "further runs")
     assert copied() == {0: 20}
     other.abort_transaction(30)
 

@@ -21,7 +21,7 @@ _END = aging.LOG_END + 20
 
 def _assert_fails(engine: EngineProcess, topic: str, error: str, message: str) -> None:
     """Wait until the mirror is FAILED, check why, and check that a restart changes nothing."""
-    wait_until(lambda: engine.state(topic) == "FAILED", 30, f"{topic} to fail")
+    wait_until(lambda: engine.state(topic) == "FAILED", f"{topic} to fail")
     for _ in range(2):
         mirror = engine.mirror(topic)
         assert mirror.error == error
@@ -29,7 +29,7 @@ def _assert_fails(engine: EngineProcess, topic: str, error: str, message: str) -
         engine.kill()
         engine.start()
         assert engine.state(topic) == "FAILED"
-        wait_until(lambda: _tells_of_failure(engine, topic), 30, "the metrics to tell of it")
+        wait_until(lambda: _tells_of_failure(engine, topic), "the metrics to tell of it")
 
 
 def _tells_of_failure(engine: EngineProcess, topic: str) -> bool:
@@ -93,7 +93,7 @@ def test_a_foreign_write_while_records_are_copied(
     produce.write(source_cluster.bootstrap_servers, topic_name, produce.varied(2000), settings=settings)
     produce.write(destination_cluster.bootstrap_servers, topic_name, [produce.Record(b"k", b"foreign")])
     produce.write(source_cluster.bootstrap_servers, topic_name, produce.varied(2000), settings=settings)
-    wait_until(lambda: engine.state(topic_name) == "FAILED", 30, "the mirror to fail")
+    wait_until(lambda: engine.state(topic_name) == "FAILED", "the mirror to fail")
     assert engine.mirror(topic_name).error == "FOREIGN_WRITE"
     stopped = topics.log_ends(destination_cluster.bootstrap_servers, topic_name)
     produce.write(source_cluster.bootstrap_servers, topic_name, produce.varied(2000), settings=settings)
@@ -147,9 +147,9 @@ def test_a_deleted_source_topic_does_not_look_like_a_source_that_is_down(
     engine.create_link("link", source_cluster.bootstrap_servers)
     engine.create_mirror("link", topic_name)
     engine.wait_until_caught_up(topic_name, source_cluster)
-    wait_until(lambda: engine.mirror(topic_name).HasField("lag"), 30, "the source to be heard")
+    wait_until(lambda: engine.mirror(topic_name).HasField("lag"), "the source to be heard")
     topics.delete(source_cluster.bootstrap_servers, topic_name)
-    wait_until(lambda: engine.mirror(topic_name).lag.age_ms > 15_000, 60, "the lag to be old")
+    wait_until(lambda: engine.mirror(topic_name).lag.age_ms > 15_000, "the lag to be old")
     problem, *others = engine.status().problems
     assert (problem.kind, problem.name, problem.state) == ("mirror topic", topic_name, "SOURCE_UNAVAILABLE")
     assert "is missing. It may be deleted. The mirror topic fails if this lasts for 5 min." in problem.reason
@@ -203,13 +203,13 @@ def test_the_source_comes_and_goes(
     engine.wait_until_caught_up(topic_name, source_cluster)
     source_cluster.nodes[0].kill()
     try:
-        wait_until(lambda: engine.state(topic_name) == "SOURCE_UNAVAILABLE", 30, "the source to be missed")
+        wait_until(lambda: engine.state(topic_name) == "SOURCE_UNAVAILABLE", "the source to be missed")
         link = engine.links.GetLink(v1.GetLinkRequest(name="link"))
         assert link.state == v1.LINK_STATE_UNAVAILABLE
         assert link.error == "BOOTSTRAP_TCP_CONNECTION_FAILED_ERROR"
         assert source_cluster.bootstrap_servers in link.error_message
     finally:
         source_cluster.nodes[0].start()
-    wait_until(lambda: engine.state(topic_name) == "ACTIVE", 30, "the source to be back")
+    wait_until(lambda: engine.state(topic_name) == "ACTIVE", "the source to be back")
     produce.write(source_cluster.bootstrap_servers, topic_name, produce.varied(20))
     assert_becomes_equal(source_cluster, destination_cluster, topic_name)

@@ -13,7 +13,7 @@ def _wait_for(engine, name, records, unacknowledged):
         found = engine.mirror(name).former_source
         return found.HasField("as_of") and (found.records, found.unacknowledged_records) == (records, unacknowledged)
 
-    wait_until(is_seen, 60, f"{records} records at the former source of {name}, {unacknowledged} unacknowledged")
+    wait_until(is_seen, f"{records} records at the former source of {name}, {unacknowledged} unacknowledged")
     return engine.mirror(name).former_source
 
 
@@ -28,7 +28,7 @@ def test_a_split_brain_shows_while_the_link_is_paused(source_cluster, start_engi
     assert "has 7 offsets that this topic lacks" in engine.run("mirror", "describe", topic_name).stdout
     metric = f'clusterlink_former_source_unacknowledged_offsets{{link="link",topic="{topic_name}"'
     assert [line.split()[-1] for line in engine.metrics().splitlines() if line.startswith(metric)] == ["7.0"]
-    wait_until(lambda: EVENT_STATE in engine.run("events").stdout, 30, "the event")
+    wait_until(lambda: EVENT_STATE in engine.run("events").stdout, "the event")
     engine.run("mirror", "acknowledge", topic_name, "--dry-run")
     _wait_for(engine, topic_name, 7, 7)
     assert "1 mirror topic acknowledged" in engine.run("mirror", "acknowledge", "--link", "link", "--all").stderr
@@ -52,14 +52,14 @@ def test_an_acknowledgement_survives_a_crash_and_covers_no_later_records(source_
     engine.start()
     _wait_for(engine, topic_name, 5, 0)
     topics.grow(source, topic_name, 2)
-    wait_until(lambda: len(topics.leaders(source, topic_name)) == 2, 30, "the new partition")
+    wait_until(lambda: len(topics.leaders(source, topic_name)) == 2, "the new partition")
     produce.write(source, topic_name, produce.varied(6, 2))
     assert _wait_for(engine, topic_name, 11, 6).growing
 
     (broker,) = source_cluster.nodes
     broker.suspend()
     try:
-        wait_until(lambda: engine.mirror(topic_name).former_source.error, 60, "the reason")
+        wait_until(lambda: engine.mirror(topic_name).former_source.error, "the reason")
         _wait_for(engine, topic_name, 11, 6)
     finally:
         broker.resume()

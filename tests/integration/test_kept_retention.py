@@ -15,7 +15,7 @@ def _offsets(cluster, topic):
 
 
 def _wait_for_retention(cluster, topic, wanted):
-    wait_until(lambda: topics.settings(cluster.bootstrap_servers, topic).items() >= wanted.items(), 60, f"{wanted}")
+    wait_until(lambda: topics.settings(cluster.bootstrap_servers, topic).items() >= wanted.items(), f"{wanted}")
 
 
 def _mirrored(source, engine, topic, *options, start="earliest"):
@@ -34,7 +34,7 @@ def _copy(engine, topic, source, mirror):
     """Write to the source, and wait until the mirror has that."""
     add_records(source, topic, 5)
     end = topics.log_ends(source.bootstrap_servers, topic)
-    wait_until(lambda: topics.log_ends(mirror.bootstrap_servers, topic) == end, 60, "the new records")
+    wait_until(lambda: topics.log_ends(mirror.bootstrap_servers, topic) == end, "the new records")
     wait_for_state(engine, [topic], "ACTIVE")
 
 
@@ -110,6 +110,6 @@ def test_a_fault_of_the_engine_is_stopped_by_the_gate_and_shown_by_status(
 ):
     engine = _mirrored(source_cluster, start_engine(), topic_name, "--retention", "forever")
     engine.crash_at("wrong_retention")
-    wait_until(lambda: "engine refuses" in str(engine.status().problems), 60, "the refusal")
+    wait_until(lambda: "engine refuses" in str(engine.status().problems), "the refusal")
     assert "refuses to set retention.ms" in " ".join(engine.run("status", code=1).stdout.split())
     assert topics.settings(destination_cluster.bootstrap_servers, topic_name)["retention.ms"] == "-1"

@@ -89,7 +89,7 @@ def test_both_clusters_are_used_beyond_the_end_of_a_ticket(
             engine.start_again_if_dropped()  # Without a ticket for the local cluster, it can lose its session.
             return engine.is_caught_up("mirror.orders", cluster)
 
-        wait_until(has_recovered, 60, "mirroring to continue")
+        wait_until(has_recovered, "mirroring to continue")
         shown = engine.run("link", "describe", "link", "-o", "json").stdout
         assert b64encode(remote.read_bytes()).decode()[:60] not in shown + engine.log()
 

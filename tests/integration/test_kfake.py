@@ -60,7 +60,7 @@ def test_it_is_a_source_of_records_and_groups(
     assert_becomes_equal(kfake, destination_cluster, topic_name, raw=False)
     engine.verify("link")
     engine.promote(topic_name)
-    wait_until(lambda: engine.state(topic_name) == "STOPPED", 60, "the promote")
+    wait_until(lambda: engine.state(topic_name) == "STOPPED", "the promote")
     assert groups.committed(there, topic_name, topic_name, 3) == {0: 10, 1: 100}
 
 
@@ -81,5 +81,5 @@ def test_one_epoch_for_all_partitions_fails_a_mirror_topic_with_the_reason(
     engine.wait_until_caught_up(topic_name, source_cluster)
     assert "undecodable" not in engine.log()
     produce.write(here, plain, produce.varied(10))
-    wait_until(lambda: engine.state(plain) == "FAILED", 90, "the mirror topic to fail")
+    wait_until(lambda: engine.state(plain) == "FAILED", "the mirror topic to fail")
     assert "a separate epoch in each partition" in engine.mirror(plain).error_message

@@ -37,7 +37,7 @@ def test_an_engine_that_wakes_up_does_not_claim_to_know_what_the_source_received
     engine = start_engine()
     engine.create_link("link", source_cluster.bootstrap_servers)
     engine.create_mirror("link", topic_name)
-    wait_until(lambda: _figures(engine.mirror(topic_name).lag) == (0, 0, 0, 0, 0), 30, "nothing to be behind")
+    wait_until(lambda: _figures(engine.mirror(topic_name).lag) == (0, 0, 0, 0, 0), "nothing to be behind")
     (broker,) = source_cluster.nodes
     try:
         with engine.asleep():
@@ -55,7 +55,7 @@ def test_an_engine_that_wakes_up_does_not_claim_to_know_what_the_source_received
             time.sleep(0.1)
     finally:
         broker.resume()
-    wait_until(lambda: engine.mirror(topic_name).lag.as_of.ToMilliseconds() > written_at, 30, "a later response")
+    wait_until(lambda: engine.mirror(topic_name).lag.as_of.ToMilliseconds() > written_at, "a later response")
 
 
 @pytest.mark.slow
@@ -69,7 +69,7 @@ def test_the_lag_of_a_silent_source_has_an_age_that_grows(
     engine.create_link("link", source_cluster.bootstrap_servers)
     engine.create_mirror("link", topic_name)
     engine.wait_until_caught_up(topic_name, source_cluster)
-    wait_until(lambda: _figures(engine.mirror(topic_name).lag) == (0, 0, 0, 0, 0), 30, "nothing to be behind")
+    wait_until(lambda: _figures(engine.mirror(topic_name).lag) == (0, 0, 0, 0, 0), "nothing to be behind")
     status = engine.status()
     assert (status.problem_count, status.role) == (0, "admin")
     assert [(link.name, dict(link.mirror_topics)) for link in status.links] == [("link", {"ACTIVE": 1})]
@@ -77,7 +77,7 @@ def test_the_lag_of_a_silent_source_has_an_age_that_grows(
     (broker,) = source_cluster.nodes
     broker.suspend()
     try:
-        wait_until(lambda: engine.mirror(topic_name).lag.age_ms > 6000, 30, "the lag to have an age")
+        wait_until(lambda: engine.mirror(topic_name).lag.age_ms > 6000, "the lag to have an age")
         before = engine.mirror(topic_name)
         assert before.lag.lag_ms >= before.lag.age_ms > 6000
         assert min(partition.lag_ms for partition in before.partitions) > 6000
@@ -97,20 +97,20 @@ def test_the_lag_of_a_silent_source_has_an_age_that_grows(
 
         assert engine.mirror(topic_name).lag.lag_ms > before.lag.lag_ms
 
-        wait_until(lambda: engine.mirror(topic_name).lag.age_ms > 10_000, 30, "the source to count as silent")
-        wait_until(lambda: engine.status().problem_count, 30, "the status to show it")
+        wait_until(lambda: engine.mirror(topic_name).lag.age_ms > 10_000, "the source to count as silent")
+        wait_until(lambda: engine.status().problem_count, "the status to show it")
         assert "No records are missing as of" in engine.run("status", code=1).stdout
         for names in ({}, {"link": "link"}, {"mirror_topic": topic_name}):
-            wait_until(lambda names=names: engine.history(**names)[-1].lag_ms > 0, 30, "the history to show the lag")  # type: ignore[misc]
+            wait_until(lambda names=names: engine.history(**names)[-1].lag_ms > 0, "the history to show the lag")  # type: ignore[misc]
         assert re.search("unavailable|has not responded since", engine.promote(topic_name).state_detail)
         engine.cancel_promote(topic_name)
     finally:
         broker.resume()
-    wait_until(lambda: engine.mirror(topic_name).lag.lag_ms == 0, 30, "the source to respond again")
-    wait_until(lambda: "healthy" in engine.run("status").stdout, 30, "the status to be healthy")
+    wait_until(lambda: engine.mirror(topic_name).lag.lag_ms == 0, "the source to respond again")
+    wait_until(lambda: "healthy" in engine.run("status").stdout, "the status to be healthy")
     produce.write(source_cluster.bootstrap_servers, topic_name, produce.varied(100, 2))
-    wait_until(lambda: engine.status().links[0].records_per_second > 0, 30, "the throughput to be shown")
-    wait_until(lambda: engine.history()[-1].records_per_second > 0, 30, "the history to show the throughput")
+    wait_until(lambda: engine.status().links[0].records_per_second > 0, "the throughput to be shown")
+    wait_until(lambda: engine.history()[-1].records_per_second > 0, "the history to show the throughput")
 
 
 @pytest.mark.slow
@@ -127,7 +127,7 @@ def test_a_paused_mirror_topic_shows_its_backlog(
     lag = engine.mirror(topic_name).lag
     assert (lag.records, lag.unknown_partitions) == (0, 0)
     produce.write(source_cluster.bootstrap_servers, topic_name, [produce.Record(b"k", b"v", partition=1)] * 7)
-    wait_until(lambda: engine.mirror(topic_name).lag.records == 7, 30, "the backlog to be shown")
+    wait_until(lambda: engine.mirror(topic_name).lag.records == 7, "the backlog to be shown")
     mirror = engine.mirror(topic_name)
     assert [(partition.lag, partition.state) for partition in mirror.partitions] == [(0, "PAUSED"), (7, "PAUSED")]
     assert "7 records" in engine.run("mirror", "list", "--link", "link").stdout

@@ -92,7 +92,7 @@ def test_a_link_is_deleted_by_detaching_its_automatic_mirror_topics(
         enable=True, filters=[v1.Filter(name=f"{topic_name}-auto", pattern_type="PREFIXED")]
     )
     engine = linked(source_cluster, start_engine(), topic_name, [topic_name], auto_create_mirror_topics=automatic)
-    wait_until(lambda: len(as_json(engine, "mirror", "list")["mirror_topics"]) == 4, 60, "the automatic mirror topics")
+    wait_until(lambda: len(as_json(engine, "mirror", "list")["mirror_topics"]) == 4, "the automatic mirror topics")
     wait_for_state(engine, names, "ACTIVE")
     assert f"has 1 mirror topic ({topic_name})" in engine.run("link", "delete", "link", "--detach", code=1).stderr
     assert as_json(engine, "link", "describe", "link")["auto_create_mirror_topics"]["enable"]
@@ -132,9 +132,9 @@ def test_records_that_arrive_before_the_deletion_end_a_restore_that_has_saved(so
     engine.crash_at("write:2:after")
     with pytest.raises(grpc.RpcError):
         restore(request(name=topic_name, saved=preview.partitions), timeout=30)
-    engine.wait(30)
+    engine.wait()
     add_records(source_cluster, topic_name, 50)
     engine.start()
-    wait_until(lambda: "more records since they were saved" in engine.log(), 60, "the refusal")
+    wait_until(lambda: "more records since they were saved" in engine.log(), "the refusal")
     wait_for_state(engine, [topic_name], "STOPPED")
     assert len(reading.visible(source_cluster.bootstrap_servers, topic_name)) == mirrored + 53

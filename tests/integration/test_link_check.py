@@ -194,7 +194,6 @@ def test_each_right_that_is_taken_away_is_named_and_no_other(clusters: Clusters,
     try:
         wait_until(
             lambda: {row for row, statuses in found().items() if statuses != {Severity.OK}} == lacking,
-            30,
             f"exactly {lacking} to be missing",
         )
         statuses = found()[next(iter(lacking))]
@@ -210,9 +209,7 @@ def test_each_right_that_is_taken_away_is_named_and_no_other(clusters: Clusters,
         assert f"--allow-principal User:{kind} --operation {_IN_COMMANDS[right.operation]} --" in command
     finally:
         rights.grant(cluster, kind, [acl])
-    wait_until(
-        lambda: all(statuses == {Severity.OK} for statuses in found().values()), 30, "everything to be there again"
-    )
+    wait_until(lambda: all(statuses == {Severity.OK} for statuses in found().values()), "everything to be there again")
 
 
 @pytest.mark.slow
@@ -247,7 +244,7 @@ def test_a_link_with_a_route_needs_the_rights_of_a_switchover(clusters: Clusters
         more[side] -= {rights.of(right, _NAMES) for right in needed(link) if right.side is side}
         rights.grant(cluster.bootstrap_servers, _BOTH_WAYS, more[side])
     try:
-        wait_until(lambda: not lacking(), 30, "the rights of a switchover")
+        wait_until(lambda: not lacking(), "the rights of a switchover")
     finally:
         for side, cluster in clusters.items():
             for right in more[side]:

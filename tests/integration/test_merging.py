@@ -134,8 +134,8 @@ def test_merged_batches_are_compacted_like_others(
         with reading.consumer(destination.bootstrap_servers, "read_uncommitted") as reader:
             return sum(1 for _ in reading.records(reader, topic_name, 0, aging.LOG_START, end)) < len(records) / 2
 
-    wait_until(is_cleaned, 60, "the mirror to be cleaned")
-    wait_until(lambda: caught_up(source_cluster, destination, topic_name), 60, "the mirror to catch up")
+    wait_until(is_cleaned, "the mirror to be cleaned")
+    wait_until(lambda: caught_up(source_cluster, destination, topic_name), "the mirror to catch up")
     assert compare_compacted(source_cluster.bootstrap_servers, destination.bootstrap_servers, topic_name) == []
     assert engine.state(topic_name) == "ACTIVE"
 

@@ -51,7 +51,7 @@ def test_a_mirror_that_cannot_be_written_does_not_make_the_source_silent(
         assert totals["clusterlink_link_last_heard_seconds"] == 0
         return totals["clusterlink_mirror_lag_seconds"] > 12
 
-    wait_until(is_told, 60, "the lag to grow")
+    wait_until(is_told, "the lag to grow")
     assert not any("SILENT" in problem.state for problem in engine.status().problems)
 
 
@@ -83,9 +83,9 @@ def test_written_records_offset_syncs_and_the_process_are_measured(
     def last_sync() -> float:
         return float(engine.metrics().partition(synced)[2].partition("\n")[0])
 
-    first = wait_until(last_sync, 30, "the first sync of consumer offsets")
+    first = wait_until(last_sync, "the first sync of consumer offsets")
     assert began <= first <= time.time()
-    wait_until(lambda: last_sync() > first, 30, "the next sync")
+    wait_until(lambda: last_sync() > first, "the next sync")
 
     # Counters begin again after a restart, and nothing is written twice.
     engine.stop()

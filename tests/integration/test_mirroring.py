@@ -64,11 +64,11 @@ def test_settings_of_a_mirror_topic_follow_the_source_except_for_what_mirroring_
         present = topics.settings(destination_cluster.bootstrap_servers, topic_name)
         return {name: present[name] for name in expected} == expected
 
-    wait_until(is_restored, 30, "the settings of the mirror to follow")
+    wait_until(is_restored, "the settings of the mirror to follow")
     topics.alter(destination_cluster.bootstrap_servers, topic_name, {"retention.ms": "1000", "max.message.bytes": "99"})
     # Changes by another client are counted, changes at the source are not.
     counted = 'clusterlink_mirror_settings_corrected_total{link="link"} 2.0'
-    wait_until(lambda: counted in engine.metrics() and is_restored(), 30, "the settings of the mirror to be restored")
+    wait_until(lambda: counted in engine.metrics() and is_restored(), "the settings of the mirror to be restored")
 
 
 @pytest.mark.slow
@@ -95,15 +95,13 @@ def test_settings_that_the_link_does_not_sync_are_the_mirrors_own(
     topics.alter(here, topic_name, {"cleanup.policy": "compact,delete", "segment.ms": "6000000"})
     topics.alter(here, topic_name, {"segment.bytes": "20971520", "max.message.bytes": "3000000"})
     wait_until(
-        lambda: has(segment_bytes="20971520", cleanup_policy="compact,delete"),
-        30,
-        "the settings of the mirror to follow",
+        lambda: has(segment_bytes="20971520", cleanup_policy="compact,delete"), "the settings of the mirror to follow"
     )
     topics.alter(there, topic_name, {"segment.ms": "5"})
-    wait_until(lambda: has(segment_ms="8000000"), 30, "the mirror's own setting to be restored")
+    wait_until(lambda: has(segment_ms="8000000"), "the mirror's own setting to be restored")
     assert topics.settings(there, topic_name)[independent] == "0:1"
     engine.promote(topic_name)
-    wait_until(lambda: engine.state(topic_name) == "STOPPED", 30, "the mirror topic to be STOPPED")
+    wait_until(lambda: engine.state(topic_name) == "STOPPED", "the mirror topic to be STOPPED")
     assert has(retention_ms="8640000000000", max_message_bytes="3000000", segment_ms="8000000")
     assert topics.settings(there, topic_name)[independent] == "0:1"
 
@@ -123,7 +121,6 @@ def test_a_mirror_keeps_old_records_that_the_local_cluster_would_delete(
     starts = {0: 400}
     wait_until(
         lambda: topics.log_starts(destination_cluster.bootstrap_servers, topic_name) == starts,
-        30,
         "the mirror's log start to follow",
     )
     assert_becomes_equal(source_cluster, destination_cluster, topic_name)
@@ -223,7 +220,7 @@ def test_a_source_that_grows_is_followed(
     engine.create_mirror("link", topic_name)
     topics.grow(source_cluster.bootstrap_servers, topic_name, 3)
     produce.write(source_cluster.bootstrap_servers, topic_name, produce.varied(300, partitions=3))
-    wait_until(lambda: engine.mirror(topic_name).partition_count == 3, 30, "the mirror topic to grow")
+    wait_until(lambda: engine.mirror(topic_name).partition_count == 3, "the mirror topic to grow")
     assert_becomes_equal(source_cluster, destination_cluster, topic_name)
 
 

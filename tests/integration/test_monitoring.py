@@ -49,7 +49,7 @@ def _wait_for_data(prometheus: Prometheus) -> None:
         assert not missing, missing
         return True
 
-    wait_until(all_have_data, 60, "data for every query of the dashboard", pause=1)
+    wait_until(all_have_data, "data for every query of the dashboard", pause=1)
 
 
 @needs_prometheus
@@ -85,9 +85,7 @@ def test_every_panel_has_data_and_a_silent_source_is_an_alert(
     address = engine.http_address.removeprefix("http://")
     with scraping([address, gateway.http_address], rules, tmp_path) as prometheus:
         wait_until(
-            lambda: prometheus.query("clusterlink_leads") and prometheus.alerts() == {},
-            30,
-            "the metrics, without alerts",
+            lambda: prometheus.query("clusterlink_leads") and prometheus.alerts() == {}, "the metrics, without alerts"
         )
 
         # A mirror topic that fails, one whose source deletes records before they are copied, and one that is blocked.
@@ -102,7 +100,7 @@ def test_every_panel_has_data_and_a_silent_source_is_an_alert(
         topics.delete_records(source, late, {0: 80})
         engine.resume(late)
         expected = {"ClusterlinkMirrorFailed": "firing", "ClusterlinkRecordsLost": "firing"}
-        wait_until(lambda: prometheus.alerts() == expected, 60, "both alerts")
+        wait_until(lambda: prometheus.alerts() == expected, "both alerts")
         _wait_for_data(prometheus)
         writer.abort_transaction(30)
         gateway.stop()
@@ -110,8 +108,8 @@ def test_every_panel_has_data_and_a_silent_source_is_an_alert(
         (broker,) = source_cluster.nodes
         broker.suspend()
         try:
-            wait_until(lambda: "ClusterlinkSourceSilent" in prometheus.alerts(), 60, "the alert")
-            wait_until(lambda: prometheus.query("max(clusterlink_mirror_lag_seconds) > 15"), 30, "the lag to grow")
+            wait_until(lambda: "ClusterlinkSourceSilent" in prometheus.alerts(), "the alert")
+            wait_until(lambda: prometheus.query("max(clusterlink_mirror_lag_seconds) > 15"), "the lag to grow")
         finally:
             broker.resume()
-        wait_until(lambda: prometheus.alerts() == expected, 60, "the source to respond again")
+        wait_until(lambda: prometheus.alerts() == expected, "the source to respond again")

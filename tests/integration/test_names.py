@@ -25,7 +25,7 @@ def _wait_for_offset(cluster, group, topic, offset):
     def has_it():
         return groups.committed(cluster.bootstrap_servers, group, topic, 1) == {0: offset}
 
-    wait_until(has_it, 30, f"the offset {offset} of {group} on {topic}")
+    wait_until(has_it, f"the offset {offset} of {group} on {topic}")
 
 
 @pytest.mark.slow
@@ -49,7 +49,7 @@ def test_patterns_select_topics_and_groups_behind_a_long_prefix(
             enable=True, interval_ms=1000, group_prefix=True, group_filters=[_regex(rf"{topic_name}-\d")]
         ),
     )
-    wait_until(lambda: "Use a shorter prefix" in engine.run("link", "task", "list", "link").stdout, 30, "the error")
+    wait_until(lambda: "Use a shorter prefix" in engine.run("link", "task", "list", "link").stdout, "the error")
     assert _names(engine) == {prefix + chosen}
     assert_becomes_equal(source_cluster, destination_cluster, chosen, prefix + chosen)
     _wait_for_offset(destination_cluster, f"{prefix}{topic_name}-1", prefix + chosen, 4)
@@ -105,12 +105,12 @@ def test_only_the_renamed_topic_has_no_failback_and_its_former_source_is_watched
     refused = engine.run("mirror", "reverse-and-start", copy, "--yes", code=1)
     assert "has another name than its source" in refused.stdout + refused.stderr
     engine.reverse(same)
-    wait_until(lambda: engine.mirror(same).direction == v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE, 60, "the reverse")
+    wait_until(lambda: engine.mirror(same).direction == v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE, "the reverse")
 
     engine.failover(copy)
     wait_for_state(engine, [copy], "STOPPED")
     add_records(source_cluster, original, 7)
-    wait_until(lambda: engine.mirror(copy).former_source.records == 7, 60, "the records at the former source")
+    wait_until(lambda: engine.mirror(copy).former_source.records == 7, "the records at the former source")
     with pytest.raises(grpc.RpcError, match="has another name than its source"):
         engine.restore(copy)
     assert topics.log_ends(source_cluster.bootstrap_servers, original) == {0: aging.LOG_END + 17}
@@ -133,7 +133,7 @@ def test_one_source_topic_gets_one_mirror_topic_also_from_the_filters(
 
     def wait_for_a_round(probe):
         topics.create(source, probe)
-        wait_until(lambda: probe in _names(engine), 30, f"{probe} to be mirrored")
+        wait_until(lambda: probe in _names(engine), f"{probe} to be mirrored")
         assert topic_name not in _names(engine)
 
     engine.run("link", "update", "link", "--include-topics", f"{topic_name}*")

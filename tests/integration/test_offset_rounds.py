@@ -250,7 +250,7 @@ async def test_a_promote_waits_for_offsets_that_a_transaction_is_about_to_change
         return not await rounds.task.sync_last(rounds.mirror)
 
     # The coordinator applies the offsets a moment later.
-    await wait_until_async(is_copied, 30, "the offsets of the transaction")
+    await wait_until_async(is_copied, "the offsets of the transaction")
     assert groups.committed(there, topic_name, topic_name, 1) == {0: 70}
 
 
@@ -296,7 +296,7 @@ async def test_offsets_of_a_group_that_rests_do_not_expire(
     async def synced() -> bool:
         return await task.work() == [] and groups.committed(there, rests, topic_name, 1) == {0: 20}
 
-    await wait_until_async(synced, 30, "the group to be synced")
+    await wait_until_async(synced, "the group to be synced")
     groups.commit(there, forgotten, topic_name, {0: 20})  # later than the first one of the other
     plans: list[Plan] = []
 
@@ -311,7 +311,7 @@ async def test_offsets_of_a_group_that_rests_do_not_expire(
         await task.work()
         return groups.committed(there, forgotten, topic_name, 1) == {}
 
-    await wait_until_async(expired, 180, "the other group to expire")
+    await wait_until_async(expired, "the other group to expire", deadline=180)
     assert plans
     assert not [found.changes for found in plans if found.changes]  # it was there in each round
     assert all(found.repeats for found in plans)

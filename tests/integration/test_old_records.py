@@ -29,7 +29,7 @@ def test_records_that_another_client_deletes_from_a_mirror_are_reported(
     assert_becomes_equal(source_cluster, destination_cluster, topic_name)
     engine.wait_until_caught_up(topic_name, source_cluster)
     topics.delete_records(mirror, topic_name, {0: 40})
-    wait_until(lambda: engine.state(topic_name) == "DEGRADED", 30, "the mirror to be DEGRADED")
+    wait_until(lambda: engine.state(topic_name) == "DEGRADED", "the mirror to be DEGRADED")
     (warning,) = engine.mirror(topic_name).warnings
     assert warning.code == "RECORDS_MAY_BE_MISSING"
     said = f"{topic_name}-0: the mirror starts at offset 40, but its source starts at offset {aging.LOG_START}"
@@ -37,7 +37,7 @@ def test_records_that_another_client_deletes_from_a_mirror_are_reported(
     engine.kill()
     engine.start()
     produce.write(source, topic_name, produce.varied(10))
-    wait_until(lambda: caught_up(source_cluster, destination_cluster, topic_name), 30, "the mirror to go on")
+    wait_until(lambda: caught_up(source_cluster, destination_cluster, topic_name), "the mirror to go on")
     assert engine.state(topic_name) == "DEGRADED"
     assert engine.mirror(topic_name).warnings == [warning]
 
@@ -63,16 +63,16 @@ def test_a_source_that_comes_back_with_records_it_had_deleted(
     engine.wait_until_caught_up(topic_name, source_cluster)
     topics.delete_records(source, topic_name, {0: 50})
     there = destination_cluster.bootstrap_servers
-    wait_until(lambda: topics.log_starts(there, topic_name) == {0: 50}, 30, "the mirror's log start to follow")
+    wait_until(lambda: topics.log_starts(there, topic_name) == {0: 50}, "the mirror's log start to follow")
     source_cluster.nodes[0].kill()
     source_cluster.nodes[0].start()
-    starts = wait_until(lambda: topics.log_starts(source, topic_name), 30, "the source to respond again")
+    starts = wait_until(lambda: topics.log_starts(source, topic_name), "the source to respond again")
     assert starts == {0: 0}
     engine.kill()
     engine.start()
     produce.write(source, topic_name, produce.varied(10))
-    wait_until(lambda: caught_up(source_cluster, destination_cluster, topic_name), 60, "the mirror to go on")
-    wait_until(lambda: engine.state(topic_name) == "ACTIVE", 30, "the mirror to be ACTIVE")
+    wait_until(lambda: caught_up(source_cluster, destination_cluster, topic_name), "the mirror to go on")
+    wait_until(lambda: engine.state(topic_name) == "ACTIVE", "the mirror to be ACTIVE")
 
 
 @pytest.mark.slow
@@ -97,7 +97,7 @@ def test_a_compacted_source_whose_hole_spans_a_leader_epoch(
         produce.write(source, topic_name, [produce.Record(b"hot", b"v")])  # closes a segment, sooner or later
         return not any(offset in hole for _, offset in visible(source, topic_name))
 
-    wait_until(is_compacted, 90, "the source's cleaner")
+    wait_until(is_compacted, "the source's cleaner")
     engine = start_engine()
     engine.create_link("link", source)
     engine.create_mirror("link", topic_name)
@@ -105,15 +105,15 @@ def test_a_compacted_source_whose_hole_spans_a_leader_epoch(
     def is_within_the_hole() -> bool:
         return hole.start < topics.log_ends(mirror, topic_name).get(0, 0) < hole.stop
 
-    wait_until(is_within_the_hole, 60, "the hole to be filled in part")
+    wait_until(is_within_the_hole, "the hole to be filled in part")
     if how == "kill":
         engine.kill()
         engine.start()
     else:
         engine.pause(topic_name)
         engine.resume(topic_name)
-    wait_until(lambda: caught_up(source_cluster, destination_cluster, topic_name), 60, "the mirror to catch up")
-    wait_until(lambda: engine.state(topic_name) == "ACTIVE", 30, "the mirror to be ACTIVE")
+    wait_until(lambda: caught_up(source_cluster, destination_cluster, topic_name), "the mirror to catch up")
+    wait_until(lambda: engine.state(topic_name) == "ACTIVE", "the mirror to be ACTIVE")
     assert dict(keys_and_values(mirror, topic_name)) == dict(keys_and_values(source, topic_name))
 
 
@@ -138,10 +138,10 @@ def test_a_mirror_that_retention_overtook_has_no_filler_left_after_a_failover_wi
     raw.write(source, topic_name, raw.repeated(100_000, None, None, int(time.time() * 1000)), 150)
     topics.delete_records(source, topic_name, topics.log_ends(source, topic_name))
     engine.resume(topic_name)
-    wait_until(lambda: topics.log_ends(mirror, topic_name)[0] > aging.LOG_END + 1000, 60, "fillers to be written")
+    wait_until(lambda: topics.log_ends(mirror, topic_name)[0] > aging.LOG_END + 1000, "fillers to be written")
     source_cluster.nodes[0].kill()
     engine.kill()
     engine.start()
     engine.failover(topic_name)
-    wait_until(lambda: engine.state(topic_name) == "STOPPED", 60, "the failover")
+    wait_until(lambda: engine.state(topic_name) == "STOPPED", "the failover")
     assert keys_and_values(mirror, topic_name) == []

@@ -74,12 +74,12 @@ def test_records_and_groups_are_mirrored_and_promoted(
     engine.start()
     assert_becomes_equal(old, destination_cluster, topic_name, raw=False)
     assert "does not offer" not in engine.run("link", "check", "link").stdout
-    wait_until(lambda: groups.committed(there, names[2], topic_name, 2) == {0: 42, 1: 2}, 30, "the offsets")
-    wait_until(lambda: not engine.status().problems, 30, "no problems")
+    wait_until(lambda: groups.committed(there, names[2], topic_name, 2) == {0: 42, 1: 2}, "the offsets")
+    wait_until(lambda: not engine.status().problems, "no problems")
     engine.verify("link")
     groups.commit(here, names[0], topic_name, {0: 99})
     engine.promote(topic_name)
-    wait_until(lambda: engine.state(topic_name) == "STOPPED", 60, "the promote")
+    wait_until(lambda: engine.state(topic_name) == "STOPPED", "the promote")
     assert groups.committed(there, names[0], topic_name, 2) == {0: 99, 1: 0}
 
 
@@ -94,10 +94,10 @@ def test_a_topic_that_is_re_created_during_a_pause_is_not_mixed_in(
     engine.wait_until_caught_up(topic_name, old)
     engine.pause(topic_name)
     topics.delete(here, topic_name)
-    wait_until(lambda: topics.create(here, topic_name) is None, 30, "the end of the deletion")
+    wait_until(lambda: topics.create(here, topic_name) is None, "the end of the deletion")
     produce.write(here, topic_name, _plain(count, b"second"))
     engine.resume(topic_name)
-    wait_until(lambda: engine.state(topic_name) == "FAILED", 60, "the mirror topic to fail")
+    wait_until(lambda: engine.state(topic_name) == "FAILED", "the mirror topic to fail")
     assert "re-created" in engine.mirror(topic_name).error_message
     assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name) == {0: 100}
     engine.rebuild(topic_name)
@@ -139,7 +139,7 @@ def test_old_message_formats_are_converted(
     engine.start()
     for name in (topic_name, stamped):
         assert_becomes_equal(old, destination_cluster, name, raw=False)
-    wait_until(lambda: caught_up(old, destination_cluster, compacted), 60, "the compacted topic")
+    wait_until(lambda: caught_up(old, destination_cluster, compacted), "the compacted topic")
     assert not compare_compacted(here, destination_cluster.bootstrap_servers, compacted)
     engine.verify("link")
 

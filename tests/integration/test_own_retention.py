@@ -33,7 +33,7 @@ def test_an_archive_keeps_what_its_source_deletes(source_cluster, destination_cl
     add_records(source_cluster, topic_name, 10)
     engine.wait_until_caught_up(topic_name, source_cluster)
     engine.verify("link", "--at-rest")
-    wait_until(lambda: not engine.status().problems, 60, "no problems")
+    wait_until(lambda: not engine.status().problems, "no problems")
 
     # The source overtakes the mirror, and the engine dies in between.
     engine.kill()
@@ -60,7 +60,7 @@ def test_an_archive_is_saved_after_its_source_is_lost(start_cluster, destination
     engine = _with_retention(source, start_engine(), topic_name, "7d")
     source.nodes[0].stop()
     engine.run("mirror", "update", topic_name, "--retention", "forever")
-    wait_until(lambda: topics.settings(there, topic_name)["retention.ms"] == "-1", 10, "the longer retention")
+    wait_until(lambda: topics.settings(there, topic_name)["retention.ms"] == "-1", "the longer retention")
     engine.run("mirror", "failover", topic_name, "--yes")
     settings = topics.settings(there, topic_name)
     assert (settings["retention.ms"], settings["retention.bytes"]) == ("-1", "-1")
@@ -85,7 +85,7 @@ def test_an_archive_that_follows_its_source_again(source_cluster, destination_cl
     )
     assert topics.log_starts(there, topic_name) == {0: aging.LOG_START}
     engine.run("mirror", "update", topic_name, "--retention", "source", "--yes")
-    wait_until(lambda: topics.log_starts(there, topic_name) == {0: 60}, 60, "the log start of the source")
+    wait_until(lambda: topics.log_starts(there, topic_name) == {0: 60}, "the log start of the source")
 
 
 def test_a_shorter_retention_is_no_damage(source_cluster, start_cluster, start_engine, topic_name):
@@ -95,16 +95,14 @@ def test_a_shorter_retention_is_no_damage(source_cluster, start_cluster, start_e
     engine = _with_retention(source_cluster, start_engine(destination.bootstrap_servers), topic_name, "2s")
     for end in (RECORDS, 2 * RECORDS):
         wait_until(
-            lambda end=end: topics.log_starts(destination.bootstrap_servers, topic_name) == {0: end}, 60, "retention"
+            lambda end=end: topics.log_starts(destination.bootstrap_servers, topic_name) == {0: end}, "retention"
         )
         add_records(source_cluster, topic_name, RECORDS)
         engine.wait_until_caught_up(topic_name, source_cluster)
     engine.verify("link")
-    wait_until(lambda: not engine.status().problems, 60, "no problems")
+    wait_until(lambda: not engine.status().problems, "no problems")
     engine.run("mirror", "update", topic_name, "--retention", "forever")
-    wait_until(
-        lambda: topics.settings(destination.bootstrap_servers, topic_name)["retention.ms"] == "-1", 60, "no limit"
-    )
+    wait_until(lambda: topics.settings(destination.bootstrap_servers, topic_name)["retention.ms"] == "-1", "no limit")
 
 
 def test_a_mirror_has_at_least_the_replicas_of_its_source(start_cluster, start_engine, topic_name):
@@ -138,9 +136,7 @@ def test_a_chain_and_a_fan_out(source_cluster, destination_cluster, start_cluste
     limits["retention.ms"] = str(60 * 86_400_000)
     topics.alter(a, topic_name, limits)
     wait_until(
-        lambda: topics.settings(b, topic_name)[mark] == topics.settings(c, names[1])[mark] != before,
-        60,
-        "the change",
+        lambda: topics.settings(b, topic_name)[mark] == topics.settings(c, names[1])[mark] != before, "the change"
     )
     at_b.wait_until_caught_up(topic_name, source_cluster)
     at_c.run("mirror", "promote", *names)

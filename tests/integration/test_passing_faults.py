@@ -14,7 +14,6 @@ from tests.support.waiting import wait_until
 
 StartEngine = Callable[..., EngineProcess]
 
-_SECONDS = 60.0
 _SYNC = v1.TopicConfigSync(interval_ms=1000)
 _KEYLESS = [produce.Record(None, b"without a key")] * 3
 
@@ -37,11 +36,11 @@ def test_a_permission_that_is_missing_for_a_while_fails_no_mirror(
     for right in needed:
         rights.take_away(source.bootstrap_servers, "alice", right)
     said = f'the source topic "{topic_name}" cannot be described: TOPIC_AUTHORIZATION_FAILED'
-    wait_until(lambda: said in engine.mirror(topic_name).state_detail, _SECONDS, "the mirror to say what is missing")
+    wait_until(lambda: said in engine.mirror(topic_name).state_detail, "the mirror to say what is missing")
     produce.write(source.bootstrap_servers, topic_name, produce.varied(20))
     rights.grant(source.bootstrap_servers, "alice", needed)
     assert_becomes_equal(source, destination, topic_name)
-    wait_until(lambda: engine.state(topic_name) == "ACTIVE", _SECONDS, "the mirror to be ACTIVE")
+    wait_until(lambda: engine.state(topic_name) == "ACTIVE", "the mirror to be ACTIVE")
     assert not engine.mirror(topic_name).state_detail
 
 
@@ -73,7 +72,6 @@ def test_batches_that_settings_refuse_are_taken_later(
     for topic in (paused, late):
         wait_until(
             lambda topic=topic: topics.settings(there, topic)["cleanup.policy"] == "compact",  # type: ignore[misc]
-            _SECONDS,
             f"{topic} to be compacted in the end",
         )
     engine.wait_until_caught_up(late, source_cluster)  # Its records can arrive while it is still SEEDING.
@@ -118,7 +116,7 @@ def test_what_another_client_changes_on_a_mirror_is_told(
     def change(setting: str, value: str) -> None:
         before = topics.settings(there, topic_name)[setting]
         topics.alter(there, topic_name, {setting: value})
-        wait_until(lambda: topics.settings(there, topic_name)[setting] == before, _SECONDS, f"{setting} to be repaired")
+        wait_until(lambda: topics.settings(there, topic_name)[setting] == before, f"{setting} to be repaired")
 
     def errors() -> str:
         tasks = engine.links.GetLink(v1.GetLinkRequest(name="link"), timeout=30).tasks
@@ -126,14 +124,14 @@ def test_what_another_client_changes_on_a_mirror_is_told(
 
     # A change is attributed to another client only after the first sync.
     topics.alter(source_cluster.bootstrap_servers, topic_name, {"segment.bytes": "20971520"})
-    wait_until(lambda: topics.settings(there, topic_name)["segment.bytes"] == "20971520", _SECONDS, "the first sync")
+    wait_until(lambda: topics.settings(there, topic_name)["segment.bytes"] == "20971520", "the first sync")
     month = str(30 * 86_400_000)  # No record of the topic is that old.
     change("retention.ms", month)
     change("retention.ms", month)
-    wait_until(lambda: "keeps changing retention.ms" in errors(), _SECONDS, "the task to name the setting")
+    wait_until(lambda: "keeps changing retention.ms" in errors(), "the task to name the setting")
     assert engine.state(topic_name) == "ACTIVE"
     change("cleanup.policy", "compact")
-    wait_until(lambda: engine.state(topic_name) == "DEGRADED", _SECONDS, "the mirror to say that it may be incomplete")
+    wait_until(lambda: engine.state(topic_name) == "DEGRADED", "the mirror to say that it may be incomplete")
     detail = engine.mirror(topic_name).state_detail
     assert 'cleanup.policy was "compact" instead of "delete"' in detail
     assert f"clusterlink mirror rebuild {topic_name}" in detail

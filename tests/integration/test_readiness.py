@@ -30,7 +30,7 @@ def _wait_for(engine, **wanted):
         assert all(statuses.get(code) == f"READINESS_STATUS_{status}" for code, status in wanted.items()), found
         return True
 
-    wait_until(has_them, 60, f"the findings {wanted}")
+    wait_until(has_them, f"the findings {wanted}")
     return found
 
 
@@ -39,14 +39,12 @@ def test_groups_lag_and_pauses_decide_the_exit_code(source_cluster, start_engine
     engine = linked(source_cluster, start_engine(), topic_name, [topic_name])
     groups.commit(source, topic_name, topic_name, {0: 4})
     groups.commit(source, stray, topic_name, {0: 1})
-    wait_until(lambda: f"{topic_name} 0" in _findings(engine)["GROUP_OFFSETS"].text, 30, "the idle group")
+    wait_until(lambda: f"{topic_name} 0" in _findings(engine)["GROUP_OFFSETS"].text, "the idle group")
     engine.pause(topic_name)  # The group may work meanwhile.
     assert f"{topic_name} {RECORDS - 4}" in _findings(engine)["GROUP_OFFSETS"].text
     engine.resume(topic_name)
     groups.commit(source, topic_name, topic_name, {0: 5})
-    wait_until(
-        lambda: f"{topic_name} {RECORDS - 5}" in _findings(engine)["GROUP_OFFSETS"].text, 30, "the working group"
-    )
+    wait_until(lambda: f"{topic_name} {RECORDS - 5}" in _findings(engine)["GROUP_OFFSETS"].text, "the working group")
     found = _wait_for(engine, UNSYNCED_GROUPS="WARNING", LAG="READY", FAILBACK="WARNING", REPLICAS="READY")
     assert list(found["UNSYNCED_GROUPS"].names) == [stray]
     assert "is ready for a failover, with warnings" in engine.run("link", "readiness", "link").stdout

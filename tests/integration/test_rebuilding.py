@@ -28,7 +28,7 @@ def failed(
     assert_becomes_equal(source_cluster, destination_cluster, topic_name)
     engine.wait_until_caught_up(topic_name, source_cluster)
     produce.write(destination_cluster.bootstrap_servers, topic_name, [produce.Record(b"k", b"foreign")])
-    wait_until(lambda: engine.state(topic_name) == "FAILED", 30, "the mirror topic to fail")
+    wait_until(lambda: engine.state(topic_name) == "FAILED", "the mirror topic to fail")
     return engine, topic_name
 
 
@@ -101,14 +101,14 @@ def test_the_engine_dies_meanwhile(
     engine.crash_at(point)
     with pytest.raises(grpc.RpcError):
         engine.rebuild(topic)
-    engine.wait(10)
+    engine.wait()
     engine.start()
     if retried:
         engine.rebuild(topic)
     elif point == "write:1:before":
         assert (engine.state(topic), engine.mirror(topic).topic_id) == ("FAILED", before)
         return
-    wait_until(lambda: engine.state(topic) == "ACTIVE", 30, "the mirror topic to be set up")
+    wait_until(lambda: engine.state(topic) == "ACTIVE", "the mirror topic to be set up")
     assert_becomes_equal(source_cluster, destination_cluster, topic)
 
 
@@ -121,7 +121,7 @@ def test_a_mirror_topic_that_has_not_failed_is_left_alone(
     made = engine.create_mirror("link", topic_name)
     assert engine.rebuild(topic_name).topic_id == made.topic_id
     engine.failover(topic_name)
-    wait_until(lambda: engine.state(topic_name) == "STOPPED", 30, "the mirror topic to be stopped")
+    wait_until(lambda: engine.state(topic_name) == "STOPPED", "the mirror topic to be stopped")
     with pytest.raises(grpc.RpcError, match="was stopped, so it cannot be changed"):
         engine.rebuild(topic_name)
 
@@ -138,7 +138,7 @@ def test_a_stopped_mirror_topic_is_deleted_with_data_only_if_told_so(
         engine.create_mirror("link", name)
         engine.failover(name)
     for name in names:
-        wait_until(lambda name=name: engine.state(name) == "STOPPED", 30, f"{name} to be stopped")  # type: ignore[misc]
+        wait_until(lambda name=name: engine.state(name) == "STOPPED", f"{name} to be stopped")  # type: ignore[misc]
         produce.write(destination_cluster.bootstrap_servers, name, [produce.Record(b"k", b"v")])
     topics.delete(destination_cluster.bootstrap_servers, names[1])
     topics.create(destination_cluster.bootstrap_servers, names[1])
@@ -146,5 +146,5 @@ def test_a_stopped_mirror_topic_is_deleted_with_data_only_if_told_so(
         with pytest.raises(grpc.RpcError, match="DELETE_TOPIC_WITH_DATA"):
             engine.delete_mirror(name)
         engine.delete_mirror(name, with_data=True)
-    wait_until(lambda: not topics.exists(destination_cluster.bootstrap_servers, names[0]), 30, "the topic to be gone")
+    wait_until(lambda: not topics.exists(destination_cluster.bootstrap_servers, names[0]), "the topic to be gone")
     assert topics.exists(destination_cluster.bootstrap_servers, names[1])

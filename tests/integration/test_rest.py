@@ -27,7 +27,7 @@ def _wait_for(rest: Rest, topic: str, status: str) -> None:
     def has_it() -> bool:
         return bool(rest(f"GET /links/dr/mirrors/{topic}").json.get("mirror_status") == status)
 
-    wait_until(has_it, 60, f"{topic} to be {status}")
+    wait_until(has_it, f"{topic} to be {status}")
 
 
 def _change(rest: Rest, action: str, topic: str) -> Any:
@@ -95,7 +95,7 @@ def test_the_life_of_a_link_and_a_mirror_topic(
     rest.ok(f"DELETE /topics/{name}", status=204)
     rest.ok(f"GET /links/dr/mirrors/{name}", status=404)
     assert rest.ok(f"DELETE /topics/{engine.state_topic}", status=404)["error_code"] == 40403
-    wait_until(lambda: not topics.exists(destination_cluster.bootstrap_servers, name), 10, "the topic to be deleted")
+    wait_until(lambda: not topics.exists(destination_cluster.bootstrap_servers, name), "the topic to be deleted")
     rest.ok("DELETE /links/dr", status=204)
     rest.ok("GET /links/dr", status=404)
 
@@ -178,7 +178,7 @@ def test_a_secured_source_and_a_failover_while_it_is_down(
     _change(rest, "failover", topic_name)
     _wait_for(rest, topic_name, "STOPPED")
     rest.ok(f"DELETE /topics/{topic_name}", status=204)
-    wait_until(lambda: not topics.exists(destination_cluster.bootstrap_servers, topic_name), 10, "the deletion")
+    wait_until(lambda: not topics.exists(destination_cluster.bootstrap_servers, topic_name), "the deletion")
 
     with engine.api() as api:
         events = api.engine.ListEvents(v1.ListEventsRequest(link="dr"), timeout=30).events

@@ -58,23 +58,23 @@ def test_a_link_survives_a_cut_tunnel_and_fails_over_without_the_site(
             engine.run(*create, *proxy, "--include-groups", "shop", "--config", "consumer.offset.sync.ms=1000")
             engine.run("mirror", "create", "orders", "--link", "inside")
             engine.run("link", "check", "inside")
-            wait_until(lambda: mirrored() == 1000, 60, "the first records")
+            wait_until(lambda: mirrored() == 1000, "the first records")
 
         write(500)
-        wait_until(lambda: "refuses connections" in engine.run("link", "describe", "inside").stdout, 90, "the cause")
+        wait_until(lambda: "refuses connections" in engine.run("link", "describe", "inside").stdout, "the cause")
         assert mirrored() == 1000
 
         with sites.tunnel(inside, cloud, tmp_path, source.bootstrap_servers):
-            wait_until(lambda: mirrored() == 1500, 60, "the records of the outage")
+            wait_until(lambda: mirrored() == 1500, "the records of the outage")
             with inside.entered():
                 groups.commit(source.bootstrap_servers, "shop", "orders", {0: 1200})
-            wait_until(lambda: committed() == {0: 1200}, 60, "the offset of the group")
+            wait_until(lambda: committed() == {0: 1200}, "the offset of the group")
             with cloud.entered():
                 engine.verify("inside")
             inside.ip("link set wan down")  # The site is lost without closing a connection.
             source.nodes[0].kill()
             engine.run("mirror", "failover", "orders", "--link", "inside", "--yes")
-            wait_until(lambda: "STOPPED" in engine.run("mirror", "list").stdout, 90, "the failover")
+            wait_until(lambda: "STOPPED" in engine.run("mirror", "list").stdout, "the failover")
 
         end = mirrored()
         assert end >= 1500

@@ -40,7 +40,7 @@ def shop(
             1: 9,
         }
 
-    wait_until(is_synced, 30, "the offsets of the group")
+    wait_until(is_synced, "the offsets of the group")
     return engine
 
 
@@ -85,7 +85,7 @@ def test_the_source_is_down(
 ) -> None:
     (broker,) = source_cluster.nodes
     with _open_transaction(source_cluster, topic_name, 40):
-        wait_until(lambda: shop.mirror(topic_name).lag.records == 40, 30, "the lag")
+        wait_until(lambda: shop.mirror(topic_name).lag.records == 40, "the lag")
         broker.kill()
         try:
             _follow_all(Runbook("source-is-down", shop, tmp_path, names))
@@ -152,7 +152,7 @@ def test_go_back_after_a_disaster(
     shop.pause(topic_name)
     produce.write(source_cluster.bootstrap_servers, topic_name, [produce.Record(b"key", b"lost")] * 40)
     shop.failover(topic_name)
-    wait_until(lambda: shop.state(topic_name) == "STOPPED", 30, "the failover")
+    wait_until(lambda: shop.state(topic_name) == "STOPPED", "the failover")
     _follow_all(Runbook("failback-after-a-disaster", shop, tmp_path, names))
     _follow_all(Runbook("../../how-to/failback", shop, tmp_path, names))
     assert len((tmp_path / "saved" / f"{topic_name}.jsonl").read_text().splitlines()) == 40
@@ -163,7 +163,7 @@ def test_the_former_source_has_records(
     source_cluster: KafkaCluster, shop: EngineProcess, names: Mapping[str, str], tmp_path: Path, topic_name: str
 ) -> None:
     shop.failover(topic_name)
-    wait_until(lambda: shop.state(topic_name) == "STOPPED", 30, "the failover")
+    wait_until(lambda: shop.state(topic_name) == "STOPPED", "the failover")
     shop.run("link", "pause", "shop")
     produce.write(source_cluster.bootstrap_servers, topic_name, [produce.Record(b"key", b"astray")] * 40)
     _follow_all(Runbook("former-source-has-records", shop, tmp_path, names))

@@ -215,7 +215,7 @@ def test_a_wrong_key_and_secrets_that_were_changed(secured: KafkaCluster, start_
 
     def tried(code: int, keys: tuple[str, ...]) -> tuple[EngineProcess, str]:
         process = start_engine(secured.bootstrap_servers, state_topic=engine.state_topic, state_keys=keys, wait=False)
-        assert process.wait(60) == code, process.log_tail()
+        assert process.wait() == code, process.log_tail()
         assert "Traceback" not in process.log()
         return process, process.log().splitlines()[-1]
 
@@ -268,7 +268,6 @@ def test_the_key_is_changed_under_load(secured: KafkaCluster, start_engine: Star
                 before = sum(topics.log_ends(secured.bootstrap_servers, mirror).values())
                 wait_until(
                     lambda known=before: sum(topics.log_ends(secured.bootstrap_servers, mirror).values()) > known,  # type: ignore[misc]
-                    30,
                     "the other process to go on",
                 )
                 restarted.start()

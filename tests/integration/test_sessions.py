@@ -25,7 +25,7 @@ from tests.support import produce, topics, ways
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 from tests.support.token_server import TokenServer
-from tests.support.waiting import wait_until
+from tests.support.waiting import MAX_WAIT, wait_until
 from tests.support.ways import Way
 
 log = logging.getLogger(__name__)
@@ -115,7 +115,7 @@ def test_sessions_end_while_data_flows(
     with Load(secured, topic_name, engine.pid) as load:
         before = load.now()
         until = time.monotonic() + _LOAD_SECONDS
-        wait_until(lambda: time.monotonic() > until, _LOAD_SECONDS + 30, "some sessions to end")
+        wait_until(lambda: time.monotonic() > until, "some sessions to end", deadline=_LOAD_SECONDS + MAX_WAIT)
     assert_becomes_equal(secured, secured, topic_name, mirror)
     opened = load.connections - before
     counts = (load.written, len(before), len(opened))
@@ -151,7 +151,7 @@ def test_a_secret_that_changes_in_its_file(
     engine.wait_until_caught_up(mirror, secured)
     try:
         with Load(secured, topic_name, engine.pid) as load:
-            wait_until(lambda: load.written >= 500, 60, "some load")
+            wait_until(lambda: load.written >= 500, "some load")
             before = load.now()
             if kind == "password":
                 secured.set_password(ways.USER, "another-secret")
@@ -160,7 +160,7 @@ def test_a_secret_that_changes_in_its_file(
                 file.write_text(server.token(ways.USER, lifetime=600))
             # Two sessions, or until the first token is good no more, for whose end brokers wait half a minute.
             until = time.monotonic() + (2 * _SESSION_SECONDS if kind == "password" else 65)
-            wait_until(lambda: time.monotonic() > until, 90, "sessions to end")
+            wait_until(lambda: time.monotonic() > until, "sessions to end")
             engine.pause(mirror)  # which is stored
             engine.resume(mirror)
             after = load.now()

@@ -14,7 +14,7 @@ def test_a_stored_offset_is_below_all_new_records(source_cluster, destination_cl
     with Proxy(source_cluster.nodes[0].port, 1) as line:
         cutover.linked(source_cluster, engine, topic_name, [topic_name], bootstrap=line.bootstrap_servers)
         line.stall(frozenset({FETCH, LIST_OFFSETS}))
-        wait_until(lambda: line.held, 60, "the engine to lose its source")
+        wait_until(lambda: line.held, "the engine to lose its source")
         cutover.add_records(source_cluster, topic_name, 30)
         assert "use 0 to" in engine.run("mirror", "failover", topic_name, "--skip-offsets", "-1", code=1).stderr
         printed = engine.run("mirror", "failover", topic_name, "--skip-offsets", "700")

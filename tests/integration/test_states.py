@@ -32,7 +32,7 @@ def test_an_open_transaction_holds_a_mirror_topic_and_says_so(
     writer.produce(topic_name, b"not yet", partition=0)
     writer.flush(30)
     sentence = f"waiting for an open transaction at the last stable offset {end} of partition 0"
-    wait_until(lambda: engine.mirror(topic_name).state_detail == sentence, 30, "the mirror topic to be held")
+    wait_until(lambda: engine.mirror(topic_name).state_detail == sentence, "the mirror topic to be held")
     held = engine.mirror(topic_name).partitions
     labels = f'{{link="link",partition="0",topic="{topic_name}"}}'
     blocked = f'clusterlink_mirror_blocked{{link="link",partition="0",reason="OPEN_TRANSACTION",topic="{topic_name}"}}'
@@ -41,10 +41,10 @@ def test_an_open_transaction_holds_a_mirror_topic_and_says_so(
     assert [partition.held_by_open_transaction for partition in held] == [True, False]
     assert (held[0].source_last_stable_offset, held[0].source_high_watermark, held[0].lag) == (end, end + 1, 1)
     writer.commit_transaction(30)
-    wait_until(lambda: not engine.mirror(topic_name).state_detail, 30, "the mirror topic to go on")
+    wait_until(lambda: not engine.mirror(topic_name).state_detail, "the mirror topic to go on")
     assert engine.state(topic_name) == "ACTIVE"
     # The text of the metrics is made again only after a moment.
-    wait_until(lambda: blocked not in engine.metrics(), 30, "the metrics to show it, too")
+    wait_until(lambda: blocked not in engine.metrics(), "the metrics to show it, too")
 
 
 def test_the_metrics_count_mirror_topics_by_state(
@@ -63,11 +63,11 @@ def test_the_metrics_count_mirror_topics_by_state(
         assert {state for state, _ in found} == set(MirrorTopicState)
         return {state: float(count) for state, count in found if float(count)}
 
-    wait_until(lambda: counts() == {"ACTIVE": 2}, 30, "both to be told of as ACTIVE")
+    wait_until(lambda: counts() == {"ACTIVE": 2}, "both to be told of as ACTIVE")
     engine.pause(names[0])
-    wait_until(lambda: counts() == {"ACTIVE": 1, "PAUSED": 1}, 30, "one to be told of as PAUSED")
+    wait_until(lambda: counts() == {"ACTIVE": 1, "PAUSED": 1}, "one to be told of as PAUSED")
     engine.delete_mirror(names[0])
-    wait_until(lambda: counts() == {"ACTIVE": 1}, 30, "what is gone not to be told of")
+    wait_until(lambda: counts() == {"ACTIVE": 1}, "what is gone not to be told of")
 
 
 def test_the_time_of_entry_is_stamped_once(
@@ -79,7 +79,7 @@ def test_the_time_of_entry_is_stamped_once(
     engine = start_engine()
     engine.create_link("link", source_cluster.bootstrap_servers)
     engine.create_mirror("link", topic_name)
-    wait_until(lambda: engine.state(topic_name) == "ACTIVE", 30, "the mirror topic to be ACTIVE")
+    wait_until(lambda: engine.state(topic_name) == "ACTIVE", "the mirror topic to be ACTIVE")
     active = engine.mirror(topic_name).state_since
     link = engine.links.GetLink(v1.GetLinkRequest(name="link"), timeout=30)
     assert before < link.state_since.seconds <= time.time()

@@ -34,7 +34,7 @@ def _limit(engine: EngineProcess, bytes_per_second: int) -> None:
 
 
 def _wait_until_stopped(engine: EngineProcess, topic: str) -> v1.MirrorTopic:
-    wait_until(lambda: engine.state(topic) == "STOPPED", 60, "the mirror topic to be STOPPED")
+    wait_until(lambda: engine.state(topic) == "STOPPED", "the mirror topic to be STOPPED")
     return engine.mirror(topic)
 
 
@@ -114,7 +114,7 @@ def test_a_promote_waits_while_producers_write_and_can_be_cancelled(
     produce.write(source_cluster.bootstrap_servers, topic_name, produce.random_bytes(3000, partitions=PARTITIONS))
     engine.promote(topic_name)
     wait_until(
-        lambda: "are missing in" in engine.mirror(topic_name).state_detail, 30, "the promote to say what it waits for"
+        lambda: "are missing in" in engine.mirror(topic_name).state_detail, "the promote to say what it waits for"
     )
     assert engine.state(topic_name) == "PENDING_STOPPED"
     assert engine.cancel_promote(topic_name).state == v1.MIRROR_TOPIC_STATE_ACTIVE
@@ -136,7 +136,6 @@ def test_a_promote_waits_for_an_open_transaction_and_for_a_paused_link(
         engine.promote(topic_name)  # a paused mirror topic goes on for it
         wait_until(
             lambda: "which wait for an open transaction" in engine.mirror(topic_name).state_detail,
-            30,
             "the promote to wait",
         )
     _wait_until_stopped(engine, topic_name)
@@ -163,14 +162,14 @@ def test_a_failover_takes_what_is_there(
     elif before == "FAILED":
         foreign = [produce.Record(b"k", b"foreign", partition=0)]
         produce.write(destination_cluster.bootstrap_servers, topic_name, foreign)
-        wait_until(lambda: engine.state(topic_name) == "FAILED", 30, "the foreign write to be noticed")
+        wait_until(lambda: engine.state(topic_name) == "FAILED", "the foreign write to be noticed")
         with refused("MIRROR_TOPIC_FAILED"):
             engine.promote(topic_name)
         ends[0] += 1
     elif before == "PROMOTING":
         engine.links.PauseLink(v1.PauseLinkRequest(name="link"), timeout=60)
         engine.promote(topic_name)
-        wait_until(lambda: engine.mirror(topic_name).state_detail == "the link is paused", 30, "the promote to wait")
+        wait_until(lambda: engine.mirror(topic_name).state_detail == "the link is paused", "the promote to wait")
     asked = engine.failover(topic_name, validate_only=True)
     assert asked.stop != v1.MIRROR_TOPIC_STOP_FAILOVER
     assert engine.failover(topic_name).stop == v1.MIRROR_TOPIC_STOP_FAILOVER
@@ -190,9 +189,9 @@ def test_a_failover_while_the_source_is_dead(
     engine = mirrored(source, destination_cluster, start_engine(), topic_name)
     ends = topics.log_ends(destination_cluster.bootstrap_servers, topic_name)
     source.nodes[0].kill()
-    wait_until(lambda: engine.state(topic_name) == "SOURCE_UNAVAILABLE", 60, "the source to be missed")
+    wait_until(lambda: engine.state(topic_name) == "SOURCE_UNAVAILABLE", "the source to be missed")
     engine.promote(topic_name)
-    wait_until(lambda: bool(engine.mirror(topic_name).state_detail), 30, "the promote to say that it cannot reach it")
+    wait_until(lambda: bool(engine.mirror(topic_name).state_detail), "the promote to say that it cannot reach it")
     engine.kill()
     engine.start()
     assert engine.state(topic_name) == "PENDING_STOPPED"
@@ -231,10 +230,10 @@ def test_an_engine_that_dies_at_any_step_ends_in_the_same_place(
     engine.crash_at(point)
     with suppress(grpc.RpcError):
         getattr(engine, verb)(topic_name)
-    engine.wait(30)
+    engine.wait()
     engine.start()
     if point == "write:1:before":
-        wait_until(lambda: engine.state(topic_name) == "ACTIVE", 30, "the mirror topic to go on")
+        wait_until(lambda: engine.state(topic_name) == "ACTIVE", "the mirror topic to go on")
         getattr(engine, verb)(topic_name)
     stopped = _wait_until_stopped(engine, topic_name)
     sealed = topics.log_ends(destination_cluster.bootstrap_servers, topic_name)

@@ -89,7 +89,7 @@ def _wait_until_told(engine: EngineProcess, task: str, *about: str, code: str = 
             any(error.code == code and text in error.message for error in errors) for text in about
         )
 
-    wait_until(told, _SECONDS, f"{task} to tell of {about}")
+    wait_until(told, f"{task} to tell of {about}")
 
 
 def _wait_until_well(engine: EngineProcess) -> None:
@@ -102,7 +102,7 @@ def _wait_until_well(engine: EngineProcess) -> None:
         assert not others, others
         return True
 
-    wait_until(all_work, _SECONDS, "all tasks to work")
+    wait_until(all_work, "all tasks to work")
 
 
 def _rounds(engine: EngineProcess) -> dict[str, float]:
@@ -119,7 +119,7 @@ def _wait_for_rounds(engine: EngineProcess, count: int) -> None:
         now = _rounds(engine)
         return all(now[task] >= before[task] + count for task in before)
 
-    wait_until(passed, _SECONDS, f"{count} rounds")
+    wait_until(passed, f"{count} rounds")
 
 
 @pytest.mark.slow
@@ -136,9 +136,7 @@ def test_changes_are_there_after_two_rounds_and_after_either_cluster_was_away(
     excluded = [v1.Filter(name=name, filter_type="EXCLUDE") for name in others]
     link = _link(source, topic_name, [v1.Filter(name="*"), *excluded])
     engine.links.CreateLink(v1.CreateLinkRequest(link=link), timeout=30)
-    wait_until(
-        partial(engine.is_caught_up, first, source), _SECONDS, f"{first} to be mirrored"
-    )  # first it must be found
+    wait_until(partial(engine.is_caught_up, first, source), f"{first} to be mirrored")  # first it must be found
     pid = engine.pid
 
     def change(number: int) -> None:
@@ -166,7 +164,6 @@ def test_changes_are_there_after_two_rounds_and_after_either_cluster_was_away(
             and _is_at(destination, group, first, aging.LOG_END + 1)
             and _has_acl(destination, topic_name, "acl-1")
         ),
-        _SECONDS,
         "the brokers to show what was done",
     )
     engine.links.ResumeLink(v1.ResumeLinkRequest(name="link"), timeout=30)
@@ -174,12 +171,11 @@ def test_changes_are_there_after_two_rounds_and_after_either_cluster_was_away(
     source.nodes[0].stop()
     wait_until(
         lambda: {task.state for task in _tasks(engine).values()} == {v1.TASK_STATE_LINK_UNAVAILABLE},
-        _SECONDS,
         "the tasks to rest",
     )
     source.nodes[0].start()
     change(2)
-    wait_until(lambda: is_there(2), _SECONDS, "everything to follow after the source was away")
+    wait_until(lambda: is_there(2), "everything to follow after the source was away")
     _wait_until_well(engine)
 
     destination.nodes[0].stop()
@@ -191,9 +187,9 @@ def test_changes_are_there_after_two_rounds_and_after_either_cluster_was_away(
         except grpc.RpcError:
             return True  # no process leads without the local cluster
 
-    wait_until(noticed, _SECONDS, "the tasks to notice")
+    wait_until(noticed, "the tasks to notice")
     destination.nodes[0].start()
-    wait_until(lambda: is_there(3), _SECONDS, "everything to follow after the local cluster was away")
+    wait_until(lambda: is_there(3), "everything to follow after the local cluster was away")
     _wait_until_well(engine)
     assert engine.pid == pid
     names = {
@@ -239,7 +235,7 @@ def test_a_right_that_is_missing_for_one_thing_is_told_and_the_others_go_on(
     rights.grant(there, user, [right for right in rights.local(unmade, state_topic) if right[3] != AclOperation.CREATE])
     for name in (hidden, unread, unmade, f"{good}-too"):
         _create_topic(source, name)
-    wait_until(lambda: engine.is_caught_up(f"{good}-too", source), _SECONDS, "the other topic to be mirrored")
+    wait_until(lambda: engine.is_caught_up(f"{good}-too", source), "the other topic to be mirrored")
     _wait_until_told(
         engine, _TOPICS, hidden, f'{unread}" was rejected by the remote', f'{unmade}" was rejected by the local'
     )
@@ -247,7 +243,7 @@ def test_a_right_that_is_missing_for_one_thing_is_told_and_the_others_go_on(
     # Groups: one may not be described at the source, one not be read here.
     for name in (good, far, near):
         groups.commit(here, name, good, {0: 5})
-    wait_until(lambda: _is_at(destination, good, good, 5), _SECONDS, "the group to be synced")
+    wait_until(lambda: _is_at(destination, good, good, 5), "the group to be synced")
     _wait_until_told(engine, _GROUPS, far, near)
 
     # Settings: those of one may not be read at the source, those of one not be changed here.
@@ -257,7 +253,7 @@ def test_a_right_that_is_missing_for_one_thing_is_told_and_the_others_go_on(
     rights.take_away(there, user, unchangeable)
     for name in (good, far, near):
         _set(source, name, 7 << 20)
-    wait_until(lambda: _has(destination, good, 7 << 20), _SECONDS, "the settings to follow")
+    wait_until(lambda: _has(destination, good, 7 << 20), "the settings to follow")
     _wait_until_told(engine, _CONFIGS, far, near)
 
     # ACLs: the right is one for all of them.
@@ -275,10 +271,10 @@ def test_a_right_that_is_missing_for_one_thing_is_told_and_the_others_go_on(
     rights.grant(there, user, [rights.group(near, AclOperation.READ)])
     rights.grant(here, user, [unreadable, *rights.remote(topic_name), rights.group(far, AclOperation.DESCRIBE)])
     _wait_until_well(engine)
-    wait_until(lambda: _has_acl(destination, topic_name, good), _SECONDS, "the ACL to be created")
+    wait_until(lambda: _has_acl(destination, topic_name, good), "the ACL to be created")
     for name in (far, near):
-        wait_until(partial(_has, destination, name, 7 << 20), _SECONDS, f"the settings of {name}")
-        wait_until(partial(_is_at, destination, name, good, 5), _SECONDS, f"the group {name}")
+        wait_until(partial(_has, destination, name, 7 << 20), f"the settings of {name}")
+        wait_until(partial(_is_at, destination, name, good, 5), f"the group {name}")
     for name in (hidden, unread, unmade):
         engine.wait_until_caught_up(name, source)
     assert engine.stop() == 0

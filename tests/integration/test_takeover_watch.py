@@ -37,7 +37,7 @@ async def test_a_busy_state_topic_rarely_puts_the_lease_in_doubt(
         # The event loop stands still from here on, as if the machine were stopped. A successor writes once.
         producer.produce(topic_name, b"successor")
         assert producer.flush(MAX_WAIT) == 0
-        wait_until(lease.has_news, MAX_WAIT, "the response to arrive")
+        wait_until(lease.has_news, "the response to arrive")
     finally:
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)

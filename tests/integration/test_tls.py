@@ -196,9 +196,9 @@ def test_a_wrong_authority_of_the_local_cluster(secured: KafkaCluster, start_eng
     """The engine ends with one line that says which cluster, and why."""
     way = Way("SSL", {"ca_pem": STRANGER.pem})
     engine = start_engine(secured.servers("SSL"), settings={"local_cluster": _local(way)}, wait=False)
-    assert engine.wait(30) == 1
+    assert engine.wait() == 1
     said = "of the local cluster is not trusted: unable to get local issuer certificate"
-    wait_until(lambda: said in engine.log(), 5, "the message")
+    wait_until(lambda: said in engine.log(), "the message")
     assert "Traceback" not in engine.log()
 
 
@@ -223,14 +223,14 @@ def test_the_broker_gets_another_certificate(secured: KafkaCluster, start_engine
         response: v1.Link = engine.links.GetLink(v1.GetLinkRequest(name="link"), timeout=30)
         return response
 
-    wait_until(lambda: link().error == "AUTHENTICATION_ERROR", 30, "the link to tell that it is refused")
+    wait_until(lambda: link().error == "AUTHENTICATION_ERROR", "the link to tell that it is refused")
     assert link().state == v1.LINK_STATE_UNAVAILABLE
     assert "of the remote cluster is not trusted: unable to get local issuer certificate" in link().error_message
     _write(secured, topic_name)
     update = v1.UpdateLinkRequest(link=_link(secured.servers("CHANGING"), Way("SSL", {"ca_pem": STRANGER.pem})))
     update.update_mask.paths.append("remote_cluster.tls")
     assert engine.links.UpdateLink(update, timeout=30).link_id == made.link_id
-    wait_until(lambda: link().state == v1.LINK_STATE_ACTIVE, 30, "the link to work again")
+    wait_until(lambda: link().state == v1.LINK_STATE_ACTIVE, "the link to work again")
     assert_becomes_equal(secured, secured, topic_name, f"mirror.{topic_name}", raw=False)
 
 
@@ -272,7 +272,7 @@ def test_the_files_of_the_local_cluster_change(
     def follows() -> bool:
         return topics.settings(secured.bootstrap_servers, mirror)["max.compaction.lag.ms"] == "123456789"
 
-    wait_until(follows, 30, "the settings to follow")
+    wait_until(follows, "the settings to follow")
     assert "writing the state with new credentials" in engine.log()
 
 
@@ -328,12 +328,12 @@ def test_credentials_change_under_load(secured: KafkaCluster, start_engine: Star
 
     def change(way: Way, listener: str, *fields: str) -> None:
         before = written()
-        wait_until(lambda: written() > before, 30, "records to be on their way")
+        wait_until(lambda: written() > before, "records to be on their way")
         update = v1.UpdateLinkRequest(link=_link(secured.servers(listener), way))
         update.update_mask.paths.extend(f"remote_cluster.{field}" for field in fields)
         assert engine.links.UpdateLink(update, timeout=30).link_id == made.link_id
         before = written()
-        wait_until(lambda: written() > before, 30, "records to go on")
+        wait_until(lambda: written() > before, "records to go on")
 
     writer = threading.Thread(target=write, name="load")
     writer.start()

@@ -68,7 +68,7 @@ def _bring_about(engine: EngineProcess, destination: KafkaCluster, name: str, st
             engine.promote(name)
         elif state == "PENDING_SYNCHRONIZE":
             engine.reverse(name)
-    wait_until(lambda: engine.state(name) == state, 60, f"the mirror topic to be {state}")
+    wait_until(lambda: engine.state(name) == state, f"the mirror topic to be {state}")
 
 
 def test_what_a_state_refuses(

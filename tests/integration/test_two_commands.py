@@ -22,7 +22,7 @@ def _mirrored(engine, source, names, *options):
 
 
 def _status(engine, text, code):
-    return wait_until(lambda: (shown := engine.run("status", code=code).stdout) and text in shown and shown, 60, text)
+    return wait_until(lambda: (shown := engine.run("status", code=code).stdout) and text in shown and shown, text)
 
 
 def _directions(engine):
@@ -64,7 +64,7 @@ def test_a_disaster_takes_two_commands(source_cluster, destination_cluster, star
     )
     try:
         consumer.subscribe(names[:1])
-        wait_until(lambda: consumer.poll(0.2), 60, "the consumer to work")
+        wait_until(lambda: consumer.poll(0.2), "the consumer to work")
         stopped = engine.run("failback", "dr", "--yes", "--save-to", str(tmp_path / "saved"), code=3).stdout
     finally:
         consumer.close()
@@ -93,7 +93,7 @@ def test_a_reverse_of_all_topics_swaps_each_of_mixed_directions(source_cluster, 
     request = v1.ChangeMirrorTopicsRequest(action=v1.MIRROR_TOPIC_ACTION_REVERSE_AND_START, link="dr", all=True)
     assert [result.reason for result in engine.mirror_topics.ChangeMirrorTopics(request).results] == ["", ""]
     swapped = [("ACTIVE", "LOCAL_TO_REMOTE"), ("ACTIVE", "REMOTE_TO_LOCAL")]
-    wait_until(lambda: _directions(engine) == swapped, 60, "the API to swap them too")
+    wait_until(lambda: _directions(engine) == swapped, "the API to swap them too")
 
 
 @pytest.mark.slow

@@ -127,7 +127,7 @@ def test_every_mirror_topic_of_version_6_ends_where_it_should(
     _store(destination, "_state", "compact", recorded["records"].items(), now)
 
     engine = start_engine(here, state_topic="_state")
-    wait_until(lambda: _states(engine) == _ENDS, _SECONDS, "each mirror topic to be in its last state")
+    wait_until(lambda: _states(engine) == _ENDS, "each mirror topic to be in its last state")
     for names, original, copy in ((_HERE, source, destination), ((*_AWAY, *_RESTORED), destination, source)):
         for name in names:
             assert_becomes_equal(original, copy, _PREFIX + name, raw=False)
@@ -184,7 +184,7 @@ def test_the_route_of_version_10_is_served_and_switches_over(
     engine = drill.engine
     copied = ("kept-plain", "kept-renamed", "kept-archive-of.kept-retained")
     states = dict.fromkeys([*copied, *route["topics"]], "ACTIVE") | {"kept-promoted": "STOPPED"}
-    wait_until(lambda: _states(engine) == states, _SECONDS, "the mirror topics to continue")
+    wait_until(lambda: _states(engine) == states, "the mirror topics to continue")
     for name in copied:
         engine.wait_until_caught_up(name, source)
     with engine.api() as api:

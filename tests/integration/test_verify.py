@@ -273,7 +273,7 @@ def test_the_engine_compares(
             found = api.engine.ListEvents(v1.ListEventsRequest(link="link"), timeout=30).events
         return [event.state for event in found if "compared" in event.message]
 
-    wait_until(lambda: events() == ["EQUAL", "DIFFERENT"], 30, "the results in the history")
+    wait_until(lambda: events() == ["EQUAL", "DIFFERENT"], "the results in the history")
 
 
 @pytest.mark.slow
@@ -298,9 +298,9 @@ def test_the_leader_dies_while_it_compares(
         found = psutil.Process(engine.pid).children(recursive=True)
         return [process for process in found if "clusterlink_engine.verify" in process.cmdline()]
 
-    (process,) = wait_until(comparing, 30, "the process that compares")
+    (process,) = wait_until(comparing, "the process that compares")
     psutil.Process(process.ppid()).kill()
-    wait_until(lambda: not process.is_running(), 30, "its end")
+    wait_until(lambda: not process.is_running(), "its end")
 
     def is_unknown() -> bool:
         try:
@@ -309,7 +309,7 @@ def test_the_leader_dies_while_it_compares(
             return error.code() is grpc.StatusCode.NOT_FOUND
         return False
 
-    wait_until(is_unknown, 60, "the next leader")
+    wait_until(is_unknown, "the next leader")
     update.link.config.clear()
     engine.links.UpdateLink(update, timeout=60)
     found = engine.verify_by_engine("link", id="mine")
@@ -343,6 +343,6 @@ def test_a_verification_takes_bounded_memory(
         found = engine.mirror_topics.GetVerification(v1.GetVerificationRequest(id="mine"), timeout=60)
         return bool(found.state > v1.VERIFICATION_STATE_RUNNING)
 
-    wait_until(has_ended, 900, "the verification to end", pause=1)
+    wait_until(has_ended, "the verification to end", pause=1, deadline=900)
     assert engine.wait_for_verification("mine").state == v1.VERIFICATION_STATE_EQUAL
     assert 30 < largest / 2**20 < 300, largest

@@ -26,7 +26,7 @@ _SECONDS = 60.0
 
 
 def _wait_for(engine: EngineProcess, topic: str, state: str) -> v1.MirrorTopic:
-    wait_until(lambda: engine.state(topic) == state, _SECONDS, f"the mirror topic to be {state}")
+    wait_until(lambda: engine.state(topic) == state, f"the mirror topic to be {state}")
     return engine.mirror(topic)
 
 
@@ -93,7 +93,7 @@ def test_neither_a_detach_nor_a_failover_waits_for_a_partition_without_a_leader(
     produce.write(here, late, [produce.Record(b"k", b"new", partition=unwritten)] * 7)
     engine.start()
     for topic in (topic_name, late):
-        wait_until(lambda topic=topic: not engine.mirror(topic).state_detail, _SECONDS, "the partition to be sealed")  # type: ignore[misc]
+        wait_until(lambda topic=topic: not engine.mirror(topic).state_detail, "the partition to be sealed")  # type: ignore[misc]
     discarded = engine.restore(late, validate_only=True).partitions[unwritten]
     assert (discarded.offset_truncated_to, discarded.messages_truncated) == (late_end, len(missing))
     assert topics.log_ends(here, topic_name) == {
@@ -121,7 +121,7 @@ def test_a_mirror_topic_that_cannot_be_created_can_be_deleted(
             engine.create_mirror("link", topic_name)
         engine.wait(_SECONDS)
     engine.start()
-    wait_until(lambda: engine.mirror(topic_name).state_detail, _SECONDS, "the reason")
+    wait_until(lambda: engine.mirror(topic_name).state_detail, "the reason")
     assert engine.state(topic_name) == "CREATING"
     with refused("MIRROR_TOPIC_NOT_READY"):
         engine.failover(topic_name)
@@ -211,7 +211,7 @@ def _waited_for(engine: EngineProcess, cluster: KafkaCluster, topic: str) -> Ite
     producer = asyncio.run(_begin(cluster.bootstrap_servers, topic))
     yield
     name = producer.transactional_id
-    wait_until(lambda: name in engine.mirror(topic).state_detail, _SECONDS, "the transaction to be waited for")
+    wait_until(lambda: name in engine.mirror(topic).state_detail, "the transaction to be waited for")
     asyncio.run(_end(cluster.bootstrap_servers, producer))
 
 
@@ -224,7 +224,7 @@ def test_a_reverse_and_a_restore_wait_for_transactions_that_have_not_ended(
     own = topics.log_ends(source_cluster.bootstrap_servers, topic_name)
     with _waited_for(engine, source_cluster, topic_name):
         engine.reverse(topic_name)
-    wait_until(lambda: engine.mirror(topic_name).direction == v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE, _SECONDS, "the turn")
+    wait_until(lambda: engine.mirror(topic_name).direction == v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE, "the turn")
     _wait_for(engine, topic_name, "ACTIVE")
     write(destination_cluster, topic_name, 2)
     assert_becomes_equal(destination_cluster, source_cluster, topic_name, raw=False, own_until=own)

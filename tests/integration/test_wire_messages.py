@@ -84,7 +84,7 @@ async def open_group(cluster: Cluster, group: str) -> GroupConnection:
         node = await group_membership.find_coordinator(cluster, group, group_membership.GROUP)
         return GroupConnection(await cluster.open(node), group, "clusterlink")
 
-    return await wait_until_async(open_when_there, 30, "the coordinator")
+    return await wait_until_async(open_when_there, "the coordinator")
 
 
 async def join(group: GroupConnection, member_id: str, about: bytes) -> Joined:
@@ -96,7 +96,7 @@ async def join(group: GroupConnection, member_id: str, about: bytes) -> Joined:
 async def test_members_come_and_go(cluster: Cluster, topic_name: str) -> None:
     one, other = await open_group(cluster, topic_name), await open_group(cluster, topic_name)
     # A broker that has just made the groups' topic says at first that it does not coordinate it.
-    first = await wait_until_async(lambda: join(one, "", b"first"), 30, "the coordinator")
+    first = await wait_until_async(lambda: join(one, "", b"first"), "the coordinator")
     assert first.member_id
     assert first.leader == first.member_id
     assert first.members == {first.member_id: b"first"}
@@ -109,7 +109,7 @@ async def test_members_come_and_go(cluster: Cluster, topic_name: str) -> None:
     async def is_called() -> bool:
         return await one.heartbeat(first) == Code.REBALANCE_IN_PROGRESS
 
-    await wait_until_async(is_called, 10, "a rebalance")
+    await wait_until_async(is_called, "a rebalance")
     again, second = await asyncio.gather(join(one, first.member_id, b"first again"), joining)
     assert again.member_id == first.member_id
     assert again.generation == second.generation > first.generation
@@ -146,7 +146,7 @@ async def test_members_come_and_go(cluster: Cluster, topic_name: str) -> None:
 async def test_a_silent_member_is_replaced(cluster: Cluster, topic_name: str) -> None:
     """The response to the next one takes the session's time: longer than a connection waits otherwise."""
     silent, next_one = await open_group(cluster, topic_name), await open_group(cluster, topic_name)
-    first = await wait_until_async(lambda: join(silent, "", b""), 30, "the coordinator")
+    first = await wait_until_async(lambda: join(silent, "", b""), "the coordinator")
     await silent.sync(first, {first.member_id: b""})
     second = await join(next_one, "", b"")
     assert second.leader == second.member_id
@@ -164,7 +164,7 @@ async def create(kafka: KafkaCluster, cluster: Cluster, topic: str, partitions: 
         keys = [(topic, partition) for partition in range(partitions)]
         return not any(end.error for end in (await logs.log_ends(cluster, NODE, keys)).values())
 
-    await wait_until_async(is_led, 30, f"the logs of {topic}")
+    await wait_until_async(is_led, f"the logs of {topic}")
 
 
 async def log_end(cluster: Cluster, topic: str, partition: int = 0) -> int:
@@ -177,7 +177,7 @@ async def wait_for_end(cluster: Cluster, topic: str, partition: int, offset: int
     async def is_there() -> bool:
         return await log_end(cluster, topic, partition) == offset
 
-    await wait_until_async(is_there, 10, f"a marker in {topic}-{partition}")
+    await wait_until_async(is_there, f"a marker in {topic}-{partition}")
 
 
 async def test_empty_transactions(kafka: KafkaCluster, cluster: Cluster, topic_name: str) -> None:
@@ -192,7 +192,7 @@ async def test_empty_transactions(kafka: KafkaCluster, cluster: Cluster, topic_n
             assert set(codes.values()) <= {Code.NONE, Code.CONCURRENT_TRANSACTIONS}
             return not any(codes.values())
 
-        await wait_until_async(add, 10, "the end of the transaction before")
+        await wait_until_async(add, "the end of the transaction before")
         assert await log_end(cluster, topic_name) == number
         await transactions.end_transaction(cluster, producer)
         await wait_for_end(cluster, topic_name, 0, number + 1)
@@ -203,7 +203,7 @@ async def test_empty_transactions(kafka: KafkaCluster, cluster: Cluster, topic_n
         await transactions.end_transaction(cluster, producer)
         return True
 
-    await wait_until_async(end_again, 10, "a repetition, which gets a response alike and writes nothing")
+    await wait_until_async(end_again, "a repetition, which gets a response alike and writes nothing")
     assert (await transactions.add_partitions(cluster, producer, [("nowhere", 0), (topic_name, 0)])) == {
         ("nowhere", 0): Code.UNKNOWN_TOPIC_OR_PARTITION,
         (topic_name, 0): 55,  # OPERATION_NOT_ATTEMPTED
@@ -212,7 +212,7 @@ async def test_empty_transactions(kafka: KafkaCluster, cluster: Cluster, topic_n
     async def begin() -> bool:
         return not any((await transactions.add_partitions(cluster, producer, [(topic_name, 1)])).values())
 
-    await wait_until_async(begin, 10, "a transaction that is left unfinished")
+    await wait_until_async(begin, "a transaction that is left unfinished")
     successor = await transactions.init_producer(cluster, topic_name)
     assert successor.producer_id == producer.producer_id
     assert successor.epoch > producer.epoch
@@ -386,7 +386,7 @@ async def test_share_groups_are_left_out(
         (code,) = struct.unpack_from(">h", response, 5)  # after the header's tagged fields and the throttle time
         return bool(code == Code.NONE)
 
-    await wait_until_async(joined, 30, "the share group")
+    await wait_until_async(joined, "the share group")
     with raw.Connection("127.0.0.1", kafka.nodes[0].port) as other:
         response = other.call(ListGroupsRequest(states_filter=[], types_filter=[]), ListGroupsResponse, 5)
     assert {shared, usual} <= {group.group_id for group in response.groups}
@@ -413,7 +413,7 @@ async def test_which_groups_have_members_and_where(kafka: KafkaCluster, cluster:
             mine = {group: on_it for group, on_it in found.items() if group.startswith(topic_name)}
             return mine if len(mine) == 2 * len(protocols) and any(mine.values()) else None
 
-        found = await wait_until_async(all_there, 30, "the members")
+        found = await wait_until_async(all_there, "the members")
         assert found == {
             f"{topic}-{protocol}": topic == topic_name for topic in (topic_name, other) for protocol in protocols
         }

@@ -104,13 +104,13 @@ def _method(engine: EngineProcess) -> int:
 
 
 def _wait_until_stopped(engine: EngineProcess, topic: str) -> v1.MirrorTopic:
-    wait_until(lambda: engine.state(topic) == "STOPPED", 60, "the mirror topic to be STOPPED")
+    wait_until(lambda: engine.state(topic) == "STOPPED", "the mirror topic to be STOPPED")
     return engine.mirror(topic)
 
 
 def _wait_until_turned(engine: EngineProcess, topic: str, direction: int) -> None:
     wait_until(
-        lambda: engine.mirror(topic).direction == direction and engine.state(topic) == "ACTIVE", 60, "the topic to turn"
+        lambda: engine.mirror(topic).direction == direction and engine.state(topic) == "ACTIVE", "the topic to turn"
     )
 
 
@@ -207,13 +207,13 @@ def test_a_guard_that_was_there_before_stays_and_is_told(
     rights.create(secured.bootstrap_servers, _guard(topic_name))
     engine = _start(start_engine, secured, topic_name)
     _mirrored(engine, source_cluster, secured, topic_name)
-    wait_until(lambda: _method(engine) == v1.WRITE_GUARD_ACL, 30, "the guard to be in use")
+    wait_until(lambda: _method(engine) == v1.WRITE_GUARD_ACL, "the guard to be in use")
     engine.failover(topic_name)
     _wait_until_stopped(engine, topic_name)
-    wait_until(lambda: "DENY WRITE" in engine.mirror(topic_name).state_detail, 30, "the ACL to be told")
+    wait_until(lambda: "DENY WRITE" in engine.mirror(topic_name).state_detail, "the ACL to be told")
     _assert_refused(secured, topic_name)
     rights.delete(secured.bootstrap_servers, _guard(topic_name))
-    wait_until(lambda: not engine.mirror(topic_name).state_detail, 30, "nothing to be in the way")
+    wait_until(lambda: not engine.mirror(topic_name).state_detail, "nothing to be in the way")
     _write(secured, topic_name)
 
 
@@ -235,14 +235,14 @@ def test_an_engine_that_is_no_super_user_notices_foreign_writes(
     rights.grant(secured.bootstrap_servers, user, granted)
     engine = _start(start_engine, secured, topic_name, user)
     _mirrored(engine, source_cluster, secured, topic_name)
-    wait_until(lambda: _method(engine) == v1.WRITE_GUARD_DETECTION_ONLY, 30, "the guard to be known")
+    wait_until(lambda: _method(engine) == v1.WRITE_GUARD_DETECTION_ONLY, "the guard to be known")
     rights.wait_for(secured.bootstrap_servers, _canary(topic_name).name)
     assert _guard(topic_name) not in _denials(secured)
     assert len([line for line in engine.log().splitlines() if "write_guard" in line]) <= 2  # it does not try for ever
     _write_transactions(source_cluster, topic_name, 2)
     assert_becomes_equal(source_cluster, secured, topic_name, raw=False)
     _write(secured, topic_name)
-    wait_until(lambda: engine.state(topic_name) == "FAILED", 30, "the foreign write to be noticed")
+    wait_until(lambda: engine.state(topic_name) == "FAILED", "the foreign write to be noticed")
     assert engine.mirror(topic_name).error == "FOREIGN_WRITE"
 
 
@@ -253,10 +253,10 @@ def test_without_an_authorizer_foreign_writes_are_noticed(
     engine = start_engine()
     engine.create_link("link", source_cluster.bootstrap_servers)
     engine.create_mirror("link", topic_name)
-    wait_until(lambda: _method(engine) == v1.WRITE_GUARD_DETECTION_ONLY, 30, "the guard to be known")
+    wait_until(lambda: _method(engine) == v1.WRITE_GUARD_DETECTION_ONLY, "the guard to be known")
     engine.wait_until_caught_up(topic_name, source_cluster)
     produce.write(destination_cluster.bootstrap_servers, topic_name, produce.varied(1))
-    wait_until(lambda: engine.state(topic_name) == "FAILED", 30, "the foreign write to be noticed")
+    wait_until(lambda: engine.state(topic_name) == "FAILED", "the foreign write to be noticed")
 
 
 @pytest.mark.parametrize("point", in_part(around("write_denial", "create_denial")))
@@ -266,11 +266,11 @@ def test_an_engine_that_dies_beside_a_guard_that_it_makes(
     """It dies around what it stores and around the request; the next one guards, and leaves nothing behind."""
     engine = _start(start_engine, secured, topic_name)
     engine.create_link("link", source_cluster.bootstrap_servers)
-    wait_until(lambda: _method(engine) == v1.WRITE_GUARD_ACL, 30, "the guard to be known")
+    wait_until(lambda: _method(engine) == v1.WRITE_GUARD_ACL, "the guard to be known")
     engine.crash_at(point)
     with suppress(grpc.RpcError):  # it may die before it responds
         _begin(engine, source_cluster, secured, topic_name)
-    engine.wait(30)
+    engine.wait()
     engine.start()
     rights.wait_for(secured.bootstrap_servers, topic_name, _may_write(topic_name), _guard(topic_name))
     engine.wait_until_caught_up(topic_name, source_cluster)
@@ -290,7 +290,7 @@ def test_an_engine_that_dies_beside_a_guard_that_it_removes(
     rights.wait_for(secured.bootstrap_servers, topic_name, _may_write(topic_name), _guard(topic_name))
     engine.crash_at(point)
     engine.failover(topic_name)
-    engine.wait(30)
+    engine.wait()
     if point != "delete_denial:1:before":
         rights.wait_for(secured.bootstrap_servers, topic_name, _may_write(topic_name))
         _write(secured, topic_name)
@@ -310,7 +310,7 @@ def test_an_engine_that_dies_beside_its_canary_removes_it(
     engine = _start(start_engine, secured, topic_name)
     engine.crash_at(point)
     engine.create_link("link", source_cluster.bootstrap_servers)
-    engine.wait(30)
+    engine.wait()
     canary = _canary(topic_name)
     assert rights.present(secured.bootstrap_servers, canary.name) == (set() if point.endswith("before") else {canary})
     engine.start()
@@ -345,10 +345,10 @@ def test_an_engine_that_is_a_super_user_no_longer_removes_the_guard_and_goes_on(
     )
     engine = _start(start_engine, cluster, topic_name)
     _mirrored(engine, source_cluster, cluster, topic_name)
-    wait_until(lambda: _guard(topic_name) in _denials(cluster), 30, "the guard")
+    wait_until(lambda: _guard(topic_name) in _denials(cluster), "the guard")
     _demote(cluster)
-    wait_until(lambda: _method(engine) == v1.WRITE_GUARD_DETECTION_ONLY, 30, "the loss to be noticed")
-    wait_until(lambda: not _denials(cluster), 30, "the guard and the canary to be gone")
+    wait_until(lambda: _method(engine) == v1.WRITE_GUARD_DETECTION_ONLY, "the loss to be noticed")
+    wait_until(lambda: not _denials(cluster), "the guard and the canary to be gone")
     _write_transactions(source_cluster, topic_name, 2)
     assert_becomes_equal(source_cluster, cluster, topic_name, raw=False)
 
@@ -364,9 +364,9 @@ def test_a_guard_that_the_cluster_does_not_let_go_delays_neither_promote_nor_fai
     other = f"{topic_name}-promoted"
     for topic in (topic_name, other):
         _mirrored(engine, source_cluster, cluster, topic)
-    wait_until(lambda: {_guard(topic_name), _guard(other)} <= _denials(cluster), 30, "the guards")
+    wait_until(lambda: {_guard(topic_name), _guard(other)} <= _denials(cluster), "the guards")
     _demote(cluster)
-    wait_until(lambda: "CLUSTER_AUTHORIZATION_FAILED" in engine.mirror(topic_name).state_detail, 30, "it to be told")
+    wait_until(lambda: "CLUSTER_AUTHORIZATION_FAILED" in engine.mirror(topic_name).state_detail, "it to be told")
     engine.failover(topic_name)
     engine.promote(other)
     for topic, stop in ((topic_name, v1.MIRROR_TOPIC_STOP_FAILOVER), (other, v1.MIRROR_TOPIC_STOP_PROMOTE)):
@@ -374,11 +374,11 @@ def test_a_guard_that_the_cluster_does_not_let_go_delays_neither_promote_nor_fai
         assert "DENY WRITE" in engine.mirror(topic).state_detail
         _assert_refused(cluster, topic)
     rights.grant(cluster.bootstrap_servers, "super", _CLUSTER_RIGHTS)
-    wait_until(lambda: not _denials(cluster), 30, "what the engine made to be gone")
+    wait_until(lambda: not _denials(cluster), "what the engine made to be gone")
     for topic in (topic_name, other):
         _write(cluster, topic)
     wait_until(
-        lambda: not any(engine.mirror(topic).state_detail for topic in (topic_name, other)), 30, "nothing in the way"
+        lambda: not any(engine.mirror(topic).state_detail for topic in (topic_name, other)), "nothing in the way"
     )
 
 
@@ -390,12 +390,12 @@ def test_a_topic_is_promoted_although_its_cluster_has_lost_the_authorizer(
     cluster = start_cluster(users=_USERS, settings=_SETTINGS, past=DESTINATION)
     engine = _start(start_engine, cluster, topic_name)
     _mirrored(engine, source_cluster, cluster, topic_name)
-    wait_until(lambda: _guard(topic_name) in _denials(cluster), 30, "the guard")
+    wait_until(lambda: _guard(topic_name) in _denials(cluster), "the guard")
     properties = _properties_file(cluster)
     secured = properties.read_text()
     properties.write_text("\n".join(line for line in secured.splitlines() if "authorizer" not in line))
     cluster.nodes[0].restart()
-    wait_until(lambda: _method(engine) == v1.WRITE_GUARD_DETECTION_ONLY, 30, "the loss to be noticed")
+    wait_until(lambda: _method(engine) == v1.WRITE_GUARD_DETECTION_ONLY, "the loss to be noticed")
     ends = topics.log_ends(source_cluster.bootstrap_servers, topic_name)
     engine.promote(topic_name)
     assert _wait_until_stopped(engine, topic_name).state_detail == ""
@@ -416,7 +416,7 @@ def test_a_guard_takes_nothing_but_writing_away_where_topics_are_open(
     )
     engine = _start(start_engine, cluster, topic_name)
     _mirrored(engine, source_cluster, cluster, topic_name)
-    wait_until(lambda: _guard(topic_name) in _denials(cluster), 30, "the guard")
+    wait_until(lambda: _guard(topic_name) in _denials(cluster), "the guard")
     _assert_refused(cluster, topic_name)
     rights.delete(cluster.bootstrap_servers, _may_write(topic_name))
     rights.wait_for(cluster.bootstrap_servers, topic_name)
@@ -424,7 +424,7 @@ def test_a_guard_takes_nothing_but_writing_away_where_topics_are_open(
     topics.create(source_cluster.bootstrap_servers, other)
     engine.create_mirror("link", other)
     rights.create(cluster.bootstrap_servers, _may_write(topic_name))
-    wait_until(lambda: _guard(topic_name) in _denials(cluster), 30, "the guard again, and so a round after the create")
+    wait_until(lambda: _guard(topic_name) in _denials(cluster), "the guard again, and so a round after the create")
     assert _guard(other) not in _denials(cluster)
 
 

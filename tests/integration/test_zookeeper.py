@@ -53,12 +53,12 @@ def test_a_destination_works_while_its_controller_moves(
             assert_becomes_equal(source_cluster, cluster, name)
         assert "NOT_CONTROLLER" not in engine.run("link", "check", "link").stdout
         topics.delete_records(cluster.bootstrap_servers, names[1], {0: 10})
-        wait_until(lambda: engine.state(names[1]) == "DEGRADED", 30, "a reason to rebuild")
+        wait_until(lambda: engine.state(names[1]) == "DEGRADED", "a reason to rebuild")
         engine.rebuild(names[1])
         engine.wait_until_caught_up(names[1], source_cluster)
         for name in names:
             engine.delete_mirror(name)
-            wait_until(lambda name=name: not topics.exists(cluster.bootstrap_servers, name), 30, "the deletion")
+            wait_until(lambda name=name: not topics.exists(cluster.bootstrap_servers, name), "the deletion")
 
 
 def test_a_truncated_source_without_diverging_epochs_is_noticed(
@@ -75,12 +75,12 @@ def test_a_truncated_source_without_diverging_epochs_is_noticed(
         first, second = cluster.nodes
         first.stop()  # A clean change of the leader is no loss.
         produce.write(here, topic_name, produce.varied(50, seed=1))
-        wait_until(lambda: topics.log_ends(destination_cluster.bootstrap_servers, topic_name) == {0: 100}, 60, "copies")
+        wait_until(lambda: topics.log_ends(destination_cluster.bootstrap_servers, topic_name) == {0: 100}, "copies")
         with engine.asleep():
             second.stop()
             first.start()
             produce.write(here, topic_name, produce.varied(80, seed=2))
-        wait_until(lambda: engine.state(topic_name) == "FAILED", 60, "the mirror topic to fail")
+        wait_until(lambda: engine.state(topic_name) == "FAILED", "the mirror topic to fail")
         assert "lost records" in engine.mirror(topic_name).error_message
         assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name) == {0: 100}
 
@@ -95,11 +95,11 @@ def test_a_partition_without_a_leader_does_not_delay_a_new_mirror_topic(
         topics.delete_records(here, topic_name, {0: 20, 1: 30})
         down = cluster.nodes[topics.leaders(here, topic_name)[1] - 1]
         down.stop()
-        wait_until(lambda: topics.leaders(here, topic_name)[1] < 0, 30, "a partition without a leader")
+        wait_until(lambda: topics.leaders(here, topic_name)[1] < 0, "a partition without a leader")
         engine = start_engine()
         engine.create_link("link", here)
         engine.create_mirror("link", topic_name)
-        wait_until(lambda: topics.log_ends(there, topic_name) == {0: 100, 1: 0}, 60, "the other partition")
+        wait_until(lambda: topics.log_ends(there, topic_name) == {0: 100, 1: 0}, "the other partition")
         down.start()
         engine.wait_until_caught_up(topic_name, cluster)
         assert_becomes_equal(cluster, destination_cluster, topic_name, raw=False)

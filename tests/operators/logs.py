@@ -13,7 +13,7 @@ from kio.schema.produce.v8.request import PartitionProduceData, ProduceRequest, 
 
 from tests.support import raw
 from tests.support.calls import address_of, send
-from tests.support.waiting import MAX_WAIT, wait_until
+from tests.support.waiting import wait_until
 
 _TOPIC = 2  # Kafka's type of resource.
 _EARLIEST = -2
@@ -41,7 +41,7 @@ class Log:
 
 def read(cluster):
     """Return the users' topics of a cluster by name."""
-    return wait_until(lambda: [_read(address_of(cluster))], MAX_WAIT, f"the topics of {cluster.name}", 0.02)[0]
+    return wait_until(lambda: [_read(address_of(cluster))], f"the topics of {cluster.name}", pause=0.02)[0]
 
 
 def _read(broker):

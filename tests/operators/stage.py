@@ -203,7 +203,7 @@ class Stage:
         running = {side for side, cluster in self.clusters.items() if cluster.nodes[0].running}
         found = {Place(name, side): log for side in running for name, log in logs.read(self.clusters[side]).items()}
         # The engine is asked last, so that it already shows the operation that has changed a log.
-        link, mirrors, route = wait_until(self._ask_engine, MAX_WAIT, "the engine to respond")
+        link, mirrors, route = wait_until(self._ask_engine, "the engine to respond")
         properties = {entry.name: entry.value for entry in link_properties.read(link)} if link else {}
         is_cut, remote_id = self._proxy is None, self.clusters[REMOTE].cluster_id
         return Scene(link, properties, mirrors, route, found, running, is_cut, remote_id)

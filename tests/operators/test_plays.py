@@ -9,7 +9,7 @@ from tests.operators.play import Play, lines_of
 from tests.operators.scene import LOCAL, REMOTE, Place, Violation
 from tests.operators.stage import Stage
 from tests.support import seed, topics
-from tests.support.waiting import MAX_WAIT, wait_until
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.kafka, pytest.mark.terraform]
 
@@ -52,7 +52,7 @@ def test_a_deletion_waits_for_its_cluster_unless_a_detach_takes_it_back(stage, i
         play.do("clusterlink mirror delete shop-1 --yes")
         assert play.command.printed.code == 0
     play.do("mend network")
-    wait_until(lambda: "shop-1" not in stage.look().mirrors, MAX_WAIT, "the mirror topic to be gone")
+    wait_until(lambda: "shop-1" not in stage.look().mirrors, "the mirror topic to be gone")
     assert (Place("shop-1", REMOTE) in stage.look().logs) == is_taken_back
 
 
@@ -64,7 +64,6 @@ def test_the_ledger_notices_what_happens_behind_its_back(stage):
     topics.alter(stage.clusters[REMOTE].bootstrap_servers, "shop-1", {"retention.bytes": "5000000"})
     wait_until(
         lambda: topics.settings(stage.clusters[REMOTE].bootstrap_servers, "shop-1")["retention.bytes"] == "5000000",
-        MAX_WAIT,
         "the broker to learn of the setting",
     )
     with pytest.raises(Violation, match=r"shop-1 on remote \(normal\) has retention.bytes=5000000, not -1"):

@@ -41,7 +41,7 @@ def _compacted(cluster: KafkaCluster, topic: str, hole: int = _HOLE) -> int:
         with reading.consumer(bootstrap, "read_committed") as consumer:
             return next(iter(reading.records(consumer, topic, 0, 0, hole)))[0] == hole - 1
 
-    wait_until(is_cleaned, 60, "the cleaner", pause=0.5)
+    wait_until(is_cleaned, "the cleaner", pause=0.5)
     return _KEYS
 
 
@@ -142,7 +142,6 @@ class Scenario:
             groups.commit(there, self._prefix, topic, offset)
         wait_until(
             lambda: all(groups.committed(here, self._prefix, topic, 1) == at for topic, at in offsets.items()),
-            60,
             "the offsets of the group",
         )
 
@@ -157,13 +156,13 @@ class Scenario:
             assert not problems, problems
             return time.monotonic() - quiet_since > 4
 
-        wait_until(stays_healthy, 60, "a healthy status", pause=0.3)
+        wait_until(stays_healthy, "a healthy status", pause=0.3)
 
     def promote(self) -> None:
         """Promote all topics, and compare their records, their essential settings and the offsets of the group."""
         for topic in self.visible:
             self.engine.promote(topic)
-        wait_until(lambda: all(self.engine.state(topic) == "STOPPED" for topic in self.visible), 60, "the promotes")
+        wait_until(lambda: all(self.engine.state(topic) == "STOPPED" for topic in self.visible), "the promotes")
         there, here = self.source.bootstrap_servers, self.destination.bootstrap_servers
         for topic in self.visible:
             assert _records(here, topic) == _records(there, topic), topic

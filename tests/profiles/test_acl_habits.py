@@ -62,7 +62,7 @@ def test_acl_sync_never_locks_the_engine_out(secured_clusters, start_cluster, st
     scenario, there = Scenario(source, cluster, engine, topic_name), cluster.bootstrap_servers
     topic, acl = _mirror_with_acls(scenario)
     assert "closes one for the others" in scenario.check()["effect of ACLs"].detail
-    wait_until(lambda: "WOULD_LOCK_OUT" in _reasons(engine), 60, "the refusal")
+    wait_until(lambda: "WOULD_LOCK_OUT" in _reasons(engine), "the refusal")
     assert f"--operation All --topic {topic} " in _reasons(engine)
     assert not rights.present(there, topic)
     add_records(source, topic, 10)
@@ -144,10 +144,10 @@ def test_acls_that_keep_vanishing_are_reported(
     scenario = Scenario(secured_clusters[0], cluster, engine, topic_name)
     topic, _ = _mirror_with_acls(scenario)
     for _ in range(3):
-        wait_until(lambda: len(rights.present(there, topic)) == 2, 60, "the copied ACL and that of the guard")
+        wait_until(lambda: len(rights.present(there, topic)) == 2, "the copied ACL and that of the guard")
         time.sleep(6)  # The guard looks every five seconds, and the real operator every two minutes.
         for acl in rights.present(there, topic_name):
             rights.delete(there, acl)
-    wait_until(lambda: _reasons(engine).count("STRIMZI_IGNORED_USERS_PATTERN") == 2, 60, "both reports")
+    wait_until(lambda: _reasons(engine).count("STRIMZI_IGNORED_USERS_PATTERN") == 2, "both reports")
     scenario.finish()
     tried_profile(_STRIMZI, "The profile passes. `status` names the setting of the operator.")

@@ -105,7 +105,7 @@ def test_a_source_above_the_ceiling_is_predicted_and_mirrored_as_far_as_possible
     scenario.create_link()
     assert scenario.check()["max.message.bytes"].status == v1.CHECK_STATUS_MISSING
     scenario.mirror()
-    wait_until(lambda: f"at most max.message.bytes={8 * _MIB}" in str(scenario.engine.status()), 60, "the problem")
+    wait_until(lambda: f"at most max.message.bytes={8 * _MIB}" in str(scenario.engine.status()), "the problem")
 
 
 def _compacted_head(cluster, topic):
@@ -138,7 +138,7 @@ def test_heads_stay_deleted_where_the_policy_is_fixed(limited_destination):
     compacted = scenario.topic("compacted")
     topics.alter(scenario.source.bootstrap_servers, compacted, {"retention.ms": "60000"})
     engine.promote(compacted)
-    wait_until(lambda: engine.state(compacted) == "STOPPED", 60, "the promote")
+    wait_until(lambda: engine.state(compacted) == "STOPPED", "the promote")
     assert topics.settings(here, compacted)["retention.ms"] == "-1"
 
 
@@ -190,5 +190,5 @@ def test_a_tiered_source_on_a_cluster_without_tiered_storage(limited_destination
     assert _warnings(scenario).keys() == {"tiered storage"}
     scenario.mirror()
     request = v1.GetLinkRequest(name=LINK)
-    wait_until(lambda: "uses tiered storage" in str(scenario.engine.links.GetLink(request, timeout=30)), 60, "the note")
+    wait_until(lambda: "uses tiered storage" in str(scenario.engine.links.GetLink(request, timeout=30)), "the note")
     scenario.finish()

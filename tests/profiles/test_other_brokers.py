@@ -90,7 +90,7 @@ def test_a_destination_that_lacks_requests_is_refused(destination_cluster, start
     tried_profile(replace(profile, side=LOCAL), "The engine does not start, and names the missing requests.")
     with limited(destination_cluster, profile) as local:
         engine = start_engine(local, wait=False)
-        assert engine.wait(30) == 1
+        assert engine.wait() == 1
     said = engine.log()
     assert said.count("The local cluster cannot be the destination of a link") == 1, said
     assert "Produce 9 to 13 (it offers 0 to 7), DescribeProducers" in said

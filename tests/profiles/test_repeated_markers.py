@@ -75,7 +75,7 @@ def _disturb_a_gap(limited_destination, disturb):
     finally:
         may_pass.set()
     cutover.add_records(source, topic, 10)
-    wait_until(lambda: engine.state(topic) == "FAILED" or engine.is_caught_up(topic, source), 60, "the end of the gap")
+    wait_until(lambda: engine.state(topic) == "FAILED" or engine.is_caught_up(topic, source), "the end of the gap")
     return scenario, topic
 
 
@@ -112,7 +112,7 @@ def test_after_a_rolling_restart_each_partition_is_exact_or_has_failed(limited_d
         node.stop()
         sources.write_transactions(there, topic, partitions=2, rounds=30, seed=10 + seed)
         node.start()
-        wait_until(lambda: _is_in_sync(scenario.destination), 60, "all replicas to be in sync", pause=0.5)
+        wait_until(lambda: _is_in_sync(scenario.destination), "all replicas to be in sync", pause=0.5)
         engine.start_again_if_dropped()
 
     def settled_mirror():
@@ -126,7 +126,7 @@ def test_after_a_rolling_restart_each_partition_is_exact_or_has_failed(limited_d
         assert {one.partition for one in found.partitions if one.count} <= failed, str(found)
         return mirror
 
-    mirror = wait_until(settled_mirror, 300, "each partition to be exact or FAILED", pause=0.5)
+    mirror = wait_until(settled_mirror, "each partition to be exact or FAILED", pause=0.5, deadline=300)
     if errors := {one.error for one in mirror.partitions if one.error}:
         assert (engine.state(topic), errors) == ("FAILED", {"FOREIGN_WRITE"}), mirror
     else:

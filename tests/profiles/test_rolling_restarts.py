@@ -51,7 +51,7 @@ def test_rolling_restarts_under_transactional_load(source_cluster, start_cluster
                 _wait_for_copying(engine, there, topic)
                 so_far.append(len(_failed(engine, topic)))
                 node.restart()
-                wait_until(lambda: _is_in_sync(cluster), MAX_WAIT, "all replicas to be in sync", pause=0.5)
+                wait_until(lambda: _is_in_sync(cluster), "all replicas to be in sync", pause=0.5)
         failed = _exact_or_failed(engine, there, here, topic)
         counts.append([after - before for before, after in itertools.pairwise([0, *so_far[1:], len(failed)])])
         print(f"\nrolling restart {number}: failed partitions by restarted broker {counts[-1]}")  # noqa: T201
@@ -102,9 +102,9 @@ def _wait_for_copying(engine, there, topic):
     ends = topics.log_ends(there, topic)
     wait_until(
         lambda: all(one.error or one.log_end_offset > ends[one.partition] for one in _partitions(engine, topic)),
-        300,
         "each partition to be copied or FAILED",
         pause=0.3,
+        deadline=300,
     )
 
 
@@ -121,7 +121,7 @@ def _exact_or_failed(engine, there, here, topic):
         assert {one.partition for one in found.partitions if one.count} <= _failed(engine, topic).keys(), str(found)
         return True
 
-    wait_until(lambda: has_settled() and is_exact(), 300, "each partition to be exact or FAILED", pause=0.5)
+    wait_until(lambda: has_settled() and is_exact(), "each partition to be exact or FAILED", pause=0.5, deadline=300)
     failed = _failed(engine, topic)
     assert set(failed.values()) <= {"FOREIGN_WRITE"}, engine.mirror(topic)
     return sorted(failed)

@@ -29,13 +29,13 @@ def test_a_stuck_storage_is_reported_and_a_slow_one_is_copied(
         produce.write_to_all(there, [live])
         return "remote.fetch.max.wait.ms" in str(engine.status().problems)
 
-    wait_until(has_advice, 90, "the advice", pause=0.2)
+    wait_until(has_advice, "the advice", pause=0.2)
     engine.wait_until_caught_up(live, source.cluster)
     assert live not in str(engine.status().problems)
 
     source.set_speed(4)
     engine.wait_until_caught_up(topic_name, source.cluster)
-    wait_until(lambda: not engine.status().problems, 60, "a healthy status")
+    wait_until(lambda: not engine.status().problems, "a healthy status")
     # The fetches of `assert_mirrors` would time out at this source.
     with reading.consumer(destination_cluster.bootstrap_servers, "read_committed") as consumer:
         for index in range(3):

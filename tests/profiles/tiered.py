@@ -58,5 +58,5 @@ class TieredSource:
             segments = list(self.cluster.directory.glob(f"**/{topic}-*/*.log"))
             return [int(segment.stem) for segment in segments] == [count // partitions] * partitions
 
-        wait_until(is_remote, 120, "the deletion of the local segments", pause=0.5)
+        wait_until(is_remote, "the deletion of the local segments", pause=0.5)
         return records

@@ -47,4 +47,4 @@ def assert_settle(faults, what):
         assert not found, found
         return True
 
-    wait_until(are_gone, MAX_WAIT, what, 0.5)
+    wait_until(are_gone, what, pause=0.5)

@@ -27,7 +27,7 @@ from kio.schema.produce.v8.request import PartitionProduceData, ProduceRequest, 
 from kio.schema.unregister_broker.v0.request import UnregisterBrokerRequest
 
 from tests.support.calls import GROUP, TRANSACTION, address_of, call, coordinator_of, send
-from tests.support.waiting import MAX_WAIT, wait_until
+from tests.support.waiting import wait_until
 
 OLD = "old"
 """Start of the key and the value of each record in the past of a topic. Both are `old:OFFSET`."""
@@ -77,7 +77,7 @@ def raise_leader_epochs(cluster, topic, by):
             for index, (partition, _) in before.items()
         )
 
-    wait_until(lambda: all(has_learned(node) for node in cluster.nodes if node.running), MAX_WAIT, "the epochs", 0.005)
+    wait_until(lambda: all(has_learned(node) for node in cluster.nodes if node.running), "the epochs", pause=0.005)
 
 
 def leader_epochs(cluster, topic):
@@ -191,7 +191,7 @@ def _retired_broker(cluster):
         assert not response.error_code, response
         return controller, response.broker_epoch
 
-    controller, epoch = wait_until(register, MAX_WAIT, "the active controller", 0.005)
+    controller, epoch = wait_until(register, "the active controller", pause=0.005)
     try:
         yield controller, broker_id, epoch
     finally:

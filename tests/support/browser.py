@@ -64,11 +64,11 @@ class Browser:
 
     def wait_for(self, text: str) -> None:
         """Wait until the page shows a text."""
-        wait_until(lambda: text in self.text or self._fail(text), 60, f'"{text}" on the page', pause=0.2)
+        wait_until(lambda: text in self.text or self._fail(text), f'"{text}" on the page', pause=0.2)
 
     def wait_until_gone(self, text: str) -> None:
         """Wait until the page does not show a text any more."""
-        wait_until(lambda: text not in self.text, 60, f'"{text}" to leave the page', pause=0.2)
+        wait_until(lambda: text not in self.text, f'"{text}" to leave the page', pause=0.2)
 
     def click(self, name: str) -> None:
         """Click the button, link or summary with this text as soon as it is there and can be used."""
@@ -85,7 +85,7 @@ class Browser:
                 return False
             return True
 
-        wait_until(clicked, 60, f'"{name}" to be clicked', pause=0.2)
+        wait_until(clicked, f'"{name}" to be clicked', pause=0.2)
 
     def fill(self, label: str, text: str) -> None:
         """Replace the content of the field with this label."""

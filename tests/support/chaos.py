@@ -69,9 +69,9 @@ class Scene:
     def __post_init__(self) -> None:
         self._here = Observer(self.destination.bootstrap_servers)
         self._there = Observer(self.source.bootstrap_servers)
-        wait_until(lambda: self._learn_bounds() or True, 60, "all brokers to know the new topics")  # type: ignore[func-returns-value]
+        wait_until(lambda: self._learn_bounds() or True, "all brokers to know the new topics")  # type: ignore[func-returns-value]
         self._log_starts = {
-            name: wait_until(partial(topics.log_starts, self.source.bootstrap_servers, name), 60, "the log starts")
+            name: wait_until(partial(topics.log_starts, self.source.bootstrap_servers, name), "the log starts")
             for name in self.load.topics
             if name not in self.load.compacted
         }
@@ -131,14 +131,13 @@ class Scene:
             raise
 
     def _wait_until_equal(self) -> None:
-        outcome = wait_until(self._outcome, _SECONDS, "the mirror topics to be as their sources", _PAUSE_SECONDS)
+        outcome = wait_until(self._outcome, "the mirror topics to be as their sources", pause=_PAUSE_SECONDS)
         assert outcome == "equal", outcome
         for group in self._groups():
             wait_until(
                 lambda name=group: self._is_synced(name),  # type: ignore[misc]
-                _SECONDS,
                 f"the group {group} to be synced",
-                _PAUSE_SECONDS,
+                pause=_PAUSE_SECONDS,
             )
 
     def _play(self, events: Sequence["Event"]) -> None:
@@ -249,7 +248,7 @@ class Scene:
         with victim.asleep():
             self.engine.wait_for_shares()
             yield
-        assert victim.wait(30) == 1, victim.log()
+        assert victim.wait() == 1, victim.log()
 
     @contextmanager
     def machine_stopped_beside_another(self) -> Iterator[None]:
@@ -258,7 +257,7 @@ class Scene:
         with victim.asleep(notices=False):
             self.engine.wait_for_shares()
             yield
-        assert victim.wait(30) == 1, victim.log()
+        assert victim.wait() == 1, victim.log()
 
     @contextmanager
     def engine_asleep_for_a_moment(self) -> Iterator[None]:
@@ -415,7 +414,7 @@ def _repeat(call: Callable[[], None]) -> None:
         call()
         return True
 
-    wait_until(succeeds, _SECONDS, "a call to succeed")
+    wait_until(succeeds, "a call to succeed")
 
 
 Event = Callable[[Scene], AbstractContextManager[None]]

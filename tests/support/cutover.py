@@ -46,11 +46,11 @@ def transactional(cluster, name):
 
 
 def wait_for_detail(engine, topic, text):
-    wait_until(lambda: text in engine.mirror(topic).state_detail, 60, f"{topic} to say: {text}")
+    wait_until(lambda: text in engine.mirror(topic).state_detail, f"{topic} to say: {text}")
 
 
 def wait_for_state(engine, names, state):
-    wait_until(lambda: {engine.state(name) for name in names} == {state}, 60, f"{names} to be {state}")
+    wait_until(lambda: {engine.state(name) for name in names} == {state}, f"{names} to be {state}")
 
 
 def offset_errors(engine):

@@ -137,9 +137,9 @@ class EngineProcess(engine.EngineProcess):
                 self._clock_file.write_text(str(self._clocks_behind))
             os.kill(pid, signal.SIGCONT)
 
-    def wait(self, deadline: float) -> int:
-        """Wait until the process has ended by itself, at least for `MAX_WAIT`, and return the exit code."""
-        return super().wait(max(deadline, MAX_WAIT))
+    def wait(self, deadline: float = MAX_WAIT) -> int:
+        """Wait until the process has ended by itself, and return the exit code."""
+        return super().wait(deadline)
 
     def close(self) -> None:
         """Leaves nothing behind."""
@@ -176,7 +176,7 @@ class EngineProcess(engine.EngineProcess):
             is_shared = shards.keys() == processes and sum(shards.values()) == 64
             return is_shared and max(shards.values()) <= 64 // len(shards) + 1
 
-        wait_until(is_even, 40, "the processes to share the work")
+        wait_until(is_even, "the processes to share the work")
 
     def workers(self) -> set[int]:
         """Return the pids of its workers, if it was started with several."""
@@ -227,7 +227,7 @@ class EngineProcess(engine.EngineProcess):
             found.CopyFrom(self.mirror_topics.GetVerification(request, timeout=_CALL_SECONDS))
             return found.state > v1.VERIFICATION_STATE_RUNNING
 
-        wait_until(has_ended, _CALL_SECONDS, "the comparison to end")
+        wait_until(has_ended, "the comparison to end")
         return found
 
     # The calls that most tests make.
@@ -267,12 +267,12 @@ class EngineProcess(engine.EngineProcess):
 
     def wait_until_caught_up(self, name: str, source: KafkaCluster) -> None:
         """Wait until a mirror topic is ACTIVE and ends where its source ends."""
-        wait_until(lambda: self.is_caught_up(name, source), _CALL_SECONDS, f"{name} to be mirrored")
+        wait_until(lambda: self.is_caught_up(name, source), f"{name} to be mirrored")
 
     def start_again_if_dropped(self) -> None:
         """Restart the engine if its coordinator slept longer than its session. Nothing else may end it."""
         if not self.running:
-            code, said = self.wait(1), self.log()[self._launched_at :]
+            code, said = self.wait(), self.log()[self._launched_at :]
             assert code == 1, f"exit code {code}; the log ends:\n{said[-_TOLD:]}"
             assert "This process stops." in said, f"the engine ended for another reason; its log ends:\n{said[-_TOLD:]}"
             self.start()

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from tests.support import topics
 from tests.support.compare import assert_mirrors
-from tests.support.waiting import wait_until
+from tests.support.waiting import MAX_WAIT, wait_until
 
 
 def caught_up(source: KafkaCluster, destination: KafkaCluster, topic: str, mirror: str = "") -> bool:
@@ -19,13 +19,15 @@ def assert_becomes_equal(
     destination: KafkaCluster,
     topic: str,
     mirror: str = "",
-    deadline: float = 60,
+    deadline: float = MAX_WAIT,
     *,
     raw: bool = True,
     own_until: Mapping[int, int] | None = None,
 ) -> None:
     """Wait until the mirror has everything, and compare it."""
-    wait_until(lambda: caught_up(source, destination, topic, mirror), deadline, f"the mirror of {topic} to catch up")
+    wait_until(
+        lambda: caught_up(source, destination, topic, mirror), f"the mirror of {topic} to catch up", deadline=deadline
+    )
     assert_mirrors(
         source.bootstrap_servers,
         destination.bootstrap_servers,

@@ -83,7 +83,7 @@ def member(bootstrap: str, group: str, topic: str, **settings: object) -> Iterat
             consumer.poll(0.2)
             return bool(consumer.assignment())
 
-        wait_until(assigned, 60, f"{group} to have partitions")
+        wait_until(assigned, f"{group} to have partitions")
         yield consumer
     finally:
         consumer.close()

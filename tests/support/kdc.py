@@ -12,7 +12,7 @@ import pytest
 
 from clusterlink_engine.devkit import ports
 from tests.support import programs
-from tests.support.waiting import MAX_WAIT, wait_until
+from tests.support.waiting import wait_until
 
 REALM = "TESTS.EXAMPLE"
 
@@ -59,7 +59,7 @@ class Kdc:
 
     def start(self) -> None:
         self._process = subprocess.Popen([programs.require("krb5kdc"), "-n"], stderr=subprocess.DEVNULL)
-        wait_until(self._listens, MAX_WAIT, "the KDC to listen")
+        wait_until(self._listens, "the KDC to listen")
 
     def stop(self) -> None:
         if self._process is not None:

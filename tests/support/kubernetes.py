@@ -119,7 +119,7 @@ def api_server(directory: Path) -> Iterator[ApiServer]:
             with (directory / f"{program}.log").open("wb") as log:
                 processes.append(subprocess.Popen([program, *arguments], stdout=log, stderr=log))
         server = ApiServer(f"https://127.0.0.1:{port}", token, directory)
-        wait_until(server.is_ready, 120, "the API server", pause=0.5)
+        wait_until(server.is_ready, "the API server", pause=0.5)
         definitions = _definitions(directory)
         # An older Kubernetes does not know all fields of the definitions.
         server.run("kubectl", "create", "--validate=warn", *(f"--filename={path}" for path in definitions))

@@ -56,7 +56,7 @@ def scraping(targets: Sequence[str], rules: Path, directory: Path, **options: An
         process = subprocess.Popen([*command, f"--web.listen-address={address}"], stdout=log, stderr=log)
     try:
         client = Prometheus(address)
-        wait_until(lambda: client.query("up"), 30, "Prometheus to scrape")
+        wait_until(lambda: client.query("up"), "Prometheus to scrape")
         yield client
     finally:
         process.kill()

@@ -107,7 +107,7 @@ def take_all_away(bootstrap: str, user: str) -> None:
     )
     for future in client.delete_acls([every]).values():
         future.result(_SECONDS)
-    wait_until(lambda: not client.describe_acls(every).result(_SECONDS), _SECONDS, f"the ACLs of {user} to be gone")
+    wait_until(lambda: not client.describe_acls(every).result(_SECONDS), f"the ACLs of {user} to be gone")
 
 
 def create(bootstrap: str, *acls: AclBinding) -> None:
@@ -138,7 +138,7 @@ def present(bootstrap: str, name: str) -> set[AclBinding]:
 
 def wait_for(bootstrap: str, name: str, *acls: AclBinding) -> None:
     """Wait until topics whose names begin with `name` have these ACLs, and no others."""
-    wait_until(lambda: present(bootstrap, name) == set(acls), _SECONDS, f"the ACLs of {name}")
+    wait_until(lambda: present(bootstrap, name) == set(acls), f"the ACLs of {name}")
 
 
 def _binding(user: str, right: Right) -> AclBinding:

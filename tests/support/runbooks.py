@@ -83,7 +83,7 @@ class Runbook:
             if step.command in self._instead:
                 self._instead[step.command]()
             elif _LOOKS.search(step.command):
-                wait_until(lambda step=step: self._carry_out(step), 60, f"the output of `{step.command}`", pause=0.5)  # type: ignore[misc]
+                wait_until(lambda step=step: self._carry_out(step), f"the output of `{step.command}`", pause=0.5)  # type: ignore[misc]
             else:
                 self._carry_out(step)
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.support import programs
-from tests.support.waiting import MAX_WAIT, wait_until
+from tests.support.waiting import wait_until
 
 PROXY_PORT = 1080
 _SSH_PORT = 22
@@ -81,7 +81,7 @@ def ssh_server(cloud: Site, directory: Path) -> Iterator[None]:
     sshd = programs.require("sshd")
     script = f"mount -t tmpfs -o mode=0755 none /run && mkdir /run/sshd && exec {sshd} -D -e -f {directory}/sshd_config"
     with _running(cloud, ["unshare", "--mount", "--propagation", "private", "sh", "-c", script]):
-        wait_until(lambda: cloud.reaches(cloud.address, _SSH_PORT), MAX_WAIT, "sshd to listen")
+        wait_until(lambda: cloud.reaches(cloud.address, _SSH_PORT), "sshd to listen")
         yield
 
 
@@ -92,7 +92,7 @@ def tunnel(inside: Site, cloud: Site, directory: Path, *brokers: str) -> Iterato
     options += [f"UserKnownHostsFile={directory}/known_hosts", f"PermitRemoteOpen={' '.join(brokers)}"]
     command = ["ssh", "-F", "none", "-N", "-i", f"{directory}/tunnel", *(f"-o{option}" for option in options)]
     with _running(inside, [*command, "-R", f"127.0.0.1:{PROXY_PORT}", cloud.address]):
-        wait_until(lambda: cloud.reaches("127.0.0.1", PROXY_PORT), MAX_WAIT, "the tunnel to open")
+        wait_until(lambda: cloud.reaches("127.0.0.1", PROXY_PORT), "the tunnel to open")
         yield
 
 

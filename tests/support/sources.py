@@ -119,7 +119,7 @@ def compacted(codec: str, extra: Mapping[str, str] | None = None) -> Callable[[K
     def make(cluster: KafkaCluster, topic: str) -> int:
         topics.create(cluster.bootstrap_servers, topic, config={**COMPACTED, **(extra or {})})
         write_keyed(cluster.bootstrap_servers, topic, codec, rounds=10, keys=150)
-        wait_until(lambda: _left(cluster, topic) < 600, _SECONDS, "the cleaner")
+        wait_until(lambda: _left(cluster, topic) < 600, "the cleaner")
         return 150
 
     return make
@@ -151,7 +151,7 @@ def compacted_and_transactional(cluster: KafkaCluster, topic: str) -> int:
             writer.produce(topic, b"%d" % number, b"key-%d" % key)
         _end(writer, commit=number % 3 != 1)
         time.sleep(0.12)
-    wait_until(lambda: _left(cluster, topic) < 250, _SECONDS, "the cleaner")
+    wait_until(lambda: _left(cluster, topic) < 250, "the cleaner")
     return 40
 
 
@@ -214,7 +214,7 @@ def many_holes(cluster: KafkaCluster, topic: str, holes: int) -> int:
     for number in range(3):
         produce.write(cluster.bootstrap_servers, topic, [produce.Record(b"again and again", b"%d" % number)])
         time.sleep(0.12)
-    wait_until(lambda: _left(cluster, topic) < 600, _SECONDS, "the cleaner")
+    wait_until(lambda: _left(cluster, topic) < 600, "the cleaner")
     return 501
 
 

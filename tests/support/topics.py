@@ -55,12 +55,12 @@ def create(
         found = client.list_topics(topic, timeout=_TIMEOUT).topics[topic].partitions
         return len(found) == partitions and all(p.leader >= 0 for p in found.values())
 
-    wait_until(led, _TIMEOUT, f"leaders of {topic}")
+    wait_until(led, f"leaders of {topic}")
     if cluster is not None:
         cluster.age_topic(topic, is_empty=is_empty)
     if becomes_compacted:
         alter(bootstrap, topic, {_POLICY: "compact"})
-        wait_until(lambda: settings(bootstrap, topic)[_POLICY] == "compact", _TIMEOUT, f"{topic} to be compacted")
+        wait_until(lambda: settings(bootstrap, topic)[_POLICY] == "compact", f"{topic} to be compacted")
 
 
 def create_many(bootstrap: str, names: Iterable[str], partitions: int = 1) -> None:
@@ -146,4 +146,4 @@ def delete(bootstrap: str, topic: str) -> None:
     except KafkaException as error:  # a broker lists for a moment what was deleted just now
         if error.args[0].code() != KafkaError.UNKNOWN_TOPIC_OR_PART:
             raise
-    wait_until(lambda: not exists(bootstrap, topic), _TIMEOUT, f"{topic} to be gone")
+    wait_until(lambda: not exists(bootstrap, topic), f"{topic} to be gone")

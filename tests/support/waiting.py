@@ -14,16 +14,17 @@ _PAUSE_SECONDS = 0.05
 T = TypeVar("T")
 
 
-def wait_until(condition: Callable[[], T], deadline: float, what: str, pause: float = _PAUSE_SECONDS) -> T:
+def wait_until(
+    condition: Callable[[], T], what: str, *, pause: float = _PAUSE_SECONDS, deadline: float = MAX_WAIT
+) -> T:
     """Call `condition` until its response is true, and return the response.
 
     Args:
         condition: What is asked; an exception counts as no, and is shown if it stays.
-        deadline: Seconds from now; at least `MAX_WAIT`.
         what: What is waited for, for the message.
         pause: Seconds between two calls; longer where a response costs much.
+        deadline: Seconds from now, for work that takes minutes.
     """
-    deadline = max(deadline, MAX_WAIT)
     end = time.monotonic() + deadline
     while True:
         response, trouble = None, None
@@ -38,9 +39,8 @@ def wait_until(condition: Callable[[], T], deadline: float, what: str, pause: fl
         time.sleep(pause)
 
 
-async def wait_until_async(condition: Callable[[], Awaitable[T]], deadline: float, what: str) -> T:
+async def wait_until_async(condition: Callable[[], Awaitable[T]], what: str, *, deadline: float = MAX_WAIT) -> T:
     """Wait like `wait_until`, for a condition that is awaited."""
-    deadline = max(deadline, MAX_WAIT)
     end = time.monotonic() + deadline
     while True:
         response, trouble = None, None
@@ -55,13 +55,13 @@ async def wait_until_async(condition: Callable[[], Awaitable[T]], deadline: floa
         await asyncio.sleep(_PAUSE_SECONDS)
 
 
-async def until(condition: Callable[[], object], what: str, deadline: float = MAX_WAIT) -> None:
+async def until(condition: Callable[[], object], what: str) -> None:
     """Let other tasks work until a condition of this process is true."""
 
     async def asked() -> object:
         return condition()
 
-    await wait_until_async(asked, deadline, what)
+    await wait_until_async(asked, what)
 
 
 def _message(what: str, deadline: float, response: object, trouble: Exception | None) -> str:

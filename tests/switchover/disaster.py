@@ -26,7 +26,7 @@ def wait_until_in_sync(drill):
         assert protection["state"] == "IN_SYNC", protection
         return True
 
-    wait_until(is_in_sync, 90, "the route to be in sync", 0.3)
+    wait_until(is_in_sync, "the route to be in sync", pause=0.3)
 
 
 def restart_in_turn(*engines):
@@ -39,7 +39,7 @@ def restart_in_turn(*engines):
 def start_beside(engine):
     """Start an engine process while another one runs, and wait until it has work."""
     engine.start()
-    wait_until(lambda: engine.http("/readyz")[0] == 200, 60, "the process to be ready")
+    wait_until(lambda: engine.http("/readyz")[0] == 200, "the process to be ready")
 
 
 def read_and_gone(drill, side):
@@ -97,13 +97,15 @@ def restore(drill):
     began = revive(remote)
     for name in names:
         wait_until(
-            lambda name=name: BLOCK.items() <= topics.settings(remote.bootstrap_servers, name).items(), 60, "a block"
+            lambda name=name: BLOCK.items() <= topics.settings(remote.bootstrap_servers, name).items(), "a block"
         )
     wait_until(
-        lambda: drill.engine.run("mirror", "truncate-and-restore", "--link", LINK, *names, "--yes"), 60, "a restore", 1
+        lambda: drill.engine.run("mirror", "truncate-and-restore", "--link", LINK, *names, "--yes"),
+        "a restore",
+        pause=1,
     )
     cutover.wait_for_state(drill.engine, names, "ACTIVE")
-    wait_until(lambda: drill.command("remote", "--dry-run"), 60, "the checks to pass", 1)
+    wait_until(lambda: drill.command("remote", "--dry-run"), "the checks to pass", pause=1)
     return began
 
 
@@ -122,7 +124,7 @@ def finish(drill, side, *, killed_workers=0):
             role.writes or all(seen.ends[at] > end for at, end in ends.items()) for _, role, seen in drill.histories()
         )
 
-    wait_until(have_read_all, 60, "the readers to reach the end", 0.2)
+    wait_until(have_read_all, "the readers to reach the end", pause=0.2)
     faults, lost, values = [], [], {record.value for record in log}
     for name, role, seen in drill.histories():
         records = [record for run in seen.runs for record in run.records()]

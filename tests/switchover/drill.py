@@ -87,7 +87,7 @@ class Drill:
             created.result(MAX_WAIT)
         for node in remote.nodes:
             known = topics.admin(node.address).list_topics
-            wait_until(lambda known=known: known(timeout=10).topics.keys() >= {*names}, 60, "the topics")
+            wait_until(lambda known=known: known(timeout=10).topics.keys() >= {*names}, "the topics")
         if old := clusters.at(remote.bootstrap_servers):
             for name in names:
                 old.age_topic(name, is_empty=topics.are_empty)
@@ -291,7 +291,7 @@ class Drill:
         for each in self._applications:
             each.kill()
         for topic in names:
-            wait_until(lambda topic=topic: caught_up(*self.clusters.values(), topic), 60, f"the mirror of {topic}")
+            wait_until(lambda topic=topic: caught_up(*self.clusters.values(), topic), f"the mirror of {topic}")
         remote, local = (_digests(self.records(side, names)) for side in self.clusters)
         assert remote == local
 
@@ -325,7 +325,7 @@ class Drill:
             assert faults or not late, late
             return True
 
-        wait_until(is_over, 60, f"the applications to {what}", 0.2)
+        wait_until(is_over, f"the applications to {what}", pause=0.2)
         assert not faults, "\n".join(faults)
 
 

@@ -30,7 +30,7 @@ class StoppingEngine(EngineProcess):
 
     def wait_until_stopped(self):
         process = psutil.Process(self.pid)
-        wait_until(lambda: process.status() == psutil.STATUS_STOPPED, 60, "the engine to reach the phase", 0.01)
+        wait_until(lambda: process.status() == psutil.STATUS_STOPPED, "the engine to reach the phase", pause=0.01)
 
     def go_on(self):
         os.kill(self.pid, signal.SIGCONT)

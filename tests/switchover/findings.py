@@ -25,7 +25,7 @@ def finds(drill, side="local", *, refuses=None, asks=None, ignores=()):
         assert all(text in found[key] for key, texts in wanted.items() for text in texts), found
         return True
 
-    wait_until(has_them, 60, f"the findings {wanted}", 0.5)
+    wait_until(has_them, f"the findings {wanted}", pause=0.5)
 
 
 def commit(connection, group, topic, version):

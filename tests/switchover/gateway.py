@@ -43,7 +43,7 @@ class GatewayProcess:
     def start(self):
         before = self.log().count(_READY) if self._log_file.exists() else 0
         self.launch()
-        wait_until(lambda: self.log().count(_READY) > before or not self.running, 60, f"{self.name} to serve")
+        wait_until(lambda: self.log().count(_READY) > before or not self.running, f"{self.name} to serve")
         assert self.running, self.log()
 
     def launch(self):
@@ -78,7 +78,7 @@ class GatewayProcess:
 
     def reached(self, name, least, **labels):
         """Wait until the series of a metric add up to a value."""
-        wait_until(lambda: sum(self.metric(name, **labels)) >= least, 60, f"{name} to reach {least}")
+        wait_until(lambda: sum(self.metric(name, **labels)) >= least, f"{name} to reach {least}")
 
     def workers(self):
         """Return the process ids of the workers."""

@@ -91,7 +91,7 @@ class RawProducer:
             assert not set(errors(response)).intersection(self.passing), response
             return [response]
 
-        return wait_until(call, 60, "a final response")[0]
+        return wait_until(call, "a final response")[0]
 
 
 @contextmanager

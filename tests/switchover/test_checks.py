@@ -103,7 +103,7 @@ def test_a_group_that_cannot_be_handed_over_is_named(drill, clusters, kind, word
     application.install(clusters[0])  # The gateway does not offer the requests of these groups.
     try:
         application.feed(3)
-        wait_until(application.results, 120, "the application to work", 0.5)
+        wait_until(application.results, "the application to work", pause=0.5)
         drill.mirror(*application.topics)
 
         def is_refused():
@@ -111,7 +111,7 @@ def test_a_group_that_cannot_be_handed_over_is_named(drill, clusters, kind, word
             (message,) = (one["message"] for one in findings if one["code"] == "GROUP_NOT_MOVABLE" and one["refuses"])
             return f'{word} group "{application.group}"' in message
 
-        wait_until(is_refused, 60, "the refusal", 0.5)
+        wait_until(is_refused, "the refusal", pause=0.5)
         application.stop()
     finally:
         application.kill()

@@ -99,7 +99,7 @@ def _newer_member(drill, group):
             return connection.call(request, ConsumerGroupHeartbeatResponse, 0).error_code
 
         joining = {"rebalance_timeout_ms": 60_000, "subscribed_topic_names": drill.inputs, "topic_partitions": []}
-        wait_until(lambda: not heartbeat(member_epoch=0, **joining), 60, "the member to join")
+        wait_until(lambda: not heartbeat(member_epoch=0, **joining), "the member to join")
         yield
         assert not heartbeat(member_epoch=-1)
 
@@ -119,10 +119,10 @@ def _draining(drill):
     """Keep a switchover between its checks and its hold, and wait for its end afterwards."""
     slow = _producer(drill, _login("slow") | {"transactional.id": f"{drill.name}-slow"})
     drill.command("local", "--no-wait", max_pause="60s")
-    wait_until(lambda: drill.route()["phase"] == "DRAINING", 60, "the phase DRAINING")
+    wait_until(lambda: drill.route()["phase"] == "DRAINING", "the phase DRAINING")
     yield
     slow.commit_transaction(60)
-    wait_until(lambda: drill.route()["phase"] == "READY", 60, "the end of the switchover")
+    wait_until(lambda: drill.route()["phase"] == "READY", "the end of the switchover")
 
 
 def test_a_version_that_the_target_lacks_counts_only_for_an_accepted_client(drill):
@@ -135,7 +135,7 @@ def test_a_version_that_the_target_lacks_counts_only_for_an_accepted_client(dril
         assert _fetch(reader, topic, end) == Code.NONE
         finds(drill, asks=_PLAIN | {"VERSIONS_NOT_COMPARED": ['"compare"', "ListOffsets from version 1"]})
         with _draining(drill), _connection(drill, "app") as committer:
-            wait_until(lambda: not commit(committer, group, topic, 1), 60, "the commit")
+            wait_until(lambda: not commit(committer, group, topic, 1), "the commit")
         ended = drill.route()["switchover"]
         assert ended["result"] == "ROLLED_BACK"
         assert "OffsetCommit version 1" in ended["message"]
@@ -149,7 +149,7 @@ def test_logins_are_compared_or_asked_about(drill, clusters):
     producers = [_producer(drill, login) for login in logins]
     refusals = {"USER_MISSING": ['"admin"', '"tool" at'], "GATEWAY_CANNOT_USE_TARGET": ["SCRAM-SHA-512", '("long" at']}
     try:
-        found = json.dumps(wait_until(lambda: len(listed := _clients(drill)) == 3 and listed, 60, "the clients"))
+        found = json.dumps(wait_until(lambda: len(listed := _clients(drill)) == 3 and listed, "the clients"))
         assert "login admin (SCRAM-SHA-256)" in drill.engine.run("route", "clients", ROUTE).stdout
         finds(drill, refuses=refusals, asks={"LOGIN_NOT_COMPARED": ['"app"', '"plain" at']}, ignores={"USER_MISSING"})
     finally:
@@ -163,7 +163,7 @@ def test_logins_are_compared_or_asked_about(drill, clusters):
 def test_a_late_risk_is_named_and_a_newer_group_protocol_prevents_the_failback(drill):
     with _draining(drill):
         hasty = _producer(drill, _login("hasty") | {"enable.idempotence": False, "acks": 0})
-        wait_until(lambda: any(client["uses_acks_zero"] for client in _clients(drill)), 60, "the producer")
+        wait_until(lambda: any(client["uses_acks_zero"] for client in _clients(drill)), "the producer")
     ended = drill.route()["switchover"]
     assert ended["result"] == "COMPLETED"
     assert ['after the checks: The client "hasty"' in text for text in ended["warnings"]] == [True]
@@ -179,7 +179,7 @@ def test_a_late_risk_is_named_and_a_newer_group_protocol_prevents_the_failback(d
 
 def test_a_transactional_producer_that_has_ended_did_not_bypass_the_gateway(drill):
     _producer(drill, _login("job") | {"transactional.id": f"{drill.name}-job"}).commit_transaction(60)
-    wait_until(lambda: _clients(drill), 60, "the producer")
+    wait_until(lambda: _clients(drill), "the producer")
     until = time.monotonic() + 15  # A gateway forgets other clients after 10 s.
     while time.monotonic() < until:
         assert not json.loads(drill.command("local", "--dry-run").stdout)["findings"]

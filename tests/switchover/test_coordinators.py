@@ -7,7 +7,7 @@ import pytest
 from kafka.protocol.consumer.group import JoinGroupRequest, JoinGroupResponse, SyncGroupRequest, SyncGroupResponse
 
 from tests.support import raw
-from tests.support.waiting import MAX_WAIT, wait_until
+from tests.support.waiting import wait_until
 from tests.switchover import disaster
 
 pytestmark = [pytest.mark.slow, pytest.mark.kafka]
@@ -22,7 +22,7 @@ def _call(drill, request, kind):
             response = connection.call(request, kind, 2)
         return None if response.error_code else response
 
-    return wait_until(accepted, MAX_WAIT, "the coordinator")
+    return wait_until(accepted, "the coordinator")
 
 
 def _join(drill, member_id=""):
@@ -51,7 +51,7 @@ def test_a_placeholder_that_a_new_coordinator_has_loaded_does_not_stall_its_grou
     drill.command("local")
     _sync(drill, first := _join(drill))
     drill.command("remote", "--no-wait")
-    wait_until(lambda: drill.route()["phase"] == "SETTLING", MAX_WAIT, "the handover")
+    wait_until(lambda: drill.route()["phase"] == "SETTLING", "the handover")
     _join(drill, first.member_id)  # The placeholder has left, but the coordinator stores that only after a sync.
     time.sleep(2)  # The engine would repeat a request that the kill interrupts.
 
@@ -62,4 +62,4 @@ def test_a_placeholder_that_a_new_coordinator_has_loaded_does_not_stall_its_grou
     joined = _join(drill)
     assert [member.member_id for member in joined.members] == [joined.member_id]
     _sync(drill, joined)
-    wait_until(lambda: drill.route()["phase"] == "READY", MAX_WAIT, "the end of the switchover")
+    wait_until(lambda: drill.route()["phase"] == "READY", "the end of the switchover")

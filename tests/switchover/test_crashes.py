@@ -72,7 +72,7 @@ def _broker(drill, phase, old, *, is_old):
         yield kill
     finally:
         node.start()
-        wait_until(partial(_is_in_sync, cluster), 120, "all replicas to be in sync", 0.5)
+        wait_until(partial(_is_in_sync, cluster), "all replicas to be in sync", pause=0.5)
 
 
 def _needed_broker(drill, cluster, phase):
@@ -84,7 +84,7 @@ def _needed_broker(drill, cluster, phase):
     else:
         return topics.leaders(cluster.bootstrap_servers, drill.inputs[0])[0]
     with raw.Connection("127.0.0.1", cluster.nodes[0].port) as broker:
-        return wait_until(lambda: max(broker.call(request, FindCoordinatorResponse, 2).node_id, 0), 60, "a coordinator")
+        return wait_until(lambda: max(broker.call(request, FindCoordinatorResponse, 2).node_id, 0), "a coordinator")
 
 
 def _is_in_sync(cluster):
@@ -99,13 +99,13 @@ def _switch_until(drill, phase, old):
     """Start a switchover, and wait until the engine has suspended itself in a phase."""
     drill.engine.stop_in(phase)
     # The checks refuse until the last victim is fully back.
-    wait_until(lambda: drill.command(_OTHER[old], "--no-wait"), 60, "the checks to pass", 0.5)
+    wait_until(lambda: drill.command(_OTHER[old], "--no-wait"), "the checks to pass", pause=0.5)
     if phase is not RoutePhase.ROLLING_BACK:
         drill.engine.wait_until_stopped()
         return
     # The hardest abort has to end the block of the producers.
     settings = partial(topics.settings, drill.clusters[old].bootstrap_servers, drill.inputs[0])
-    wait_until(lambda: BLOCK.items() <= settings().items(), 60, "the block of the producers", 0.2)
+    wait_until(lambda: BLOCK.items() <= settings().items(), "the block of the producers", pause=0.2)
     with open_channel(drill.engine.endpoint) as channel:
         cancel = rpc.Stub(channel, v1.DESCRIPTOR, "RouteService").CancelSwitchover
         call = cancel.future(v1.CancelSwitchoverRequest(name=ROUTE))
@@ -149,7 +149,7 @@ def _crash_in_each_phase(drill, victim, librdkafka_roles=_ROLES, java_roles=_ROL
         with victim(drill, phase, old) as kill, drill.measuring():
             _switch_until(drill, phase, old)
             kill()
-            wait_until(lambda: drill.route()["phase"] == "READY", 120, "the switchover to end", 0.5)
+            wait_until(lambda: drill.route()["phase"] == "READY", "the switchover to end", pause=0.5)
         route = drill.route()
         switchover, side = route["switchover"], route["active"].lower()
         facts = [switchover[key] for key in ("result", "pause_ms", "message", "warnings")]

@@ -150,4 +150,4 @@ def _strike(drill, line, kind, *, has_gateway_died):
     time.sleep(_REACTION_SECONDS if kind == "cut off" else 0)  # The first gateway goes on acknowledging records.
     if has_gateway_died:
         drill.gateways[0].kill()
-        wait_until(lambda: drill.route()["gateways"][0]["is_silent"], 60, "the gateway to be silent")
+        wait_until(lambda: drill.route()["gateways"][0]["is_silent"], "the gateway to be silent")

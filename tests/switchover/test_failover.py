@@ -97,7 +97,7 @@ def test_a_failover_completes_if_a_process_is_killed(new_doomed, victim, phase):
     drill.start(Librdkafka((roles.IDEMPOTENT, roles.TRANSACTIONAL, roles.EAGER, roles.KIP_848), drill.directory))
     with drill.measuring():
         disaster.strike(drill)
-        wait_until(lambda: drill.engine.state(drill.inputs[0]) != "ACTIVE", 60, "the engine to miss its source")
+        wait_until(lambda: drill.engine.state(drill.inputs[0]) != "ACTIVE", "the engine to miss its source")
         drill.engine.stop_in(phase)
         with open_channel(drill.engine.endpoint) as channel:
             start = rpc.Stub(channel, v1.DESCRIPTOR, "RouteService").FailoverRoute
@@ -149,7 +149,7 @@ def test_a_dead_gateway_has_to_be_named_and_makes_the_loss_unknown(new_doomed):
     drill.engine.wait_until_caught_up(drill.inputs[0], drill.clusters["remote"])
     drill.gateways[0].kill()
     drill.clusters["remote"].nodes[0].kill()
-    wait_until(lambda: drill.route()["gateways"][0]["is_silent"], 60, "the gateway to be silent")
+    wait_until(lambda: drill.route()["gateways"][0]["is_silent"], "the gateway to be silent")
     assert "--dead-gateway" in drill.engine.run("route", "failover", ROUTE, "--yes", code=1).stderr
     result = disaster.fail_over(drill, "--dead-gateway", "gateway-0", "--skip-offsets", "1200")
     assert result["loss"]["summary"].startswith(
@@ -173,7 +173,7 @@ def test_the_failover_of_a_link_takes_the_name_of_a_dead_gateway_for_its_workers
         os.kill(worker, signal.SIGKILL)
     drill.gateways[0].kill()
     drill.clusters["remote"].nodes[0].kill()
-    wait_until(lambda: [each["is_silent"] for each in drill.route()["gateways"]] == [True] * 2, 60, "silent workers")
+    wait_until(lambda: [each["is_silent"] for each in drill.route()["gateways"]] == [True] * 2, "silent workers")
     drill.engine.run("failover", LINK, "--dead-gateway", "gateway-0", "--yes")
     route = drill.route()
     assert (route["active"], route["gateways"]) == ("LOCAL", [])
@@ -197,7 +197,7 @@ def test_a_route_never_leads_to_a_topic_that_was_failed_over(new_doomed):
     refusal = run("mirror", "truncate-and-restore", "--link", LINK, topic, "--yes", code=1)
     assert f'The route "{ROUTE}" leads its clients' in refusal.stdout + refusal.stderr
     assert "fails over too" in run("mirror", "failover", "--link", LINK, drill.output, "--yes").stderr
-    wait_until(lambda: drill.route()["active"] == "LOCAL", 60, "the route to follow its topics")
+    wait_until(lambda: drill.route()["active"] == "LOCAL", "the route to follow its topics")
     producer.passing = passing
     assert producer.send({0: (1, 1)}, _PRODUCE)[0][0] == Code.NONE
     assert [record.value for record in drill.log("local", topic)] == ["0:0", "0:1"]

@@ -74,7 +74,7 @@ class _Application(threading.Thread):
 
     def goes_on(self):
         before = self.rounds
-        wait_until(lambda: self.rounds > before + 3 or self.errors, MAX_WAIT, "the application to go on")
+        wait_until(lambda: self.rounds > before + 3 or self.errors, "the application to go on")
         assert not self.errors
 
 

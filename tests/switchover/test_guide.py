@@ -54,7 +54,7 @@ def test_a_migration_ends_with_ordinary_topics_on_the_new_cluster(clusters, new_
     drill.switch("local")
     drill.finish("local")
     ends = topics.log_ends(local.bootstrap_servers, names[0])
-    wait_until(lambda: topics.log_ends(remote.bootstrap_servers, names[0]) == ends, 60, "the old cluster to follow")
+    wait_until(lambda: topics.log_ends(remote.bootstrap_servers, names[0]) == ends, "the old cluster to follow")
     applications.kill()
     gateway.stop()
     _follow(guide, 5)

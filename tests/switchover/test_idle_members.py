@@ -7,7 +7,7 @@ import pytest
 from kio.schema.consumer_group_heartbeat.v0.request import ConsumerGroupHeartbeatRequest
 
 from tests.support import calls
-from tests.support.waiting import MAX_WAIT, wait_until
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.kafka]
 
@@ -26,7 +26,7 @@ def test_a_member_that_still_waits_for_its_first_partition_does_not_stall_its_gr
     assert not waiting.assignment.topic_partitions
 
     assert json.loads(drill.command("local", "--no-wait").stdout)["is_started"]
-    wait_until(lambda: drill.route()["phase"] == "SETTLING", MAX_WAIT, "the handover")
+    wait_until(lambda: drill.route()["phase"] == "SETTLING", "the handover")
     heartbeat("owner", owner.member_epoch, subscribed_topic_names=())
-    wait_until(lambda: drill.route()["phase"] == "READY", MAX_WAIT, "the end of the switchover")
+    wait_until(lambda: drill.route()["phase"] == "READY", "the end of the switchover")
     assert not drill.route()["switchover"]["warnings"]

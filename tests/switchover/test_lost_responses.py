@@ -126,7 +126,7 @@ def test_batches_in_doubt_and_a_refused_first_batch_are_written_once_and_in_orde
         for old, new in (("remote", "local"), ("local", "remote")):
             plan.faults, plan.loses_from = 0, f"<record {len(sent)}>".encode()
             send(3)
-            wait_until(lambda old=old: len(drill.log(old, topic)) == len(sent), 60, "the unacknowledged writes")
+            wait_until(lambda old=old: len(drill.log(old, topic)) == len(sent), "the unacknowledged writes")
             drill.command(new)
             assert producer.flush(60) == 0
             assert plan.faults >= 3

@@ -42,7 +42,7 @@ def _before_disaster(drill):
 def _hold(proxy, step, count, **other_faults):
     proxy.break_requests(step, SILENT, **other_faults)
     held = proxy.seen[step] + count
-    wait_until(lambda: proxy.seen[step] >= held, 60, "each library to wait for its response")
+    wait_until(lambda: proxy.seen[step] >= held, "each library to wait for its response")
 
 
 @pytest.mark.parametrize(
@@ -75,8 +75,8 @@ def test_java_goes_on_without_the_offsets_of_its_lost_transaction(drill, request
             drill.directory, class_path, "LostTransaction", drill.bootstrap, drill.output, drill.name
         )
         request.addfinalizer(program.kill)
-        wait_until(lambda: proxy.seen[in_flight] and proxy.seen[queued], 60, "both requests to take turns")
+        wait_until(lambda: proxy.seen[in_flight] and proxy.seen[queued], "both requests to take turns")
         _hold(proxy, in_flight, 1, **{queued: BUSY})
     assert program.wait() == 0, (drill.directory / "log").read_text()[-2000:]
     local = drill.clusters["local"].bootstrap_servers
-    assert wait_until(lambda: groups.offsets(local, drill.name), 30, "the commit") == {(drill.output, 1): 1}
+    assert wait_until(lambda: groups.offsets(local, drill.name), "the commit") == {(drill.output, 1): 1}

@@ -41,7 +41,7 @@ def test_a_client_past_the_gateway_is_named(drill):
     consumer = Consumer({"bootstrap.servers": drill.clusters["remote"].bootstrap_servers, **settings})
     try:
         consumer.subscribe(drill.inputs)
-        wait_until(lambda: consumer.poll(0.1), 60, "the consumer to read")
+        wait_until(lambda: consumer.poll(0.1), "the consumer to read")
         findings = json.loads(drill.command("local", code=1).stdout)["findings"]
     finally:
         consumer.close()

@@ -64,10 +64,10 @@ def test_a_gateway_has_a_role_of_its_own_and_serves_without_the_engine(
             assert "role" in drill.engine.run(*command, code=1).stderr
 
     drill.engine.kill()
-    wait_until(lambda: "clients keep working" in drill.gateways[0].log(), 60, "the gateway to miss the engine")
+    wait_until(lambda: "clients keep working" in drill.gateways[0].log(), "the gateway to miss the engine")
     drill.start(Librdkafka((roles.IDEMPOTENT, roles.COPY, roles.KIP_848), drill.directory))
     drill.engine.start()
-    wait_until(lambda: drill.command("local", "--dry-run"), 60, "the gateway to report again", 0.5)
+    wait_until(lambda: drill.command("local", "--dry-run"), "the gateway to report again", pause=0.5)
     drill.switch("local")
     drill.finish("local")
     assert secrets["gateway"] not in drill.gateways[0].log()
@@ -113,7 +113,7 @@ def test_a_client_logs_in_at_both_clusters_through_a_gateway_with_tls(new_drill,
             (stranger := Producer({**settings, "sasl.password": "wrong", "error_cb": errors.append})).list_topics(
                 timeout=2
             )
-        wait_until(partial(_was_refused, stranger, errors), 60, "the login to be refused")
+        wait_until(partial(_was_refused, stranger, errors), "the login to be refused")
         del stranger
 
         producer = Producer({**settings, "sasl.password": password, "enable.idempotence": True})

@@ -186,7 +186,7 @@ def test_a_batch_stays_in_doubt_while_its_cluster_is_dead_and_delays_nothing(new
         producer.passing = ()
         assert producer.send({0: (0, 1)}, 9)[0][0] == Code.REQUEST_TIMED_OUT
         assert producer.send({0: (1, 1)}, 9)[0][0] == Code.NONE
-        wait_until(lambda: f"{producer.topic}-0 were not found" in drill.engine.log(), 60, "the warning")
+        wait_until(lambda: f"{producer.topic}-0 were not found" in drill.engine.log(), "the warning")
     finally:
         old.start()
     producer.passing = PASSING
@@ -206,7 +206,7 @@ def test_a_write_without_acknowledgement_is_reported_only_if_the_broker_accepts_
     def clients():
         return [each for each in cutover.as_json(drill.engine, "route", "clients", ROUTE)["clients"] if each["gateway"]]
 
-    (client,) = wait_until(clients, 60, "the report")
+    (client,) = wait_until(clients, "the report")
     assert (client["written_topics"], client["uses_acks_zero"], client["lacks_idempotence"]) == (
         [drill.output],
         True,

@@ -68,7 +68,7 @@ def test_a_restart_doubles_no_record_that_gets_its_response_in_time(linked, sett
         gateway.reached("requests_total", sent + 1, api="Produce")
         gateway.terminate()
         if copies == 1:
-            wait_until(lambda: "stopping" in gateway.log(), MAX_WAIT, "the gateway to drain")
+            wait_until(lambda: "stopping" in gateway.log(), "the gateway to drain")
             assert (gateway.status("/readyz"), gateway.status("/healthz")) == (503, 200)
             producer.produce(linked.inputs[0], "after", partition=0)
         else:
@@ -122,13 +122,13 @@ def test_applications_move_through_two_workers_of_which_one_is_killed(linked):
         holds = gateway.log().count("DRAINING") + gateway.log().count("HOLDING")
         attempt = pool.submit(linked.attempt, "remote")
         wait_until(
-            lambda: gateway.log().count("DRAINING") + gateway.log().count("HOLDING") > holds, 60, "the hold", 0.005
+            lambda: gateway.log().count("DRAINING") + gateway.log().count("HOLDING") > holds, "the hold", pause=0.005
         )
         os.kill(gateway.workers()[0], signal.SIGKILL)
         attempt.result()
     linked.wait_for_progress()
     wait_until(
-        lambda: json.loads(linked.command("remote").stdout)["route"]["active"] == "REMOTE", 60, "the failback", 1
+        lambda: json.loads(linked.command("remote").stdout)["route"]["active"] == "REMOTE", "the failback", pause=1
     )
     linked.wait_for_progress()
     linked.finish("remote", allows_errors=True)

@@ -51,7 +51,7 @@ def test_a_disaster_loses_nothing_although_the_gateway_dies_too(new_synchronous,
     assert "would stall the clients" in drill.engine.run("link", "update", LINK, *limit, code=1).stderr
     with drill.measuring():
         with drill.engine.asleep():
-            wait_until(lambda: max(drill.gateways[0].metric("sync_wait_seconds")) >= 1, 60, "a held response")
+            wait_until(lambda: max(drill.gateways[0].metric("sync_wait_seconds")) >= 1, "a held response")
             drill.clusters["remote"].nodes[0].kill()
             drill.gateways[0].kill()
         drill.gateways[0].start()
@@ -150,7 +150,7 @@ def test_the_protection_returns_after_a_killed_engine_and_two_switchovers(new_sy
     drill.switch("local")
     assert drill.route()["protection"]["state"] == "DEGRADED"
     drill.switch("remote")
-    wait_until(lambda: drill.route()["protection"]["state"] == "IN_SYNC", 60, "the protection")
+    wait_until(lambda: drill.route()["protection"]["state"] == "IN_SYNC", "the protection")
     assert disaster.finish(drill, "remote") == []
 
 
@@ -180,8 +180,8 @@ def test_a_source_topic_that_is_re_created_without_the_engine_gets_no_acknowledg
         topics.delete(source_cluster.bootstrap_servers, drill.inputs[0])
         topics.create_many(source_cluster.bootstrap_servers, drill.inputs)
         is_acknowledged = _send(drill)
-        wait_until(lambda: max(drill.gateways[0].metric("sync_wait_seconds")) > 0, 60, "a held response")
-    wait_until(lambda: "failed mirror" in str(_protection(drill)), 60, "the mirror to fail")
+        wait_until(lambda: max(drill.gateways[0].metric("sync_wait_seconds")) > 0, "a held response")
+    wait_until(lambda: "failed mirror" in str(_protection(drill)), "the mirror to fail")
     assert (_protection(drill)["state"], is_acknowledged(1)) in {("WAITING", False), ("DEGRADED", False)}
 
 
@@ -191,14 +191,14 @@ def test_a_record_that_is_deleted_before_its_copy_degrades_the_route(new_synchro
     assert _send(drill)(30)
     drill.engine.stop()
     is_acknowledged = _send(drill)
-    wait_until(lambda: max(drill.gateways[0].metric("sync_wait_seconds")) > 0, 60, "a held response")
+    wait_until(lambda: max(drill.gateways[0].metric("sync_wait_seconds")) > 0, "a held response")
     topics.delete_records(bootstrap, drill.inputs[0], {0: topics.log_ends(bootstrap, drill.inputs[0])[0]})
     drill.engine.start()
     assert is_acknowledged(60)
-    wait_until(lambda: _protection(drill)["state"] != "WAITING", 60, "the next report of the gateway")
+    wait_until(lambda: _protection(drill)["state"] != "WAITING", "the next report of the gateway")
     found = _protection(drill)
     assert (found["state"], "deleted before they were copied" in found["reason"]) == ("DEGRADED", True), found
-    wait_until(lambda: "A failover may lose records" in drill.engine.run("events").stdout, 60, "an event")
+    wait_until(lambda: "A failover may lose records" in drill.engine.run("events").stdout, "an event")
     assert "The loss is unknown" in drill.engine.run("route", "failover", ROUTE, "--dry-run").stderr
 
 
@@ -216,7 +216,7 @@ def test_an_open_transaction_and_the_limit_of_the_engine_do_not_keep_a_topic_fro
     producer.flush()
     cutover.wait_for_detail(drill.engine, drill.inputs[0], "transaction")
     drill.engine.run("route", "update", ROUTE, "--acknowledge", "sync")
-    wait_until(lambda: not _protection(drill)["unprotected"], 60, "all topics to be protected")
+    wait_until(lambda: not _protection(drill)["unprotected"], "all topics to be protected")
     assert _protection(drill)["state"] == "DEGRADED"  # A consumer may have seen the open transaction.
     producer.commit_transaction()
     disaster.wait_until_in_sync(drill)
@@ -231,12 +231,12 @@ def test_a_topic_without_a_mirror_is_named_after_its_producer_has_gone(new_synch
     with Producer({"bootstrap.servers": drill.bootstrap}) as producer:
         producer.produce(topic_name, b"x")
         assert producer.flush(30) == 0
-    wait_until(lambda: topic_name in _protection(drill)["reason"], 60, "the topic to be named")
-    wait_until(lambda: not drill.route()["gateways"][0]["connections"], 60, "the producer to be gone")
+    wait_until(lambda: topic_name in _protection(drill)["reason"], "the topic to be named")
+    wait_until(lambda: not drill.route()["gateways"][0]["connections"], "the producer to be gone")
     drill.engine.stop()
     drill.engine.start()
     # Until the engine has stored the topic, only the gateway knows it.
-    wait_until(lambda: "heard_at" in drill.route()["gateways"][0], 60, "the gateway's first report")
+    wait_until(lambda: "heard_at" in drill.route()["gateways"][0], "the gateway's first report")
     assert topic_name in _protection(drill)["reason"]
     assert "The loss is unknown" in drill.engine.run("route", "failover", ROUTE, "--dry-run").stderr
     drill.engine.create_mirror(LINK, topic_name)

@@ -27,7 +27,7 @@ def test_a_topic_that_is_created_after_a_switchover_returns_with_the_clients(dri
     drill.command("local")
     topics.create(local.bootstrap_servers, new)
     produce.write(drill.bootstrap, new, produce.random_bytes(100))
-    wait_until(lambda: new in drill.engine.run("mirror", "list").stdout, 60, "the new mirror topic")
+    wait_until(lambda: new in drill.engine.run("mirror", "list").stdout, "the new mirror topic")
     cutover.wait_for_state(drill.engine, [new], "ACTIVE")
     assert f"stay behind: {older}." in drill.command("remote", "--dry-run").stdout
     drill.command("remote")

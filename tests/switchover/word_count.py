@@ -62,7 +62,7 @@ class WordCount(Streams):
         self._wait(lambda: len(self.times) > before, "Kafka Streams to count")
 
     def _wait(self, condition, what):
-        wait_until(lambda: self._faults or condition(), MAX_WAIT, what, 0.1)
+        wait_until(lambda: self._faults or condition(), what, pause=0.1)
         assert not self._faults, self._faults[:10]
 
     def _feed_and_follow(self):

@@ -171,4 +171,4 @@ def test_plugin_imports_nothing_heavy(shell_terraform: Terraform, fake_engine: F
 
 
 def _wait_for(engine: FakeEngine, call: str) -> None:
-    wait_until(lambda: call in engine.calls, 60, f"the call {call}")
+    wait_until(lambda: call in engine.calls, f"the call {call}")

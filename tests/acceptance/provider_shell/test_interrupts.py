@@ -30,7 +30,7 @@ APPLY = ("apply", "-auto-approve", "-input=false", "-no-color")
 
 
 def _is_called(engine: FakeEngine, call: str) -> None:
-    wait_until(lambda: call in engine.calls, 60, f"the call {call}")
+    wait_until(lambda: call in engine.calls, f"the call {call}")
 
 
 def _interrupt_twice(process: int) -> None:
@@ -71,7 +71,7 @@ def test_object_that_was_created_after_an_interrupt_can_be_imported(
     _, alive = psutil.wait_procs(plugins, timeout=30)
     assert alive == []
     made = fake_engine.links if call == "CreateLink" else fake_engine.topics
-    wait_until(lambda: bool(made), 30, "the engine to finish")
+    wait_until(lambda: bool(made), "the engine to finish")
     address, identifier = (LINK, "a") if call == "CreateLink" else (ORDERS, "a/orders")
     if address not in terraform.state:
         planned = terraform.plan()

@@ -66,7 +66,7 @@ def test_plugin_ends_when_terraform_is_killed(shell_terraform: Terraform, fake_e
     fake_engine.inject("CreateLink", Fault(delay=3))
     shell_terraform.write(CONFIG % "1m")
     process = shell_terraform.start("apply", "-auto-approve", "-input=false")
-    wait_until(lambda: "CreateLink" in fake_engine.calls, 60, "the call CreateLink")
+    wait_until(lambda: "CreateLink" in fake_engine.calls, "the call CreateLink")
     plugins = psutil.Process(process.pid).children(recursive=True)
     assert plugins
     sockets = _sockets(plugins)

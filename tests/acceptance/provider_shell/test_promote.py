@@ -58,7 +58,7 @@ def test_a_promote_waits_while_the_mirror_topic_is_seeded(applied, fake_engine, 
     fake_engine.calls.clear()
     with ThreadPoolExecutor(1) as pool:
         apply = pool.submit(applied.apply, check=False)
-        wait_until(lambda: apply.done() or fake_engine.calls.count("GetMirrorTopic") > 20, 60, "apply to poll")
+        wait_until(lambda: apply.done() or fake_engine.calls.count("GetMirrorTopic") > 20, "apply to poll")
         assert not topic.stop
         if end == "seeded":
             topic.state = v1.MIRROR_TOPIC_STATE_ACTIVE
@@ -152,7 +152,7 @@ def test_apply_ends_when_an_operator_cancels_the_promote(applied: Terraform, fak
     fake_engine.waits_for = "a group"
     applied.write(config(timeout="1h"))
     running = applied.start("apply", "-json", "-auto-approve")
-    wait_until(lambda: fake_engine.topics["orders"].stop, 60, "the promote")
+    wait_until(lambda: fake_engine.topics["orders"].stop, "the promote")
     EngineClient(fake_engine.endpoint).cancel_promote("orders", "a", seconds=30)
     applied.finish(running).error("Another client has cancelled the promote")
 

@@ -18,7 +18,7 @@ from clusterlink_engine.web.shared import Shared
 from clusterlink_proto import v1
 from tests.support.certificates import Authority
 from tests.support.prometheus import needs_prometheus, scraping
-from tests.support.waiting import MAX_WAIT, wait_until
+from tests.support.waiting import wait_until
 from tests.support.web import FakeProcess, ask, serving
 
 TOKEN = "a-token-of-a-viewer"  # noqa: S105 - made up
@@ -51,7 +51,7 @@ async def test_an_engine_that_is_stuck_is_not_healthy(monkeypatch: pytest.Monkey
 
         # Nothing is awaited here, so the event loop does not run.
         assert health() == 200
-        wait_until(lambda: health() == 503, MAX_WAIT, "the engine to be called stuck")
+        wait_until(lambda: health() == 503, "the engine to be called stuck")
         await asyncio.sleep(0)
         assert (await process.get("/healthz")).status == 200
 
@@ -224,7 +224,7 @@ async def test_prometheus_scrapes_with_the_configuration_of_the_documentation(pk
 
     def scrape(address: str) -> None:
         with scraping([address.removeprefix("https://")], tmp_path / "none.yaml", tmp_path, **options) as prometheus:
-            wait_until(lambda: prometheus.query('up{job="clusterlink"} == 1'), MAX_WAIT, "a successful scrape")
+            wait_until(lambda: prometheus.query('up{job="clusterlink"} == 1'), "a successful scrape")
 
     async with serving(REMOTE, tls=pki.files("certificate_file", "key_file"), tokens=TOKENS) as process:
         await asyncio.to_thread(scrape, process.server.address)

@@ -77,7 +77,7 @@ async def test_bytes_that_trickle_do_not_prolong_the_deadline(monkeypatch: pytes
             return False
 
         with client:
-            await asyncio.to_thread(wait_until, is_closed, MAX_WAIT, "the server to close the connection")
+            await asyncio.to_thread(wait_until, is_closed, "the server to close the connection")
 
 
 async def test_who_does_not_take_a_response_is_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -87,7 +87,7 @@ async def test_who_does_not_take_a_response_is_disconnected(monkeypatch: pytest.
         large = v1.Engine(warnings=["x" * 1000] * 20_000)
         process.response = large
         client = await connected(process, HEAD + b"Content-Length: 2\r\n\r\n{}")
-        await asyncio.to_thread(wait_until, lambda: process.asked, MAX_WAIT, "the call")
+        await asyncio.to_thread(wait_until, lambda: process.asked, "the call")
         process.response = v1.Engine()
         refused = await process.post("EngineService/GetEngine")
         assert refused.status == 429
@@ -117,7 +117,7 @@ async def test_unread_responses_take_memory_only_for_a_few(monkeypatch: pytest.M
         process.response = v1.Engine(warnings=["x" * 1000] * 20_000)
         client = await connected(process, HEAD + b"Content-Length: 2\r\n\r\n{}")
         with client:
-            await asyncio.to_thread(wait_until, lambda: process.asked, MAX_WAIT, "the call")
+            await asyncio.to_thread(wait_until, lambda: process.asked, "the call")
             async with asyncio.timeout(MAX_WAIT):
                 while (refused := await process.post("EngineService/GetEngine")).status == 200:
                     pass  # The first response is still being made.

@@ -104,9 +104,9 @@ def test_regular_checks_go_on_after_an_error(monkeypatch: pytest.MonkeyPatch, er
 
     async def run() -> None:
         running = asyncio.create_task(watch.run())
-        await wait_until_async(is_missing, 10, "the second check")
+        await wait_until_async(is_missing, "the second check")
         del stored["a"]
-        await wait_until_async(is_forgotten, 10, "the link to be forgotten")
+        await wait_until_async(is_forgotten, "the link to be forgotten")
         running.cancel()
 
     asyncio.run(run())

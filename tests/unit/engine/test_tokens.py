@@ -111,7 +111,7 @@ async def test_a_good_token_is_not_waited_for_as_long(monkeypatch: pytest.Monkey
     source = TokenSource(fetch)
     assert [(await source.token()).value, (await source.token()).value, source.token_now().value] == ["old"] * 3
     let_go.set()
-    wait_until(lambda: source.token_now().value == "new", 10, "the new token")
+    wait_until(lambda: source.token_now().value == "new", "the new token")
     let_go.clear()
     monkeypatch.setattr(tokens, "_WAIT_SECONDS", 0.05)
     source = TokenSource(fetch)
@@ -220,7 +220,7 @@ def test_secret_and_token_are_read_again_from_files(server: TokenServer, tmp_pat
         except TokenError:
             return False
 
-    wait_until(is_right, 10, "the new secret to be used")
+    wait_until(is_right, "the new secret to be used")
     file = tmp_path / "token"
     file.write_text(server.token("one") + "\n")
     source = source_of(LocalSasl.model_validate({"mechanism": "OAUTHBEARER", "oauth": {"token_file": file}}))
@@ -367,4 +367,4 @@ def test_an_endpoint_that_hangs_has_one_thread(monkeypatch: pytest.MonkeyPatch) 
             source.token_now()
     assert len(fetches) == 1
     let_go.set()
-    wait_until(lambda: source.token_now().value == "t", 10, "the token that came late")
+    wait_until(lambda: source.token_now().value == "t", "the token that came late")

@@ -19,7 +19,7 @@ from clusterlink_proto import rpc, v1
 from tests.support.fake_engine import _abort
 from tests.support.fake_links import RefusedError
 from tests.support.gateway import orders
-from tests.support.waiting import MAX_WAIT, wait_until
+from tests.support.waiting import wait_until
 from tests.switchover.gateway import GatewayProcess
 
 pytestmark = pytest.mark.lengthy
@@ -86,18 +86,18 @@ def test_a_gateway_is_ready_from_its_first_desired_state_on(scene, workers):
     scene.refusal = _DOWN
     gateway = scene.gateway(workers)
     gateway.launch()
-    wait_until(lambda: gateway.metric("engine_up") == [0] * workers, MAX_WAIT, "the metrics")
+    wait_until(lambda: gateway.metric("engine_up") == [0] * workers, "the metrics")
     assert [gateway.status(path) for path in ("/healthz", "/readyz", "/")] == [200, 503, 404]
     assert not scene.accepts()
 
     scene.refusal, scene.desired.phase = None, v1.ROUTE_PHASE_REVERSING
-    wait_until(lambda: "Serving the route" in gateway.log(), MAX_WAIT, "the gateway to serve")
+    wait_until(lambda: "Serving the route" in gateway.log(), "the gateway to serve")
     assert gateway.metric("engine_up", route="apps") == [1] * workers
     assert sorted(scene.enrolled) == (["g"] if workers == 1 else ["g/1", "g/2"])
 
     scene.refusal = _DOWN
-    wait_until(lambda: gateway.metric("engine_up") == [0] * workers, MAX_WAIT, "the gateway to miss the engine")
-    wait_until(lambda: gateway.metric("cluster_up", cluster="active") == [0] * workers, MAX_WAIT, "the cluster's state")
+    wait_until(lambda: gateway.metric("engine_up") == [0] * workers, "the gateway to miss the engine")
+    wait_until(lambda: gateway.metric("cluster_up", cluster="active") == [0] * workers, "the cluster's state")
     assert gateway.status("/readyz") == 200
 
     scene.refusal = None
@@ -155,18 +155,18 @@ def test_workers_share_the_clients_are_replaced_and_end_with_their_supervisor(sc
     def both_accept():
         return scene.accepts() and [*map(bool, gateway.metric("accepted_connections_total"))] == [True, True]
 
-    wait_until(both_accept, MAX_WAIT, "both workers to get clients")
+    wait_until(both_accept, "both workers to get clients")
     before = dict(scene.enrolled)
     os.kill(gateway.workers()[0], signal.SIGKILL)
-    wait_until(lambda: "restarting it" in gateway.log(), MAX_WAIT, "the supervisor to notice")
+    wait_until(lambda: "restarting it" in gateway.log(), "the supervisor to notice")
     assert (scene.accepts(), gateway.status("/readyz")) == (True, 200)
-    wait_until(lambda: scene.enrolled != before, MAX_WAIT, "the successor to report")
-    wait_until(both_accept, MAX_WAIT, "the successor to get clients")
+    wait_until(lambda: scene.enrolled != before, "the successor to report")
+    wait_until(both_accept, "the successor to get clients")
     assert sorted(scene.enrolled[name] == process for name, process in before.items()) == [False, True]
 
     workers = gateway.workers()
     gateway.kill()
-    wait_until(lambda: not any(map(identity, workers)), MAX_WAIT, "the workers to end")
+    wait_until(lambda: not any(map(identity, workers)), "the workers to end")
     assert (scene.accepts(), scene.enrolled) == (False, {})
 
 
@@ -177,7 +177,7 @@ def test_the_workers_of_two_gateways_never_share_a_port(scene):
     scene.refusal = _DOWN
     first = scene.gateway(2, offset=1)
     first.launch()
-    wait_until(lambda: first.metric("engine_up") == [0, 0], MAX_WAIT, "the first gateway to wait")
+    wait_until(lambda: first.metric("engine_up") == [0, 0], "the first gateway to wait")
 
     def assert_refused(other, offset):
         other.launch()
@@ -194,7 +194,7 @@ def test_the_workers_of_two_gateways_never_share_a_port(scene):
     running = scene.gateway(2, name="running")
     running.start()
     scene.desired = orders(revision=3, bootstrap_servers=scene.desired.bootstrap_servers)
-    wait_until(lambda: running.log().count("check that no other gateway") == 2, MAX_WAIT, "both workers to refuse")
+    wait_until(lambda: running.log().count("check that no other gateway") == 2, "both workers to refuse")
     assert running.status("/readyz") == 200
 
 

@@ -230,7 +230,7 @@ def test_no_progress_after_an_interrupt(
     stream = client.begin(action, **config)
     if action == "check_link":
         next(stream)  # It is sent before the call.
-    wait_until(lambda: call in engine.calls, 30, "the call")
+    wait_until(lambda: call in engine.calls, "the call")
     client.call("StopProvider")
     interrupted.set()
     assert _end(stream)[0] == ""
@@ -250,7 +250,7 @@ def test_a_cancelled_call_ends_the_run(client: Client, engine: FakeEngine, actio
     next(stream)
     stream.cancel()
     if action == "verify":
-        wait_until(lambda: "CancelVerification" in engine.calls, 30, "the end of the verification")
+        wait_until(lambda: "CancelVerification" in engine.calls, "the end of the verification")
         return
 
     def is_quiet() -> bool:
@@ -258,7 +258,7 @@ def test_a_cancelled_call_ends_the_run(client: Client, engine: FakeEngine, actio
         time.sleep(0.3)
         return len(engine.calls) == before
 
-    wait_until(is_quiet, 30, "the end of the run")
+    wait_until(is_quiet, "the end of the run")
 
 
 @pytest.mark.parametrize(("action", "config"), [*CHANGES, VERIFY])

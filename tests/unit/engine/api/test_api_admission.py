@@ -135,7 +135,7 @@ async def test_reflection_has_the_limits_of_a_caller(directory: Path) -> None:
             status: Any = caught.value
             assert (status.code(), status.details()[:26]) == (refused, "More than 5 calls per seco")
             calls = [method(silent(), timeout=20) for _ in range(5)]
-            ended = wait_until(lambda: [call for call in calls if call.done()], 20, "a stream to be refused")
+            ended = wait_until(lambda: [call for call in calls if call.done()], "a stream to be refused")
             assert {call.code() for call in ended} == {refused}
             let_go.set()
 

@@ -134,7 +134,7 @@ async def test_requests_that_never_end_take_memory_only_for_a_few(
             streams: Any = channel.stream_stream
             check = streams("/grpc.health.v1.Health/Check")
             calls = [check(silent(), timeout=20) for _ in range(20)]
-            wait_until(lambda: sum(call.done() for call in calls) >= 12, 20, "most calls to be refused")
+            wait_until(lambda: sum(call.done() for call in calls) >= 12, "most calls to be refused")
             response: Any = health_pb2_grpc.HealthStub(channel).Check(health_pb2.HealthCheckRequest(), timeout=20)
             assert response.status == health_pb2.HealthCheckResponse.SERVING
             codes = Counter(call.code() for call in calls)
@@ -157,12 +157,12 @@ async def test_unread_responses_take_memory_only_for_a_few(directory: Path, monk
     def ask_and_wait(address: str) -> None:
         method = "/clusterlink.v1.EngineService/GetEngine"
         with UnreadCalls(address, method, TOKENS[Role.VIEWER], 10) as unread:
-            wait_until(lambda: unread.ended() == 8, 20, "all calls but two to be refused")
+            wait_until(lambda: unread.ended() == 8, "all calls but two to be refused")
             assert ask(address, token=TOKENS[Role.ADMIN])[0] is grpc.StatusCode.OK
             code, said = ask(address, token=TOKENS[Role.VIEWER])
             assert code is grpc.StatusCode.RESOURCE_EXHAUSTED
             assert "has not received" in said
-        wait_until(lambda: ask(address, token=TOKENS[Role.VIEWER])[0] is grpc.StatusCode.OK, 20, "room for a response")
+        wait_until(lambda: ask(address, token=TOKENS[Role.VIEWER])[0] is grpc.StatusCode.OK, "room for a response")
 
     async with serving(directory, tokens=known(Role.VIEWER, Role.ADMIN)) as server:
         server.calls.lead({"EngineService": {"GetEngine": engine}})
