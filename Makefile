@@ -1,4 +1,4 @@
-# Everything sets itself up: a fresh machine needs Python 3.11 or newer, make and terraform.
+# Everything sets itself up: a fresh machine needs Python 3.11 or newer, and make.
 PYTHON ?= $(shell command -v python3.11 || command -v python3)
 BIN := .venv/bin
 # Tests wait for brokers most of the time, so several run at once, each worker with brokers of its own; WORKERS=0: one by one.
@@ -18,17 +18,19 @@ RECORD_CODE = engine/hatch_build.py $(wildcard engine/src/clusterlink_engine/wir
 MODULES ?= compiled
 COMPILED = build/compiled
 ENGINE_FILES = $(shell find engine/*.py engine/src -name __pycache__ -prune -o -print)
+TERRAFORM = terraform=$$($(BIN)/python -m tests.support.get_terraform)
+WITH_TERRAFORM = $(TERRAFORM) && PATH="$$PATH:$$terraform"
 ifeq ($(MODULES),compiled)
 ENGINE = compile
-PYTEST = PYTHONPATH="$(CURDIR)/$(COMPILED)" $(BIN)/pytest
+PYTEST = $(WITH_TERRAFORM) PYTHONPATH="$(CURDIR)/$(COMPILED)" $(BIN)/pytest
 else ifeq ($(MODULES),python)
-PYTEST = $(BIN)/pytest
+PYTEST = $(WITH_TERRAFORM) $(BIN)/pytest
 else
 $(error MODULES is "$(MODULES)"; set it to compiled or python)
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help setup compile check fix test-tools test-fast test test-gateway test-promises test-all demo bench docs proto lock release clean
+.PHONY: help setup terraform compile check fix test-tools test-fast test test-gateway test-promises test-all demo bench docs proto lock release clean
 
 help: ## Shows this list.
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/' | expand -t 22
@@ -46,6 +48,10 @@ setup: .venv/.ready .venv-proto/.ready ## Creates .venv/ with everything (the ot
 	$(PYTHON) -m venv .venv-proto
 	.venv-proto/bin/python -m pip install --quiet --require-hashes --no-deps --only-binary :all: -r requirements/proto.txt
 	@touch $@
+
+# Before the engine is compiled, so that a failure is reported at the start.
+terraform: setup
+	@$(TERRAFORM)
 
 compile: $(COMPILED)/.ready ## Compiles the data path with mypyc, if there is a C compiler (tests and benchmarks call it).
 
@@ -72,7 +78,7 @@ test-tools: setup ## Installs the programs that tests need, from Debian and cond
 test-fast: setup ## Runs the tests that need neither Java, Terraform nor a compiler, in a minute.
 	$(BIN)/pytest -q -m "not (slow or lengthy or kafka or terraform)" -n $(WORKERS) $(OPTIONS) $(FAST) $(ARGS)
 
-test: setup $(ENGINE) ## Runs the tests (real Kafka, real terraform), without the slow ones.
+test: terraform $(ENGINE) ## Runs the tests (real Kafka, real terraform), without the slow ones.
 	$(PYTEST) -m "not slow" $(SIDE_BY_SIDE) $(OPTIONS) $(ARGS)
 
 # Its environment has only the dependencies. To install the engine again would rebuild the C extension of .venv.
@@ -84,15 +90,16 @@ test-gateway: ## Runs the gateway's tests with another Python, for example PYTHO
 		$(OPTIONS) tests/unit/gateway tests/switchover $(ARGS)
 
 # Collect first, because xdist does not report a missing test id.
-test-promises: setup $(ENGINE) ## Runs one test for each promise of the README (tests/promises.py).
+test-promises: terraform $(ENGINE) ## Runs one test for each promise of the README (tests/promises.py).
 	$(PYTEST) --promises --collect-only -qq
 	$(PYTEST) --promises $(SIDE_BY_SIDE) $(OPTIONS) $(ARGS)
 
-test-all: setup $(ENGINE) ## Runs all tests, the slow ones too; SHARD=2/16 runs the second of 16 parts.
+test-all: terraform $(ENGINE) ## Runs all tests, the slow ones too; SHARD=2/16 runs the second of 16 parts.
 	$(PYTEST) $(SIDE_BY_SIDE) $(OPTIONS) $(ARGS)
 
+# Without Terraform, the demo uses the command line.
 demo: setup ## Two Kafka clusters, the engine, terraform apply: a verified mirror in about a minute; ARGS=--switchover moves running clients.
-	$(BIN)/clusterlink demo $(ARGS)
+	$(TERRAFORM); PATH="$$PATH$${terraform:+:$$terraform}" $(BIN)/clusterlink demo $(ARGS)
 
 bench: setup compile ## Measures the engine beside MirrorMaker 2 and the machine's limits; CASE=w1 for one case (docs/explanation/benchmarks.md).
 	$(BIN)/python -m benchmarks $(CASE) $(ARGS)

@@ -19,6 +19,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
+from clusterlink_engine.devkit import terraform
 from clusterlink_provider.install import launcher
 from tests.support import programs
 
@@ -67,8 +68,8 @@ def describe(path: str) -> Program:
 
 def program() -> Program:
     """Return the program that the tests run."""
-    path = shutil.which("terraform") or shutil.which("tofu")
-    assert path is not None, "install terraform: https://developer.hashicorp.com/terraform/install"
+    path = terraform.find()
+    assert path is not None, "neither terraform nor tofu is on the PATH; run the tests with make, which gets one"
     return describe(path)
 
 
