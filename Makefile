@@ -10,6 +10,10 @@ ifneq ($(filter-out 0 1,$(REQUIRE_PROGRAMS)),)
 $(error REQUIRE_PROGRAMS is "$(REQUIRE_PROGRAMS)"; set it to 0 or 1)
 endif
 OPTIONS = $(if $(filter 1,$(REQUIRE_PROGRAMS)),--require-programs) $(if $(SHARD),--shard="$(SHARD)")
+# EFFORT=10 adds repetitions, random cases and old client libraries, as the nightly workflow does.
+ifdef EFFORT
+export CLUSTERLINK_TEST_EFFORT = $(EFFORT)
+endif
 FAST = tests/unit tests/transcript tests/compatibility
 export PYTHONDONTWRITEBYTECODE :=
 # Compiled when the engine is installed, if there is a C compiler.
@@ -30,7 +34,7 @@ $(error MODULES is "$(MODULES)"; set it to compiled or python)
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help setup terraform compile check fix test-tools test-fast test test-gateway test-promises test-all demo bench docs proto lock release clean
+.PHONY: help setup terraform compile check fix test-tools test-fast test test-gateway test-promises test-all demo bench test-bench docs proto lock release clean
 
 help: ## Shows this list.
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/' | expand -t 22
@@ -95,7 +99,7 @@ test-promises: terraform $(ENGINE) ## Runs one test for each promise of the READ
 	$(PYTEST) --promises $(SIDE_BY_SIDE) $(OPTIONS) $(ARGS)
 
 test-all: terraform $(ENGINE) ## Runs all tests, the slow ones too; SHARD=2/16 runs the second of 16 parts.
-	$(PYTEST) $(SIDE_BY_SIDE) $(OPTIONS) $(ARGS)
+	$(PYTEST) -m "not benchmark" $(SIDE_BY_SIDE) $(OPTIONS) $(ARGS)
 
 # Without Terraform, the demo uses the command line.
 demo: setup ## Two Kafka clusters, the engine, terraform apply: a verified mirror in about a minute; ARGS=--switchover moves running clients.
@@ -103,6 +107,9 @@ demo: setup ## Two Kafka clusters, the engine, terraform apply: a verified mirro
 
 bench: setup compile ## Measures the engine beside MirrorMaker 2 and the machine's limits; CASE=w1 for one case (docs/explanation/benchmarks.md).
 	$(BIN)/python -m benchmarks $(CASE) $(ARGS)
+
+test-bench: terraform $(ENGINE) ## Runs the benchmarks with tiny sizes, to test their code.
+	$(PYTEST) -m benchmark $(OPTIONS) tests/integration/test_benchmarks.py $(ARGS)
 
 docs: setup ## Writes the generated pages of docs/ and builds the site; every link is checked.
 	$(BIN)/python -m engine.deploy.monitoring.generate

@@ -5,7 +5,6 @@ import re
 import secrets
 import shutil
 import time
-from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -16,7 +15,7 @@ from hypothesis import settings as hypothesis
 
 from clusterlink_engine.build_info import MODULES
 from clusterlink_engine.devkit import guard, kafka, ports
-from tests.support import clusters, offline, rights, seed, topics
+from tests.support import clusters, durations, offline, rights, seed, topics
 from tests.support import tried as tried_versions
 from tests.support.engine import EngineProcess
 from tests.support.fake_engine import FakeEngine
@@ -59,11 +58,10 @@ def pytest_report_header() -> str:
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> Iterator[None]:
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Iterator[None]:
     """Mark the tests that start brokers by the fixtures they ask for, and order the files for parallel workers.
 
-    A worker runs whole files. Files with brokers or terraform come first, those with many such tests before all others. The
-    short ones without are left for the end, where they keep all workers busy until the last long file has ended.
+    A worker runs whole files. The longest come first, so that the short ones keep all workers busy until the end.
     """
     for item in items:
         if _KAFKA_FIXTURES.intersection(getattr(item, "fixturenames", ())):
@@ -71,11 +69,15 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> Iterator[None]:
         wanted = item.get_closest_marker("slow_except")
         if wanted and not re.search(wanted.args[0], item.callspec.id):
             item.add_marker(pytest.mark.slow)
+    config.hook.pytest_deselected(items=[item for item in items if _needs_more_effort(item)])
+    items[:] = [item for item in items if not _needs_more_effort(item)]
     yield  # other files set marks, and tests that are not wanted are left out
-    long_tests = Counter(
-        item.path for item in items if item.get_closest_marker("kafka") or item.get_closest_marker("terraform")
-    )
-    items.sort(key=lambda item: -long_tests[item.path])
+    seconds = durations.of_files(config, items)
+    items.sort(key=lambda item: -seconds[item.path])
+
+
+def _needs_more_effort(item: pytest.Item) -> bool:
+    return any(marker.args[0] > seed.EFFORT for marker in item.iter_markers("effort"))
 
 
 @pytest.hookimpl(tryfirst=True)

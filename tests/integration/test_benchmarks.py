@@ -61,6 +61,7 @@ def test_the_data_path_copies_between_prepared_brokers() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.benchmark
 @pytest.mark.kafka
 def test_a_backlog_is_measured_beside_the_limits() -> None:
     result = CASES["w1"](_TINY)
@@ -73,6 +74,7 @@ def test_a_backlog_is_measured_beside_the_limits() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.benchmark
 @pytest.mark.kafka
 @pytest.mark.parametrize(
     "case", [pytest.param(case, marks=pytest.mark.whole_machine) if case == "headline" else case for case in _ROWS]
@@ -84,6 +86,7 @@ def test_a_case_measures_all_copiers(case: str) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.benchmark
 @pytest.mark.kafka
 def test_topics_that_are_created_for_mirror_maker_count_in_rows_of_their_own(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(live, "_MAX_CREATED", 10)
@@ -96,6 +99,7 @@ def test_topics_that_are_created_for_mirror_maker_count_in_rows_of_their_own(mon
 
 
 @pytest.mark.slow
+@pytest.mark.benchmark
 @pytest.mark.kafka
 @pytest.mark.parametrize("case", ["w8", "alone", "gaps", "syncs", "gateway", "switchover", "provider"])
 def test_a_case_of_the_engine_runs(case: str) -> None:
@@ -106,6 +110,7 @@ def test_a_case_of_the_engine_runs(case: str) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.benchmark
 @pytest.mark.kafka
 @pytest.mark.parametrize(
     ("case", "row"), [("pipelining", "requests for each round trip"), ("proxies", "peak memory, MB")]
@@ -117,6 +122,7 @@ def test_the_gateway_is_compared_on_a_real_broker(case: str, row: str) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.benchmark
 def test_the_tuning_reaches_the_consumer_and_the_producer(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, topic_name: str, tmp_path: Path
 ) -> None:

@@ -82,6 +82,7 @@ def test_a_few_drawn_plays(stage):
 
 
 @pytest.mark.slow
+@pytest.mark.effort(10)
 @pytest.mark.timeout(5400)
 def test_all_pairs_of_options_and_commands(stage, capsys):
     pairs = campaign.draw(stage, seed=f"all-{seed.SEED}", max_plays=100)

@@ -6,13 +6,12 @@ test can move files to other parts.
 
 import argparse
 import re
-from collections import Counter
 from collections.abc import Mapping
+from pathlib import Path
 
 import pytest
 
-# Rough cost that a marker adds to a test. A test without any costs 1.
-_WEIGHTS = {"kafka": 50, "terraform": 20, "slow": 100}
+from tests.support import durations
 
 
 def parse(text: str) -> tuple[int, int]:
@@ -25,7 +24,7 @@ def parse(text: str) -> tuple[int, int]:
     return int(found[1]), int(found[2])
 
 
-def deal(weights: Mapping[str, int], parts: int) -> dict[str, int]:
+def deal(weights: Mapping[Path, float], parts: int) -> dict[Path, int]:
     """Return the part of each file, counted from 1. The heaviest file that is left goes to the lightest part."""
     loads = [0] * min(parts, len(weights))
     dealt = {}
@@ -47,12 +46,9 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if not config.getoption("shard"):
         return
     part, parts = config.getoption("shard")
-    weights: Counter[str] = Counter()
-    for item in items:
-        weights[str(item.path)] += 1 + sum(cost for name, cost in _WEIGHTS.items() if item.get_closest_marker(name))
-    dealt = deal(weights, parts)
-    config.hook.pytest_deselected(items=[item for item in items if dealt[str(item.path)] != part])
-    items[:] = [item for item in items if dealt[str(item.path)] == part]
+    dealt = deal(durations.of_files(config, items), parts)
+    config.hook.pytest_deselected(items=[item for item in items if dealt[item.path] != part])
+    items[:] = [item for item in items if dealt[item.path] == part]
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:

@@ -1,4 +1,4 @@
-"""Thirty disasters with their failbacks: six brokers, two gateways, two engine processes, and 20 ms between the sites.
+"""Disasters with their failbacks: six brokers, two gateways, two engine processes, and 20 ms between the sites.
 
 The remote site has the first gateway. The engine and the second gateway reach its brokers over the line. A restore copies
 a topic from its start, so each series of three disasters has new topics. `-s` shows each.
@@ -14,7 +14,7 @@ from dataclasses import replace
 import pytest
 
 from clusterlink_engine.devkit import kafka, ports
-from tests.support import topics
+from tests.support import seed, topics
 from tests.support.clusters import DESTINATION, SOURCE, AgedCluster
 from tests.support.waiting import wait_until
 from tests.switchover import disaster, roles
@@ -25,7 +25,12 @@ from tests.switchover.word_count import WordCount
 
 pytestmark = [pytest.mark.slow, pytest.mark.kafka, pytest.mark.whole_machine, pytest.mark.timeout(1500)]
 
-_SERIES = 10
+# Each unit of effort adds one series in each mode. Odd and even series differ in their Java client and in the gateway's fate.
+_SERIES = [
+    pytest.param(number + is_synchronous, is_synchronous, id=f"{mode}-{number + is_synchronous}")
+    for mode, is_synchronous in (("async", False), ("sync", True))
+    for number in range(seed.EFFORT)
+]
 _ROUND_TRIP_SECONDS, _REACTION_SECONDS = 0.02, 2
 _KINDS = ("killed", "frozen", "cut off")
 
@@ -83,8 +88,7 @@ def drill(clusters, line, new_drill):
     return drill
 
 
-@pytest.mark.parametrize("series", range(_SERIES))
-@pytest.mark.parametrize("is_synchronous", [False, True], ids=["async", "sync"])
+@pytest.mark.parametrize(("series", "is_synchronous"), _SERIES)
 def test_applications_survive_disasters(drill, line, series, is_synchronous):
     every = (*_ROLES, roles.KIP_848)
     applications = [

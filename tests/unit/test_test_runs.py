@@ -1,5 +1,6 @@
 """The machinery that decides which tests run: programs, skips, parts, promises, and the workflows that use them."""
 
+import json
 import os
 import re
 import subprocess
@@ -15,7 +16,7 @@ from tests.promises import PROMISES
 from tests.support import install_programs, programs, shards
 
 ROOT = Path(__file__).parents[2]
-_SUPPORT = ("programs", "shards", "skips", "whole_machine")
+_SUPPORT = ("durations", "programs", "shards", "skips", "whole_machine")
 _PLUGINS = ("xdist.plugin", "tests.promises", *(f"tests.support.{name}" for name in _SUPPORT))
 
 
@@ -132,6 +133,23 @@ def test_the_parts_together_run_each_test_once(tmp_path):
         ["test_a.py::test_1", "test_a.py::test_2"],
         [],
     ]
+
+
+@pytest.mark.lengthy
+def test_recorded_durations_divide_the_parts(tmp_path):
+    (tests := tmp_path / "tests").mkdir()
+    for name in "abc":
+        (tests / f"test_{name}.py").write_text(
+            f"import pytest\n@pytest.mark.slow\ndef test_1(): assert {name != 'c'}\n"
+        )
+    earlier = {f"tests/test_{name}.py::test_1": 900 for name in ("a", "c", "removed")}
+    (tests / "durations.json").write_text(json.dumps(earlier))
+    _pytest(tmp_path, "--record-durations")
+    recorded = json.loads((tests / "durations.json").read_text())
+    assert {test[11]: seconds == 900 for test, seconds in recorded.items()} == {"a": False, "b": False, "c": True}
+    first = _pytest(tmp_path, "--shard=1/2", "--collect-only", "-q").stdout
+    assert re.findall(r"test_(.)\.py", first) == ["c"]
+    assert "expected time on two cores: 5.0 minutes" in first
 
 
 def test_every_promise_is_in_the_readme():
