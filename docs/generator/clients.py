@@ -1,6 +1,7 @@
 """Page of the client libraries, from the results of `tests/comparison`."""
 
 import json
+import tomllib
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from typing import Any
@@ -44,14 +45,24 @@ def page() -> tuple[str, list[str]]:
         [tried-clients.json](../tried-clients.json) has each one.
         """
     )
-    lines += [*_by_reason(results), "", "## In a failover", ""]
+    lines += [*_by_reason(results), "", *paragraph("These errors are expected, also if the last run had none:")]
+    lines += [*_exemptions("switchover"), "", "## In a failover", ""]
     lines += paragraph(
         """
         Each library also lost its cluster, [failed over and back](../how-to/fail-over.md#clients-of-a-route). No client
         needed a restart, no consumer skipped a record, and no idempotent producer doubled or reordered one, except these:
         """
     )
-    return "Client libraries", [*lines, *_by_reason(result for result in every if result not in results)]
+    return "Client libraries", [*lines, *_exemptions("failover")]
+
+
+def _exemptions(move: str) -> list[str]:
+    """Return the table of all faults of single libraries that the comparison excuses in a switchover or failover."""
+    lines = table_head("library", "clients", "fault", "reason")
+    for each in tomllib.loads((DOCS / "client-exemptions.toml").read_text())[move]:
+        roles, faults = _roles(each.get("roles", ["all"])), ", ".join(f"`{kind}`" for kind in each["faults"])
+        lines.append(table_row(", ".join(each["libraries"]), roles, faults, each["reason"]))
+    return lines
 
 
 def _by_reason(results: Iterable[Mapping[str, Any]]) -> list[str]:

@@ -2,15 +2,18 @@
 
 import importlib
 import sys
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+import tomllib
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 
 from clusterlink_engine.devkit.kafka import DEFAULT_VERSION
 from tests.applications import programs
+from tests.comparison.judge import RESTARTED
 from tests.support.programs import require
 
 ADAPTERS = Path(__file__).with_name("adapters")
+_EXEMPTIONS = tomllib.loads((Path(__file__).parents[2] / "docs/client-exemptions.toml").read_text())
 
 
 @dataclass(frozen=True)
@@ -26,10 +29,7 @@ class Library:
         copies: Whether the adapter has `copy`.
         needs: Programs of tests/support/programs.py without which it is skipped.
         kafka: Version of both clusters. An older one is for a library whose requests Kafka 4 refuses.
-        limits: Its own entries like those of `judge.LIMITS`. The table of clients shows them.
         is_idempotent: Whether its producer is idempotent by default.
-        restarts_transactions: Whether its transactional clients need a restart after a failover.
-        in_failover: By role, how it breaks `judge.broken_promises`. The table of clients shows that.
     """
 
     name: str
@@ -40,10 +40,25 @@ class Library:
     copies: bool = False
     needs: tuple[str, ...] = ()
     kafka: str = DEFAULT_VERSION
-    limits: Mapping[str, str] = field(default_factory=dict)
     is_idempotent: bool = False
-    restarts_transactions: bool = False
-    in_failover: Mapping[str, str] = field(default_factory=dict)
+
+    def _exemptions(self, move):
+        return [each for each in _EXEMPTIONS[move] if {self.name, f"{self.name} {self.version}"} & {*each["libraries"]}]
+
+    @property
+    def limits(self):
+        """Its own entries like those of `judge.LIMITS`."""
+        return {kind: each["reason"] for each in self._exemptions("switchover") for kind in each["faults"]}
+
+    def excuse(self, role, kind):
+        """Return the reason why a role may have this kind of `judge.broken_promises` in a failover, or None."""
+        fitting = (each for each in self._exemptions("failover") if role in each["roles"] and kind in each["faults"])
+        return next((each["reason"] for each in fitting), None)
+
+    @property
+    def restarts_transactions(self):
+        """Whether its transactional clients need a restart after a failover."""
+        return bool(self.excuse("producer-transactional", RESTARTED))
 
     @property
     def id(self):

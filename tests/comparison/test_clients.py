@@ -7,6 +7,7 @@ from collections import defaultdict
 from contextlib import ExitStack
 
 import pytest
+from packaging.version import Version
 
 from clusterlink_engine.devkit import kafka
 from tests.comparison import judge
@@ -21,7 +22,6 @@ from tests.switchover.conftest import new_drill  # noqa: F401 - a fixture
 pytestmark = [pytest.mark.kafka, pytest.mark.empty_topics]
 
 _SIDE_BY_SIDE = 6  # Libraries that share clusters and moves.
-_RESTART = "It needs a restart, because it gets no new producer id after its transaction has failed."
 _SETTINGS = {
     "super.users": f"User:ANONYMOUS;User:{USER}",
     # Only the scenario moves leaders, also on a busy machine.
@@ -105,10 +105,8 @@ def _rows_of_failover(members, loss):
         role = re.sub(r"(-\d+)+$", "", member.role).removesuffix(LOSSY).removeprefix(RESTARTED)
         broken = judge.broken_promises(member.faults, member.work, is_idempotent=is_idempotent)
         row = rows[library.id].setdefault(role, {"worse": {}})
-        row["worse"] |= {
-            kind: _RESTART if kind == judge.RESTARTED else library.in_failover.get(role) for kind in broken
-        }
-        if member.work == "produce" and is_idempotent and role not in library.in_failover:
+        row["worse"] |= {kind: library.excuse(role, kind) for kind in broken}
+        if member.work == "produce" and is_idempotent:
             lost += judge.kinds(member.faults)["lost"]
     assert not loss["unknown_reason"]
     assert lost <= int(loss["records"]) > 0
@@ -138,6 +136,12 @@ def _companions(request, library, kind, results):
     return [library, *others][:_SIDE_BY_SIDE]
 
 
+def _case(library):
+    newest = max(Version(other.version) for other in registered() if other.name == library.name)
+    effort = pytest.mark.effort(1 if Version(library.version) == newest else 2)
+    return pytest.param(library, id=library.id, marks=[pytest.mark.needs(*library.needs), effort])
+
+
 @pytest.mark.slow
 def test_librdkafka_observes_the_same_there_and_back(compare):
     _assert_equal_or_better(compare([CURRENT], Switchover, moves=2)[CURRENT.id])
@@ -146,9 +150,7 @@ def test_librdkafka_observes_the_same_there_and_back(compare):
 @pytest.mark.slow
 @pytest.mark.whole_machine
 @pytest.mark.parametrize("kind", [Switchover, Failover])
-@pytest.mark.parametrize(
-    "library", [pytest.param(each, id=each.id, marks=pytest.mark.needs(*each.needs)) for each in registered()]
-)
+@pytest.mark.parametrize("library", [_case(library) for library in registered()])
 def test_matrix(library, kind, compare, results, request, record_property):
     """The third switchover leads to lower leader epochs again, so the orderly close happens there."""
     if (kind, library.id) not in results:

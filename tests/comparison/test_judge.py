@@ -4,6 +4,7 @@ import pytest
 
 from tests.comparison import judge
 from tests.comparison.adapters.serving import ALTERED, CREATED
+from tests.comparison.library import registered
 from tests.switchover.judge import Record, fault
 
 # A marker is at offset 2.
@@ -137,3 +138,14 @@ def test_no_limit_excuses_harm_to_records():
         None,
         None,
     ]
+
+
+def test_an_exemption_excuses_one_fault_of_its_roles_and_versions():
+    def excused(role, kind):
+        return [library.id for library in registered() if library.excuse(role, kind)]
+
+    assert excused("consumer-cooperative-batches", "lost") == ["librdkafka-1.9.2"]
+    assert excused("producer-transactional", "ended by producer")
+    assert not excused("producer-transactional", "doubled")
+    assert not excused("consumer-cooperative-batches", "stalls")
+    assert not excused("consumer-default", "lost")

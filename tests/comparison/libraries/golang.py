@@ -21,10 +21,6 @@ _sarama = partial(
     producers=("default", "idempotent", "transactional"),
     consumers=("default", "read_committed"),
     copies=True,
-    limits=dict.fromkeys(
-        ("errors kafka", "errors write", "errors EOF"),
-        "All connections close once, as when a broker stops. sarama reports that, and goes on.",
-    ),
 )
 
 LIBRARIES = [
@@ -39,7 +35,6 @@ LIBRARIES = [
         producers=("default", "transactional"),
         consumers=("default", "read_committed", "marks"),
         is_idempotent=True,
-        in_failover={"producer-transactional": "It can need a restart, because its first batches can change places."},
         copies=True,
     ),
     _sarama(_SARAMA, _adapter("sarama", f"github.com/IBM/sarama@v{_SARAMA}")),
@@ -51,7 +46,6 @@ LIBRARIES = [
             replace=f"github.com/IBM/sarama=github.com/Shopify/sarama@v{_OLD_SARAMA}",
         ),
         kafka="3.9.2",  # Kafka 4 refuses its commits.
-        restarts_transactions=True,
     ),
     _library(
         "kafka-go",

@@ -19,10 +19,6 @@ LIBRARIES = [
         producers=("default", "idempotent", "transactional"),
         consumers=("default", "read_committed"),
         copies=True,
-        restarts_transactions=True,
         needs=("node", "npm"),
-        limits={
-            "errors KafkaJSNoBrokerAvailableError": "All connections close at once, so the consumer may restart itself."
-        },
     )
 ]

@@ -10,10 +10,6 @@ _ADAPTER = "with_librdkafka.py"
 _PRODUCERS = ("default", "idempotent", "transactional")
 _CONSUMERS = ("default", "read_committed", "cooperative", "cooperative-batches", "cooperative-positions")
 _OLD_PYTHON = "python3.10"  # confluent-kafka 1.9 has no wheels for a newer one.
-_IN_FAILOVER = dict.fromkeys(
-    ("consumer-cooperative-batches", "consumer-cooperative-positions"),
-    "It can skip records in a rebalance, as in a switchover.",
-)
 
 CURRENT = Library(
     "librdkafka",
@@ -22,7 +18,6 @@ CURRENT = Library(
     _PRODUCERS,
     (*_CONSUMERS, "kip848"),
     copies=True,
-    in_failover=_IN_FAILOVER,
 )
 _old_command = partial(python, _ADAPTER, "confluent-kafka==1.9.2", interpreter=_OLD_PYTHON)
 LIBRARIES = [
@@ -34,8 +29,6 @@ LIBRARIES = [
         _CONSUMERS,
         copies=True,
         needs=(_OLD_PYTHON,),
-        restarts_transactions=True,
-        in_failover=_IN_FAILOVER,
     ),
     CURRENT,
 ]

@@ -17,7 +17,6 @@ LIBRARIES = [
         consumers=("default", "read_committed"),
         copies=True,
         is_idempotent=True,
-        restarts_transactions=True,
     ),
     Library(
         "kafka-python",
@@ -31,6 +30,5 @@ LIBRARIES = [
         producers=("default", "idempotent", "transactional"),
         consumers=("default", "read_committed"),
         copies=True,
-        restarts_transactions=True,
     ),
 ]
