@@ -15,7 +15,8 @@ PROMISES = {
         "tests/integration/test_demo.py::test_applications_move_there_and_back_and_ctrl_c_leaves_nothing"
     ),
     "clusterlink demo --disaster": "tests/integration/test_demo.py::test_applications_survive_a_disaster",
-    "no sequence of commands loses a record": "tests/operators/test_plays.py::test_a_few_drawn_plays",
+    "with every command": "tests/operators/test_plays.py::test_every_command_has_its_effect_and_loses_no_record",
+    "in random sequences": "tests/operators/test_plays.py::test_a_few_drawn_plays",
     "moves running clients to the other cluster and back": (
         "tests/switchover/test_switchover.py::test_java_applications_move_there_and_back"
     ),

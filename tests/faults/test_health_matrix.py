@@ -35,12 +35,15 @@ _LOG_START = aging.LOG_END + 5
 # What the engine sees of some requests that are acknowledged without effect.
 _EFFECTS = {"Produce": "lost records", "AddPartitionsToTxn": "Cannot write the state"}
 
+_SHORT = ("local", "OffsetCommit", "no-effect")
+_SIDE_BY_SIDE = [pytest.mark.slow, pytest.mark.whole_machine]
 _CELLS = [
-    pytest.param((side, name, fault), id=f"{side}-{name}-{fault}")
+    pytest.param((side, name, fault), id=f"{side}-{name}-{fault}", marks=_SIDE_BY_SIDE)
     for side in ("remote", "local")
     for name in API_NAMES.values()
     for fault in faults_of(name)
-]
+    if (side, name, fault) != _SHORT
+] + [pytest.param(_SHORT, id="-".join(_SHORT))]
 
 
 class _Scene:
@@ -215,7 +218,6 @@ def results(request, _secured_clusters, log_directory):
 
 @pytest.mark.kafka
 @pytest.mark.timeout(1800)
-@pytest.mark.slow_except("^local-OffsetCommit-no-effect$")
 @pytest.mark.parametrize("cell", _CELLS)
 def test_work_gets_done_or_status_names_the_cause(results, cell):
     if cell not in results:

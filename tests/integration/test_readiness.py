@@ -6,6 +6,7 @@ import time
 import pytest
 from confluent_kafka.admin import ScramCredentialInfo, ScramMechanism, UserScramCredentialUpsertion
 
+from clusterlink_engine.checks.selection import GATHERED, RULES
 from clusterlink_proto import v1
 from tests.support import cutover, groups, kafka_scripts, rights, topics
 from tests.support.cutover import RECORDS, as_json, linked
@@ -92,6 +93,35 @@ def test_what_applications_need_at_the_source_is_named(source_cluster, destinati
     assert "TOPICS_STAY_BEHIND" not in _wait_for(engine, GROUP_OFFSETS="READY")
     engine.run("link", "readiness", "link")
     assert not cutover.logged_errors(engine)
+
+
+def test_previews_say_what_readiness_says(secured_clusters, start_engine, topic_name):
+    """The scene has a finding for each kind of facts, so a command that does not gather one differs."""
+    source, destination = secured_clusters
+    engine, here = start_engine(destination.bootstrap_servers), source.bootstrap_servers
+    orders, outside = f"{topic_name}-orders", f"{topic_name}-outside"
+    linked(source, engine, topic_name, [orders], mode=v1.LINK_MODE_BIDIRECTIONAL)
+    topics.create(here, outside)
+    for group, topic in ((topic_name, orders), (topic_name, outside), (f"stray-{topic_name}", orders)):
+        groups.commit(here, group, topic, {0: 4})
+    rights.create(here, rights.acl(orders, "User:app"))
+    kinds = {code: rule.kind for rule in RULES if rule.kind in GATHERED["link readiness"] for code in rule.codes}
+
+    def verdicts(findings):
+        return {(finding.code, finding.status, *finding.names) for finding in findings}
+
+    def agree():
+        readiness = verdicts(_findings(engine).values())
+        assert {kinds[code] for code, *_ in readiness} == set(kinds.values())
+        for verb in ("failover", "promote", "reverse-and-start"):
+            action = f"MIRROR_TOPIC_ACTION_{verb.upper().replace('-', '_')}"
+            request = v1.ChangeMirrorTopicsRequest(action=action, link="link", all=True, validate_only=True)
+            preview = verdicts(engine.mirror_topics.ChangeMirrorTopics(request, timeout=30).readiness)
+            assert preview == {each for each in readiness if kinds[each[0]] in GATHERED[f"mirror {verb}"]}, verb
+        return True
+
+    _wait_for(engine, UNSYNCED_GROUPS="WARNING", UNMIRRORED_INPUTS="WARNING", ACLS="NOT_READY")
+    wait_until(agree, "the previews to agree")
 
 
 @pytest.mark.slow

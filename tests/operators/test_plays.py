@@ -4,7 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.operators import campaign
+from tests.operators import campaign, repertoire
+from tests.operators.pairs import Pairs
 from tests.operators.play import Play, lines_of
 from tests.operators.scene import LOCAL, REMOTE, Place, Violation
 from tests.operators.stage import Stage
@@ -76,8 +77,18 @@ def test_the_ledger_notices_what_happens_behind_its_back(stage):
 
 
 @pytest.mark.slow
+def test_every_command_has_its_effect_and_loses_no_record(stage):
+    play, pairs = Play(stage), Pairs()
+    for line in lines_of(Path(__file__).with_name("every-command.txt").read_text()):
+        assert play.do(line), "\n".join(play.transcript)
+        pairs.count(play)
+    play.perform([])
+    assert {move for _, move in pairs.possible - pairs.missing} == set(repertoire.moves())
+
+
+@pytest.mark.slow
 def test_a_few_drawn_plays(stage):
-    pairs = campaign.draw(stage, seed=1, max_plays=2)
+    pairs = campaign.draw(stage, seed=seed.SEED, max_plays=2)
     assert len(pairs.missing) < 0.8 * len(pairs.possible), pairs.report()
 
 

@@ -29,6 +29,16 @@ def test_applications_move_there_and_back(drill):
     assert 112 in {number for client in listed for number in client["request_versions"]}, "Fetch 12 is not reported"
 
 
+@pytest.mark.whole_machine
+def test_a_switchover_succeeds_with_the_default_options(drill):
+    """Other drills allow a longer pause, because they share the machine."""
+    drill.start(Librdkafka(_ROLES, drill.directory))
+    with drill.measuring():
+        route = cutover.as_json(drill.engine, "switchover", ROUTE, "--to", "local", "--yes")["route"]
+    assert (route["active"], route["phase"], route["max_pause_ms"]) == ("LOCAL", "READY", 5000)
+    drill.finish("local")
+
+
 @pytest.mark.slow
 def test_applications_migrate_to_a_cluster_with_lower_leader_epochs(drill):
     drill.start(Librdkafka((*_ROLES, roles.COPY), drill.directory))

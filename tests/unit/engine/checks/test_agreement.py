@@ -62,14 +62,6 @@ def _problems(findings):
     return {finding.code: finding for finding in one_for_each_code(findings) if finding.severity > Severity.OK}
 
 
-@settings(max_examples=300, deadline=None)
-@given(_FACTS)
-def test_previews_say_what_readiness_says(facts):
-    readiness = _problems(_findings("link readiness", facts))
-    for command in ("mirror failover", "mirror promote", "mirror reverse-and-start"):
-        assert _problems(_findings(command, facts)) == readiness
-
-
 @settings(max_examples=500, deadline=None)
 @given(_FACTS, _NAMES, _NAMES)
 def test_readiness_has_each_finding_of_a_switchover_and_is_not_ready_if_that_refuses(facts, groups, ids):
