@@ -27,7 +27,7 @@ from clusterlink_engine.devkit.child import ChildProcess
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
 from clusterlink_proto.channel import Tls
-from tests.support import offline, topics
+from tests.support import forks, offline, topics
 from tests.support.waiting import MAX_WAIT, wait_until
 
 _CALL_SECONDS = 60.0
@@ -106,7 +106,7 @@ class EngineProcess(engine.EngineProcess):
     def launch(self) -> None:
         """Start the process without waiting for it, and remember where its part of the log begins."""
         self._launched_at = len(self.log()) if self.log_file.exists() else 0
-        self._spawn(self.command, env=engine.own_environment() | offline.WITHOUT_DNS)
+        self._process = forks.start(self.command, engine.own_environment() | offline.WITHOUT_DNS, self.log_file)
 
     def twin(self) -> "EngineProcess":
         """Return another process with the same settings, and so with the same address. It is not started yet."""

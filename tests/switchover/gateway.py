@@ -1,7 +1,7 @@
 """A gateway as a process of its own."""
 
+import os
 import re
-import subprocess
 import sys
 from pathlib import Path
 from urllib.error import HTTPError
@@ -9,6 +9,7 @@ from urllib.request import urlopen
 
 from prometheus_client.parser import text_string_to_metric_families
 
+from tests.support import forks
 from tests.support.waiting import MAX_WAIT, wait_until
 
 _READY = "Serving the route"
@@ -48,11 +49,7 @@ class GatewayProcess:
 
     def launch(self):
         """Start the process, and do not wait for it."""
-        with self._log_file.open("ab") as log:
-            # Linux shares CPU time among sessions, and each broker has its own.
-            self._process = subprocess.Popen(
-                self._command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
-            )
+        self._process = forks.start(self._command, os.environ, self._log_file)
 
     @property
     def running(self):
