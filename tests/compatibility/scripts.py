@@ -72,6 +72,18 @@ LATER_COMMANDS = (
     "switchover x --cancel --no-wait",
 )
 
+# Commands and options since 709aa223.
+RECOVERY_COMMANDS = (
+    "failover x --dry-run",
+    "failover x --yes",
+    "failback x --dry-run",
+    "failback x --yes",
+    "route failover x --dry-run",
+    "route failover x --yes --no-wait",
+    "route update x --acknowledge sync",
+    "mirror failover x --skip-offsets 5 --yes --no-wait",
+)
+
 # Commands with an exit code that says more than success or failure, with the values that the engine returns.
 _OUTCOMES = (
     ("status", {"Status.problem_count": 0}),

@@ -344,6 +344,7 @@ PARTS = {
     "gateway": gateway,
     "rest-v3": rest_v3,
     "json-later-commands": lambda: scripts.json_shapes(scripts.LATER_COMMANDS),
+    "json-recovery-commands": lambda: scripts.json_shapes(scripts.RECOVERY_COMMANDS),
 }
 
 if __name__ == "__main__":

@@ -36,7 +36,12 @@ def _is_wider(promised, facts):
 
 
 @pytest.mark.parametrize(
-    ("commit", "not_yet_released"), [("d84a2196", {"gateway", "rest-v3", "json-later-commands"}), ("bfc934bc", set())]
+    ("commit", "not_yet_released"),
+    [
+        ("d84a2196", {"gateway", "rest-v3", "json-later-commands", "json-recovery-commands"}),
+        ("bfc934bc", {"json-recovery-commands"}),
+        ("709aa223", set()),
+    ],
 )
 def test_every_part_is_frozen(commit, not_yet_released):
     assert {file.stem for file in _FROZEN if file.parent.name == commit} == surface.PARTS.keys() - not_yet_released

@@ -248,7 +248,7 @@ def test_a_short_partition_closes_no_segments_while_a_long_one_is_cleaned(
         producer.produce(topic_name, b"live", b"%d" % next(keys), partition=1)
         return not producer.flush(60) and engine.state(topic_name) == "ACTIVE"
 
-    wait_until(write_until_active, 120, "the seeding to end")
+    wait_until(write_until_active, "the seeding to end")
     engine.wait_until_caught_up(topic_name, source_cluster)
     assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name)[1] == next(keys)
     assert not re.findall(rf"={topic_name}-1,.*Rolled new log", destination_cluster.nodes[0].log_file.read_text())

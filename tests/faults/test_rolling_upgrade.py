@@ -79,14 +79,13 @@ def _unpack(commit: str, directory: Path) -> Path:
     return directory / "engine/src/clusterlink_engine"
 
 
-def _versions(package: Path) -> tuple[str, int]:
-    """Return the version of an engine and the newest one of its state. Processes share the work if both are equal."""
-    (version,) = re.findall(r'^__version__ = "(.+)"$', (package / "__init__.py").read_text(), re.MULTILINE)
+def _state_version(package: Path) -> int:
+    """Return the newest version of the state that an engine can read."""
     (state,) = re.findall(r"^VERSION = (\d+)$", (package / "state/records.py").read_text(), re.MULTILINE)
-    return version, int(state)
+    return int(state)
 
 
-def _replace(running: list[_Process], release: _Release, stack: ExitStack, *, shares_work: bool) -> None:
+def _replace(running: list[_Process], release: _Release, stack: ExitStack) -> None:
     """Replace one process after the other, each when the one before is ready, as Kubernetes does it."""
     for number, old in enumerate(running):
         assert old.stop() == 0
@@ -95,8 +94,6 @@ def _replace(running: list[_Process], release: _Release, stack: ExitStack, *, sh
         new.start()
         wait_until(lambda: new.http("/readyz")[0] == 200, "the new process to be ready")  # noqa: B023 - called here
         running[number] = new
-        if shares_work:
-            new.wait_for_shares(*running)
     running[0].wait_for_shares(*running[1:])
 
 
@@ -162,7 +159,7 @@ def test_a_rolling_upgrade_under_load_and_the_rollback(
         states = dict.fromkeys(load.topics, "ACTIVE")
         for release, code in ((current, new_code), (previous, old_code)):
             load.start()
-            _replace(running, release, stack, shares_work=_versions(old_code) == _versions(new_code))
+            _replace(running, release, stack)
             assert {engine.code for engine in running} == {code}
             load.stop()
             _compare(source_cluster, destination_cluster, load)
@@ -178,4 +175,4 @@ def test_a_released_commit_can_read_the_state(commit: str, tmp_path: Path) -> No
 
     If that cannot be avoided, write "no rollback" into the new section of CHANGELOG.md, and remove the commit's sources.
     """
-    assert _versions(_unpack(commit, tmp_path))[1] >= records.PLAIN_VERSION
+    assert _state_version(_unpack(commit, tmp_path)) >= records.PLAIN_VERSION

@@ -15,6 +15,10 @@ mirrors end where they were reversed, and topics also have their settings. The f
 
 * `earlier`: a value of the route and of one of its mirror topics for each phase that they went through.
 * `events`: the events topic, in version 1.
+
+`state_version_12.json` was written by the engine of commit 709aa223, and has the same parts except `earlier`. The link `dr`
+has a synchronous route that is in sync. On `archive`, a former source keeps its retention. `back` is in the middle of a
+failback: one former source is a mirror again, and the other one still has a record to discard.
 """
 
 import json
@@ -22,6 +26,7 @@ import time
 from base64 import urlsafe_b64decode
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -34,17 +39,19 @@ from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.model import events
 from clusterlink_engine.state import records
 from clusterlink_proto import v1
-from tests.support import cutover, groups, topics
+from tests.support import cutover, groups, produce, reading, topics
 from tests.support.clusters import DESTINATION, SOURCE
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 from tests.support.waiting import wait_until
+from tests.switchover import disaster
 from tests.switchover.conftest import new_drill  # noqa: F401 - a fixture
 from tests.switchover.drill import ROUTE, Drill
 from tests.switchover.gateway import GatewayProcess
 
 _RECORDED = Path(__file__).with_name("state_version_6.json")
 _WITH_ROUTE = Path(__file__).with_name("state_version_10.json")
+_IN_FAILBACK = Path(__file__).with_name("state_version_12.json")
 _PREFIX = "upgraded-"
 _SECONDS = 60.0
 
@@ -150,12 +157,22 @@ def _leaves(value: Any, path: str = "") -> set[str]:
 
 
 def test_every_record_and_event_of_version_10_is_read_whole() -> None:
-    """A later version may add fields when it writes them again, but must not drop or change any."""
     recorded = json.loads(_WITH_ROUTE.read_text())
     route = recorded["records"]["route/apps"]
     assert route["version"] == 10
     assert all((route["value"]["handovers"], *route["value"]["tables"].values()))
-    for key, record in (*recorded["records"].items(), *recorded["earlier"]):
+    _assert_read_whole(recorded)
+
+
+def test_every_record_and_event_of_version_12_is_read_whole() -> None:
+    recorded = json.loads(_IN_FAILBACK.read_text())
+    assert recorded["records"]["route/apps"]["version"] == 12
+    _assert_read_whole(recorded)
+
+
+def _assert_read_whole(recorded: Mapping[str, Any]) -> None:
+    """Allow that a later version adds fields when it writes them again, but not that it drops or changes any."""
+    for key, record in (*recorded["records"].items(), *recorded.get("earlier", ())):
         again = json.loads(records.encode(key, records.decode(key, json.dumps(record).encode())))
         assert not _leaves(record["value"]) - _leaves(again["value"]), key
     for stored in recorded["events"]:
@@ -164,12 +181,8 @@ def test_every_record_and_event_of_version_10_is_read_whole() -> None:
         assert not _leaves(stored) - _leaves(json.loads(events.encode(event)))
 
 
-@pytest.mark.slow
-def test_the_route_of_version_10_is_served_and_switches_over(
-    start_cluster: Callable[..., KafkaCluster],
-    new_drill: Callable[..., Drill],  # noqa: F811 - a fixture
-) -> None:
-    recorded, topic = json.loads(_WITH_ROUTE.read_text()), "kept-orders"
+def _continue(recorded, start_cluster, new_drill) -> Drill:  # noqa: F811
+    """Start today's engine on recorded clusters with a route."""
     route = recorded["records"]["route/apps"]["value"]
     source, destination = start_cluster(), start_cluster(past=_KEEPING)
     written_at = int(time.time() - _SECONDS) * 1000  # One mirror topic has a retention of its own.
@@ -181,6 +194,19 @@ def test_the_route_of_version_10_is_served_and_switches_over(
     _store(destination, "_state-events", "delete", ((None, event) for event in recorded["events"]), now)
 
     drill = new_drill(source, destination, state_topic="_state")
+    drill.bootstrap = gateway
+    return drill
+
+
+@pytest.mark.slow
+def test_the_route_of_version_10_is_served_and_switches_over(
+    start_cluster: Callable[..., KafkaCluster],
+    new_drill: Callable[..., Drill],  # noqa: F811 - a fixture
+) -> None:
+    recorded, topic = json.loads(_WITH_ROUTE.read_text()), "kept-orders"
+    route = recorded["records"]["route/apps"]["value"]
+    drill = _continue(recorded, start_cluster, new_drill)
+    source, gateway = drill.clusters["remote"], drill.bootstrap
     engine = drill.engine
     copied = ("kept-plain", "kept-renamed", "kept-archive-of.kept-retained")
     states = dict.fromkeys([*copied, *route["topics"]], "ACTIVE") | {"kept-promoted": "STOPPED"}
@@ -206,4 +232,31 @@ def test_the_route_of_version_10_is_served_and_switches_over(
     values = [value for *_, value in drill.records("remote", [topic])]
     assert [value for value in values if not value.isdigit()] == ["local", "remote"]
     assert len(values) == sum(recorded["destination"]["topics"][topic]["ends"]) + 2
+    assert not cutover.logged_errors(engine)
+
+
+def test_version_12_keeps_its_protection_and_its_retention_and_ends_its_failback(start_cluster, new_drill):  # noqa: F811
+    drill = _continue(json.loads(_IN_FAILBACK.read_text()), start_cluster, new_drill)
+    engine, source, destination = drill.engine, drill.clusters["remote"], drill.clusters["local"]
+    states = dict.fromkeys(("orders", "retained", "restored"), "ACTIVE") | {"failed-over": "STOPPED"}
+    wait_until(lambda: _states(engine) == states, "the mirror topics to continue")
+
+    drill.gateways.append(GatewayProcess(ROUTE, "gateway-0", drill.bootstrap, engine, drill.directory))
+    drill.gateways[0].start()
+    disaster.wait_until_in_sync(drill)
+    produce.write(drill.bootstrap, "orders", produce.random_bytes(1, size=100))
+    assert topics.log_ends(destination.bootstrap_servers, "orders") == {0: 21}
+
+    topics.alter(destination.bootstrap_servers, "retained", {"delete.retention.ms": "777777"})
+    kept = partial(topics.settings, source.bootstrap_servers, "retained")
+    wait_until(lambda: kept()["delete.retention.ms"] == "777777", "a sync of the settings")
+    assert kept()["retention.ms"] == str(30 * 86_400_000)
+
+    assert "discards 1 offset" in engine.run("failback", "back", "--dry-run").stdout
+    engine.run("failback", "back", "--yes")
+    for name in ("restored", "failed-over"):
+        assert engine.mirror(name).direction == v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL
+        cutover.add_records(source, name, 1)
+        assert_becomes_equal(source, destination, name, raw=False)
+        assert len(reading.visible(source.bootstrap_servers, name)) == 26
     assert not cutover.logged_errors(engine)
