@@ -30,6 +30,7 @@ def add(parser: Parser) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Run the engine until it is stopped, and return the exit code."""
+    gc.disable()  # Until the imports are done. All that they create stays.
     api = {"listen": options.listen} if options.listen is not None else None
     flags = {"api": api, "log_level": options.log_level, "workers": options.workers}
     try:
@@ -47,6 +48,7 @@ def run(options: argparse.Namespace) -> int:
         if loaded.workers > 1 and not number:
             from clusterlink_engine.supervisor.supervisor import supervise
 
+            gc.enable()
             return asyncio.run(supervise(loaded, _worker_command(options)))
         from clusterlink_engine.app import process
         from clusterlink_engine.supervisor.child import Supervised
@@ -56,6 +58,7 @@ def run(options: argparse.Namespace) -> int:
         # second. Reference counting still frees everything that is not part of a cycle.
         gc.freeze()
         gc.set_threshold(20_000)
+        gc.enable()
         asyncio.run(process.serve(loaded, Supervised(number, connection) if number else None))
     except ClusterlinkError as error:
         print_error(str(error))

@@ -61,6 +61,7 @@ def add(parser: Parser) -> None:
 
 
 def _serve(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    gc.disable()  # Until the imports are done. All that they create stays.
     from pydantic import ValidationError
 
     from clusterlink_engine.gateway import settings
@@ -102,6 +103,7 @@ def _run(settings: "GatewaySettings", channel: grpc.Channel, options: argparse.N
     incarnation, number, connection = options.worker or ("", 0, 0)
     logging.configure(options.log_level, int(number))
     gc.freeze()
+    gc.enable()
     say = partial(print, flush=True)
     if options.worker:
         worker = process.AsWorker(Supervised(int(number), int(connection)), incarnation)
