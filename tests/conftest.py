@@ -1,5 +1,6 @@
 """Kafka for the tests: two old and unlike clusters for the session, further ones on demand, logs kept when something failed."""
 
+import gc
 import os
 import re
 import secrets
@@ -74,6 +75,18 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     yield  # other files set marks, and tests that are not wanted are left out
     seconds = durations.of_files(config, items)
     items.sort(key=lambda item: -seconds[item.path])
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Iterator[None]:
+    """Keep the garbage collector away from the modules and tests, which are millions of objects that stay."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.set_threshold(20_000)
+        gc.enable()
 
 
 def _needs_more_effort(item: pytest.Item) -> bool:

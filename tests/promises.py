@@ -68,6 +68,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     """Select the tests by their ids, so that pytest fails if one no longer exists."""
+    config.addinivalue_line("markers", "promised: is named in tests/promises.py")
     if config.getoption("promises"):
         if config.getoption("file_or_dir"):
             raise pytest.UsageError("--promises chooses the tests itself; to run some of them, use -k instead of paths")
@@ -76,7 +77,10 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Iterator[None]:
-    """Restore the order of the list after all other hooks."""
+    """Mark the tests of the list. If only they run, restore their order after all other hooks."""
+    for item in items:
+        if item.nodeid in PROMISES.values():
+            item.add_marker("promised")
     yield
     if config.getoption("promises"):
         order = list(PROMISES.values())

@@ -26,8 +26,17 @@ DEFAULT_VERSION = "4.1.2"
 
 _SCRAM_SECONDS = 30.0
 
-# For quick starts and many brokers on one machine: a small heap, only the fast compiler, and no idle threads.
-SMALL = ("-Xms192m", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData")
+# For quick starts and many brokers on one machine: a small heap, only the fast compiler and only for hot code, no idle
+# threads, and no collections while classes load.
+SMALL = (
+    "-Xms192m",
+    "-Xmx512m",
+    "-XX:TieredStopAtLevel=1",
+    "-XX:+UseSerialGC",
+    "-XX:-UsePerfData",
+    "-XX:CompileThresholdScaling=5",
+    "-XX:MetaspaceSize=128m",
+)
 # For benchmarks: the settings of a long-running broker.
 LARGE = ("-Xms1g", "-Xmx1g")
 
