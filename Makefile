@@ -1,8 +1,8 @@
 # Everything sets itself up: a fresh machine needs Python 3.11 or newer, and make.
 PYTHON ?= $(shell command -v python3.11 || command -v python3)
 BIN := .venv/bin
-# Tests wait for brokers most of the time, so several run at once, each worker with brokers of its own; WORKERS=0: one by one.
-WORKERS ?= 3
+# Four workers keep two cores busy, each with brokers of its own; WORKERS=0: one by one.
+WORKERS ?= 4
 # In the order of tests/conftest.py: xdist itself would leave the long tests that are alone in their files for the end.
 SIDE_BY_SIDE = -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 # REQUIRE_PROGRAMS=1 fails the tests that would be skipped on this machine, as CI does.
@@ -34,7 +34,7 @@ $(error MODULES is "$(MODULES)"; set it to compiled or python)
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help setup terraform compile check fix test-tools test-fast test test-gateway test-promises test-all demo bench test-bench docs proto lock release clean
+.PHONY: help setup terraform compile check fix test-tools test-fast test test-extended test-gateway test-promises test-all demo bench test-bench docs proto lock release clean
 
 help: ## Shows this list.
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/' | expand -t 22
@@ -82,8 +82,13 @@ test-tools: setup ## Installs the programs that tests need, from Debian and cond
 test-fast: setup ## Runs the tests that need neither Java, Terraform nor a compiler, in a minute.
 	$(BIN)/pytest -q -m "not (slow or lengthy or kafka or terraform)" -n $(WORKERS) $(OPTIONS) $(FAST) $(ARGS)
 
-test: terraform $(ENGINE) ## Runs the tests (real Kafka, real terraform), without the slow ones.
-	$(PYTEST) -m "not slow" $(SIDE_BY_SIDE) $(OPTIONS) $(ARGS)
+# With ARGS that choose tests by a path or by -k, the extended ones among them run too.
+test: terraform $(ENGINE) ## Runs the main tests (real Kafka, real terraform).
+	$(PYTEST) -m "not slow$(if $(findstring tests/,$(ARGS))$(filter -k%,$(ARGS)),, and not extended)" $(SIDE_BY_SIDE) $(OPTIONS) $(ARGS)
+
+test-extended: terraform $(ENGINE) ## Runs the other tests that a change needs: tests/extended.py, and the slow promises.
+	$(PYTEST) --promises --collect-only -qq
+	$(PYTEST) -m "(extended and not slow) or (promised and slow)" $(SIDE_BY_SIDE) $(OPTIONS) $(ARGS)
 
 # Its environment has only the dependencies. To install the engine again would rebuild the C extension of .venv.
 GATEWAY_VENV = build/venv-$(shell $(PYTHON) -c 'import platform; print(platform.python_version())')

@@ -16,6 +16,7 @@ from hypothesis import settings as hypothesis
 
 from clusterlink_engine.build_info import MODULES
 from clusterlink_engine.devkit import guard, kafka, ports
+from tests.extended import is_extended
 from tests.support import clusters, durations, offline, rights, seed, topics
 from tests.support import tried as tried_versions
 from tests.support.engine import EngineProcess
@@ -67,6 +68,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     for item in items:
         if _KAFKA_FIXTURES.intersection(getattr(item, "fixturenames", ())):
             item.add_marker(pytest.mark.kafka)
+        if is_extended(item):
+            item.add_marker(pytest.mark.extended)
         wanted = item.get_closest_marker("slow_except")
         if wanted and not re.search(wanted.args[0], item.callspec.id):
             item.add_marker(pytest.mark.slow)

@@ -161,6 +161,7 @@ class Terraform:
             "TF_CLI_CONFIG_FILE": str(settings),
             "TF_IN_AUTOMATION": "1",
             "CHECKPOINT_DISABLE": "1",
+            "GOGC": "800",  # Short commands then collect no garbage.
             # A proxy must not be used for the loopback interface.
             "http_proxy": "http://127.0.0.1:9",
         }

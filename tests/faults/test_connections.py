@@ -222,8 +222,9 @@ def test_a_connection_can_break_after_transactions_have_filled_the_first_gap(
 async def _repeat_marker(destination, engine, topic, times):
     with closing(Cluster(Side.LOCAL, [destination.bootstrap_servers], Security())) as cluster:
         await cluster.metadata([])
-        producer = await init_producer(cluster, transactional_ids(engine.state_topic, 0)[0])
         for _ in range(times):
+            # This waits for the marker of the previous transaction.
+            producer = await init_producer(cluster, transactional_ids(engine.state_topic, 0)[0])
             await add_partitions(cluster, producer, [(topic, 0)])
             await end_transaction(cluster, producer)
 

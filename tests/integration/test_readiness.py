@@ -102,6 +102,7 @@ def test_previews_say_what_readiness_says(secured_clusters, start_engine, topic_
     orders, outside = f"{topic_name}-orders", f"{topic_name}-outside"
     linked(source, engine, topic_name, [orders], mode=v1.LINK_MODE_BIDIRECTIONAL)
     topics.create(here, outside)
+    engine.run("link", "update", "link", "--include-topics", f"{topic_name}-nothing-*")
     for group, topic in ((topic_name, orders), (topic_name, outside), (f"stray-{topic_name}", orders)):
         groups.commit(here, group, topic, {0: 4})
     rights.create(here, rights.acl(orders, "User:app"))

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import grpc
 import pytest
@@ -16,7 +17,7 @@ from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.settings import State
 from clusterlink_engine.state.keyring import load_keyring, new_key
 from clusterlink_proto import v1
-from tests.support import produce, reading, topics, ways
+from tests.support import forks, produce, reading, topics, ways
 from tests.support.clusters import AgedCluster
 from tests.support.engine import STATE_KEY, EngineProcess
 from tests.support.equality import assert_becomes_equal
@@ -106,6 +107,7 @@ def process_list() -> bytes:
     return b"\n".join(found)
 
 
+@patch.object(forks, "IS_ENABLED", False)
 def test_secrets_are_nowhere(secured: KafkaCluster, start_engine: StartEngine, topic_name: str, tmp_path: Path) -> None:
     """Secrets that were set in every way appear in no readable place, unlike the data next to them."""
     topics.create(secured.bootstrap_servers, topic_name)

@@ -1,6 +1,6 @@
 """Recorded durations of tests. They order the files for the workers, and divide them into parts.
 
-`--record-durations` updates `tests/durations.json` with the tests that pass. Times include fixtures, and are those of three
+`--record-durations` updates `tests/durations.json` with the tests that pass. Times include fixtures, and are those of four
 workers on two cores. `--collect-only` prints the expected time of the selected tests.
 """
 
@@ -13,7 +13,7 @@ from statistics import median
 import pytest
 
 _FILE = "tests/durations.json"
-_WORKERS = 3
+_WORKERS = 4
 
 # Seconds of a test without a record, by the first of these markers that it has.
 _GUESSES = {"whole_machine": 240.0, "slow": 30.0, "kafka": 8.0, "terraform": 4.0}

@@ -20,12 +20,15 @@ _CLUSTERLINK = [sys.executable, "-P", "-m", "clusterlink_engine"]
 _IMPORTS = {"serve": ("cli.serve", "app.process"), "gateway": ("cli.route.gateway", "gateway.process")}
 _lock = threading.RLock()
 
+IS_ENABLED = seed.EFFORT == 1 and sys.platform == "linux"
+"""A test that looks at command lines switches this off, because a fork has that of its server."""
+
 
 def start(command, environment, log_file):
     """Start a command in a session of its own, and return its process."""
     program, arguments = command[:4], list(map(str, command[4:]))
     with log_file.open("ab") as log:
-        if program != _CLUSTERLINK or seed.EFFORT > 1 or sys.platform != "linux":
+        if program != _CLUSTERLINK or not IS_ENABLED:
             # Linux shares CPU time among sessions, and each broker has its own.
             return subprocess.Popen(
                 command, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True

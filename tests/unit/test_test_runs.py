@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from tests.extended import EXTENDED, KEPT
 from tests.promises import PROMISES
 from tests.support import install_programs, programs, shards
 
@@ -142,14 +143,19 @@ def test_recorded_durations_divide_the_parts(tmp_path):
         (tests / f"test_{name}.py").write_text(
             f"import pytest\n@pytest.mark.slow\ndef test_1(): assert {name != 'c'}\n"
         )
-    earlier = {f"tests/test_{name}.py::test_1": 900 for name in ("a", "c", "removed")}
+    earlier = {f"tests/test_{name}.py::test_1": 1200 for name in ("a", "c", "removed")}
     (tests / "durations.json").write_text(json.dumps(earlier))
     _pytest(tmp_path, "--record-durations")
     recorded = json.loads((tests / "durations.json").read_text())
-    assert {test[11]: seconds == 900 for test, seconds in recorded.items()} == {"a": False, "b": False, "c": True}
+    assert {test[11]: seconds == 1200 for test, seconds in recorded.items()} == {"a": False, "b": False, "c": True}
     first = _pytest(tmp_path, "--shard=1/2", "--collect-only", "-q").stdout
     assert re.findall(r"test_(.)\.py", first) == ["c"]
     assert "expected time on two cores: 5.0 minutes" in first
+
+
+def test_the_lists_of_the_extended_tests_name_files():
+    files = [str(path.relative_to(ROOT / "tests")) for path in (ROOT / "tests").rglob("test_*.py")]
+    assert [start for start in (*EXTENDED, *KEPT) if not any(file.startswith(start) for file in files)] == []
 
 
 def test_every_promise_is_in_the_readme():

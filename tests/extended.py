@@ -1,0 +1,45 @@
+"""Tests that every change needs, but that `make test` leaves to `make test-extended`.
+
+`make test` keeps the main paths on real Kafka and Terraform: apply, limits, drift, import, every kind of log, and a disaster.
+"""
+
+import pytest
+
+# Beginnings of test ids below tests/.
+EXTENDED = (
+    "acceptance/provider_shell/",
+    "acceptance/test_matrix.py",
+    "acceptance/test_random_configurations.py",
+    "acceptance/test_security.py",
+    "acceptance/test_transitions.py",
+    "console/",
+    "faults/",
+    "fuzz/",
+    "integration/test_comparison.py",
+    "integration/test_link_check.py",
+    "integration/test_monitoring.py",
+    "integration/test_rebuilding.py",
+    "integration/test_sessions.py",
+    "integration/test_stopping.py",
+    "integration/test_tls.py",
+    "integration/test_verify",
+    "integration/test_versions.py",
+    "integration/test_write_guard.py",
+    "operators/test_plays.py",
+    "packaging/",
+    "property/test_provider_plans.py",
+    "unit/provider/test_hostile_engine.py",
+)
+
+# So are the tests with clusters of their own, except these.
+_OWN_CLUSTERS = {"start_cluster", "_secured_clusters"}
+KEPT = ("exactness/test_grown_topics.py", "exactness/test_kinds_of_source.py", "switchover/test_failover.py")
+
+
+def is_extended(item: pytest.Item) -> bool:
+    """Return whether `make test` leaves a test out although it is not slow."""
+    name = item.nodeid.removeprefix("tests/")
+    is_costly = _OWN_CLUSTERS.intersection(getattr(item, "fixturenames", ())) or item.get_closest_marker(
+        "whole_machine"
+    )
+    return name.startswith(EXTENDED) or (bool(is_costly) and not name.startswith(KEPT))
