@@ -25,7 +25,8 @@ def _join(cluster, group):
 
 def _evict(cluster, group):
     """Let the coordinator forget the members, like the one that they find after a failover."""
-    for member in topics.admin(cluster.bootstrap_servers).describe_consumer_groups([group])[group].result().members:
+    client = topics.admin(cluster.bootstrap_servers)
+    for member in client.describe_consumer_groups([group])[group].result(60).members:
         request = LeaveGroupRequest(group_id=group, member_id=member.member_id)
         calls.send(calls.coordinator_of(cluster, group, calls.GROUP), request)
 

@@ -237,7 +237,7 @@ def test_a_short_partition_closes_no_segments_while_a_long_one_is_cleaned(
     source_cluster, destination_cluster, start_engine, topic_name
 ):
     bootstrap, engine = source_cluster.bootstrap_servers, start_engine()
-    sources.many_holes(source_cluster, topic_name, 100_000)
+    sources.many_holes(source_cluster, topic_name, 200_000)
     topics.grow(bootstrap, topic_name, 2)
     topics.alter(bootstrap, topic_name, {"segment.ms": "3600000"})
     engine.create_link("link", bootstrap)

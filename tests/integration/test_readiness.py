@@ -102,7 +102,8 @@ def test_previews_say_what_readiness_says(secured_clusters, start_engine, topic_
     orders, outside = f"{topic_name}-orders", f"{topic_name}-outside"
     linked(source, engine, topic_name, [orders], mode=v1.LINK_MODE_BIDIRECTIONAL)
     topics.create(here, outside)
-    engine.run("link", "update", "link", "--include-topics", f"{topic_name}-nothing-*")
+    topics.create(destination.bootstrap_servers, outside)  # It prevents a mirror.
+    engine.run("link", "update", "link", "--include-topics", outside)
     for group, topic in ((topic_name, orders), (topic_name, outside), (f"stray-{topic_name}", orders)):
         groups.commit(here, group, topic, {0: 4})
     rights.create(here, rights.acl(orders, "User:app"))
@@ -121,7 +122,7 @@ def test_previews_say_what_readiness_says(secured_clusters, start_engine, topic_
             assert preview == {each for each in readiness if kinds[each[0]] in GATHERED[f"mirror {verb}"]}, verb
         return True
 
-    _wait_for(engine, UNSYNCED_GROUPS="WARNING", UNMIRRORED_INPUTS="WARNING", ACLS="NOT_READY")
+    _wait_for(engine, UNSYNCED_GROUPS="WARNING", TOPICS_STAY_BEHIND="NOT_READY", ACLS="NOT_READY")
     wait_until(agree, "the previews to agree")
 
 

@@ -10,6 +10,7 @@ from clusterlink_engine.coordination.assignment import SHARDS
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.core.batch_header import BatchHeader
 from clusterlink_engine.core.events import ProbeResult, Producer
+from clusterlink_engine.core.gap_filling import TransactionFilling
 from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.replication.cursor import Cursor
@@ -82,6 +83,17 @@ async def test_a_long_gap_is_released_offset_by_offset() -> None:
         mirrored.filled(mirrored.write.next_gap(500)[0].end)
         ends.append(mirrored.core.log_end)
     assert ends == list(range(1, 9))
+
+
+async def test_a_repeated_marker_has_room_in_the_part_of_a_gap_that_is_not_released() -> None:
+    mirrored = cursor(0)
+    mirrored.core.fill_by(TransactionFilling(frozenset({9})))
+    await _fetch(mirrored, batch(8))
+    _write(mirrored)
+    mirrored.limit_writes(1)
+    mirrored.filled(mirrored.write.next_gap(1)[0].end + 1)
+    mirrored.probed(ProbeResult(2, 2, 0, None, None, settled=True, marker_ids=frozenset({9})))
+    assert (mirrored.core.failure, mirrored.core.log_end) == (None, 2)
 
 
 def _with_head() -> Cursor:

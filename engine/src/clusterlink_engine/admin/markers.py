@@ -6,6 +6,7 @@ from contextlib import closing
 from kafka.protocol.producer.transaction import WriteTxnMarkersRequest, WriteTxnMarkersResponse
 
 from clusterlink_engine.admin.single_batches import LogOffset, fetch_one
+from clusterlink_engine.aio import run_all
 from clusterlink_engine.core.batch_header import CONTROL_BIT
 from clusterlink_engine.core.events import NO_MARKER
 from clusterlink_engine.wire.cluster import Cluster, as_many
@@ -17,6 +18,9 @@ from clusterlink_engine.wire.records import batch
 
 # Size of a fetch. It has room for about 800 markers.
 _FETCH_BYTES = 64 * 1024
+
+# Searches at the same time. Each takes some round trips, and no partition is copied before all have ended.
+_SEARCHES = 16
 
 
 async def marker_ids(cluster: Cluster, node: int, at: LogOffset, end: int) -> frozenset[int] | int | None:
@@ -47,10 +51,16 @@ async def run_starts(cluster: Cluster, node: int, lowest: Mapping[LogOffset, int
     Raises:
         KafkaError: The request failed.
     """
-    if not lowest:
-        return {}
-    with closing(await cluster.open(node)) as connection:
-        return {(at.topic, at.partition): await _run_start(connection, at, first) for at, first in lowest.items()}
+    found: dict[TopicPartition, int | None] = {}
+    wanted = iter(lowest.items())
+
+    async def search() -> None:
+        with closing(await cluster.open(node)) as connection:
+            for at, first in wanted:
+                found[at.topic, at.partition] = await _run_start(connection, at, first)
+
+    await run_all([search() for _ in range(min(len(lowest), _SEARCHES))])
+    return found
 
 
 async def _run_start(connection: Connection, at: LogOffset, lowest: int) -> int | None:

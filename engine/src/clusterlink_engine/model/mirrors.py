@@ -361,7 +361,7 @@ class MirrorTopic(Named):
         first = self.origin.first_offsets.get(index, 0)
         if self.seed.has_head:
             return first
-        # A partition without fillers waits too, because each append can close a segment while the others are cleaned.
+        # A partition without fillers has one too, because each append can close a segment while the others are cleaned.
         return self.seed.seed_until.get(index, first) if self.seed.seed_until else None
 
     def missing_of(self, source: SourceAtFailover) -> TopicLag:

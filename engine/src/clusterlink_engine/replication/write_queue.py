@@ -181,7 +181,9 @@ class WriteQueue:
             rest = self._waiting.popleft()
             if isinstance(rest, Waiting) and rest.first < end:
                 rest.first, rest.stage = end, UNENCODED
-            _append(front, Filler(end, rest.end, rest.timestamp) if isinstance(rest, Filler) else rest, write_limit)
+            elif isinstance(rest, Filler) and rest.first < end:
+                rest = Filler(end, rest.end, rest.timestamp)
+            _append(front, rest, write_limit)
         self._waiting.extendleft(reversed(front))
         self._claimed, self._passed = _UNCLAIMED, 0
 

@@ -168,10 +168,9 @@ class WriteState(Generic[C]):
 
     def next_gap(self, most: int) -> tuple[Gap, int]:
         """Return at most `most` offsets of the next gap, and the epoch for its markers. Requires `may_fill`."""
-        end = (
-            self.queue.next_end if self._core.write_limit is None else min(self.queue.next_end, self._core.write_limit)
-        )
-        gap = self.queue.pop_gap(1 if self._core.is_in_tail else min(most, end - self._core.next_offset))
+        core, end = self._core, self.queue.next_end
+        allowed = end if core.write_limit is None else min(end, core.write_limit)
+        gap = self.queue.pop_gap(1 if core.is_in_tail else min(most, allowed - core.next_offset))
         self.written.attempts += 1
         self._filling = gap
         return gap, self._core.begin_fill(gap, end)

@@ -28,6 +28,7 @@ import asyncio
 import logging
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Collection, Mapping
+from itertools import count
 
 from clusterlink_engine.admin import single_batches
 from clusterlink_engine.admin.brokers import TOPIC, described
@@ -70,6 +71,7 @@ _POLL_SECONDS = 0.1
 
 # Interval at which the fillers in the gaps of a compacted topic are looked for.
 _LOOK_SECONDS = 1.0
+_POLLS_PER_LOOK = round(_LOOK_SECONDS / _POLL_SECONDS)
 
 # Shortest time for which the cleaner may make no progress after the copy has reached the tail. It runs every 15 s by default. A
 # large topic waits for as long as giving up would cost: its copy again, and markers at this rate.
@@ -146,10 +148,7 @@ class Seeding:
         began_at = clock()
         if self._mirror.seed.has_head:
             await self._remove_heads()
-        while not self._is_copied():
-            if self._is_keyless_rejected():
-                await self._allow_keyless(True)
-            await asyncio.sleep(_POLL_SECONDS)
+        await self._copy_bulk()
         fillers = self._fillers()
         if fillers:
             await self._alter(ROLL_AT_ONCE)
@@ -159,7 +158,7 @@ class Seeding:
                 await self._allow_keyless(self._is_keyless_rejected())
                 await self._release_portions(remaining)
                 # `before` itself means that a replica could not be checked, which says nothing about its cleaner.
-                if remaining is before or remaining != before or not self._waits_for_cleaner(remaining):
+                if remaining is before or remaining != before or not self._waits_for_cleaner(remaining, clock()):
                     before, progress_at = remaining, clock()
                 self.is_overdue = clock() - progress_at > timeout
                 self.waits_for = _CLEANER_IS_LATE if clock() - progress_at > _CLEANER_SECONDS / 3 else None
@@ -233,6 +232,25 @@ class Seeding:
 
     # Gaps of a compacted topic.
 
+    async def _copy_bulk(self) -> None:
+        """Wait until all partitions stand at their limits. Those without fillers follow the source until the others do."""
+        granted: dict[int, int] = {}
+        for turn in count():
+            statuses = self._working() or {}
+            if self._is_copied() and all(
+                each.write_limit >= granted.get(index, -1) for index, each in statuses.items()
+            ):
+                return
+            if self._is_keyless_rejected():
+                await self._allow_keyless(True)
+            if turn % _POLLS_PER_LOOK == 0:
+                if any(each.bulk_until and not _is_at_limit(each) for each in statuses.values()):
+                    granted |= {
+                        index: each.source_last_stable for index, each in statuses.items() if not each.bulk_until
+                    }
+                self._coordinator.limit_writes({(self._name, index): end for index, end in granted.items()})
+            await asyncio.sleep(_POLL_SECONDS)
+
     def _is_keyless_rejected(self) -> bool:
         """Return whether a record without a key was rejected. The source may have some from before it was compacted."""
         return any(
@@ -250,12 +268,12 @@ class Seeding:
         statuses = self._working()
         return statuses is not None and all(_has_head(status) and _is_at_limit(status) for status in statuses.values())
 
-    def _waits_for_cleaner(self, partitions: Collection[int]) -> bool:
+    def _waits_for_cleaner(self, partitions: Collection[int], now: float) -> bool:
         """Return whether partitions are copied, apart from the portions that wait for the cleaner."""
         statuses, planned = self._working() or {}, self._mirror.seed.seed_until
         due = {index: planned.get(index, 0) + LIVE_TAIL - RESERVE for index in partitions}
         return all(
-            index in statuses and (statuses[index].log_end >= end or self._releases[index].waits)
+            index in statuses and (statuses[index].log_end >= end or self._releases[index].waits(now))
             for index, end in due.items()
         )
 
@@ -307,10 +325,12 @@ class Seeding:
         """
         name, topic_id = self._name, self._mirror.topic_id
         remaining: dict[int, bool] = {}
+        starts = {index: status.log_start for index, status in self._coordinator.statuses(name).items()}
         try:
             topic = (await self._cluster.metadata([name])).topics[name]
             for index, (first, end) in fillers.items():
-                at = single_batches.LogOffset(name, topic_id, index, first)
+                # The mirror follows the deletions of its source, which can take the fillers with them.
+                at = single_batches.LogOffset(name, topic_id, index, max(first, starts.get(index, 0)))
                 for replica in topic.partitions[index].replicas:
                     found = await single_batches.find_key(self._cluster, replica, at, end, FILLER_KEY)
                     if found is not None:

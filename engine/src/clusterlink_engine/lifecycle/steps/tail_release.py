@@ -8,6 +8,8 @@ Each segment takes open files and memory maps, and a broker that runs out of the
 segments for each step of the cleaner, and a portion ends with its first marker.
 """
 
+from math import inf
+
 # Number of offsets at the end of a compacted topic whose gaps are filled by markers instead of fillers. Their appends close
 # segments.
 LIVE_TAIL = 10_000
@@ -29,20 +31,20 @@ def bulk_offsets(offsets: int) -> int:
 
 
 class TailRelease:
-    """Portions of one partition's tail.
-
-    Attributes:
-        waits: Whether the partition has written all that it may until the cleaner makes progress.
-    """
+    """Portions of one partition's tail."""
 
     def __init__(self) -> None:
-        self.waits = False
+        self._waited_at = -inf
         self._had_horizon: bool | None = None  # None until the first portion is released.
         self._progress_at = self._overdue_at = 0.0
         self._newest = -1
         self._closed = 0
 
-    def is_due(self, *, has_horizon: bool, behind: int, now: float, timestamp: int = -1) -> bool:
+    def waits(self, now: float) -> bool:
+        """Return whether a portion is held back for the cleaner. Without one, the source may be what is missing."""
+        return now - self._waited_at < _TIMEOUT_SECONDS
+
+    def is_due(self, *, has_horizon: bool, behind: int, now: float, timestamp: int) -> bool:
         """Return whether the next portion is copied now. The caller then copies it.
 
         Args:
@@ -50,14 +52,15 @@ class TailRelease:
             behind: Number of offsets that are not copied yet.
             now: Time in seconds.
             timestamp: Newest timestamp in the mirror's last batch, or -1. A batch that is newer than all before it
-                by more than `segment.ms` has closed a segment.
+                by more than `segment.ms` has closed a segment. Without timestamps, the broker goes by its clock.
         """
-        self._closed += timestamp > self._newest + 1
+        self._closed += timestamp < 0 or timestamp > self._newest + 1
         self._newest = max(self._newest, timestamp)
         if has_horizon != self._had_horizon:
             self._had_horizon, self._closed, self._overdue_at, self._progress_at = has_horizon, 0, now, now
-        self.waits = behind <= RESERVE or self._closed >= _SEGMENTS
-        if self.waits and now < self._overdue_at:
-            return False
+        if behind <= RESERVE or self._closed >= _SEGMENTS:
+            self._waited_at = now
+            if now < self._overdue_at:
+                return False
         self._overdue_at = now + max(_TIMEOUT_SECONDS, (now - self._progress_at) / 2)
         return True
