@@ -149,6 +149,7 @@ def test_librdkafka_observes_the_same_there_and_back(compare):
 
 @pytest.mark.slow
 @pytest.mark.whole_machine
+@pytest.mark.estimate(75)  # Libraries share their runs.
 @pytest.mark.parametrize("kind", [Switchover, Failover])
 @pytest.mark.parametrize("library", [_case(library) for library in registered()])
 def test_matrix(library, kind, compare, results, request, record_property):

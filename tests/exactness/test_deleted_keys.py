@@ -88,6 +88,7 @@ def test_keys_that_are_deleted_while_a_mirror_is_paused(
 
 
 @pytest.mark.slow
+@pytest.mark.effort(2)
 def test_more_deleted_keys_than_fit_into_memory(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

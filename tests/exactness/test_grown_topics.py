@@ -62,6 +62,7 @@ def test_each_shape_is_copied_exactly_in_large_batches(
 
 
 @pytest.mark.slow
+@pytest.mark.effort(2)
 @pytest.mark.timeout(3000)
 def test_a_mirror_beyond_offset_two_to_the_32(start_cluster, start_engine) -> None:
     """Sequences wrap twice, the second time among the records. Only the engine deletes fillers, and it is killed once."""

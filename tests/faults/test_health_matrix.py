@@ -218,6 +218,7 @@ def results(request, _secured_clusters, log_directory):
 
 @pytest.mark.kafka
 @pytest.mark.timeout(1800)
+@pytest.mark.estimate(3.3)  # Cells run side by side, and many are left out.
 @pytest.mark.parametrize("cell", _CELLS)
 def test_work_gets_done_or_status_names_the_cause(results, cell):
     if cell not in results:

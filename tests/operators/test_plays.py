@@ -80,6 +80,8 @@ def test_the_ledger_notices_what_happens_behind_its_back(stage):
 def test_every_command_has_its_effect_and_loses_no_record(stage):
     play, pairs = Play(stage), Pairs()
     for line in lines_of(Path(__file__).with_name("every-command.txt").read_text()):
+        if " acknowledge " in line:  # The engine looks at former sources only every few seconds.
+            wait_until(lambda: stage.engine.mirror("shop-b").former_source.unacknowledged_records, "the new records")
         assert play.do(line), "\n".join(play.transcript)
         pairs.count(play)
     play.perform([])

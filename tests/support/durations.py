@@ -39,6 +39,10 @@ def of_files(config: pytest.Config, items: Iterable[pytest.Item]) -> Counter[Pat
         markers = {marker.name for marker in item.iter_markers()}
         guesses = [seconds for name, seconds in _GUESSES.items() if name in markers]
         guess = median(variations.get(_function(item.nodeid), guesses[:1])) if guesses else _SHORT
+        if estimate := item.get_closest_marker("estimate"):
+            guess = estimate.args[0]
+        elif timeout := item.get_closest_marker("timeout"):
+            guess = max(guess, timeout.args[0] / 10)
         files[item.path] += recorded.get(item.nodeid, guess) / (1 if "whole_machine" in markers else _WORKERS)
     return files
 
