@@ -10,7 +10,7 @@ ifneq ($(filter-out 0 1,$(REQUIRE_PROGRAMS)),)
 $(error REQUIRE_PROGRAMS is "$(REQUIRE_PROGRAMS)"; set it to 0 or 1)
 endif
 OPTIONS = $(if $(filter 1,$(REQUIRE_PROGRAMS)),--require-programs) $(if $(SHARD),--shard="$(SHARD)")
-# EFFORT=10 adds repetitions, random cases and old client libraries, as the nightly workflow does.
+# EFFORT=10 adds repetitions, random cases, old client libraries and the longest tests, as the nightly workflow does.
 ifdef EFFORT
 export CLUSTERLINK_TEST_EFFORT = $(EFFORT)
 endif
@@ -82,9 +82,8 @@ test-tools: setup ## Installs the programs that tests need, from Debian and cond
 test-fast: setup ## Runs the tests that need neither Java, Terraform nor a compiler, in a minute.
 	$(BIN)/pytest -q -m "not (slow or lengthy or kafka or terraform)" -n $(WORKERS) $(OPTIONS) $(FAST) $(ARGS)
 
-# With ARGS that choose tests by a path or by -k, the extended ones among them run too.
 test: terraform $(ENGINE) ## Runs the main tests (real Kafka, real terraform).
-	$(PYTEST) -m "not slow$(if $(findstring tests/,$(ARGS))$(filter -k%,$(ARGS)),, and not extended)" $(SIDE_BY_SIDE) $(OPTIONS) $(ARGS)
+	$(PYTEST) -m "not slow and (chosen or not extended)" $(SIDE_BY_SIDE) $(OPTIONS) $(ARGS)
 
 test-extended: terraform $(ENGINE) ## Runs the other tests that a change needs: tests/extended.py, and the slow promises.
 	$(PYTEST) --promises --collect-only -qq
@@ -103,7 +102,7 @@ test-promises: terraform $(ENGINE) ## Runs one test for each promise of the READ
 	$(PYTEST) --promises --collect-only -qq
 	$(PYTEST) --promises $(SIDE_BY_SIDE) $(OPTIONS) $(ARGS)
 
-test-all: terraform $(ENGINE) ## Runs all tests, the slow ones too; SHARD=2/16 runs the second of 16 parts.
+test-all: terraform $(ENGINE) ## Runs all tests of the EFFORT, the slow ones too; SHARD=2/16 runs the second of 16 parts.
 	$(PYTEST) -m "not benchmark" $(SIDE_BY_SIDE) $(OPTIONS) $(ARGS)
 
 # Without Terraform, the demo uses the command line.

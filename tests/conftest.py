@@ -56,7 +56,10 @@ def pytest_configure(config: pytest.Config) -> None:
 
 def pytest_report_header() -> str:
     """Say whether the tests run with the compiled engine, and what the random tests play."""
-    return f"engine modules: {MODULES}, CLUSTERLINK_TEST_SEED={seed.SEED}, CLUSTERLINK_TEST_EFFORT={seed.EFFORT}"
+    return (
+        f"engine modules: {MODULES}, CLUSTERLINK_TEST_SEED={seed.SEED}, CLUSTERLINK_TEST_EFFORT={seed.EFFORT} "
+        "(tests with a higher `effort` are left out)"
+    )
 
 
 @pytest.hookimpl(wrapper=True)
@@ -68,6 +71,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     for item in items:
         if _KAFKA_FIXTURES.intersection(getattr(item, "fixturenames", ())):
             item.add_marker(pytest.mark.kafka)
+        if config.getoption("file_or_dir") or config.getoption("keyword"):
+            item.add_marker(pytest.mark.chosen)
         if is_extended(item):
             item.add_marker(pytest.mark.extended)
         wanted = item.get_closest_marker("slow_except")

@@ -31,7 +31,7 @@ EXTENDED = (
     "unit/provider/test_hostile_engine.py",
 )
 
-# So are the tests with clusters of their own, except these.
+# Tests with these fixtures or with `whole_machine` are extended too, unless they are kept.
 _OWN_CLUSTERS = {"start_cluster", "_secured_clusters"}
 KEPT = ("exactness/test_grown_topics.py", "exactness/test_kinds_of_source.py", "switchover/test_failover.py")
 

@@ -1,7 +1,7 @@
 """Processes are killed at random moments while records are copied; afterwards nothing is lost, doubled or shifted.
 
-The seed of a failing run is in the test's name; the same seed makes the same choices. `make test` has each of these faults once
-in test_chaos.
+The seed of a failing run is in the test's name; the same seed makes the same choices. `make test-extended` has each of
+these faults once in test_chaos.
 """
 
 import random

@@ -12,6 +12,8 @@ from statistics import median
 
 import pytest
 
+from tests.support.skips import NOT_APPLICABLE
+
 _FILE = "tests/durations.json"
 _WORKERS = 4
 
@@ -42,7 +44,7 @@ def of_files(config: pytest.Config, items: Iterable[pytest.Item]) -> Counter[Pat
         if estimate := item.get_closest_marker("estimate"):
             guess = estimate.args[0]
         elif timeout := item.get_closest_marker("timeout"):
-            guess = max(guess, timeout.args[0] / 10)
+            guess = max(guess, timeout.args[0] / 10)  # Only long tests have one, and it is generous.
         files[item.path] += recorded.get(item.nodeid, guess) / (1 if "whole_machine" in markers else _WORKERS)
     return files
 
@@ -54,7 +56,7 @@ class _Recorder:
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         self._seconds[report.nodeid] += report.duration
-        if report.when == "call" and not report.failed:
+        if report.when == "call" and (report.passed or NOT_APPLICABLE in report.longreprtext):
             self._least[report.nodeid] = 0 if _GUESSES.keys() & report.keywords else _LONG
 
     def pytest_sessionfinish(self, session: pytest.Session) -> None:

@@ -58,7 +58,10 @@ class _Fork:
 
     def _ask(self, request):
         self._server.stdin.write(f"{json.dumps(request)}\n".encode())
-        return json.loads(self._server.stdout.readline())
+        if not (response := self._server.stdout.readline()):
+            _server.cache_clear()
+            raise RuntimeError(f"the fork server has ended with the code {self._server.wait()}; see standard error")
+        return json.loads(response)
 
     def poll(self):
         with _lock:

@@ -60,7 +60,7 @@ def folder() -> Path:
     except (OSError, ValueError, HTTPException) as error:
         sys.exit(
             f"Neither terraform nor tofu is on the PATH, and Terraform cannot be downloaded: {error}. Install Terraform "
-            "(https://developer.hashicorp.com/terraform/install) or OpenTofu, and run this command again."
+            "(https://developer.hashicorp.com/terraform/install) or OpenTofu."
         )
     return program.parent
 

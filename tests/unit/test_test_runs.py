@@ -17,7 +17,7 @@ from tests.promises import PROMISES
 from tests.support import install_programs, programs, shards
 
 ROOT = Path(__file__).parents[2]
-_SUPPORT = ("durations", "programs", "shards", "skips", "whole_machine")
+_SUPPORT = ("skips", "programs", "durations", "shards", "whole_machine")
 _PLUGINS = ("xdist.plugin", "tests.promises", *(f"tests.support.{name}" for name in _SUPPORT))
 
 
