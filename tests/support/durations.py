@@ -18,7 +18,7 @@ _FILE = "tests/durations.json"
 _WORKERS = 4
 
 # Seconds of a test without a record, by the first of these markers that it has.
-_GUESSES = {"whole_machine": 240.0, "slow": 30.0, "kafka": 8.0, "terraform": 4.0}
+_GUESSES = {"whole_machine": 240.0, "slow": 55.0, "kafka": 8.0, "terraform": 4.0}
 # Other tests are recorded only if they take longer than `_LONG`, which keeps the file small.
 _SHORT, _LONG = 0.03, 0.5
 

@@ -41,7 +41,7 @@ class TailRelease:
         self._closed = 0
 
     def waits(self, now: float) -> bool:
-        """Return whether a portion is held back for the cleaner. Without one, the source may be what is missing."""
+        """Return whether a portion waits for the cleaner. Without one, the source may be what is missing."""
         return now - self._waited_at < _TIMEOUT_SECONDS
 
     def is_due(self, *, has_horizon: bool, behind: int, now: float, timestamp: int) -> bool:
