@@ -1,6 +1,7 @@
 """Every application is exact after a promote, and skips nothing after a failover.
 
-Seed 0 runs with one broker on each side, and all others with three. Seed 1 promotes `--together`, and its Streams purges
+Seed 0 runs with one broker on each side, and all others with three and with a higher effort.
+Seed 1 promotes `--together`, and its Streams purges
 early and keeps its state. Seed 5 does the opposite. `CLUSTERLINK_TEST_SEEDS=1-20` runs all applications with other seeds.
 `--log-cli-level=INFO` shows the numbers of each run.
 """
@@ -29,7 +30,9 @@ if _RANGE := os.environ.get("CLUSTERLINK_TEST_SEEDS"):
 
 # In an order that needs few starts of clusters.
 _CASES = [
-    pytest.param(kind, seed, id=f"{kind.__name__}-seed{seed}")
+    pytest.param(
+        kind, seed, id=f"{kind.__name__}-seed{seed}", marks=pytest.mark.effort(2 if seed and not _RANGE else 1)
+    )
     for kind, seeds in (*((kind, [0]) for kind in _SEEDS), *_SEEDS.items())
     for seed in seeds
 ]

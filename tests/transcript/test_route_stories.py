@@ -45,7 +45,9 @@ def _random_story(seed):
 
 
 @pytest.mark.parametrize(
-    "seeds", [range(20), pytest.param(range(20, 500), marks=pytest.mark.slow)], ids=["few", "many"]
+    "seeds",
+    [range(20), pytest.param(range(20, 500), marks=[pytest.mark.slow, pytest.mark.effort(2)])],
+    ids=["few", "many"],
 )
 def test_no_order_of_faults_breaks_a_promise(seeds):
     told = "".join(play(_random_story(seed)) for seed in seeds)
@@ -86,7 +88,13 @@ def _synchronous_story(seed):
 
 @pytest.mark.parametrize(
     "seeds",
-    [range(20), *(pytest.param(range(first, first + 120), marks=pytest.mark.slow) for first in range(20, 500, 120))],
+    [
+        range(20),
+        *(
+            pytest.param(range(first, first + 120), marks=[pytest.mark.slow, pytest.mark.effort(2)])
+            for first in range(20, 500, 120)
+        ),
+    ],
     ids=lambda seeds: f"from {seeds.start}",
 )
 def test_no_order_of_faults_makes_the_claim_of_zero_loss_false(seeds):
