@@ -100,6 +100,10 @@ class ConsumerOffsetSync(MirrorSyncTask):
     def _success_time(self) -> float:
         return time.time() - (self.age(topics={mirror.name for mirror in self._mirrors.all()}) or 0.0)
 
+    def turn(self, node: int) -> asyncio.Lock:
+        """See `OffsetWriter.turn`."""
+        return self._writer.turn(node)
+
     async def settle(self) -> None:
         """Wait until all commits that were sent are finished. A topic may then stop being a mirror topic."""
         await self._writer.settle()
@@ -265,7 +269,8 @@ class ConsumerOffsetSync(MirrorSyncTask):
             by_node, refused = await self._writer.coordinators(snapshot.offsets)
             readers = {name: kind for name, kind in snapshot.types.items() if prefix + name in snapshot.offsets}
             parts: list[Part] = [
-                partial(self._writer.write, there, names, snapshot, mirrors) for there, names in by_node.items()
+                partial(self._writer.write, there, names, snapshot, mirrors, is_last=True)
+                for there, names in by_node.items()
             ]
             parts.append(partial(self._settings.sync, readers, prefix, at_once=True))
             return [*snapshot.errors, *refused, *await _errors_of_all(parts)]

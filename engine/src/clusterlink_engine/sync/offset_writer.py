@@ -151,6 +151,13 @@ class OffsetWriter:
         # because an operator may have raised the limit.
         self._too_long, self._long_again_at = maxsize, 0.0
 
+    def turn(self, node: int) -> asyncio.Lock:
+        """Return the lock that any part of the engine needs to read, store and commit offsets at a coordinator.
+
+        Without it, one would replace the stored record of another, whose commit would then count as the group's own.
+        """
+        return self._turns[node]
+
     async def coordinators(self, groups: Collection[str]) -> tuple[dict[int, list[str]], list[TaskError]]:
         """Return groups by their coordinator, and errors for those that have none.
 
@@ -171,6 +178,7 @@ class OffsetWriter:
         mirrors: Sequence[MirrorTopic],
         *,
         is_ahead: bool = False,
+        is_last: bool = False,
     ) -> list[TaskError]:
         """Commit the offsets of some groups of a snapshot, and return one error for each group and reason.
 
@@ -180,6 +188,7 @@ class OffsetWriter:
             snapshot: Their offsets at the source.
             mirrors: Mirror topics for which the snapshot was read.
             is_ahead: Whether mirror topics lack records that were written before these offsets.
+            is_last: Whether no later run can make up for a commit that was left out.
 
         Raises:
             KafkaError: The coordinator does not respond.
@@ -200,6 +209,8 @@ class OffsetWriter:
             await self._carry_out(node, groups, logs, errors)
             for group in groups:
                 self._note(group, by_topic(wanted[group.name]), logs, snapshot.read_at, is_ahead=is_ahead)
+        if is_last and (lacking := [f'"{group.name}"' for group in groups if group.lacking]) and not errors:
+            errors.append(TaskError(NO_EFFECT, f"The last offsets of these groups are not copied: {some_of(lacking)}."))
         return errors
 
     def _note(
@@ -245,17 +256,17 @@ class OffsetWriter:
             StateUnavailableError: The state topic is not writable at the moment.
         """
         known = {mirror.name: mirror for mirror in mirrors}
-        records: list[SyncedGroup] = []
         # The next run reports the groups that the cluster refuses.
         for node, names in (await self.coordinators(groups))[0].items():
-            present, _ = await fetch_offsets(self._destination, node, names, known.keys())
-            records += [
-                with_restored(known[topic], None, group, committed)
-                for group, offsets in present.items()
-                for topic, committed in by_topic(offsets).items()
-            ]
-        for start in range(0, len(records), _STORED_AT_ONCE):
-            await self._mirrors.store(records[start : start + _STORED_AT_ONCE])
+            async with self._turns[node]:
+                present, _ = await fetch_offsets(self._destination, node, names, known.keys())
+                records = [
+                    with_restored(known[topic], None, group, committed)
+                    for group, offsets in present.items()
+                    for topic, committed in by_topic(offsets).items()
+                ]
+                for start in range(0, len(records), _STORED_AT_ONCE):
+                    await self._mirrors.store(records[start : start + _STORED_AT_ONCE])
 
     async def settle(self) -> None:
         """Wait for the commits that were sent. A topic that is not synchronized any more gets no further one."""

@@ -73,7 +73,8 @@ class GroupRestore:
         saved = self._state.offsets.get(mirror.name, SavedOffsets(name=mirror.name)).offsets
         if not saved:
             return
-        cluster = self._local_worker.flow(mirror).destination.cluster
+        flow = self._local_worker.flow(mirror)
+        cluster = flow.destination.cluster
         coordinators, refusals = await find_coordinators(cluster, saved, GROUP)
         errors: list[KafkaError] = _retriable(refusals, "Finding the coordinators of consumer groups", cluster)
         if refusals and not errors:
@@ -85,7 +86,8 @@ class GroupRestore:
         for node in sorted(set(coordinators.values())):
             some = {group: saved[group] for group, coordinator in coordinators.items() if coordinator == node}
             try:
-                errors += await self._commit_at(cluster, node, mirror, some)
+                async with flow.offset_sync.turn(node):
+                    errors += await self._commit_at(cluster, node, mirror, some)
             except KafkaError as error:
                 errors.append(error)
         if errors:
