@@ -1,6 +1,7 @@
 """Groups get their offsets back after a restore, whatever is in the way for a moment."""
 
 from collections.abc import Collection
+from contextlib import nullcontext
 from types import SimpleNamespace
 from typing import Any, cast
 from unittest.mock import AsyncMock
@@ -72,7 +73,7 @@ def _restore(offsets: dict[str, dict[int, tuple[int, str]]]) -> tuple[StateStore
         return SimpleNamespace(close=lambda: None)
 
     cluster = SimpleNamespace(side=Side.REMOTE, open=connect)
-    flow = SimpleNamespace(destination=SimpleNamespace(cluster=cluster))
+    flow = SimpleNamespace(destination=SimpleNamespace(cluster=cluster), offset_sync=SimpleNamespace(turn=nullcontext))
     worker, coordinator = SimpleNamespace(flow=lambda _: flow), SimpleNamespace(statuses=lambda _: {})
     return state, GroupRestore(parts_of(state, worker, coordinator))
 
@@ -125,7 +126,7 @@ async def test_a_restore_waits_until_the_end_of_each_partition_is_known() -> Non
     """Otherwise groups would get the offset 0 there, and read everything again."""
     state, _ = _restore({})
     await state.write(mirror_topic(phase=Phase.STOPPED, unsealed=(0,)))
-    restores = Restores(parts_of(state))
+    restores = Restores(parts_of(state), None)
     with pytest.raises(FailedPreconditionError, match="partition 0 has no leader that accepts writes"):
         await restores.truncate_and_restore("t", "", "", ignores_transactions=False, validate_only=False)
 

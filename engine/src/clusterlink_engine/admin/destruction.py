@@ -19,7 +19,7 @@ from kafka.protocol.admin.topics import (
 from clusterlink_engine.admin.brokers import TOPIC, by_name
 from clusterlink_engine.admin.partitions import LogEnd
 from clusterlink_engine.admin.topic_creation import TOPIC_TIMEOUT_MS
-from clusterlink_engine.errors import BrokerRefusedError
+from clusterlink_engine.errors import BrokerRefusedError, FailedPreconditionError
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, FORCED, RETENTION, has_policy, same_value
 from clusterlink_engine.wire.cluster import Cluster, as_many
@@ -37,6 +37,8 @@ _DELETE_RECORDS_MS = 2_000
 
 # How long a compacted topic keeps tombstones and replaced records.
 _COMPACTION_DELAYS = ("delete.retention.ms", "min.compaction.lag.ms", "max.compaction.lag.ms")
+
+STILL_WRITTEN = "TOPIC_STILL_WRITTEN"
 
 Changes = Mapping[str, str | None]
 """Settings by name. None stands for the default of the cluster."""
@@ -115,13 +117,19 @@ class OwnerChose(Reason):
 
 @dataclass(frozen=True)
 class Accepted(Reason):
-    """A stored deletion, rebuild or restore names the topic by its id. Its preview has said that it will be deleted."""
+    """A stored deletion, rebuild or restore names the topic by its id. Its preview has said that it will be deleted.
+
+    `is_written` says whether the topic has records beyond the log ends that were stored with it.
+    """
 
     mirror: MirrorTopic
+    is_written: bool = False
 
     def covers_topic(self, topic_id: str) -> bool:
         """See `Reason`."""
         mirror = self.mirror
+        if self.is_written:
+            return False
         if mirror.phase is Phase.DELETING and topic_id == mirror.topic_id:
             return True
         return mirror.phase in (Phase.CLEARING, Phase.DELETING) and topic_id == mirror.replacement.replaces
@@ -162,6 +170,16 @@ def _refusal(cluster: Cluster, what: str) -> BrokerRefusedError:
     )
     return BrokerRefusedError(
         text, side=cluster.side, code=Code.POLICY_VIOLATION, name="DESTRUCTION_REFUSED", retriable=False
+    )
+
+
+def written_since_preview(topic: str, cluster: Cluster) -> FailedPreconditionError:
+    """Return the error for a topic with records that no user has given up."""
+    return FailedPreconditionError(
+        f'The topic "{topic}" of the {cluster.side} cluster was not deleted, because it has received records since the '
+        "preview. Stop its producers, and repeat the command to see what it discards now.",
+        field="name",
+        reason=STILL_WRITTEN,
     )
 
 

@@ -304,6 +304,13 @@ def truncations(mirror: v1.MirrorTopic, found: Sequence[Truncation]) -> v1.Trunc
     )
 
 
+def given_truncations(cuts: Iterable[v1.PartitionTruncation]) -> list[Truncation]:
+    """Convert the discarded records that a request names."""
+    return [
+        Truncation(cut.partition, cut.offset_truncated_to, cut.messages_truncated, cut.before_log_start) for cut in cuts
+    ]
+
+
 def _truncations(found: Iterable[Truncation]) -> list[v1.PartitionTruncation]:
     return [
         v1.PartitionTruncation(

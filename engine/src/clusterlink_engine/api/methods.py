@@ -30,7 +30,7 @@ from clusterlink_engine.lifecycle.commands.acknowledgement import acknowledge_fo
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action
 from clusterlink_engine.lifecycle.commands.discarded import read_discarded
 from clusterlink_engine.lifecycle.commands.link_removal import delete_with_automatic_topics
-from clusterlink_engine.lifecycle.commands.outcomes import Outcome, Truncation
+from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop
 from clusterlink_engine.lifecycle.status.affected_groups import copied_groups, groups_with_members
 from clusterlink_engine.model.links import Link
@@ -235,10 +235,11 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
 
 async def _rebuild(leader: Leader, request: v1.RebuildMirrorTopicRequest) -> v1.MirrorTopic:
     outcome = await leader.commands.mirror_topics.rebuild(
-        request.name, request.link, validate_only=request.validate_only
+        request.name, request.link, dict(request.accepted_log_ends), validate_only=request.validate_only
     )
     message = _done(leader, outcome)
     if request.validate_only and not message.note:
+        message.idle_log_ends.update(outcome.idle_ends)
         # The source may have been re-created after the mirror topic had failed for another reason.
         mirror = leader.state.mirror(message.name)
         link = leader.state.link(mirror.link)
@@ -343,17 +344,14 @@ async def _add_groups(
 
 def _restore_methods(leader: Leader) -> dict[str, Method]:
     async def restore(request: v1.TruncateAndRestoreMirrorTopicRequest) -> v1.TruncateAndRestoreMirrorTopicResponse:
-        saved = [
-            Truncation(cut.partition, cut.offset_truncated_to, cut.messages_truncated, cut.before_log_start)
-            for cut in request.saved
-        ]
         outcome = await leader.commands.restores.truncate_and_restore(
             request.name,
             request.link,
             request.start_offset,
             ignores_transactions=request.ignore_transactions,
             validate_only=request.validate_only,
-            kept_copy=saved,
+            kept_copy=convert_mirrors.given_truncations(request.saved),
+            accepted=convert_mirrors.given_truncations(request.accepted),
         )
         return convert_mirrors.truncations(_done(leader, outcome), outcome.truncations or ())
 

@@ -52,6 +52,8 @@ _LISTS: Mapping[str, int] = {
     "EstimateNewLinkRequest.source_topics": 10_000,
     "ChangeMirrorTopicsRequest.names": 10_000,
     "TruncateAndRestoreMirrorTopicRequest.saved": MAX_PARTITIONS,
+    "TruncateAndRestoreMirrorTopicRequest.accepted": 2 * MAX_PARTITIONS,
+    "RebuildMirrorTopicRequest.accepted_log_ends": MAX_PARTITIONS,
     "ListMirrorTopicsRequest.names": 10_000,
     "VerifyMirrorTopicsRequest.names": 10_000,
     "Route.topics": MAX_TOPICS,
@@ -73,7 +75,8 @@ _TOTALS: Mapping[str, int] = {"Link.property_texts": 192 * 1024, **dict.fromkeys
 # dropped instead of rejected.
 _FILLED_BY_ENGINE = frozenset(
     {
-        *("Link.tasks", "Link.error", "Link.error_message", "Link.validation_note"),
+        *("Link.tasks", "Link.error", "Link.error_message", "Link.validation_note", "Link.consequences"),
+        "MirrorTopic.idle_log_ends",
         *("MirrorTopic.partitions", "MirrorTopic.error", "MirrorTopic.error_message", "MirrorTopic.state_detail"),
         *("MirrorTopic.sealed_partitions", "MirrorTopic.cut_offsets", "MirrorTopic.copy_estimate"),
         *("Route.broker_ports", "Route.gateways", "Route.switchover", "Route.protection", "RouteClient.producer_ids"),

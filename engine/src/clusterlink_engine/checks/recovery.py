@@ -68,7 +68,11 @@ def _after_failover(link: Link, topics: Sequence[MirrorTopic], side: Side) -> tu
     if side is Side.REMOTE:
         command = command_line("mirror truncate-and-restore", link=link.name, all=True, dry_run=True)
         return "Make the topics of the local cluster mirrors again.", command
-    return "Fail back when the remote cluster has returned.", command_line("failback", [link.name], save_to="saved")
+    text = (
+        "Fail back when the remote cluster has returned. That deletes its topics, so after a drill see "
+        "docs/how-to/fail-over.md instead."
+    )
+    return text, command_line("failback", [link.name], save_to="saved")
 
 
 def _terraform(

@@ -118,10 +118,11 @@ def _follow(
     """Take the steps of one plan after the other, print the last one, and return the exit code."""
     known, warnings = set(plan.warnings if plan.preview else ()), dict.fromkeys(plan.warnings)
     failures: list[str] = []
+    confirmed = plan
 
     def advance() -> v1.RecoveryPlan:
         while plan.steps:
-            failures.extend(recovery.take(plan.steps.pop(0), partial(ask, channel), keep))
+            failures.extend(recovery.take(plan.steps.pop(0), partial(ask, channel), keep, confirmed))
         found: v1.RecoveryPlan = ask(channel, request)
         return found
 

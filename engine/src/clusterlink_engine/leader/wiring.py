@@ -37,6 +37,7 @@ from clusterlink_engine.lifecycle.status.former_sources import FormerSources
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.overview import Overview
 from clusterlink_engine.lifecycle.status.state_tracker import StateTracker
+from clusterlink_engine.lifecycle.status.writers import Writers
 from clusterlink_engine.lifecycle.steps.creation import Creation
 from clusterlink_engine.lifecycle.steps.table import all_steps
 from clusterlink_engine.lifecycle.write_guard import WriteGuard
@@ -78,8 +79,9 @@ class Status:
     """Observers of links and mirror topics. They change nothing."""
 
     def __init__(self, parts: Parts, journal: Journal) -> None:
+        self.writers = Writers()
         self.lags = Lags(parts.state, parts.local_worker)
-        self.former_sources = FormerSources(parts.state, parts.local_worker, journal.add)
+        self.former_sources = FormerSources(parts.state, parts.local_worker, journal.add, self.writers)
         self.recorder = EventRecorder(parts.state, parts.local_worker, journal.add)
         self.state_tracker = StateTracker(parts, self.recorder)
         self.overview = Overview(parts, self.lags, self.state_tracker, self.former_sources)
@@ -183,7 +185,9 @@ class Leader:
         creation = Creation(parts, tasks, destroyed)
         self.reconciler = MirrorTopicReconciler(state, all_steps(parts, self.guard, creation, destroyed), tasks)
         self.status = Status(parts, journal)
-        self.commands = self._commands(parts, MirrorTopics(parts, topics, self.reconciler, creation, destroyed))
+        self.commands = self._commands(
+            parts, MirrorTopics(parts, topics, self.reconciler, creation, destroyed, self.status.writers)
+        )
         self.routing = Routing(self, parts, tasks)
 
         engine_settings = EngineSettings(
@@ -210,7 +214,7 @@ class Leader:
 
     def _commands(self, parts: Parts, mirror_topics: MirrorTopics) -> Commands:
         settings, status, tasks = self.settings, self.status, self._tasks
-        stops, restores = StopCommands(parts, self.reconciler, status.lags), Restores(parts)
+        stops, restores = StopCommands(parts, self.reconciler, status.lags), Restores(parts, status.writers)
         return Commands(
             Links(parts, self.local, settings.limits, settings.state.topic),
             mirror_topics,

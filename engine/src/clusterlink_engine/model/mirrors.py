@@ -198,7 +198,7 @@ class Replacement(Stored):
     restoring: bool = False
     """Whether truncate-and-restore created the topic, and the offsets of consumer groups are not restored yet."""
     saved_ends: dict[int, int] = Field(default_factory=dict)
-    """Log ends of that topic up to which a user has saved its records. It is not deleted if it has more."""
+    """Log ends of that topic up to which a user has saved or given up its records. It is not deleted if it has more."""
 
 
 class MirrorTopicChanges(TypedDict, total=False):

@@ -113,7 +113,9 @@ def resume(mirror: MirrorTopic) -> MirrorTopic | Unchanged:
     return _next(mirror, Command.RESUME, paused=False)
 
 
-def rebuild(mirror: MirrorTopic, source_topic_id: str) -> MirrorTopic | Unchanged:
+def rebuild(
+    mirror: MirrorTopic, source_topic_id: str, saved_ends: Mapping[int, int] | None = None
+) -> MirrorTopic | Unchanged:
     """Delete the topic, and mirror the source topic with this id from the start."""
     # The saved offsets of consumer groups are still valid if the source topic is the same.
     restoring = mirror.is_restoring and source_topic_id == mirror.source_topic_id
@@ -121,7 +123,7 @@ def rebuild(mirror: MirrorTopic, source_topic_id: str) -> MirrorTopic | Unchange
         _without_records(mirror),
         Command.REBUILD,
         topic_id="",
-        replacement=Replacement(replaces=mirror.topic_id, restoring=restoring),
+        replacement=Replacement(replaces=mirror.topic_id, restoring=restoring, saved_ends=dict(saved_ends or {})),
         end_offsets=mirror.end_offsets if restoring else {},
         producer_block=mirror.producer_block,
         before=mirror,

@@ -2,8 +2,10 @@
 
 import asyncio
 from collections.abc import Sequence
+from contextlib import suppress
 from itertools import chain
 
+from clusterlink_engine.aio import all_of
 from clusterlink_engine.api import convert_mirrors
 from clusterlink_engine.api.copies import add_estimate
 from clusterlink_engine.api.recovery.planner import Methods, Planner, listed, without_route
@@ -165,8 +167,8 @@ class _Failback(Planner):
         (self.plan.warnings if estimate.is_long else self.plan.preview).append(estimate.text)
         if growing := [topic.name for topic in described.values() if topic.former_source.growing]:
             self.plan.warnings.append(
-                f"Written to on the remote cluster in the last minute: {some_of(growing)}. Stop the producers there, or "
-                "more records are discarded."
+                f"Written to on the remote cluster in the last minute: {some_of(growing)}. Stop the producers there, "
+                "because the failback deletes no topic that still receives records."
             )
 
     async def _prepare(self) -> None:
@@ -197,6 +199,10 @@ class _Failback(Planner):
         obstacles = await asyncio.gather(*map(self._add_restore, self._stopped[:_RESTORES_AT_ONCE]))
         if not self._is_confirmed:
             self.plan.warnings.extend(dict.fromkeys(filter(None, obstacles)))
+        elif self.plan.steps and not any(mirror.origin.is_restored for mirror in self._away):
+            # If applications have never left the remote cluster, their quiet topics must stay, too.
+            with suppress(KafkaError):  # Each restore checks its own topic again.
+                await all_of(map(self._leader.commands.restores.require_stopped, self._stopped))
         if self.plan.steps:
             self.plan.text = f"restoring {counted(len(self._stopped), 'mirror topic')}"
         elif obstacles:

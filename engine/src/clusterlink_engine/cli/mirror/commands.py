@@ -315,6 +315,7 @@ def _rebuild(channel: grpc.Channel, options: argparse.Namespace) -> int:
     request = v1.RebuildMirrorTopicRequest(name=options.name, link=options.link, validate_only=True)
     if mirror.allowed_actions:  # An older engine would ignore `validate_only`, and rebuild at once.
         preview = ask(channel, request)
+        request.accepted_log_ends.update(preview.idle_log_ends)
         lines = [*advice.texts(preview.consequences), *filter(None, [preview.copy_estimate.text])]
     else:
         is_wrong = mirror.state == v1.MIRROR_TOPIC_STATE_FAILED or mirror.warnings

@@ -124,6 +124,7 @@ def _ask(channel: grpc.Channel, options: argparse.Namespace, name: str, preview:
         start_offset=options.start_offset,
         ignore_transactions=options.ignore_transactions,
         validate_only=preview is None,
+        accepted=preview.partitions if preview is not None else (),
         saved=preview.partitions if preview is not None and options.save_to is not None else (),
     )
     response: _Restore = ask(channel, request)

@@ -26,6 +26,7 @@ from clusterlink_engine.lifecycle.commands.outcomes import Outcome, apply_one
 from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
 from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
+from clusterlink_engine.lifecycle.status.writers import Writers
 from clusterlink_engine.lifecycle.steps.creation import SOURCE_FIELD, Creation, require_creation, source_of
 from clusterlink_engine.lifecycle.steps.producer_blocks import log_kept_block
 from clusterlink_engine.lifecycle.steps.storing import link_of, removal_changes
@@ -68,6 +69,7 @@ class MirrorTopics:
         reconciler: MirrorTopicReconciler,
         creation: Creation,
         history: DestructionHistory,
+        writers: Writers,
     ) -> None:
         """Configure the commands. `topics` belongs to the local cluster."""
         self._parts = parts
@@ -76,6 +78,7 @@ class MirrorTopics:
         self._reconciler = reconciler
         self._creation = creation
         self._history = history
+        self._writers = writers
 
     def list(self, link: str = "", names: Collection[str] = ()) -> list[MirrorTopic]:
         """Return mirror topics sorted by name: all, or only those of one link, or only those with these names."""
@@ -215,17 +218,20 @@ class MirrorTopics:
         async with self._state.locked("mirror", name, validate_only=validate_only):
             return await apply_one(self._state, name, link, transitions.resume, validate_only=validate_only)
 
-    async def rebuild(self, name: str, link: str, *, validate_only: bool = False) -> Outcome:
+    async def rebuild(
+        self, name: str, link: str, accepted: Mapping[int, int] | None = None, *, validate_only: bool = False
+    ) -> Outcome:
         """Delete the topic of a FAILED or DEGRADED mirror, and mirror the source topic again from the start.
 
         This has no effect on a healthy mirror topic. If a rebuild is already in progress, wait for
         it. So a caller that got no response can repeat the request. With `validate_only`, only check it.
+        `accepted` has the `idle_ends` of the preview that a user has accepted.
 
         Raises:
             NotFoundError: The mirror topic does not exist.
             LimitExceededError: The source topic has too many partitions. Nothing was changed.
             FailedPreconditionError: Mirroring is being stopped or was stopped, the source topic does
-                not exist, or another client has re-created the topic. Nothing was changed.
+                not exist, or another client has re-created the topic or writes to it. Nothing was changed.
             KafkaError: A cluster did not respond. If the rebuild was already stored, the engine
                 continues it.
         """
@@ -238,15 +244,14 @@ class MirrorTopics:
             )
             if not note:
                 check_not_awaited(mirror, self._state.routes.values(), "A rebuild")
-            if validate_only:
-                if not note:
-                    await self._check_rebuild(mirror)
-                return Outcome(name, mirror, note=note)
-            if not note:
-                source = await self._check_rebuild(mirror)
-                await self._state.transact(partial(self._rebuild_changes, name, source.topic_id))
+                source, present = await self._check_rebuild(mirror)
+                cluster, read = self._local_worker.flow(mirror).destination.cluster, partial(self._idle_ends, mirror)
+                if validate_only:
+                    return Outcome(name, mirror, idle_ends=await read(present) if present else {})
+                ends = await self._writers.require_stopped(cluster, present, read, accepted or {}) if present else {}
+                await self._state.transact(partial(self._rebuild_changes, name, source.topic_id, ends))
                 log.info("mirror topic %s is deleted and mirrored again from the start", name)
-            elif mirror.phase not in (Phase.CLEARING, Phase.CREATING):
+            elif validate_only or mirror.phase not in (Phase.CLEARING, Phase.CREATING):
                 return Outcome(name, mirror, note=note)
         return Outcome(name, await self._until_created(name), note=note)
 
@@ -259,8 +264,14 @@ class MirrorTopics:
         present = await flow.destination.topics.find(mirror.name)
         return source.topic_id != mirror.source_topic_id or present is None or present.topic_id != mirror.topic_id
 
-    def _rebuild_changes(self, name: str, source_topic_id: str) -> dict[str, Stored | None]:
-        rebuilt = transitions.rebuild(self._state.mirror(name), source_topic_id)
+    async def _idle_ends(self, mirror: MirrorTopic, topic: TopicInfo) -> dict[int, int]:
+        """Return the log ends of the partitions that the engine does not write. In the others, it notices a foreign write."""
+        is_paused, failures = mirror.paused or self._state.links[mirror.link].paused, self._state.failures(mirror)
+        ends = await self._local_worker.flow(mirror).destination.topics.reachable_log_ends(topic)
+        return {index: end for index, end in ends.items() if is_paused or index in failures}
+
+    def _rebuild_changes(self, name: str, source_topic_id: str, ends: Mapping[int, int]) -> dict[str, Stored | None]:
+        rebuilt = transitions.rebuild(self._state.mirror(name), source_topic_id, ends)
         if isinstance(rebuilt, Unchanged):
             return {}
         is_invalid = name in self._state.offsets and not rebuilt.is_restoring
@@ -278,8 +289,8 @@ class MirrorTopics:
             await self._state.clear_warnings(name)
             return Outcome(name, self._state.mirror(name, link), note=note)
 
-    async def _check_rebuild(self, mirror: MirrorTopic) -> TopicInfo:
-        """Return the source topic of a mirror topic, after checking that the mirror topic can be rebuilt."""
+    async def _check_rebuild(self, mirror: MirrorTopic) -> tuple[TopicInfo, TopicInfo | None]:
+        """Return the source and the topic of a mirror topic, after checking that the mirror topic can be rebuilt."""
         flow = self._local_worker.flow(mirror)
         source = await source_of(flow.source, mirror.source_topic)
         await require_creation(flow.destination, mirror.name)
@@ -291,7 +302,7 @@ class MirrorTopics:
                 field="name",
                 reason="TOPIC_REPLACED",
             )
-        return source
+        return source, present
 
     async def delete(
         self, name: str, link: str, disposal: TopicDisposal, *, is_forced: bool = False, validate_only: bool = False

@@ -34,6 +34,7 @@ class Outcome(NamedTuple):
         error: Reason why it was not changed. None if the command succeeded.
         note: Why a command that succeeded had nothing to do. Empty if it had.
         truncations: Records that a restore discards.
+        idle_ends: Log ends of the failed or paused partitions, in the preview of a rebuild.
     """
 
     name: str
@@ -41,6 +42,7 @@ class Outcome(NamedTuple):
     error: ClusterlinkError | None = None
     note: str = ""
     truncations: Sequence[Truncation] | None = None
+    idle_ends: Mapping[int, int] = {}
 
     def record(self) -> MirrorTopic:
         """Return the record after a command that does not delete it, or raise the error."""

@@ -17,6 +17,7 @@ from clusterlink_engine.errors import FailedPreconditionError
 from clusterlink_engine.lifecycle.commands.failback import prepare_failback
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, Transition, Truncation
 from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.status.writers import Writers
 from clusterlink_engine.lifecycle.steps.creation import require_creation
 from clusterlink_engine.lifecycle.steps.group_restore import clamped, committed_offsets
 from clusterlink_engine.lifecycle.steps.late_seals import describe_unsealed
@@ -39,7 +40,8 @@ log = logging.getLogger(__name__)
 class Restores:
     """Command truncate and restore."""
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: Parts, writers: Writers) -> None:
+        self._writers = writers
         self._parts, self._state, self._local_worker = parts, parts.state, parts.local_worker
 
     async def truncate_and_restore(
@@ -51,6 +53,7 @@ class Restores:
         ignores_transactions: bool,
         validate_only: bool,
         kept_copy: Collection[Truncation] = (),
+        accepted: Collection[Truncation] = (),
     ) -> Outcome:
         """Start to make the former source of a mirror topic its mirror.
 
@@ -62,6 +65,7 @@ class Restores:
             ignores_transactions: Whether to go on although open transactions may be invisible.
             validate_only: Only check the request.
             kept_copy: Records of which the caller has a copy. If it is given, no others are discarded.
+            accepted: Preview that a user has accepted. If it is given, no later records are discarded.
 
         Raises:
             NotFoundError: The mirror topic does not exist.
@@ -91,7 +95,6 @@ class Restores:
             )
             old = self._local_worker.flow(mirror).source
             kept, discarded, truncations = await self.compare(mirror)
-            is_replaced = discarded is not None and discarded.topic_id != mirror.source_topic_id
             await require_creation(old, mirror.source_topic)
             saved = SavedOffsets(name=name)
             if discarded is not None:
@@ -105,11 +108,20 @@ class Restores:
                 _check_saved(name, truncations, kept_copy)
             if validate_only:
                 return Outcome(name, mirror, truncations=truncations)
-            saved_ends = {cut.partition: cut.offset + cut.size for cut in truncations if kept_copy or is_replaced}
+            saved_ends = _ends_of(truncations)
+            if discarded is not None:
+                known = _ends_of(accepted) or saved_ends
+                await self._writers.require_stopped(old.cluster, discarded, old.topics.log_ends, known)
             turned = await self._turned(mirror, kept, discarded, old, start=start or EARLIEST, saved_ends=saved_ends)
             await self._state.transact(lambda: _changes(turned(self._state.mirror(name)), saved))
             log.info("the former source of mirror topic %s is being deleted and re-created as its mirror", name)
             return Outcome(name, self._state.mirror(name), truncations=truncations)
+
+    async def require_stopped(self, mirror: MirrorTopic) -> None:
+        """Check that no client writes to the former source of a STOPPED mirror topic. See `Writers.require_stopped`."""
+        old = self._local_worker.flow(mirror).source
+        if (topic := await old.topics.find(mirror.source_topic)) is not None:
+            await self._writers.require_stopped(old.cluster, topic, old.topics.log_ends, {})
 
     async def compare(self, mirror: MirrorTopic) -> tuple[TopicInfo, TopicInfo | None, list[Truncation]]:
         """Return the topic of a STOPPED mirror topic, its former source, and the records that only the latter has.
@@ -127,6 +139,7 @@ class Restores:
         if discarded is None:
             return kept, None, []
         starts, ends = await old.topics.log_starts(discarded), await old.topics.log_ends(discarded)
+        self._writers.seen(discarded.name, discarded.topic_id, ends)
         # Tools create empty topics on a cluster that is built again.
         if discarded.topic_id != mirror.source_topic_id and any(ends.values()):
             raise _has_other_records(mirror.source_topic, old)
@@ -187,6 +200,10 @@ def _changes(turned: MirrorTopic | Unchanged, saved: SavedOffsets) -> dict[str, 
     if isinstance(turned, Unchanged):
         return {}
     return {key_of("mirror", turned.name): turned, key_of("offsets", saved.name): saved}
+
+
+def _ends_of(truncations: Collection[Truncation]) -> dict[int, int]:
+    return {cut.partition: cut.offset + cut.size for cut in truncations if not cut.is_before_log_start}
 
 
 def _check_saved(name: str, discarded: Collection[Truncation], saved: Collection[Truncation]) -> None:

@@ -18,6 +18,7 @@ from clusterlink_engine.admin.partitions import high_watermarks
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.events.journal import Add
+from clusterlink_engine.lifecycle.status.writers import Writers
 from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.lag import MAX_RECORDS
 from clusterlink_engine.model.links import Direction
@@ -83,11 +84,12 @@ class Reading:
 class FormerSources:
     """Watch of the former sources of all STOPPED mirror topics."""
 
-    def __init__(self, view: View, local_worker: LocalWorker, add: Add) -> None:
+    def __init__(self, view: View, local_worker: LocalWorker, add: Add, writers: Writers) -> None:
         """Start without any knowledge. `add` takes an event, and the message for several mirror topics."""
         self._view = view
         self._local_worker = local_worker
         self._add = add
+        self._writers = writers
         self._readings: dict[tuple[str, str, str], Reading] = {}
 
     def of(self, mirror: MirrorTopic) -> FormerSource | None:
@@ -178,6 +180,7 @@ class FormerSources:
         unseen = 0 if reading.read_at else MAX_RECORDS  # After a complete read, an unseen partition is a new one.
         if any(end > reading.ends.get(index, unseen) for index, end in ends.items()):
             reading.grew_at = now
+        self._writers.seen(mirror.source_topic, mirror.source_topic_id, ends)
         reading.ends = {**reading.ends, **ends}
         if reading.since is None and offsets_beyond(mirror, reading.ends, {}):
             reading.since = now

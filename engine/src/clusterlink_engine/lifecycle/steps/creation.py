@@ -5,7 +5,8 @@ import logging
 from collections.abc import Mapping
 from functools import partial
 
-from clusterlink_engine.admin.destruction import Accepted
+from clusterlink_engine.admin.destruction import Accepted, written_since_preview
+from clusterlink_engine.admin.log_tails import written_between
 from clusterlink_engine.admin.open_transactions import described, open_transactions
 from clusterlink_engine.admin.permission_probe import attempt, verdict
 from clusterlink_engine.aio import Tasks
@@ -75,9 +76,10 @@ class Creation:
             return described(unfinished)
         if mirror.replacement.replaces:
             try:
-                await _require_saved(flow.destination, mirror)
+                await _accepted(flow.destination, mirror)
                 await self._history.before_deletion(flow.destination.topics, mirror, mirror.replacement.replaces)
-                await flow.destination.topics.delete_by_id(mirror.replacement.replaces, Accepted(mirror))
+                reason = await _accepted(flow.destination, mirror)  # The history can take seconds.
+                await flow.destination.topics.delete_by_id(mirror.replacement.replaces, reason)
             except (BrokerRefusedError, FailedPreconditionError) as error:
                 await undo_step(self._state, mirror, error)
         source_id, count = mirror.source_topic_id, mirror.partition_count
@@ -311,18 +313,22 @@ def _field_of(error: BrokerRefusedError) -> str:
     return SOURCE_FIELD if is_of_topic else "mirror_topic.config"
 
 
-async def _require_saved(end: ClusterHandle, mirror: MirrorTopic) -> None:
-    """Raise FailedPreconditionError if the topic that is replaced has received records after a user has saved its own."""
+async def _accepted(end: ClusterHandle, mirror: MirrorTopic) -> Accepted:
+    """Return the reason to delete the topic that a mirror replaces.
+
+    Raises:
+        FailedPreconditionError: The topic has received records since the command.
+        KafkaError: The cluster does not respond.
+    """
     saved = mirror.replacement.saved_ends
     topic = await end.topics.find(mirror.name) if saved else None
-    if (
-        topic is not None
-        and topic.topic_id == mirror.replacement.replaces
-        and await end.topics.log_ends(topic) != saved
-    ):
-        raise FailedPreconditionError(
-            f'The former source of "{mirror.name}" has received more records since they were saved. Stop its producers, '
-            "and try again.",
-            field="saved",
-            reason="RECORDS_NOT_SAVED",
-        )
+    if topic is None or topic.topic_id != mirror.replacement.replaces:
+        return Accepted(mirror)
+    if mirror.before is not None and mirror.before.phase is Phase.STOPPED:
+        ends = await end.topics.log_ends(topic)
+    else:  # The engine has written to the other partitions of a mirror that is rebuilt.
+        ends = {index: at for index, at in (await end.topics.reachable_log_ends(topic)).items() if index in saved}
+    reason = Accepted(mirror, await written_between(end.cluster, topic, saved, ends))
+    if not reason.covers_topic(topic.topic_id):
+        raise written_since_preview(mirror.name, end.cluster)
+    return reason

@@ -65,7 +65,7 @@ class FailbackAction(WithoutRules):
         """Take the steps of one plan after the other."""
         run, request = Run(context, config, _DEFAULT_TIMEOUT), _request(config)
         client, warnings = run.session.client, dict[str, None]()
-        plan = client.plan_failback(request, seconds=_CALL_SECONDS)
+        plan = first = client.plan_failback(request, seconds=_CALL_SECONDS)
         request.confirmed_at.CopyFrom(
             plan.time
         )  # Only `accept_risks` accepts risks: the user has seen an earlier plan.
@@ -77,7 +77,7 @@ class FailbackAction(WithoutRules):
             yield from run.progress(sentence(plan.text))
             try:
                 while plan.steps and not run.is_interrupted:
-                    yield from _take(run, plan.steps.pop(0), config["save_to"])
+                    yield from _take(run, plan.steps.pop(0), config["save_to"], first)
                 run.pause()
                 plan = client.plan_failback(request, seconds=_CALL_SECONDS)
             except EngineError as error:
@@ -93,12 +93,12 @@ class FailbackAction(WithoutRules):
         yield from plan.text.splitlines()
 
 
-def _take(run: Run, step: v1.RecoveryStep, folder: str | None) -> list[str]:
+def _take(run: Run, step: v1.RecoveryStep, folder: str | None, first: v1.RecoveryPlan) -> list[str]:
     """Take a step, and return the sentences about the records that it has saved."""
     reports: list[str] = []
     keep = (lambda discards: reports.append(save(run, discards, Path(folder)))) if folder else None
     try:
-        failures = recovery.take(step, partial(run.session.client.send_step, seconds=_CALL_SECONDS), keep)
+        failures = recovery.take(step, partial(run.session.client.send_step, seconds=_CALL_SECONDS), keep, first)
     except NotSavedError as error:
         failures = [f"{step.truncate_and_restore.name} was not restored: {error}."]
     if failures:

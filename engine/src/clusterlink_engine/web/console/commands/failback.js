@@ -71,7 +71,7 @@ async function follow(first, ask, saved, done, { report, signal }) {
   let plan = first;
   while (!plan.is_done && !plan.needs_user) {
     report(plan.text);
-    for (const step of plan.steps) await take(step, saved, signal);
+    for (const step of plan.steps) await take(step, first, saved, signal);
     if (plan.steps.length) done();
     await new Promise((resolve) => setTimeout(resolve, LOOK_MS));
     plan = await ask(signal);
@@ -81,9 +81,12 @@ async function follow(first, ask, saved, done, { report, signal }) {
   return h("div", { class: "preview", role: "status" }, described({ ...plan, preview: [] }), rest);
 }
 
-async function take(step, saved, signal) {
+async function take(step, confirmed, saved, signal) {
   const kind = Object.keys(METHODS).find((name) => name in step);
   const request = step.discards && saved ? { ...step[kind], saved: savedOf(step, saved) } : step[kind];
+  if (step.discards) {
+    request.accepted = confirmed.discards.find((entry) => entry.mirror_topic.name === request.name)?.partitions;
+  }
   const { results = [] } = await call(METHODS[kind], request, signal);
   const failed = results.find(({ reason }) => !["", "UNFINISHED", "NOT_TOGETHER"].includes(reason));
   if (failed) throw new ApiError(failed.message);

@@ -71,7 +71,8 @@ export function restore({ link, name }, role, done) {
       const results = [];
       // Only the call for a single mirror topic can refuse to discard records that were not saved.
       for (const one of previewed) {
-        const request = { name: one.name, link, ...values, saved: saved && (saved.get(one.name) ?? one.truncations) };
+        const accepted = one.truncations;
+        const request = { name: one.name, link, ...values, accepted, saved: saved && (saved.get(one.name) ?? accepted) };
         try {
           results.push({ name: one.name, ...(await call(`${SERVICE}/TruncateAndRestoreMirrorTopic`, request)) });
         } catch (error) {

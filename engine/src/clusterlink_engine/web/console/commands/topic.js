@@ -61,11 +61,13 @@ export function configureTopic(topic, done) {
 /** Ask whether to copy a failed mirror topic again. */
 export function rebuildTopic(topic, done) {
   const target = { name: topic.name, link: topic.link };
+  let accepted = {};
   openDialog({
     title: `Rebuild ${topic.name}`,
     preview: async (_, signal) => {
       const planned = await call(`${SERVICE}/RebuildMirrorTopic`, { ...target, validate_only: true }, signal);
       if (planned.note) return { body: h("p", null, noteOf(planned)) };
+      accepted = planned.idle_log_ends;
       const found = await call(`${SERVICE}/GetMirrorTopic`, target, signal);
       const offsets = found.partitions.reduce(
         (sum, { log_end_offset: end, log_start_offset: start }) => sum + (end > start && start >= 0 ? end - start : 0),
@@ -82,7 +84,7 @@ export function rebuildTopic(topic, done) {
       };
     },
     run: async () => {
-      const found = await call(`${SERVICE}/RebuildMirrorTopic`, target);
+      const found = await call(`${SERVICE}/RebuildMirrorTopic`, { ...target, accepted_log_ends: accepted });
       done();
       return noteOf(found) || `${topic.name} is being rebuilt.`;
     },

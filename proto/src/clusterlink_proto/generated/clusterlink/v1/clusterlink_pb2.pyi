@@ -884,6 +884,7 @@ class Link(google.protobuf.message.Message):
     VALIDATION_NOTE_FIELD_NUMBER: builtins.int
     PROPERTY_TEXTS_FIELD_NUMBER: builtins.int
     IS_MANAGED_BY_TERRAFORM_FIELD_NUMBER: builtins.int
+    CONSEQUENCES_FIELD_NUMBER: builtins.int
     name: builtins.str
     link_id: builtins.str
     """Assigned by the engine and never reused."""
@@ -943,6 +944,10 @@ class Link(google.protobuf.message.Message):
         them as text. They have no effect. They are returned to clients, so they must not contain secrets.
         """
 
+    @property
+    def consequences(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Consequence]:
+        """Only in the response to a create, or an update of the filters: warnings about the topics that these select."""
+
     def __init__(
         self,
         *,
@@ -969,9 +974,10 @@ class Link(google.protobuf.message.Message):
         validation_note: builtins.str = ...,
         property_texts: collections.abc.Mapping[builtins.str, builtins.str] | None = ...,
         is_managed_by_terraform: builtins.bool = ...,
+        consequences: collections.abc.Iterable[global___Consequence] | None = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["acl_sync", b"acl_sync", "auto_create_mirror_topics", b"auto_create_mirror_topics", "consumer_offset_sync", b"consumer_offset_sync", "remote_cluster", b"remote_cluster", "state_since", b"state_since", "topic_config_sync", b"topic_config_sync"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["acl_sync", b"acl_sync", "auto_create_mirror_topics", b"auto_create_mirror_topics", "config", b"config", "consumer_offset_sync", b"consumer_offset_sync", "error", b"error", "error_message", b"error_message", "gap_filling", b"gap_filling", "is_managed_by_terraform", b"is_managed_by_terraform", "link_id", b"link_id", "mirror_start_offset", b"mirror_start_offset", "mirror_topic_count", b"mirror_topic_count", "mode", b"mode", "name", b"name", "paused", b"paused", "property_texts", b"property_texts", "remote_cluster", b"remote_cluster", "state", b"state", "state_since", b"state_since", "tasks", b"tasks", "topic_config_sync", b"topic_config_sync", "topic_prefix", b"topic_prefix", "validation_note", b"validation_note", "write_guard", b"write_guard"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["acl_sync", b"acl_sync", "auto_create_mirror_topics", b"auto_create_mirror_topics", "config", b"config", "consequences", b"consequences", "consumer_offset_sync", b"consumer_offset_sync", "error", b"error", "error_message", b"error_message", "gap_filling", b"gap_filling", "is_managed_by_terraform", b"is_managed_by_terraform", "link_id", b"link_id", "mirror_start_offset", b"mirror_start_offset", "mirror_topic_count", b"mirror_topic_count", "mode", b"mode", "name", b"name", "paused", b"paused", "property_texts", b"property_texts", "remote_cluster", b"remote_cluster", "state", b"state", "state_since", b"state_since", "tasks", b"tasks", "topic_config_sync", b"topic_config_sync", "topic_prefix", b"topic_prefix", "validation_note", b"validation_note", "write_guard", b"write_guard"]) -> None: ...
 
 global___Link = Link
 
@@ -1680,20 +1686,26 @@ class CheckLinkResponse(google.protobuf.message.Message):
 
     CHECKS_FIELD_NUMBER: builtins.int
     COPY_ESTIMATE_FIELD_NUMBER: builtins.int
+    CONSEQUENCES_FIELD_NUMBER: builtins.int
     @property
     def checks(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___LinkCheck]: ...
     @property
     def copy_estimate(self) -> global___CopyEstimate:
         """For `source_topics`, and the topics that the link would begin to mirror automatically. Not set if there are none."""
 
+    @property
+    def consequences(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Consequence]:
+        """As in Link."""
+
     def __init__(
         self,
         *,
         checks: collections.abc.Iterable[global___LinkCheck] | None = ...,
         copy_estimate: global___CopyEstimate | None = ...,
+        consequences: collections.abc.Iterable[global___Consequence] | None = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["copy_estimate", b"copy_estimate"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["checks", b"checks", "copy_estimate", b"copy_estimate"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["checks", b"checks", "consequences", b"consequences", "copy_estimate", b"copy_estimate"]) -> None: ...
 
 global___CheckLinkResponse = CheckLinkResponse
 
@@ -1932,6 +1944,22 @@ class MirrorTopic(google.protobuf.message.Message):
         ) -> None: ...
         def ClearField(self, field_name: typing.Literal["key", b"key", "value", b"value"]) -> None: ...
 
+    @typing.final
+    class IdleLogEndsEntry(google.protobuf.message.Message):
+        DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: builtins.int
+        VALUE_FIELD_NUMBER: builtins.int
+        key: builtins.int
+        value: builtins.int
+        def __init__(
+            self,
+            *,
+            key: builtins.int = ...,
+            value: builtins.int = ...,
+        ) -> None: ...
+        def ClearField(self, field_name: typing.Literal["key", b"key", "value", b"value"]) -> None: ...
+
     LINK_FIELD_NUMBER: builtins.int
     SOURCE_TOPIC_FIELD_NUMBER: builtins.int
     NAME_FIELD_NUMBER: builtins.int
@@ -1969,6 +1997,7 @@ class MirrorTopic(google.protobuf.message.Message):
     CUT_OFFSETS_FIELD_NUMBER: builtins.int
     IS_MANAGED_BY_TERRAFORM_FIELD_NUMBER: builtins.int
     COPY_ESTIMATE_FIELD_NUMBER: builtins.int
+    IDLE_LOG_ENDS_FIELD_NUMBER: builtins.int
     link: builtins.str
     source_topic: builtins.str
     name: builtins.str
@@ -2096,6 +2125,10 @@ class MirrorTopic(google.protobuf.message.Message):
     def copy_estimate(self) -> global___CopyEstimate:
         """Only in the response to a rebuild with `validate_only`, and to a create with `estimate_copy`."""
 
+    @property
+    def idle_log_ends(self) -> google.protobuf.internal.containers.ScalarMap[builtins.int, builtins.int]:
+        """Only in the response to a rebuild with `validate_only`: log ends of the partitions that are failed or paused."""
+
     def __init__(
         self,
         *,
@@ -2136,9 +2169,10 @@ class MirrorTopic(google.protobuf.message.Message):
         cut_offsets: collections.abc.Mapping[builtins.int, builtins.int] | None = ...,
         is_managed_by_terraform: builtins.bool = ...,
         copy_estimate: global___CopyEstimate | None = ...,
+        idle_log_ends: collections.abc.Mapping[builtins.int, builtins.int] | None = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["_incomplete", b"_incomplete", "copy_estimate", b"copy_estimate", "former_source", b"former_source", "incomplete", b"incomplete", "lag", b"lag", "last_write_at", b"last_write_at", "missing_at_failover", b"missing_at_failover", "problem", b"problem", "quiet_since", b"quiet_since", "state_since", b"state_since", "stop_options", b"stop_options"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["_incomplete", b"_incomplete", "allowed_actions", b"allowed_actions", "automatic", b"automatic", "config", b"config", "consequences", b"consequences", "copy_estimate", b"copy_estimate", "cut_offsets", b"cut_offsets", "direction", b"direction", "error", b"error", "error_message", b"error_message", "former_source", b"former_source", "incomplete", b"incomplete", "is_managed_by_terraform", b"is_managed_by_terraform", "kept_retention", b"kept_retention", "lag", b"lag", "last_write_at", b"last_write_at", "link", b"link", "missing_at_failover", b"missing_at_failover", "name", b"name", "note", b"note", "partition_count", b"partition_count", "partitions", b"partitions", "paused", b"paused", "problem", b"problem", "producers_blocked", b"producers_blocked", "quiet_since", b"quiet_since", "replication_factor", b"replication_factor", "retention_ms", b"retention_ms", "sealed_partitions", b"sealed_partitions", "source_topic", b"source_topic", "source_topic_id", b"source_topic_id", "state", b"state", "state_detail", b"state_detail", "state_since", b"state_since", "stop", b"stop", "stop_options", b"stop_options", "topic_id", b"topic_id", "warnings", b"warnings"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["_incomplete", b"_incomplete", "allowed_actions", b"allowed_actions", "automatic", b"automatic", "config", b"config", "consequences", b"consequences", "copy_estimate", b"copy_estimate", "cut_offsets", b"cut_offsets", "direction", b"direction", "error", b"error", "error_message", b"error_message", "former_source", b"former_source", "idle_log_ends", b"idle_log_ends", "incomplete", b"incomplete", "is_managed_by_terraform", b"is_managed_by_terraform", "kept_retention", b"kept_retention", "lag", b"lag", "last_write_at", b"last_write_at", "link", b"link", "missing_at_failover", b"missing_at_failover", "name", b"name", "note", b"note", "partition_count", b"partition_count", "partitions", b"partitions", "paused", b"paused", "problem", b"problem", "producers_blocked", b"producers_blocked", "quiet_since", b"quiet_since", "replication_factor", b"replication_factor", "retention_ms", b"retention_ms", "sealed_partitions", b"sealed_partitions", "source_topic", b"source_topic", "source_topic_id", b"source_topic_id", "state", b"state", "state_detail", b"state_detail", "state_since", b"state_since", "stop", b"stop", "stop_options", b"stop_options", "topic_id", b"topic_id", "warnings", b"warnings"]) -> None: ...
     def WhichOneof(self, oneof_group: typing.Literal["_incomplete", b"_incomplete"]) -> typing.Literal["incomplete"] | None: ...
 
 global___MirrorTopic = MirrorTopic
@@ -2223,6 +2257,11 @@ class MirrorLag(google.protobuf.message.Message):
     LAG_MS_FIELD_NUMBER: builtins.int
     SOURCE_IS_MIRROR_FIELD_NUMBER: builtins.int
     FILLERS_FIELD_NUMBER: builtins.int
+    LEFT_OUT_FIELD_NUMBER: builtins.int
+    HAS_FAILED_FIELD_NUMBER: builtins.int
+    FAILED_TOPICS_FIELD_NUMBER: builtins.int
+    FAILED_RECORDS_FIELD_NUMBER: builtins.int
+    FAILED_AS_OF_FIELD_NUMBER: builtins.int
     records: builtins.int
     """Sum of all partitions whose lag is known."""
     partitions: builtins.int
@@ -2241,12 +2280,23 @@ class MirrorLag(google.protobuf.message.Message):
     """
     fillers: builtins.int
     """Fillers that are still to be written for the offsets before the first record to copy. They are not in `records`."""
+    left_out: builtins.int
+    """Offsets of the source that the start offset has left out on purpose, at most. They are not in `records`."""
+    has_failed: builtins.bool
+    """Whether all these mirror topics have failed."""
+    failed_topics: builtins.int
+    """If only some have failed: their number, their part of `records`, and their `as_of`. They have no part in the
+    times above.
+    """
+    failed_records: builtins.int
     @property
     def as_of(self) -> google.protobuf.timestamp_pb2.Timestamp:
         """Time at which the source was last heard, for the partition for which this is longest ago. Not
         set if no lag is known.
         """
 
+    @property
+    def failed_as_of(self) -> google.protobuf.timestamp_pb2.Timestamp: ...
     def __init__(
         self,
         *,
@@ -2258,9 +2308,14 @@ class MirrorLag(google.protobuf.message.Message):
         lag_ms: builtins.int = ...,
         source_is_mirror: builtins.bool = ...,
         fillers: builtins.int = ...,
+        left_out: builtins.int = ...,
+        has_failed: builtins.bool = ...,
+        failed_topics: builtins.int = ...,
+        failed_records: builtins.int = ...,
+        failed_as_of: google.protobuf.timestamp_pb2.Timestamp | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["as_of", b"as_of"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["age_ms", b"age_ms", "as_of", b"as_of", "fillers", b"fillers", "lag_ms", b"lag_ms", "partitions", b"partitions", "records", b"records", "source_is_mirror", b"source_is_mirror", "unknown_partitions", b"unknown_partitions"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["as_of", b"as_of", "failed_as_of", b"failed_as_of"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["age_ms", b"age_ms", "as_of", b"as_of", "failed_as_of", b"failed_as_of", "failed_records", b"failed_records", "failed_topics", b"failed_topics", "fillers", b"fillers", "has_failed", b"has_failed", "lag_ms", b"lag_ms", "left_out", b"left_out", "partitions", b"partitions", "records", b"records", "source_is_mirror", b"source_is_mirror", "unknown_partitions", b"unknown_partitions"]) -> None: ...
 
 global___MirrorLag = MirrorLag
 
@@ -2589,22 +2644,44 @@ global___ClearMirrorTopicWarningsRequest = ClearMirrorTopicWarningsRequest
 class RebuildMirrorTopicRequest(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 
+    @typing.final
+    class AcceptedLogEndsEntry(google.protobuf.message.Message):
+        DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: builtins.int
+        VALUE_FIELD_NUMBER: builtins.int
+        key: builtins.int
+        value: builtins.int
+        def __init__(
+            self,
+            *,
+            key: builtins.int = ...,
+            value: builtins.int = ...,
+        ) -> None: ...
+        def ClearField(self, field_name: typing.Literal["key", b"key", "value", b"value"]) -> None: ...
+
     NAME_FIELD_NUMBER: builtins.int
     LINK_FIELD_NUMBER: builtins.int
     VALIDATE_ONLY_FIELD_NUMBER: builtins.int
+    ACCEPTED_LOG_ENDS_FIELD_NUMBER: builtins.int
     name: builtins.str
     link: builtins.str
     """If it is set, the mirror topic must belong to this link."""
     validate_only: builtins.bool
     """Changes nothing, and returns the mirror topic with the consequences."""
+    @property
+    def accepted_log_ends(self) -> google.protobuf.internal.containers.ScalarMap[builtins.int, builtins.int]:
+        """`idle_log_ends` of the preview that a user has accepted. See TruncateAndRestoreMirrorTopicRequest.accepted."""
+
     def __init__(
         self,
         *,
         name: builtins.str = ...,
         link: builtins.str = ...,
         validate_only: builtins.bool = ...,
+        accepted_log_ends: collections.abc.Mapping[builtins.int, builtins.int] | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["link", b"link", "name", b"name", "validate_only", b"validate_only"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["accepted_log_ends", b"accepted_log_ends", "link", b"link", "name", b"name", "validate_only", b"validate_only"]) -> None: ...
 
 global___RebuildMirrorTopicRequest = RebuildMirrorTopicRequest
 
@@ -2822,6 +2899,7 @@ class TruncateAndRestoreMirrorTopicRequest(google.protobuf.message.Message):
     VALIDATE_ONLY_FIELD_NUMBER: builtins.int
     IGNORE_TRANSACTIONS_FIELD_NUMBER: builtins.int
     SAVED_FIELD_NUMBER: builtins.int
+    ACCEPTED_FIELD_NUMBER: builtins.int
     name: builtins.str
     link: builtins.str
     start_offset: builtins.str
@@ -2836,6 +2914,12 @@ class TruncateAndRestoreMirrorTopicRequest(google.protobuf.message.Message):
         fails with RECORDS_NOT_SAVED if it would discard others.
         """
 
+    @property
+    def accepted(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___PartitionTruncation]:
+        """`partitions` of the preview that a user has accepted. If any are given, the call fails with TOPIC_STILL_WRITTEN
+        if the topic has received records since. It always does while another client writes there.
+        """
+
     def __init__(
         self,
         *,
@@ -2845,8 +2929,9 @@ class TruncateAndRestoreMirrorTopicRequest(google.protobuf.message.Message):
         validate_only: builtins.bool = ...,
         ignore_transactions: builtins.bool = ...,
         saved: collections.abc.Iterable[global___PartitionTruncation] | None = ...,
+        accepted: collections.abc.Iterable[global___PartitionTruncation] | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["ignore_transactions", b"ignore_transactions", "link", b"link", "name", b"name", "saved", b"saved", "start_offset", b"start_offset", "validate_only", b"validate_only"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["accepted", b"accepted", "ignore_transactions", b"ignore_transactions", "link", b"link", "name", b"name", "saved", b"saved", "start_offset", b"start_offset", "validate_only", b"validate_only"]) -> None: ...
 
 global___TruncateAndRestoreMirrorTopicRequest = TruncateAndRestoreMirrorTopicRequest
 
@@ -3096,12 +3181,15 @@ class ChangeMirrorTopicsResponse(google.protobuf.message.Message):
     READINESS_FIELD_NUMBER: builtins.int
     APPLICATIONS_FIELD_NUMBER: builtins.int
     LAG_TEXT_FIELD_NUMBER: builtins.int
+    SOURCE_TEXT_FIELD_NUMBER: builtins.int
     groups_error: builtins.str
     """Why `groups` may be incomplete. Empty if it is complete."""
     lag_text: builtins.str
     """Only for a promote, reverse or failover with `validate_only`: sentences about the records that these mirror
     topics lack now.
     """
+    source_text: builtins.str
+    """Only for a failover with `validate_only`: sentences to show first, if the source still responds."""
     @property
     def results(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___MirrorTopicResult]:
         """Results in the order of the names. With `all`, in alphabetical order."""
@@ -3127,7 +3215,7 @@ class ChangeMirrorTopicsResponse(google.protobuf.message.Message):
     def applications(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Consequence]:
         """Only for a promote, reverse or failover with `validate_only`: sentences about the last write and about
         `groups`, in the order in which to show them. Each further line of a text is an indented entry of a list.
-        The codes are LAST_WRITE, PRODUCERS_MAY_RUN, GROUPS_AT_SOURCE, GROUPS_CONTINUE and GROUPS_UNKNOWN.
+        The codes are LAST_WRITE, PRODUCERS_MAY_RUN, SOURCE_IS_MIRROR, GROUPS_AT_SOURCE, GROUPS_CONTINUE and GROUPS_UNKNOWN.
         """
 
     def __init__(
@@ -3140,8 +3228,9 @@ class ChangeMirrorTopicsResponse(google.protobuf.message.Message):
         readiness: collections.abc.Iterable[global___ReadinessFinding] | None = ...,
         applications: collections.abc.Iterable[global___Consequence] | None = ...,
         lag_text: builtins.str = ...,
+        source_text: builtins.str = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["applications", b"applications", "consequences", b"consequences", "groups", b"groups", "groups_error", b"groups_error", "lag_text", b"lag_text", "readiness", b"readiness", "results", b"results"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["applications", b"applications", "consequences", b"consequences", "groups", b"groups", "groups_error", b"groups_error", "lag_text", b"lag_text", "readiness", b"readiness", "results", b"results", "source_text", b"source_text"]) -> None: ...
 
 global___ChangeMirrorTopicsResponse = ChangeMirrorTopicsResponse
 
@@ -3465,6 +3554,7 @@ class LinkSummary(google.protobuf.message.Message):
     RECOVERY_FIELD_NUMBER: builtins.int
     IDLE_REASON_FIELD_NUMBER: builtins.int
     COPY_PROGRESS_FIELD_NUMBER: builtins.int
+    NOT_READY_REASON_FIELD_NUMBER: builtins.int
     name: builtins.str
     state: global___LinkState.ValueType
     error_message: builtins.str
@@ -3480,6 +3570,10 @@ class LinkSummary(google.protobuf.message.Message):
     """
     idle_reason: builtins.str
     """Why the link copies no topic at all, as a part of a sentence. Empty if it does."""
+    not_ready_reason: builtins.str
+    """Why GetLinkReadiness was NOT_READY some seconds ago, with its default limits. Empty if it was not, or if the link
+    mirrors nothing.
+    """
     @property
     def mirror_topics(self) -> google.protobuf.internal.containers.ScalarMap[builtins.str, builtins.int]:
         """Number of mirror topics by the short name of their state, such as ACTIVE."""
@@ -3524,9 +3618,10 @@ class LinkSummary(google.protobuf.message.Message):
         recovery: global___Recovery | None = ...,
         idle_reason: builtins.str = ...,
         copy_progress: global___CopyProgress | None = ...,
+        not_ready_reason: builtins.str = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["copy_progress", b"copy_progress", "failover", b"failover", "lag", b"lag", "recovery", b"recovery"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["bootstrap_servers", b"bootstrap_servers", "bytes_per_second", b"bytes_per_second", "copy_progress", b"copy_progress", "directions", b"directions", "error_message", b"error_message", "failover", b"failover", "idle_reason", b"idle_reason", "lag", b"lag", "mirror_topics", b"mirror_topics", "name", b"name", "records_per_second", b"records_per_second", "recovery", b"recovery", "shown_state", b"shown_state", "slowed_partitions", b"slowed_partitions", "state", b"state"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["bootstrap_servers", b"bootstrap_servers", "bytes_per_second", b"bytes_per_second", "copy_progress", b"copy_progress", "directions", b"directions", "error_message", b"error_message", "failover", b"failover", "idle_reason", b"idle_reason", "lag", b"lag", "mirror_topics", b"mirror_topics", "name", b"name", "not_ready_reason", b"not_ready_reason", "records_per_second", b"records_per_second", "recovery", b"recovery", "shown_state", b"shown_state", "slowed_partitions", b"slowed_partitions", "state", b"state"]) -> None: ...
 
 global___LinkSummary = LinkSummary
 
@@ -3767,7 +3862,9 @@ class RecoveryStep(google.protobuf.message.Message):
     def switchover(self) -> global___SwitchoverRequest: ...
     @property
     def discards(self) -> global___TruncateAndRestoreMirrorTopicResponse:
-        """With `truncate_and_restore`: what it discards. A caller that saves these records puts `partitions` into `saved`."""
+        """With `truncate_and_restore`: what it discards. A caller that saves these records puts `partitions` into `saved`.
+        Every caller puts those of the confirmed plan into `accepted`.
+        """
 
     def __init__(
         self,
@@ -4808,7 +4905,10 @@ class FailoverRouteResponse(google.protobuf.message.Message):
     ROUTE_FIELD_NUMBER: builtins.int
     IS_STARTED_FIELD_NUMBER: builtins.int
     EXPECTED_LOSS_FIELD_NUMBER: builtins.int
+    SOURCE_TEXT_FIELD_NUMBER: builtins.int
     is_started: builtins.bool
+    source_text: builtins.str
+    """As in ChangeMirrorTopicsResponse."""
     @property
     def route(self) -> global___Route: ...
     @property
@@ -4821,9 +4921,10 @@ class FailoverRouteResponse(google.protobuf.message.Message):
         route: global___Route | None = ...,
         is_started: builtins.bool = ...,
         expected_loss: global___RouteLoss | None = ...,
+        source_text: builtins.str = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["expected_loss", b"expected_loss", "route", b"route"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["expected_loss", b"expected_loss", "is_started", b"is_started", "route", b"route"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["expected_loss", b"expected_loss", "is_started", b"is_started", "route", b"route", "source_text", b"source_text"]) -> None: ...
 
 global___FailoverRouteResponse = FailoverRouteResponse
 

@@ -1,0 +1,88 @@
+"""Find out whether other clients still write to a topic that a restore or rebuild would delete.
+
+Kafka does not know whether a producer is running. So the log ends have to stand still for a while, and for longer if
+the last writes were far apart. Background reads count, so a command rarely has to wait.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping
+from math import inf
+from time import monotonic
+from typing import NamedTuple
+
+from clusterlink_engine.admin.destruction import STILL_WRITTEN, written_since_preview
+from clusterlink_engine.admin.log_tails import written_between
+from clusterlink_engine.errors import FailedPreconditionError
+from clusterlink_engine.wire.cluster import Cluster
+from clusterlink_engine.wire.metadata import TopicInfo
+
+# The silence must last for this multiple of the time between the last two writes. Callers wait for at most a minute.
+_QUIET_FACTOR, _MIN_QUIET_SECONDS, _MAX_QUIET_SECONDS = 1.5, 3.0, 25.0
+
+_LOOK_SECONDS = 0.5
+_MAX_TOPICS = 100_000
+
+Ends = Mapping[int, int]
+
+
+class _Silence(NamedTuple):
+    """Log ends of a topic, the time at which they last moved, and the time from which their writers count as stopped."""
+
+    ends: Ends
+    moved_at: float
+    quiet_at: float
+
+
+class Writers:
+    """Recent log ends of topics, in the partitions that the engine does not write."""
+
+    def __init__(self) -> None:
+        self._topics: dict[tuple[str, str], _Silence] = {}
+
+    def seen(self, name: str, topic_id: str, ends: Ends) -> float:
+        """Register log ends of a topic, and return for how many more seconds they have to stay."""
+        now = monotonic()
+        last = self._topics.pop((name, topic_id), _Silence({}, -inf, 0.0))
+        if any(end > last.ends.get(index, end) for index, end in ends.items()):
+            pause = now - last.moved_at
+            seconds = min(_QUIET_FACTOR * pause, _MAX_QUIET_SECONDS) if pause < 2 * _MAX_QUIET_SECONDS else 0.0
+            last = last._replace(moved_at=now, quiet_at=now + max(seconds, _MIN_QUIET_SECONDS))
+        elif ends.keys() - last.ends.keys():
+            last = last._replace(quiet_at=max(last.quiet_at, now + _MIN_QUIET_SECONDS))
+        self._topics[name, topic_id] = last._replace(ends={**last.ends, **ends})
+        if len(self._topics) > _MAX_TOPICS:
+            del self._topics[next(iter(self._topics))]
+        return last.quiet_at - now
+
+    async def require_stopped(
+        self, cluster: Cluster, topic: TopicInfo, read: Callable[[TopicInfo], Awaitable[Ends]], accepted: Ends
+    ) -> Ends:
+        """Wait until the writers of a topic count as stopped, and return its log ends.
+
+        Args:
+            cluster: Cluster of the topic.
+            topic: The topic.
+            read: Returns the log ends that must stand still.
+            accepted: Log ends in the preview that a user has accepted. Empty if there was none.
+
+        Raises:
+            FailedPreconditionError: It has received records since the preview, or during the wait.
+            KafkaError: The cluster does not respond.
+        """
+        ends = await read(topic)
+        until = monotonic() + self.seen(topic.name, topic.topic_id, ends)
+        if accepted and await written_between(cluster, topic, accepted, ends):
+            raise written_since_preview(topic.name, cluster)
+        while (seconds := until - monotonic()) > 0:
+            await asyncio.sleep(min(seconds, _LOOK_SECONDS))
+            before, ends = ends, await read(topic)
+            if await written_between(cluster, topic, before, ends):
+                self.seen(topic.name, topic.topic_id, ends)
+                raise FailedPreconditionError(
+                    f'The topic "{topic.name}" of the {cluster.side} cluster was not deleted, because another client still '
+                    "writes to it. Stop its producers, and try again. If they are meant to stay there, as after a drill, "
+                    "keep this topic.",
+                    field="name",
+                    reason=STILL_WRITTEN,
+                )
+        return ends
