@@ -111,7 +111,7 @@ def test_timeouts_reduce_the_size_until_responses_arrive_quickly_again() -> None
     sizes = FetchSizes(_SET, timeout=30.0)
     seen = []
     for _ in range(5):
-        sizes.timed_out()
+        sizes.shrink()
         seen.append(sizes.response_bytes)
     assert seen == [2_500_000, 625_000, 156_250, 65_536, 65_536]
     sizes.responded([65_536], 65_536, 0.05, 20.0)

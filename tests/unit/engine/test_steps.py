@@ -319,6 +319,7 @@ async def test_a_topic_that_is_attached_again_knows_its_retention_while_it_is_pa
                 None,
                 None,
                 None,
+                None,
             ),
         ),
     )

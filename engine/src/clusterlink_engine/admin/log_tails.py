@@ -1,6 +1,6 @@
 """Find out from batch headers what the end of a log consists of, independently of the data path."""
 
-from collections.abc import AsyncGenerator, Callable, Mapping
+from collections.abc import AsyncGenerator, Container, Mapping
 from contextlib import aclosing, closing
 
 from clusterlink_engine.admin.single_batches import LogOffset, records_at
@@ -58,7 +58,7 @@ async def written_between(
     return False
 
 
-async def own_end(connection: Connection, at: LogOffset, end: int, is_own: Callable[[BatchHeader], bool]) -> int:
+async def own_end(connection: Connection, at: LogOffset, end: int, own_ids: Container[int]) -> int:
     """Return the offset between `at` and `end` at which the batches of other clients begin. No own batch may follow them.
 
     This takes one request if there are none, and a binary search otherwise.
@@ -70,7 +70,7 @@ async def own_end(connection: Connection, at: LogOffset, end: int, is_own: Calla
     while low < end:
         try:
             header = batch.peek((await records_at(connection, at._replace(offset=offset), 1)).records)
-            is_below = header is not None and is_own(header)
+            is_below = header is not None and header.producer_id in own_ids
         except BrokerRefusedError as error:
             if error.code != Code.OFFSET_OUT_OF_RANGE:
                 raise

@@ -34,6 +34,8 @@ _STOPS = {
 _DISPOSALS = {v1.TopicDisposal.Value(f"TOPIC_DISPOSAL_{disposal}"): disposal for disposal in TopicDisposal}
 _ACTIONS = {v1.MirrorTopicAction.Value(f"MIRROR_TOPIC_ACTION_{action}"): action for action in Action}
 
+_UNKNOWN = total((), 0)
+
 _MAX_QUIET_MS = 24 * 3600 * 1000
 
 # States in which no process copies the partitions. They are shown as the state of each partition.
@@ -185,7 +187,8 @@ class MirrorNow:
         waits_for: What a running operation waits for, or what prevents the topic from being
             protected. Empty if nothing does.
         is_moving: Whether its log ends have moved recently.
-        source_is_mirror: Whether its source is itself a mirror topic.
+        lag: Sum of `lags`.
+        at_failover: What it lacked at its failover, if it had one.
     """
 
     entered: Entered[MirrorTopicState]
@@ -197,7 +200,8 @@ class MirrorNow:
     lost_offsets: Mapping[int, int]
     waits_for: str | None
     is_moving: bool = True
-    source_is_mirror: bool = False
+    lag: TopicLag = _UNKNOWN
+    at_failover: TopicLag | None = None
 
 
 def mirror_topic(stored: MirrorTopic, now: MirrorNow | None, *, partitions: bool = False) -> v1.MirrorTopic:
@@ -233,8 +237,7 @@ def mirror_topic(stored: MirrorTopic, now: MirrorNow | None, *, partitions: bool
         seconds = (datetime.now(UTC) - now.entered.since).total_seconds()
         detail = state_detail(state, stored, now.failures.keys(), now.statuses, seconds if now.is_moving else None)
         message.state_detail = now.waits_for or detail
-        time_ms = now_ms()
-        lag = total(map(now.lags.get, range(stored.partition_count)), time_ms, source_is_mirror=now.source_is_mirror)
+        time_ms, lag = now_ms(), now.lag
         if stored.phase is Phase.PROMOTING:
             message.state_detail = promoting(now.error, lag.heard_at, time_ms, now.waits_for)
         is_copied = state in (MirrorTopicState.ACTIVE, MirrorTopicState.DEGRADED)
@@ -253,11 +256,8 @@ def mirror_topic(stored: MirrorTopic, now: MirrorNow | None, *, partitions: bool
             message.lag.CopyFrom(mirror_lag(lag, time_ms))
         _add_silence(message, now.statuses)
         source = stored.stopping.source_at_failover
-        if source is not None and stored.phase is Phase.STOPPED:
-            found = stored.missing_of(source)._replace(
-                milliseconds=source.lag_ms, source_is_mirror=now.source_is_mirror
-            )
-            message.missing_at_failover.CopyFrom(mirror_lag(found, source.failed_over_at))
+        if source is not None and now.at_failover is not None and stored.phase is Phase.STOPPED:
+            message.missing_at_failover.CopyFrom(mirror_lag(now.at_failover, source.failed_over_at))
             message.cut_offsets.update(stored.end_offsets)
         if partitions:
             idle = state if state in _IDLE else "WAITING"
@@ -332,7 +332,13 @@ def mirror_lag(found: TopicLag, time_ms: int) -> v1.MirrorLag:
         lag_ms=found.milliseconds,
         source_is_mirror=found.source_is_mirror,
         fillers=found.fillers,
+        left_out=found.left_out,
+        has_failed=found.has_failed,
+        failed_topics=found.failed_topics,
+        failed_records=found.failed_records,
     )
+    if found.failed_heard_at:
+        message.failed_as_of.FromMilliseconds(found.failed_heard_at)
     if found.heard_at:
         message.as_of.FromMilliseconds(found.heard_at)
         message.age_ms = silence_ms(found.heard_at, time_ms)
@@ -364,8 +370,9 @@ def _partition(index: int, now: MirrorNow, idle: str) -> v1.MirrorPartition:
         message.log_start_offset, message.log_end_offset = status.log_start, status.log_end
         message.source_high_watermark = status.source_high_watermark
     if lag is not None:
+        message.source_high_watermark = lag.source_end
         if status is None:
-            message.log_end_offset, message.source_high_watermark = lag.mirror_end, lag.source_end
+            message.log_end_offset = lag.mirror_end
         message.lag, message.lag_ms = lag.records, lag.milliseconds(now_ms())
         message.source_heard_at.FromMilliseconds(lag.heard_at)
     if failure is not None:

@@ -18,7 +18,9 @@ def missing_records_of(lags: Iterable[v1.MirrorLag]) -> str:
             lag.as_of.ToMilliseconds(),
             lag.lag_ms,
             lag.source_is_mirror,
+            left_out=lag.left_out,
+            has_failed=lag.has_failed,
         )
         for lag in found
     )
-    return missing_records(total, total.heard_at + max((lag.age_ms for lag in found), default=0))
+    return missing_records(total, max((lag.as_of.ToMilliseconds() + lag.age_ms for lag in found), default=0))

@@ -12,7 +12,7 @@ from clusterlink_engine.api.convert_problems import problem
 from clusterlink_engine.api.copies import add_estimate, estimate_copy, estimate_new_link
 from clusterlink_engine.api.events import list_events
 from clusterlink_engine.api.overview import OverviewMethods
-from clusterlink_engine.api.previews import add_routes, add_texts, consequences
+from clusterlink_engine.api.previews import add_routes, add_texts, consequences, source_text
 from clusterlink_engine.api.readiness import get_link_readiness, preview_findings
 from clusterlink_engine.api.recovery.failback import plan_failback
 from clusterlink_engine.api.recovery.failover import plan_failover
@@ -299,7 +299,8 @@ def _stop_methods(leader: Leader) -> dict[str, Method]:
         possible = [outcome.mirror for outcome in outcomes if outcome.mirror and not outcome.error]
         if wanted.validate_only and wanted.action in Stop.__members__:
             is_orderly = wanted.action is not Action.FAILOVER
-            _, findings = await asyncio.gather(
+            response.source_text, _, findings = await asyncio.gather(
+                source_text(leader.status.lags, () if is_orderly else possible),
                 _add_groups(leader, response, possible, wanted.action),
                 preview_findings(leader, possible, is_orderly=is_orderly),
             )
@@ -400,19 +401,21 @@ def _mirror_topic(leader: Leader, mirror: MirrorTopic, *, partitions: bool = Fal
     }
     statuses = leader.coordinator.statuses(mirror.name)
     topic, at = leader.status.overview.topic(mirror, entered), now_ms()
+    lags = leader.status.lags.of(mirror, statuses)
     now = convert_mirrors.MirrorNow(
         entered,
         runtime.error,
         leader.state.failures(mirror),
         leader.state.warnings(mirror),
         statuses,
-        leader.status.lags.of(mirror, statuses),
+        lags,
         {index: found.lost_offsets for index, found in progress.items()},
         leader.reconciler.waits_for(mirror.name)
         or leader.local_worker.doubts(mirror.name)
         or leader.guard.obstacle(mirror),
         is_moving=not topic.worked_at or at - topic.worked_at < _MOVING_MS,
-        source_is_mirror=leader.local_worker.source_is_mirror(mirror),
+        lag=leader.status.lags.total(mirror, lags, at),
+        at_failover=leader.status.lags.at_failover(mirror),
     )
     message = convert_mirrors.mirror_topic(mirror, now, partitions=partitions)
     message.is_managed_by_terraform = mirror.is_managed_by_terraform

@@ -1,13 +1,23 @@
 """Convert the findings of previews to messages. The command line, the console and the provider only display them."""
 
+from collections.abc import Collection
+
 from clusterlink_engine.aio import now_ms
 from clusterlink_engine.api.lag_messages import missing_records_of
-from clusterlink_engine.checks.facts.preview import Applications, CutoverRequest, Links, Removal, RoutedFailover
+from clusterlink_engine.checks.facts.preview import (
+    Applications,
+    CutoverRequest,
+    Links,
+    LiveSource,
+    Removal,
+    RoutedFailover,
+)
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.selection import judge
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
+from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.model.failovers import is_abandoning
-from clusterlink_engine.model.mirrors import Stop, TopicDisposal
+from clusterlink_engine.model.mirrors import MirrorTopic, Stop, TopicDisposal
 from clusterlink_engine.state.view import View
 from clusterlink_proto import v1
 
@@ -36,6 +46,12 @@ def add_texts(response: v1.ChangeMirrorTopicsResponse, change: Change, links: Li
         facts = Applications(change, live, response.groups, response.groups_error, now_ms())
         response.applications.extend(map(_consequence, judge(facts)))
         response.lag_text = missing_records_of(mirror.lag for mirror in live)
+
+
+async def source_text(lags: Lags, mirrors: Collection[MirrorTopic]) -> str:
+    """Return what the preview of a failover says first. Empty unless a source has responded to `Lags.ask_sources`."""
+    rate = await lags.write_rate(mirrors)
+    return "" if rate is None else " ".join(finding.text for finding in judge(LiveSource(rate)))
 
 
 def add_routes(response: v1.ChangeMirrorTopicsResponse, state: View) -> None:

@@ -3,6 +3,7 @@
 from clusterlink_engine.aio import now_ms
 from clusterlink_engine.api import convert_routes
 from clusterlink_engine.api.calls import Method
+from clusterlink_engine.api.previews import source_text
 from clusterlink_engine.checks.facts.status import RouteNow, look
 from clusterlink_engine.checks.finding import MAX_TEXT
 from clusterlink_engine.checks.selection import refuses
@@ -103,7 +104,10 @@ def _switchover_methods(leader: Leader) -> dict[str, Method]:
         launched = await leader.routing.launch.fail_over(
             request.name, tuple(request.dead_gateways), request.skip_offsets, validate_only=request.validate_only
         )
+        mirrors = launched.route.mirrors_among(leader.state.mirrors.values()) if launched.expected_loss else []
+        await leader.status.lags.ask_sources(mirrors)
         return v1.FailoverRouteResponse(
+            source_text=await source_text(leader.status.lags, mirrors),
             route=_described(leader, launched.route),
             is_started=launched.is_started,
             expected_loss=convert_routes.loss(launched.expected_loss, launched.route),

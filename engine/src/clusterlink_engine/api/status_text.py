@@ -7,6 +7,7 @@ from clusterlink_engine.errors import KafkaError, Side
 from clusterlink_engine.model.lag import SILENT_MS
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.model.quotas import quota_text
 from clusterlink_engine.model.states import MirrorTopicState
 from clusterlink_engine.printable import duration, some_of
 from clusterlink_engine.replication.status import Blocker, PartitionStatus
@@ -49,14 +50,19 @@ def state_detail(
         seconds: Time since the mirror topic entered the state. None if it does not move, so that no time is estimated.
     """
     if state in (MirrorTopicState.SEEDING, MirrorTopicState.PENDING_RESTORE):
-        return _seeding(mirror, statuses, seconds)
+        return "; ".join(filter(None, [_seeding(mirror, statuses, seconds), _quotas(mirror, statuses)]))
     if state is MirrorTopicState.SOURCE_UNAVAILABLE:
         return _unreadable(statuses)
     if state is MirrorTopicState.FAILED:
         rest = "the others continue" if len(failed) < mirror.partition_count else "nothing is mirrored"
         return f"{len(failed)} of {mirror.partition_count} partitions failed; {rest}"
     is_copied = state in (MirrorTopicState.ACTIVE, MirrorTopicState.DEGRADED)
-    return _blockage(mirror, statuses) if is_copied else ""
+    return (_blockage(mirror, statuses) or _quotas(mirror, statuses)) if is_copied else ""
+
+
+def _quotas(mirror: MirrorTopic, statuses: Statuses) -> str:
+    quotas = sorted({status.quota for status in statuses.values() if status.quota})
+    return "; ".join(quota_text(quota, mirror.direction) for quota in quotas)
 
 
 def _seeding(mirror: MirrorTopic, statuses: Statuses, seconds: float | None) -> str:

@@ -19,8 +19,8 @@ async def metrics_text(
     leader: Leader | None, local_worker: LocalWorker, local: Local, turns: CallerTurns, worker: int
 ) -> str:
     """Return the metrics in the text format of Prometheus. `worker` is the number that the supervisor has assigned."""
-    tracker, paused = (leader.status.state_tracker, leader.status.lags.paused()) if leader is not None else (None, {})
-    families = [*await describe(local_worker, local, tracker, paused, turns), *USAGE.collect()]
+    tracker, idle = (leader.status.state_tracker, leader.status.lags.idle()) if leader is not None else (None, {})
+    families = [*await describe(local_worker, local, tracker, idle, turns), *USAGE.collect()]
     if leader is not None:
         families += former_source_metrics(leader.status.former_sources.all())
         families += route_metrics(leader.state.routes.values(), leader.routing.gateways)

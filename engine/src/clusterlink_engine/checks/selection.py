@@ -25,7 +25,8 @@ RULES: tuple[Rule[Any], ...] = tuple(
 _BY_KIND = {kind: [rule for rule in RULES if rule.kind is kind] for kind in {rule.kind for rule in RULES}}
 
 GATHERED: Mapping[str, tuple[type, ...]] = {
-    "link check": get_args(LinkFact),
+    "link check": (*get_args(LinkFact), preview.Selection),
+    "link create": (preview.Selection,),
     "status": (status.EngineStatus, status.LinkStatus, status.TopicStatus, status.RouteNow),
     "mirror describe": (status.TopicStatus,),
     "mirror update": (preview.Retention,),
@@ -42,6 +43,7 @@ GATHERED: Mapping[str, tuple[type, ...]] = {
         preview.CutoverRequest,
         preview.Applications,
         preview.RoutedFailover,
+        preview.LiveSource,
     ),
     "mirror promote": (Cutover, Coverage, Access, preview.CutoverRequest, preview.Applications),
     "mirror reverse-and-start": (Cutover, Coverage, Access, preview.CutoverRequest, preview.Applications),

@@ -80,7 +80,7 @@ class Status:
 
     def __init__(self, parts: Parts, journal: Journal) -> None:
         self.writers = Writers()
-        self.lags = Lags(parts.state, parts.local_worker)
+        self.lags = Lags(parts, self.writers)
         self.former_sources = FormerSources(parts.state, parts.local_worker, journal.add, self.writers)
         self.recorder = EventRecorder(parts.state, parts.local_worker, journal.add)
         self.state_tracker = StateTracker(parts, self.recorder)

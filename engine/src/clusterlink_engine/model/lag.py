@@ -64,6 +64,11 @@ class TopicLag(NamedTuple):
         milliseconds: Longest time by which a partition is behind; -1 if no lag is known.
         source_is_mirror: Whether a source is itself a mirror topic. The records that it lacks are in none of the numbers.
         fillers: Number of fillers that are still to be written before the records.
+        left_out: Largest number of older offsets that the start offset has left out. They are not in `records`.
+        has_failed: Whether all these mirror topics have failed.
+        failed_topics: Number of failed mirror topics among working ones. They have no part in the times.
+        failed_records: Their part of `records`.
+        failed_heard_at: Their `heard_at`.
     """
 
     records: int
@@ -73,23 +78,72 @@ class TopicLag(NamedTuple):
     milliseconds: int
     source_is_mirror: bool = False
     fillers: int = 0
+    left_out: int = 0
+    has_failed: bool = False
+    failed_topics: int = 0
+    failed_records: int = 0
+    failed_heard_at: int = 0
+
+
+class AskedEnds(NamedTuple):
+    """High watermarks of a source topic by partition, and the time of the request."""
+
+    ends: Mapping[int, int]
+    at: int
+
+    def rate_since(self, earlier: "AskedEnds") -> float:
+        """Return the offsets per second by which the topic has grown."""
+        growth = sum(max(end - earlier.ends.get(index, end), 0) for index, end in self.ends.items())
+        return 1000 * growth / max(self.at - earlier.at, 1)
+
+
+def account(
+    fetched: Mapping[int, PartitionLag],
+    read: Mapping[int, PartitionLag],
+    asked: AskedEnds,
+    exact_ends: Mapping[int, int],
+    partition_count: int,
+) -> dict[int, PartitionLag]:
+    """Return what each partition lacks: from its last exact offset to the newest log end that its source has shown.
+
+    Args:
+        fetched: Lags according to the fetches.
+        read: Lags according to the log ends of partitions that are not fetched.
+        asked: Log ends that a preview has asked for.
+        exact_ends: End of the exact records of the partitions that differ from their source.
+        partition_count: Number of partitions of the mirror. It lacks all records of further ones.
+    """
+    found = dict(read)
+    found.update(item for item in fetched.items() if item[1].heard_at >= read.get(*item).heard_at)
+    for index, end in asked.ends.items():
+        lag = found.get(index, PartitionLag(0, 0, 0, 0) if index >= partition_count else None)
+        # A lower end in a clearly later fetch means that the source was truncated.
+        if lag is not None and end > lag.source_end and lag.heard_at <= asked.at + SILENT_MS:
+            found[index] = lag._replace(source_end=end, behind_since=lag.behind_since or asked.at, heard_at=asked.at)
+    for index in exact_ends.keys() & found.keys():
+        if (lag := found[index]).mirror_end > exact_ends[index]:
+            found[index] = lag._replace(mirror_end=exact_ends[index], behind_since=lag.behind_since or lag.heard_at)
+    return found
 
 
 def missing(
     source_ends: Mapping[int, int], mirror_ends: Mapping[int, int], partition_count: int, heard_at: int, at: int
 ) -> TopicLag:
     """Return the lag at an earlier time from the log ends of both topics. Partitions without an end are unknown."""
-    known = source_ends.keys() & mirror_ends.keys()
-    return total(
-        (
-            PartitionLag(mirror_ends[index], source_ends[index], 0, heard_at) if index in known else None
-            for index in range(partition_count)
-        ),
-        at,
-    )
+    known = {
+        index: PartitionLag(mirror_ends.get(index, 0), end, 0, heard_at)
+        for index, end in source_ends.items()
+        if index in mirror_ends or index >= partition_count
+    }
+    return of_partitions(known, partition_count, at)
 
 
-def total(lags: Iterable[PartitionLag | None], now: int, *, source_is_mirror: bool = False) -> TopicLag:
+def of_partitions(known: Mapping[int, PartitionLag], partition_count: int, now: int) -> TopicLag:
+    """Add up the known lags of a mirror topic. Its other partitions are unknown."""
+    return total(map(known.get, known.keys() | range(partition_count)), now)
+
+
+def total(lags: Iterable[PartitionLag | None], now: int) -> TopicLag:
     """Add up the lags of all partitions of a mirror topic. None means that the lag of a partition is unknown.
 
     One loop, because the overview of the engine calls this for thousands of mirror topics.
@@ -112,24 +166,38 @@ def total(lags: Iterable[PartitionLag | None], now: int, *, source_is_mirror: bo
         since = min(since, behind_since or now - silence_ms(heard_at, now))
     milliseconds = max(now - since, 0) if oldest else -1
     records, fillers = min(records, MAX_RECORDS), min(fillers, MAX_RECORDS)
-    return TopicLag(records, partitions, unknown, oldest, milliseconds, source_is_mirror, fillers)
+    return TopicLag(records, partitions, unknown, oldest, milliseconds, fillers=fillers)
 
 
 def combined(lags: Iterable[TopicLag]) -> TopicLag:
-    """Add up the lags of several mirror topics."""
-    records = partitions = unknown = oldest = fillers = 0
-    milliseconds, source_is_mirror = -1, False
-    for lag in lags:
-        records += lag.records
-        fillers += lag.fillers
-        partitions += lag.partitions
-        unknown += lag.unknown_partitions
-        milliseconds = max(milliseconds, lag.milliseconds)
-        source_is_mirror |= lag.source_is_mirror
-        if lag.heard_at and (not oldest or lag.heard_at < oldest):
-            oldest = lag.heard_at
-    records, fillers = min(records, MAX_RECORDS), min(fillers, MAX_RECORDS)
-    return TopicLag(records, partitions, unknown, oldest, milliseconds, source_is_mirror, fillers)
+    """Add up the lags of several mirror topics. Failed ones do not date the working ones."""
+    every = list(lags)
+    if len(every) == 1:
+        return every[0]
+    working = [lag for lag in every if not lag.has_failed]
+    failed = [lag for lag in every if lag.has_failed and working]
+    return TopicLag(
+        records=_sum(lag.records for lag in every),
+        partitions=sum(lag.partitions for lag in every),
+        unknown_partitions=sum(lag.unknown_partitions for lag in every),
+        heard_at=_oldest(working or every),
+        milliseconds=max((lag.milliseconds for lag in working or every), default=-1),
+        source_is_mirror=any(lag.source_is_mirror for lag in every),
+        fillers=_sum(lag.fillers for lag in every),
+        left_out=_sum(lag.left_out for lag in every),
+        has_failed=bool(every) and not working,
+        failed_topics=len(failed),
+        failed_records=_sum(lag.records for lag in failed),
+        failed_heard_at=_oldest(failed),
+    )
+
+
+def _sum(counts: Iterable[int]) -> int:
+    return min(sum(counts), MAX_RECORDS)
+
+
+def _oldest(lags: Iterable[TopicLag]) -> int:
+    return min((lag.heard_at for lag in lags if lag.heard_at), default=0)
 
 
 class Heard(NamedTuple):

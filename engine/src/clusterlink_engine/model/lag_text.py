@@ -18,17 +18,34 @@ def missing_records(lag: TopicLag, now: int) -> str:
     chain = f" {SOURCE_IS_MIRROR}" if lag.source_is_mirror else ""
     if not lag.heard_at:
         return f"It is unknown how many records are missing, because the source has not responded.{chain}"
-    age_ms = now - lag.heard_at
-    age = f" ({duration(age_ms / 1000)} before)" if age_ms > SILENT_MS else ""
     found = "No records of the source are missing" if chain else "No records are missing"
+    if lag.failed_topics or lag.left_out:
+        found = f"No records {'of the working mirror topics' if lag.failed_topics else 'after the start offset'} are missing"
     if lag.records:
         verb = "is" if lag.records == 1 else "are"
         found = f"{counted(lag.records, 'record')} of {counted(lag.partitions, 'partition')} {verb} missing"
     unknown = ""
     if lag.unknown_partitions:
         unknown = f" The number is unknown for {counted(lag.unknown_partitions, 'further partition')}."
-    as_of = time_text(datetime.fromtimestamp(lag.heard_at / 1000, UTC))
     return (
-        f"{found} as of {as_of}{age}.{unknown} This is an estimate from offsets; records that the source "
-        f"received later are unknown.{chain}"
+        f"{found} {_as_of(lag.heard_at, now)}.{counted_apart(lag, now)}{unknown} This is an estimate from offsets; records "
+        f"that the source received later are unknown.{chain}"
     )
+
+
+def counted_apart(lag: TopicLag, now: int) -> str:
+    """Return the sentences about failed mirror topics and about records that were left out, each after a space."""
+    text, failed = "", counted(lag.failed_topics, "failed mirror topic")
+    if lag.failed_heard_at:
+        amount = f"{counted(lag.failed_records, 'record')} of {failed}, {_as_of(lag.failed_heard_at, now)}"
+        text = f" That includes {amount}." if lag.records else f" Counted apart: {amount}."
+    elif lag.failed_topics:
+        text = f" The loss of {failed} is unknown."
+    if lag.left_out:
+        text += f" The start offset has left out up to {counted(lag.left_out, 'older record')} on purpose."
+    return text
+
+
+def _as_of(heard_at: int, now: int) -> str:
+    age = f" ({duration((now - heard_at) / 1000)} before)" if now - heard_at > SILENT_MS else ""
+    return f"as of {time_text(datetime.fromtimestamp(heard_at / 1000, UTC))}{age}"

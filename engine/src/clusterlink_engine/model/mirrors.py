@@ -83,6 +83,12 @@ class Failure(Stored):
     exact_below: int | None = None
     """If the logs of source and mirror differ, an offset below which they are known to be equal."""
 
+    @property
+    def exact_end(self) -> int | None:
+        """Offset below which the mirror has the records of its source. None if all that was copied is exact."""
+        is_gone = self.error is MirrorError.MIRROR_TOPIC_CHANGED and self.exact_below is None
+        return 0 if is_gone else self.exact_below
+
     @model_serializer(mode="wrap")
     def _without_unused(self, dump: SerializerFunctionWrapHandler) -> dict[str, Any]:
         """Leave out a missing offset, because earlier engines reject the field."""

@@ -31,7 +31,7 @@ async def describe(
     local_worker: LocalWorker,
     local: Local,
     states: StateTracker | None,
-    paused: Mapping[tuple[str, int], PartitionLag],
+    idle: Mapping[tuple[str, int], PartitionLag],
     turns: CallerTurns,
 ) -> list[Metric]:
     """Return all metrics of a process.
@@ -40,12 +40,12 @@ async def describe(
         local_worker: Work of the process.
         local: Local cluster, which all links share.
         states: States of all mirror topics, if this process is the leader.
-        paused: Lag of paused partitions, which no process copies. Empty unless this process is the
+        idle: Lag of paused and failed partitions, which no process copies. Empty unless this process is the
             leader.
         turns: Used to describe partitions, because a process can have thousands.
     """
     async with turns:
-        partitions = await _partitions(local_worker, paused, turns)
+        partitions = await _partitions(local_worker, idle, turns)
     return [*_process(local_worker, local, states), *partitions]
 
 
@@ -226,7 +226,7 @@ def _tasks(runtimes: Iterable[LinkRuntime]) -> Iterator[Metric]:
 
 
 async def _partitions(
-    local_worker: LocalWorker, paused: Mapping[tuple[str, int], PartitionLag], turns: CallerTurns
+    local_worker: LocalWorker, idle: Mapping[tuple[str, int], PartitionLag], turns: CallerTurns
 ) -> Sequence[Metric]:
     view = local_worker.view
     lag = GaugeMetricFamily(
@@ -288,7 +288,7 @@ async def _partitions(
     )
     statuses = local_worker.statuses()
     now = time.time_ns() // 1_000_000
-    lags, pending = dict(paused), Counter[str]()
+    lags, pending = dict(idle), Counter[str]()
     # Failures come from the stored state, because the process that now owns the partition may not have read it yet.
     for topic, index in local_worker.failed():
         if (topic, index) not in statuses and topic in view.mirrors:
@@ -300,7 +300,7 @@ async def _partitions(
             continue
         labels = [mirror.link, topic, str(index)]
         known = status.lag()
-        if known is not None:
+        if known is not None and not status.has_failed:  # Only the leader still reads its source.
             lags[topic, index] = known
         end.add_metric(labels, status.log_end)
         if (blocker := status.blocked_by) is not None:

@@ -414,6 +414,8 @@ class Cursor:
 
     def continue_sealing(self) -> None:
         """Take the next step to end the mirroring, if the core is ready for it."""
+        if self.core.is_sealing and self.write.waits_for_quota:
+            self.lost()  # The response can take minutes. A seal makes the broker refuse these batches.
         if not self.core.may_seal or self.sealing.is_done or self.write.queue:
             return
         if (seal := self.sealing.advance(self.core)) is not None:

@@ -145,8 +145,8 @@ class FetchSizes:
         elif (is_needless or not is_far) and self._factor > 1:
             self._multiply(self._factor // 2)
 
-    def timed_out(self) -> None:
-        """Reduce the size of responses, because the last one may have been too large for the network."""
+    def shrink(self) -> None:
+        """Reduce the size of responses, because the last one may have been too large for the network or a quota."""
         self._slow_bytes = max(self.response_bytes // _SLOW_DIVISOR, MIN_SLOW_BYTES)
 
     def _is_at_its_most(self) -> bool:

@@ -10,7 +10,7 @@ from clusterlink_engine.core.send_window import WINDOW
 from clusterlink_engine.replication.broker_writer import BrokerWriter, Sent
 from clusterlink_engine.replication.clients_first import ClientsFirst
 from clusterlink_engine.replication.cursor import Cursor
-from clusterlink_engine.replication.throttle import pause
+from clusterlink_engine.replication.throttle import Quota, pause
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection, choose_version
 from clusterlink_engine.wire.protocol import produce
@@ -20,6 +20,9 @@ log = logging.getLogger(__name__)
 # No more batches are added to a request of this size. Larger requests only increase the latency, and a
 # broker accepts at most 100 MB by default.
 _REQUEST_BYTES = 4 * 1024 * 1024
+
+# The same under a tight quota, where all partitions wait until the broker has worked a request off.
+_THROTTLED_BYTES = 256 * 1024
 
 # Requests are passed to the kernel together until they have this size, because a call costs as much as copying it.
 _TOGETHER_BYTES = 128 * 1024
@@ -45,10 +48,12 @@ class ProduceLoop(BrokerWriter):
         on_moved: Callable[[], None],
         sink_cursors: Iterable[Cursor],
         clients: ClientsFirst,
+        quota: Quota,
     ) -> None:
         super().__init__(cluster, node, timeout, on_moved)
         self._sink_cursors = sink_cursors
         self._clients = clients
+        self._quota = quota
         self._responded_at = self._paced_until = 0.0
 
     def _possible_cursors(self) -> Iterable[Cursor]:
@@ -65,7 +70,8 @@ class ProduceLoop(BrokerWriter):
         return len(self._ready) + (self._connection.pending if self._connection is not None else 0)
 
     def _may_send(self, connection: Connection) -> bool:
-        return connection.pending < WINDOW and (not self._paced_until or self._paced_until <= monotonic())
+        window = 1 if self._quota.is_tight else WINDOW
+        return connection.pending < window and (not self._paced_until or self._paced_until <= monotonic())
 
     def _send(self, connection: Connection) -> None:
         """Send one large produce request, or as many small ones as the window allows."""
@@ -82,7 +88,8 @@ class ProduceLoop(BrokerWriter):
         sent: list[tuple[Cursor, int]] = []
         entries: list[produce.ProducePartition] = []
         size = fillers = 0
-        while self._ready and size < _REQUEST_BYTES and fillers < _REQUEST_FILLERS:
+        most = _THROTTLED_BYTES if self._quota.is_tight else _REQUEST_BYTES
+        while self._ready and size < most and fillers < _REQUEST_FILLERS:
             cursor = self._pop_ready()
             if not cursor.write.may_send:
                 continue
@@ -143,7 +150,10 @@ class ProduceLoop(BrokerWriter):
             log.warning("%s", connection.violated(f"sent an undecodable Produce response ({error!r})"))
             self._lose(sent)
             return
-        self._pause(pause(throttle_ms))
+        if throttle_ms > 0:
+            self._pause(pause(throttle_ms))
+            self._quota.throttled(throttle_ms)
+            connection.throttled(throttle_ms)
         previous_at, self._responded_at = self._responded_at, monotonic()
         if sent_at >= self._paused_until:  # A delay by a quota says nothing about the load.
             self._clients.responded(sent_at, previous_at, self._responded_at, size)
@@ -159,3 +169,5 @@ class ProduceLoop(BrokerWriter):
             if response is not None and cursor.write.generation == generation:
                 cursor.acknowledged(response)
         self._lose(missing)
+        for cursor in list(self._cursors) if self._quota.is_tight else ():
+            cursor.continue_sealing()

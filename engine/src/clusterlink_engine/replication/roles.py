@@ -10,6 +10,7 @@ from clusterlink_engine.core.batch_header import FailureReason
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.replication.clients_first import ClientsFirst
 from clusterlink_engine.replication.memory_budget import BufferUsage
+from clusterlink_engine.replication.throttle import Quota
 
 C = TypeVar("C")
 Served = TypeVar("Served", contravariant=True)
@@ -19,6 +20,7 @@ class FetchLoop(Protocol[Served]):
     """Loop that fetches from one broker of the source cluster, for the cursors whose partitions it leads."""
 
     node: int
+    quota: Quota
 
     def changed(self, cursor: Served) -> None:
         """Re-evaluate this cursor before the next fetch, because its offset or eligibility may have changed."""
@@ -47,6 +49,7 @@ class BatchWriter(Writer[Served], Protocol[Served]):
     usage: BufferUsage
     seed_usage: BufferUsage
     clients: ClientsFirst
+    quota: Quota
     on_moved: Callable[[], None]
 
 

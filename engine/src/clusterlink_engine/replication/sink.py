@@ -8,6 +8,7 @@ from clusterlink_engine.replication.clients_first import ClientsFirst
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.memory_budget import BufferUsage
 from clusterlink_engine.replication.produce_loop import ProduceLoop
+from clusterlink_engine.replication.throttle import Quota
 from clusterlink_engine.wire.cluster import Cluster
 
 # Maximum number of ready partitions on the first connection. Beyond it, small batches use their home connections.
@@ -35,6 +36,7 @@ class Sink:
         usage: Memory of the batches that wait for the broker or are in flight.
         seed_usage: The same for partitions that write fillers. Their frames last for minutes, so they count apart.
         clients: Limit with which backlogs are throttled for other clients of the broker.
+        quota: Quota of the broker for writes.
     """
 
     def __init__(
@@ -62,9 +64,10 @@ class Sink:
         self.on_moved = on_moved
         self.usage, self.seed_usage = BufferUsage(), BufferUsage()
         self.clients = ClientsFirst(cluster, node, is_own)
+        self.quota = Quota()
         self._routes: dict[Cursor, _Route] = {}
         self._added = 0
-        make = partial(ProduceLoop, cluster, node, timeout, on_moved, self._routes, self.clients)
+        make = partial(ProduceLoop, cluster, node, timeout, on_moved, self._routes, self.clients, self.quota)
         self._loops: list[ProduceLoop] = [make() for _ in range(connections)]
         self._seed_loops: list[ProduceLoop] = [make() for _ in range(seed_connections)]
 

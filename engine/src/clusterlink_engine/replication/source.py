@@ -22,14 +22,14 @@ from clusterlink_engine.replication.intake import process_response
 from clusterlink_engine.replication.lag import Contact
 from clusterlink_engine.replication.memory_budget import Budget, Frame
 from clusterlink_engine.replication.remote_reads import REMOTE_WAIT_MS, STUCK_ACTIVITY, STUCK_CAUSE, RemoteReads
-from clusterlink_engine.replication.throttle import Throttle
+from clusterlink_engine.replication.throttle import LONG_THROTTLE_MS, Quota, Throttle
 from clusterlink_engine.retries import Backoff, Delays
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection
 from clusterlink_engine.wire.error_codes import Code, is_moved, name_of
 from clusterlink_engine.wire.metadata import NO_TOPIC_ID
 from clusterlink_engine.wire.protocol import fetch
-from clusterlink_engine.wire.protocol.fetch_session import FetchSession
+from clusterlink_engine.wire.protocol.fetch_session import FetchRequest, FetchSession
 from clusterlink_engine.wire.records import batch, old_formats
 from clusterlink_engine.wire.records.portions import extra_bytes
 
@@ -93,6 +93,7 @@ class Source:
 
     Attributes:
         node: Node id of the broker.
+        quota: Its quota for fetches.
     """
 
     def __init__(
@@ -109,6 +110,7 @@ class Source:
     ) -> None:
         """Start without cursors. If clients wait for their records, the limits of the bandwidth do not apply."""
         self.node = node
+        self.quota = Quota()
         self._is_awaited = is_awaited
         self._throttle = throttle
         self._limits = limits
@@ -192,7 +194,7 @@ class Source:
                 self._backoff.failed(error)
                 self._on_moved()
                 if isinstance(error, ClusterTimeoutError):
-                    self._sizes.timed_out()
+                    self._sizes.shrink()
                 self._faults += 1
                 if self._faults > 1:  # Each restart of a broker causes one error.
                     for cursor in self._cursors.values():
@@ -345,6 +347,8 @@ class Source:
         self._sizes.responded(sizes, max_bytes, delay, came_at - connection.response_began_at)
         if is_complete and self._reads.pending and not response.error and not response.throttle_ms:
             self._check_reads(response, max_bytes, max_wait_ms, delay)
+        if response.throttle_ms > 0:
+            self._throttled(connection, response)
         extra = extra_bytes(response.partitions)
         if self._budget.used + len(view) + extra > self._budget.limit + _MAX_EXCESS:
             if not response.error:
@@ -362,7 +366,8 @@ class Source:
                 session.responded(response.session_id)
                 has_moved = await self._process_response(response, frame, min(delay, max_wait_ms / 1000))
                 # Afterwards, because a partition with an error has not been heard.
-                self._contact.responded()
+                if _confirms_the_rest(request, response):
+                    self._contact.responded()
         finally:
             frame.count(-extra)
             frame.finish()
@@ -372,6 +377,12 @@ class Source:
             return _Pause(response.throttle_ms, monotonic() + self._haste.next())
         gathers = 0 < sum(sizes) < _SMALL_RESPONSE_BYTES and not self._is_awaited
         return _Pause(response.throttle_ms, came_at + (_GATHER_SECONDS if gathers else 0.0))
+
+    def _throttled(self, connection: Connection, response: fetch.FetchResponse) -> None:
+        self.quota.throttled(response.throttle_ms)
+        connection.throttled(response.throttle_ms)
+        if response.throttle_ms >= LONG_THROTTLE_MS:  # A large fetch may never fit into a quota that others use, too.
+            self._sizes.shrink()
 
     def _check_reads(self, response: fetch.FetchResponse, max_bytes: int, wait_ms: int, delay: float) -> None:
         """Request less of the partitions that the broker could not read in time, or report that they are stuck."""
@@ -549,6 +560,16 @@ class Source:
 def _unfetched(cursor: Cursor) -> int:
     """Return the number of offsets that a partition could fetch at its last response, and has not fetched."""
     return cursor.core.source_last_stable - cursor.core.fetch_offset
+
+
+def _confirms_the_rest(request: FetchRequest, response: fetch.FetchResponse) -> bool:
+    """Return whether the partitions that a response leaves out are unchanged.
+
+    A broker leaves out all of them if a quota is exceeded. Only within a session does it leave out unchanged ones.
+    """
+    if request.session.epoch <= 0:
+        return len(response.partitions) >= len(request.partitions)
+    return bool(response.partitions) or response.throttle_ms <= 0
 
 
 def _has_old_format(response: fetch.FetchResponse) -> bool:

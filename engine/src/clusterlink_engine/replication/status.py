@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from clusterlink_engine.core.events import LogState
 from clusterlink_engine.model.lag import Heard, PartitionLag, TopicLag, silence_ms, total
+from clusterlink_engine.model.quotas import READ_QUOTA, WRITE_QUOTA
 from clusterlink_engine.replication.cursor import Cursor
 
 RECENTLY = -1
@@ -68,6 +69,7 @@ class PartitionStatus(NamedTuple):
         has_seal: Whether the mirroring has ended with a seal, which takes the last offset.
         bytes_written: Size of the records that this process has written to the mirror.
         fillers_until: Offset below which the mirror gets fillers instead of the source's records.
+        quota: Name of the brokers' quota that delays the partition. Empty if none does.
     """
 
     log_state: str
@@ -102,6 +104,7 @@ class PartitionStatus(NamedTuple):
     has_seal: bool = False
     bytes_written: int = 0
     fillers_until: int = 0
+    quota: str = ""
 
     @property
     def is_copying(self) -> bool:
@@ -171,6 +174,7 @@ class CopyStatus(NamedTuple):
         unwritable: Number of partitions whose mirror has no leader that responds.
         slowed: Number of partitions whose backlog is slowed down for clients of the destination.
         bytes_written: Size of the records that the process has written.
+        quotas: Values of `PartitionStatus.quota` that are not empty.
     """
 
     lag: TopicLag
@@ -182,6 +186,7 @@ class CopyStatus(NamedTuple):
     unwritable: int = 0
     slowed: int = 0
     bytes_written: int = 0
+    quotas: Collection[str] = ()
 
 
 def copy_status_at(cursors: Iterable[Cursor], now: int) -> CopyStatus:
@@ -189,9 +194,10 @@ def copy_status_at(cursors: Iterable[Cursor], now: int) -> CopyStatus:
 
     `now` is in milliseconds since 1970.
     """
-    records = partitions = known = unknown = oldest = written = position = behind_transactions = unwritable = slowed = 0
-    since, size, fillers = now, 0, 0
+    written = position = behind_transactions = unwritable = slowed = size = 0
     first_heard, last_heard = now + 1, -1
+    lags: list[PartitionLag | None] = []
+    quotas: set[str] = set()
     for cursor in cursors:
         core, lag = cursor.core, cursor.fetch.lag
         written += cursor.write.written.records
@@ -199,28 +205,23 @@ def copy_status_at(cursors: Iterable[Cursor], now: int) -> CopyStatus:
         log_end, source_end, heard_at = core.log_end, core.source_high_watermark, lag.heard_at
         position += log_end
         unwritable += not _has_sink(cursor)
-        silent_since = now - silence_ms(heard_at, now)
+        quotas.add(_quota(cursor))
         if cursor.asks_source:
+            silent_since = now - silence_ms(heard_at, now)
             first_heard, last_heard = min(first_heard, silent_since), max(last_heard, silent_since)
         if log_end < 0 or source_end < 0 or not heard_at:
-            unknown += 1
+            lags.append(None)
             continue
-        known += 1
-        if not oldest or heard_at < oldest:
-            oldest = heard_at
-        end, fillers_until = log_end - cursor.sealing.has_seal, core.fillers_until
-        fillers += max(fillers_until - end, 0)
-        missing = source_end - max(end, fillers_until)
-        if missing > 0:
-            records += missing
-            partitions += 1
-            behind_transactions += core.waits_for_transaction
+        end = log_end - cursor.sealing.has_seal
+        lags.append(PartitionLag(end, source_end, lag.since(log_end), heard_at, core.fillers_until))
         if source_end > end:
+            behind_transactions += core.waits_for_transaction
             slowed += _is_slowed(cursor)
-        since = min(since, lag.since(log_end) or silent_since)
-    total_lag = TopicLag(records, partitions, unknown, oldest, now - since if known else -1, fillers=fillers)
-    heard = Heard(first_heard, last_heard) if last_heard >= 0 else None
-    return CopyStatus(total_lag, known, written, heard, position, behind_transactions, unwritable, slowed, size)
+    found, heard = total(lags, now), Heard(first_heard, last_heard) if last_heard >= 0 else None
+    known = len(lags) - found.unknown_partitions
+    return CopyStatus(
+        found, known, written, heard, position, behind_transactions, unwritable, slowed, size, quotas - {""}
+    )
 
 
 def copy_status_over(statuses: Collection[PartitionStatus], now: int, recently: int = 0) -> CopyStatus:
@@ -238,7 +239,8 @@ def copy_status_over(statuses: Collection[PartitionStatus], now: int, recently: 
     unwritable = sum(not status.has_sink for status in statuses)
     known, slowed = len(statuses) - lag.unknown_partitions, sum(status.is_slowed for status in statuses)
     size = sum(status.bytes_written for status in statuses)
-    return CopyStatus(lag, known, written, heard, position, behind_transactions, unwritable, slowed, size)
+    quotas = {status.quota for status in statuses if status.quota}
+    return CopyStatus(lag, known, written, heard, position, behind_transactions, unwritable, slowed, size, quotas)
 
 
 class Glance(NamedTuple):
@@ -316,7 +318,15 @@ def status_of(cursor: Cursor) -> PartitionStatus:
         has_seal=cursor.sealing.has_seal,
         bytes_written=cursor.write.written.size,
         fillers_until=core.fillers_until,
+        quota=_quota(cursor),
     )
+
+
+def _quota(cursor: Cursor) -> str:
+    core, sink, source = cursor.core, cursor.write.sink, cursor.fetch.source
+    if sink is not None and core.log_end < core.fetch_offset and sink.quota.is_exceeded:
+        return WRITE_QUOTA
+    return READ_QUOTA if source is not None and source.quota.is_exceeded and not cursor.is_ending else ""
 
 
 def _has_sink(cursor: Cursor) -> bool:

@@ -5,6 +5,8 @@ from collections.abc import Callable
 from math import inf
 from time import monotonic
 
+from clusterlink_engine.wire.connection import MAX_THROTTLE_SECONDS
+
 # Unused bytes are kept for this time. So a link can catch up after a short pause, but does not start
 # with a burst.
 _BURST_SECONDS = 0.5
@@ -15,9 +17,14 @@ _AT_ONCE_SECONDS = 0.25
 # Waiting fetches check again after this time whether the limit has changed.
 _LOOK_AGAIN_SECONDS = 0.25
 
-# Maximum throttle time that is accepted. Kafka measures quotas over eleven windows of one second by
-# default, so a valid throttle time is shorter.
+# Longest pause for a throttle time. If it is longer, the next request waits in the broker.
 _LONGEST_PAUSE_SECONDS = 30.0
+
+# Kafka measures quotas over eleven windows of one second by default, so it throttles in bursts this far apart.
+_QUOTA_WINDOW_SECONDS = 11.0
+
+# From this throttle time on, requests are too large for the quota.
+LONG_THROTTLE_MS = 1000
 
 # A backlog that is throttled for clients is checked more often than this. A longer time does not count.
 _SAME_WAIT_SECONDS = 1.0
@@ -26,6 +33,30 @@ _SAME_WAIT_SECONDS = 1.0
 def pause(throttle_ms: int) -> float:
     """Convert a throttle time into the seconds without requests on this connection."""
     return min(max(throttle_ms, 0) / 1000, _LONGEST_PAUSE_SECONDS)
+
+
+class Quota:
+    """What the throttle times of a broker show of its quota."""
+
+    def __init__(self) -> None:
+        self._until = self._tight_until = 0.0
+
+    def throttled(self, throttle_ms: int) -> None:
+        """Register a throttle time above 0."""
+        until = monotonic() + min(throttle_ms / 1000, MAX_THROTTLE_SECONDS) + _QUOTA_WINDOW_SECONDS
+        self._until = max(self._until, until)
+        if throttle_ms >= LONG_THROTTLE_MS:
+            self._tight_until = self._until
+
+    @property
+    def is_exceeded(self) -> bool:
+        """Whether the broker has throttled lately."""
+        return self._until > 0 and monotonic() < self._until
+
+    @property
+    def is_tight(self) -> bool:
+        """Whether it has done so for seconds."""
+        return self._tight_until > 0 and monotonic() < self._tight_until
 
 
 class Bucket:

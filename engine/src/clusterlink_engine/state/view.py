@@ -132,6 +132,18 @@ class View:
                 found.setdefault(index, progress.failure)
         return found
 
+    def exact_ends(self, mirror: MirrorTopic) -> dict[int, int]:
+        """Return where the exact records end, for the partitions that differ from their source."""
+        return {
+            index: end for index, failure in self.failures(mirror).items() if (end := failure.exact_end) is not None
+        }
+
+    def idle(self, mirror: MirrorTopic) -> Collection[int]:
+        """Return the partitions of a mirror topic that are paused or have failed."""
+        link = self.links.get(mirror.link)
+        is_paused = mirror.paused or (link is not None and link.paused)
+        return range(mirror.partition_count) if is_paused else self.failures(mirror).keys()
+
     def warnings(self, mirror: MirrorTopic) -> dict[MirrorWarning, str]:
         """Return why a mirror topic may differ from its source, with one text for each kind of warning."""
         found = {warning: [text] for warning, text in mirror.warnings.items()}

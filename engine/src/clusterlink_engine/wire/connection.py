@@ -43,6 +43,9 @@ CLIENT_ID = "clusterlink"
 # Default limit for the size of a response. Metadata of a million partitions reach it.
 MAX_RESPONSE_BYTES = 64 * 1024 * 1024
 
+# Longest throttle time that extends the time limits. A broker that dies meanwhile is noticed so much later.
+MAX_THROTTLE_SECONDS = 600.0
+
 API_VERSIONS = 18
 
 # Requests before the identity of the broker is known: SaslHandshake, ApiVersions, SaslAuthenticate.
@@ -160,7 +163,7 @@ class Connection:
         # In the order in which they were sent.
         self._pending: deque[_Pending] = deque()
         self._timer: asyncio.TimerHandle | None = None
-        self._timer_at = 0.0
+        self._timer_at = self._muted_until = 0.0
         # Time of the next authentication on the loop's clock, its function, and its running task.
         self._renew_at: float | None = None
         self._authenticate: Authenticate | None = None
@@ -309,6 +312,10 @@ class Connection:
             self.flush()
         return future
 
+    def throttled(self, throttle_ms: int) -> None:
+        """Let the time limits begin after a throttle time, because the broker reads no request until then (KIP-219)."""
+        self._muted_until = monotonic() + min(throttle_ms / 1000, MAX_THROTTLE_SECONDS)
+
     def flush(self) -> None:
         """Write the requests that `send` has kept, with one call to the kernel."""
         if self.output is not None and self._error is None:
@@ -456,7 +463,7 @@ class Connection:
         if not self._pending:
             return
         loop = asyncio.get_running_loop()
-        deadline = min(pending.deadline for pending in self._pending)
+        deadline = min(max(pending.deadline, self._muted_until + pending.timeout) for pending in self._pending)
         if monotonic() >= deadline:
             oldest = self._pending[0]  # A broker responds in order, so the others wait for this one.
             waited = monotonic() - oldest.deadline + oldest.timeout

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from clusterlink_engine.api.lag_messages import missing_records_of
+from clusterlink_engine.api.previews import source_text
 from clusterlink_engine.api.recovery.planner import Methods, Planner, listed, without_route
 from clusterlink_engine.checks.recovery import recovery
 from clusterlink_engine.errors import Side
@@ -29,6 +30,9 @@ async def plan_failover(leader: Leader, methods: Methods, request: v1.PlanFailov
     plan.warnings.extend(refusals)
     if plan.steps:
         plan.text = "starting the failover"
+        if planner.source_responds:
+            await leader.status.lags.ask_sources(inbound)
+            plan.preview[:] = filter(None, [await source_text(leader.status.lags, inbound), *plan.preview])
     elif moving:
         planner.wait_for_route(moving[0])
     elif running := [mirror for mirror in live if mirror.stop is Stop.FAILOVER]:
@@ -51,6 +55,7 @@ async def _add_route(planner: Planner, route: Route, request: v1.PlanFailoverReq
     response = await planner.ask(wanted)
     if not response.HasField("expected_loss"):
         return route.is_failover and route.is_switching
+    planner.source_responds |= bool(response.source_text)
     planner.plan.steps.add(failover_route=wanted)
     planner.plan.preview.append(
         f'The route "{route.name}" moves its running clients to the local cluster, and fails over '
@@ -66,6 +71,7 @@ async def _add_topics(planner: Planner, mirrors: Sequence[MirrorTopic], request:
     action, options = v1.MIRROR_TOPIC_ACTION_FAILOVER, v1.StopOptions(skip_offsets=request.skip_offsets)
     names = [mirror.name for mirror in mirrors]
     response = await planner.ask(v1.ChangeMirrorTopicsRequest(action=action, names=names, options=options))
+    planner.source_responds |= bool(response.source_text)
     if possible := [result.mirror_topic for result in response.results if not result.reason]:
         planner.change(action, [mirror.name for mirror in possible], options=options)
         planner.plan.preview.extend(

@@ -26,6 +26,7 @@ class Planner:
         self.link = leader.state.link(link, "link")
         self.mirrors = sorted(leader.state.mirrors_of(link), key=lambda mirror: mirror.name)
         self.routes = [route for _, route in sorted(leader.state.routes.items()) if route.link == link]
+        self.source_responds = False
         self.plan = v1.RecoveryPlan()
         self.plan.time.FromMilliseconds(now_ms())
 

@@ -21,6 +21,18 @@ class CutoverRequest(NamedTuple):
     links: Links
 
 
+class LiveSource(NamedTuple):
+    """Source that responds during the preview of a failover, with the offsets per second that it receives."""
+
+    rate: float
+
+
+class Selection(NamedTuple):
+    """Names of the source topics that the filters of a link select."""
+
+    topics: Sequence[str]
+
+
 class RoutedFailover(NamedTuple):
     """Failover of some topics to which a route leads. `remaining` are its other topics that are still mirrored."""
 

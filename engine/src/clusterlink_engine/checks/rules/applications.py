@@ -5,17 +5,33 @@ A list of groups follows its heading, with one indented line for each group.
 
 from collections.abc import Iterator, Sequence
 
-from clusterlink_engine.checks.facts.preview import Applications, Mirrors
+from clusterlink_engine.checks.facts.preview import Applications, LiveSource, Mirrors
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action
-from clusterlink_engine.printable import counted, duration, printable, shown_name
+from clusterlink_engine.model.lag_text import SOURCE_IS_MIRROR
+from clusterlink_engine.printable import counted, duration, printable, shown_name, some_of
 from clusterlink_proto import v1
 
 _MAX_GROUPS = 10
 
 # A producer that has written within this time may still be running.
 _RECENT_MS = 60_000
+
+
+@rule(LiveSource, "SOURCE_RESPONDS")
+def source_is_lost(facts: LiveSource) -> Iterator[Finding]:
+    """Check that the source of a failover does not respond any more."""
+    rate = (
+        f"about {counted(max(round(facts.rate), 1), 'record')} per second"
+        if facts.rate
+        else "no records at this moment"
+    )
+    text = (
+        f"The source still responds, and receives {rate}. A failover leaves its later records behind. To lose none, use "
+        "a promote (`clusterlink mirror promote`), or for a route a switchover (`clusterlink switchover`)."
+    )
+    yield Finding("SOURCE_RESPONDS", Severity.WARNING, text)
 
 
 @rule(Applications, "LAST_WRITE", "PRODUCERS_MAY_RUN")
@@ -31,6 +47,15 @@ def producers_have_stopped(facts: Applications) -> Iterator[Finding]:
             "(in Terraform, `quiet_for` or `block_producers`)."
         )
         yield Finding("PRODUCERS_MAY_RUN", Severity.WARNING, text)
+
+
+@rule(Applications, "SOURCE_IS_MIRROR")
+def source_is_original(facts: Applications) -> Iterator[Finding]:
+    """Check that the source of a promote or reverse is not itself a mirror topic, whose lag it cannot wait for."""
+    names = [mirror.name for mirror in facts.mirrors if mirror.lag.source_is_mirror]
+    if names and facts.change.action is not Action.FAILOVER:
+        text = f"{some_of(names)}: {SOURCE_IS_MIRROR} To get all records, promote the source first."
+        yield Finding("SOURCE_IS_MIRROR", Severity.UNKNOWN, text)
 
 
 @rule(Applications, "GROUPS_AT_SOURCE", "GROUPS_CONTINUE", "GROUPS_UNKNOWN")

@@ -8,7 +8,7 @@ from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.lag import combined
-from clusterlink_engine.model.lag_text import SOURCE_IS_MIRROR
+from clusterlink_engine.model.lag_text import SOURCE_IS_MIRROR, counted_apart
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MIRRORED, Phase, Stop
 from clusterlink_engine.printable import command_line, counted, duration, some_of
@@ -89,6 +89,7 @@ def lag(facts: Failover) -> Iterator[Finding]:
     total, limit = combined(topic.lag for topic in facts.topics), facts.max_lag
     severity = Severity.UNKNOWN if total.unknown_partitions or not total.heard_at else Severity.OK
     text = f"At risk are {counted(total.records, 'known record')}, and the writes of {duration(total.milliseconds / 1000)}."
+    text += counted_apart(total, total.heard_at)
     if total.source_is_mirror:
         text += " This does not include what the source lacks itself."
     if total.unknown_partitions:

@@ -236,7 +236,9 @@ def summary(verb: Verb, results: Sequence[v1.MirrorTopicResult], before: Mapping
         )
         text += f" {missing_records_of(lags)}"
         if more > 0:
-            text += f" These are {more:,} more than in the preview, because the source has received records since then."
+            was_known = not any(mirror.lag.unknown_partitions for mirror in before.values())
+            why = "the source has received records since then" if was_known else "it could not count all partitions"
+            text += f" These are {more:,} more than in the preview, because {why}."
     if verb.stop and (seals := describe_seals({result.name: result.mirror_topic.sealed_partitions for result in done})):
         text += f" {seals}"
     if blocked := [result.mirror_topic for result in done if result.mirror_topic.stop_options.block_producers]:

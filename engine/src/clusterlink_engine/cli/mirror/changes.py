@@ -275,7 +275,7 @@ def _ends_mirroring(options: argparse.Namespace, what: Verb, preview: v1.ChangeM
 
 def _preview(options: argparse.Namespace, what: Verb, preview: v1.ChangeMirrorTopicsResponse) -> str:
     ready = [result.mirror_topic for result in preview.results if is_ready(result)]
-    lines = [change_report.preview(what, options.link if options.all else "", ready)]
+    lines = [preview.source_text, change_report.preview(what, options.link if options.all else "", ready)]
     lines += [*advice.texts(preview.applications), readiness.in_preview(preview), *advice.texts(preview.consequences)]
     return "\n".join(filter(None, lines))
 

@@ -40,6 +40,7 @@ def run(channel: grpc.Channel, options: argparse.Namespace) -> int:
     response: v1.FailoverRouteResponse = ask(channel, request)
     is_needed = response.HasField("expected_loss")
     preview = f'The route "{options.name}" would lead to the local cluster. {response.expected_loss.summary}'
+    preview = f"{response.source_text} {preview}".lstrip()
     if options.dry_run:
         show(options, response, None, [])
         print_dry_run(preview if is_needed else _outcome(response.route))

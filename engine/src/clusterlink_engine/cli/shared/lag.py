@@ -21,6 +21,10 @@ def short_lag(lag: v1.MirrorLag) -> str:
         parts.append(f"{duration(lag.age_ms / 1000)} ago")
     if lag.unknown_partitions:
         parts.append(f"{counted(lag.unknown_partitions, 'partition')} unknown")
+    if lag.failed_records:
+        parts.append(f"{lag.failed_records:,} in failed topics")
+    if lag.left_out:
+        parts.append(f"{lag.left_out:,} older left out")
     if lag.source_is_mirror:
         parts.append("source is a mirror")
     return ", ".join(parts)

@@ -266,9 +266,9 @@ class MirrorTopics:
 
     async def _idle_ends(self, mirror: MirrorTopic, topic: TopicInfo) -> dict[int, int]:
         """Return the log ends of the partitions that the engine does not write. In the others, it notices a foreign write."""
-        is_paused, failures = mirror.paused or self._state.links[mirror.link].paused, self._state.failures(mirror)
+        idle = self._state.idle(mirror)
         ends = await self._local_worker.flow(mirror).destination.topics.reachable_log_ends(topic)
-        return {index: end for index, end in ends.items() if is_paused or index in failures}
+        return {index: end for index, end in ends.items() if index in idle}
 
     def _rebuild_changes(self, name: str, source_topic_id: str, ends: Mapping[int, int]) -> dict[str, Stored | None]:
         rebuilt = transitions.rebuild(self._state.mirror(name), source_topic_id, ends)

@@ -17,7 +17,6 @@ from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.model import failovers, transitions
-from clusterlink_engine.model.lag import total
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import JointStop, MirrorTopic, Phase, SourceAtFailover, Stop, StopOptions
 from clusterlink_engine.model.route_rules import check_not_in_use, check_not_switching, check_not_turned_away
@@ -165,7 +164,7 @@ class StopCommands:
         """Return what is known of the source, to tell afterwards how many records are missing."""
         now = now_ms()
         lags = self._lags.of(mirror, self._coordinator.statuses(mirror.name))
-        lag = total((lags.get(index) for index in range(mirror.partition_count)), now)
+        lag = self._lags.total(mirror, lags, now)
         asked = self._lags.asked(mirror)
         return SourceAtFailover(
             ends={**asked.ends, **{index: found.source_end for index, found in lags.items()}},

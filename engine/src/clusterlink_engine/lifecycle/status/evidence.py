@@ -42,8 +42,8 @@ class Evidence:
     ) -> int:
         """Process a look at a mirror topic, and return the time at which it last worked, or did not have to.
 
-        Under a limit of its link, or while it is throttled for clients, a mirror topic can wait long for its turn. It
-        becomes late then.
+        Under a quota or a limit of its link, or while it is throttled for clients, a mirror topic can wait long for its turn.
+        It becomes late then.
         """
         position = sum(copy.position for copy in copies)
         proof = self._proofs.get(mirror.name)
@@ -51,7 +51,7 @@ class Evidence:
         is_complete = state in _MAY_REST and not lag.records and not lag.unknown_partitions
         # An open transaction at the source is no fault of the mirror. It makes the mirror late in the end.
         is_blocked = state in _MAY_REST and 0 < lag.partitions <= sum(copy.behind_transactions for copy in copies)
-        is_throttled |= any(copy.slowed for copy in copies)
+        is_throttled |= any(copy.slowed or copy.quotas for copy in copies)
         has_moved = proof is None or position != proof.position
         if (
             proof is None

@@ -202,8 +202,9 @@ def offsets_beyond(mirror: MirrorTopic, ends: Mapping[int, int], acknowledged: M
 
     A partition that was added to the former source counts from its start. One whose copy has no known end is left out.
     """
+    firsts = mirror.origin.first_offsets
     records = sum(
-        max(end - max(mirror.end_offsets.get(index, 0), acknowledged.get(index, 0)), 0)
+        max(end - max(mirror.end_offsets.get(index, 0), firsts.get(index, 0), acknowledged.get(index, 0)), 0)
         for index, end in ends.items()
         if index in mirror.end_offsets or index >= mirror.partition_count
     )

@@ -1,77 +1,109 @@
-"""Lag of all mirror topics, including paused and failed ones, which no process fetches."""
+"""The one account of what mirror topics lack. Descriptions, `status`, readiness, metrics, previews and results use it."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
-from contextlib import suppress
-from typing import NamedTuple
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
 
 from clusterlink_engine.admin import partitions as logs
-from clusterlink_engine.admin.partitions import LogEnd
 from clusterlink_engine.aio import now_ms
-from clusterlink_engine.coordination.worker import LocalWorker
-from clusterlink_engine.errors import KafkaError
-from clusterlink_engine.model.lag import SILENT_MS, PartitionLag, TopicLag, total
+from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.status.log_ends import Offsets, copied_ends, read_offsets
+from clusterlink_engine.lifecycle.status.writers import Writers
+from clusterlink_engine.model.lag import (
+    MAX_RECORDS,
+    SILENT_MS,
+    AskedEnds,
+    PartitionLag,
+    TopicLag,
+    account,
+    of_partitions,
+)
+from clusterlink_engine.model.links import EARLIEST
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, by_flow
 from clusterlink_engine.replication.lag import Lag
-from clusterlink_engine.replication.metadata import MetadataWatch
-from clusterlink_engine.replication.status import PartitionStatus
+from clusterlink_engine.replication.status import PartitionStatus, silence_of
 from clusterlink_engine.runtime.flow import ReplicationFlow
-from clusterlink_engine.state.view import View
-from clusterlink_engine.wire.cluster import Cluster
-from clusterlink_engine.wire.protocol.types import TopicPartition
 
 _READ_SECONDS = 5.0
 
-# Time that a caller waits for the lag of a mirror topic that was just paused.
+# Time for which a caller waits for each response.
 _CALLER_SECONDS = 1.0
 
 # Time for which the log ends count that a failover or its preview has asked for.
 _ASKED_MS = 600_000
 
-_Reader = Callable[[Cluster, int, Collection[TopicPartition]], Awaitable[Mapping[TopicPartition, LogEnd]]]
+# Time between two reads of the log starts of a source that has records below the start of its mirror.
+_STARTS_MS = 60_000
 
-
-class AskedEnds(NamedTuple):
-    """High watermarks of a source topic by partition, and the time of the request in milliseconds since 1970."""
-
-    ends: Mapping[int, int]
-    at: int
-
+# Shortest and longest time over which the rate of writes to a source is measured.
+_MIN_RATE_MS, _MAX_RATE_MS = 800, 30_000
 
 _NOT_ASKED = AskedEnds({}, 0)
+
+_Key = tuple[str, str]
+
+
+@dataclass(slots=True)
+class _Idle:
+    """What was read of the paused or failed partitions of a mirror topic.
+
+    Attributes:
+        lags: Last lag by partition.
+        samples: Log ends of the source, for the lag in time.
+        ends: Log end of the mirror, and the end of the copied records below it.
+    """
+
+    lags: dict[int, PartitionLag] = field(default_factory=dict)
+    samples: dict[int, Lag] = field(default_factory=dict)
+    ends: dict[int, tuple[int, int]] = field(default_factory=dict)
 
 
 class Lags:
     """Lag of mirror topics. It comes from the fetches, or from the log ends of both topics if nothing is fetched."""
 
-    def __init__(self, view: View, local_worker: LocalWorker) -> None:
-        self._view = view
-        self._local_worker = local_worker
-        # By mirror topic and its id: the lag of each partition, as it was read last.
-        self._read: dict[tuple[str, str], dict[int, PartitionLag]] = {}
-        self._samples: dict[tuple[str, str], dict[int, Lag]] = {}
-        self._asked: dict[tuple[str, str], AskedEnds] = {}
+    def __init__(self, parts: Parts, writers: Writers) -> None:
+        self._view, self._local_worker, self._coordinator = parts
+        self._writers = writers
+        self._read: dict[_Key, _Idle] = {}
+        self._asked: dict[_Key, AskedEnds] = {}
+        self._rate_from: dict[_Key, AskedEnds] = {}
+        self._left_out: dict[_Key, tuple[int, int]] = {}  # Number of offsets, and the time of the read.
 
     def of(self, mirror: MirrorTopic, statuses: Mapping[int, PartitionStatus]) -> dict[int, PartitionLag]:
         """Return the lag of each partition of a mirror topic. Partitions whose lag is unknown are missing."""
-        found = dict(self._read.get(_key(mirror), {}))
-        for index, status in statuses.items():
-            lag = status.lag()
-            if lag is not None and (index not in found or lag.heard_at >= found[index].heard_at):
-                found[index] = lag
-        asked = self.asked(mirror)
-        for index, end in asked.ends.items():
-            # A lower end in a clearly later fetch means that the source was truncated.
-            if index in found and end > found[index].source_end and found[index].heard_at <= asked.at + SILENT_MS:
-                found[index] = found[index]._replace(
-                    source_end=end, behind_since=found[index].behind_since or asked.at, heard_at=asked.at
-                )
-        return found
+        idle = self._read.get(_key(mirror))
+        fetched = {index: lag for index, status in statuses.items() if (lag := status.lag()) is not None}
+        read, exact = idle.lags if idle else {}, self._view.exact_ends(mirror)
+        return account(fetched, read, self.asked(mirror), exact, mirror.partition_count)
 
     def total(self, mirror: MirrorTopic, known: Mapping[int, PartitionLag], now: int) -> TopicLag:
         """Add up the lags that `of` has returned."""
-        lags = map(known.get, range(mirror.partition_count))
-        return total(lags, now, source_is_mirror=self._local_worker.source_is_mirror(mirror))
+        return self._completed(mirror, of_partitions(known, mirror.partition_count, now))
+
+    def with_fetched(self, mirror: MirrorTopic, fetched: TopicLag, now: int) -> TopicLag:
+        """Return the lag of a mirror topic. `fetched` is the sum of its fetches, which is cheap, and usually all there is."""
+        asked = self.asked(mirror)
+        knows_more = asked.at > fetched.heard_at or len(asked.ends) > mirror.partition_count
+        if knows_more or self._is_idle(mirror):
+            return self.total(mirror, self.of(mirror, self._coordinator.statuses(mirror.name)), now)
+        return self._completed(mirror, fetched)
+
+    def at_failover(self, mirror: MirrorTopic) -> TopicLag | None:
+        """Return what a mirror topic lacked at its failover, if it had one."""
+        source = mirror.stopping.source_at_failover
+        return source and self._completed(mirror, mirror.missing_of(source)._replace(milliseconds=source.lag_ms))
+
+    def _completed(self, mirror: MirrorTopic, lag: TopicLag) -> TopicLag:
+        left_out, link = 0, self._view.links.get(mirror.link)
+        if _key(mirror) in self._left_out:
+            left_out = self._left_out[_key(mirror)][0]
+        elif link is not None and mirror.start_on(link) != EARLIEST:
+            left_out = sum(mirror.origin.first_offsets.values())
+        return lag._replace(
+            source_is_mirror=self._local_worker.source_is_mirror(mirror),
+            left_out=min(left_out, MAX_RECORDS),
+            has_failed=bool(self._view.failures(mirror)),
+        )
 
     def asked(self, mirror: MirrorTopic) -> AskedEnds:
         """Return what `ask_sources` has found out lately."""
@@ -80,123 +112,127 @@ class Lags:
     async def ask_sources(self, mirrors: Collection[MirrorTopic]) -> None:
         """Ask the sources once more for their log ends, for at most a second.
 
-        The fetches do not show them while the engine has stopped fetching, because it cannot write.
+        The fetches do not show them while they are throttled, or have stopped because the engine cannot write.
         """
 
         async def ask(flow: ReplicationFlow, some: Collection[MirrorTopic]) -> None:
-            sources = {mirror.source_topic: mirror.source_topic_id for mirror in some}
             asked_at = now_ms()
-            ends = await _ends(flow.replication.watch, sources, logs.high_watermarks, _CALLER_SECONDS)
+            ends = await read_offsets(flow.replication.watch, _sources(some), logs.high_watermarks, _CALLER_SECONDS)
             for mirror in some:
-                keys = ((mirror.source_topic, index) for index in range(mirror.partition_count))
-                if found := {key[1]: ends[key] for key in keys if key in ends}:
+                if found := ends.get(mirror.source_topic):
                     self._asked[_source_key(mirror)] = AskedEnds(found, asked_at)
 
-        flows = self._by_flow([mirror for mirror in mirrors if mirror.phase in MIRRORED])
-        await asyncio.gather(
-            self.look(mirrors), *(ask(flow, some) for flow, some in flows if flow.replication.watch.error is None)
-        )
+        await asyncio.gather(self.look(mirrors), *(ask(*each) for each in self._by_flow(mirrors)))
 
-    def is_read(self, mirror: MirrorTopic) -> bool:
-        """Return whether the log ends of a mirror topic are read, because some of its partitions are not fetched."""
-        return _key(mirror) in self._read
+    async def write_rate(self, mirrors: Collection[MirrorTopic]) -> float | None:
+        """Return the offsets per second that the sources receive. None unless one has just responded to `ask_sources`."""
+        now = now_ms()
+        live = [mirror for _, some in self._by_flow(mirrors) for mirror in some if self.asked(mirror).at > now - 1000]
+        if not any(self._may_be_written(mirror, now) for mirror in live):
+            return 0.0 if live else None
+        firsts = [self._rate_from.setdefault(_source_key(mirror), self.asked(mirror)) for mirror in live]
+        if (due := max(first.at for first in firsts) + _MIN_RATE_MS) > min(self.asked(mirror).at for mirror in live):
+            await asyncio.sleep((due - now) / 1000)
+            await self.ask_sources(live)
+        return sum(self.asked(mirror).rate_since(first) for mirror, first in zip(live, firsts, strict=True))
 
-    def paused(self) -> dict[tuple[str, int], PartitionLag]:
-        """Return the lag of all paused partitions, by mirror topic and number."""
-        return {
-            (name, index): lag
-            for (name, _), lags in self._read.items()
-            if name in self._view.mirrors and self._is_paused(self._view.mirrors[name])
-            for index, lag in lags.items()
-        }
+    def _may_be_written(self, mirror: MirrorTopic, now: int) -> bool:
+        statuses = self._coordinator.statuses(mirror.name).values()
+        is_watched = not self._is_idle(mirror) and all(now - status.heard_at < SILENT_MS for status in statuses)
+        return not is_watched or now - silence_of(statuses).last_write < SILENT_MS
+
+    def idle(self) -> dict[tuple[str, int], PartitionLag]:
+        """Return the lag of all paused and failed partitions, by mirror topic and number."""
+        found = {}
+        for mirror in filter(self._is_idle, self._view.mirrors.values()):
+            lags = self.of(mirror, self._coordinator.statuses(mirror.name))
+            found |= {(mirror.name, index): lags[index] for index in self._view.idle(mirror) if index in lags}
+        return found
 
     async def run(self) -> None:
-        """Read the log ends of topics that are not fetched, again and again."""
+        """Read the offsets that no fetch shows, again and again."""
         while True:
-            oldest = now_ms() - _ASKED_MS
-            self._asked = {key: asked for key, asked in self._asked.items() if asked.at > oldest}
-            idle = [mirror for mirror in self._view.mirrors.values() if self._is_idle(mirror)]
-            for gone in self._read.keys() - set(map(_key, idle)):
-                del self._read[gone]
-                self._samples.pop(gone, None)
+            now, mirrors = now_ms(), list(self._view.mirrors.values())
+            self._asked = {key: asked for key, asked in self._asked.items() if asked.at > now - _ASKED_MS}
+            self._rate_from = {key: asked for key, asked in self._rate_from.items() if asked.at > now - _MAX_RATE_MS}
+            self._left_out = {key: self._left_out[key] for key in map(_key, mirrors) if key in self._left_out}
+            idle = list(filter(self._is_idle, mirrors))
+            self._read = {key: self._read[key] for key in map(_key, idle) if key in self._read}
             await asyncio.gather(
-                *(self._read_ends(flow, mirrors, _READ_SECONDS) for flow, mirrors in self._by_flow(idle))
+                *(self._read_ends(*each, _READ_SECONDS) for each in self._by_flow(idle)),
+                *(self._read_starts(*each) for each in self._by_flow(filter(self._may_leave_out, mirrors))),
             )
             await asyncio.sleep(_READ_SECONDS)
 
     async def look(self, mirrors: Iterable[MirrorTopic]) -> None:
-        """Read the log ends of mirror topics that were just paused. Callers wait for this for at most a second."""
+        """Read the log ends of mirror topics that have just been paused or have failed."""
         unread = [mirror for mirror in mirrors if self._is_idle(mirror) and _key(mirror) not in self._read]
-        self._read.update({_key(mirror): {} for mirror in unread})
-        await asyncio.gather(
-            *(
-                self._read_ends(flow, some, _CALLER_SECONDS)
-                for flow, some in self._by_flow(unread)
-                if flow.replication.watch.error is None
-            )
-        )
+        self._read.update({_key(mirror): _Idle() for mirror in unread})
+        await asyncio.gather(*(self._read_ends(*each, _CALLER_SECONDS) for each in self._by_flow(unread)))
 
     def _is_idle(self, mirror: MirrorTopic) -> bool:
         """Return whether a mirror topic has a source, but some of its partitions are not fetched."""
-        return mirror.phase in MIRRORED and (self._is_paused(mirror) or bool(self._view.failures(mirror)))
+        return mirror.phase in MIRRORED and bool(self._view.idle(mirror))
 
-    def _is_paused(self, mirror: MirrorTopic) -> bool:
-        link = self._view.links.get(mirror.link)
-        return mirror.paused or (link is not None and link.paused)
-
-    def _by_flow(self, mirrors: Collection[MirrorTopic]) -> Iterator[tuple[ReplicationFlow, list[MirrorTopic]]]:
-        for (link, direction), own in by_flow(mirrors).items():
+    def _by_flow(self, mirrors: Iterable[MirrorTopic]) -> Iterator[tuple[ReplicationFlow, list[MirrorTopic]]]:
+        """Yield the flows whose sources are not known to be unavailable, each with its mirror topics."""
+        for (link, direction), own in by_flow(mirror for mirror in mirrors if mirror.phase in MIRRORED).items():
             runtime = self._local_worker.find(link)
-            flows = runtime.flows if runtime is not None else ()
-            yield from ((flow, own) for flow in flows if flow.direction is direction)
+            for flow in runtime.flows if runtime is not None else ():
+                if flow.direction is direction and flow.replication.watch.error is None:
+                    yield flow, own
+
+    def _may_leave_out(self, mirror: MirrorTopic) -> bool:
+        count, read_at = self._left_out.get(_key(mirror), (len(mirror.origin.first_offsets), 0))
+        return count > 0 and now_ms() - read_at > _STARTS_MS
+
+    async def _read_starts(self, flow: ReplicationFlow, mirrors: Collection[MirrorTopic]) -> None:
+        found = await read_offsets(flow.replication.watch, _sources(mirrors), logs.log_starts, _READ_SECONDS)
+        for mirror in mirrors:
+            firsts, starts = mirror.origin.first_offsets, found.get(mirror.source_topic, {})
+            if firsts.keys() <= starts.keys():
+                self._left_out[_key(mirror)] = sum(max(firsts[index] - starts[index], 0) for index in firsts), now_ms()
 
     async def _read_ends(self, flow: ReplicationFlow, mirrors: Collection[MirrorTopic], seconds: float) -> None:
-        sources = {mirror.source_topic: mirror.source_topic_id for mirror in mirrors}
         heard_at = now_ms()
-        source_ends = await _ends(flow.replication.watch, sources, logs.high_watermarks, seconds)
+        source_ends = await read_offsets(flow.replication.watch, _sources(mirrors), logs.high_watermarks, seconds)
         if not source_ends:
             return
-        copies = {mirror.name: mirror.topic_id for mirror in mirrors}
-        mirror_ends = await _ends(flow.replication.destination_watch, copies, logs.log_ends, seconds)
+        copied = await self._copied(flow, mirrors, seconds)
         for mirror in mirrors:
-            known, samples = self._read.setdefault(_key(mirror), {}), self._samples.setdefault(_key(mirror), {})
-            for index in range(mirror.partition_count):
-                source_end = source_ends.get((mirror.source_topic, index))
-                mirror_end = mirror_ends.get((mirror.name, index))
-                if source_end is not None and mirror_end is not None:
-                    lag = samples.setdefault(index, Lag())
+            idle, ends = self._read.setdefault(_key(mirror), _Idle()), copied[mirror.name]
+            for index, source_end in source_ends.get(mirror.source_topic, {}).items():
+                if index in ends or index >= mirror.partition_count:
+                    end, lag = ends.get(index, 0), idle.samples.setdefault(index, Lag())
                     lag.seen(heard_at, source_end)
                     first = mirror.origin.first_offsets.get(index, 0)
-                    known[index] = PartitionLag(mirror_end, source_end, lag.since(mirror_end), heard_at, first)
+                    idle.lags[index] = PartitionLag(end, source_end, lag.since(end), heard_at, first)
+
+    async def _copied(self, flow: ReplicationFlow, mirrors: Collection[MirrorTopic], seconds: float) -> Offsets:
+        """Return the end of the copied records in the paused and failed partitions of mirror topics."""
+        watch, moved = flow.replication.destination_watch, Offsets()
+        found = await read_offsets(watch, {mirror.name: mirror.topic_id for mirror in mirrors}, logs.log_ends, seconds)
+        known = {mirror.name: self._read.setdefault(_key(mirror), _Idle()).ends for mirror in mirrors}
+        for mirror in mirrors:
+            name, idle, exact = mirror.name, self._view.idle(mirror), self._view.exact_ends(mirror)
+            ends = {index: end for index, end in found.get(name, {}).items() if index in idle}
+            self._writers.seen(name, mirror.topic_id, ends)
+            for resumed in known[name].keys() - idle:
+                del known[name][resumed]
+            known[name].update({index: (ends.get(index, end), end) for index, end in exact.items()})
+            moved[name] = {index: end for index, end in ends.items() if end != known[name].get(index, (-1, -1))[0]}
+        for name, ends in (await copied_ends(self._view, watch.cluster, moved, seconds)).items():
+            known[name].update({index: (moved[name][index], end) for index, end in ends.items()})
+        return {name: {index: min(both) for index, both in ends.items()} for name, ends in known.items()}
 
 
-async def _ends(
-    watch: MetadataWatch, topic_ids: Mapping[str, str], read: _Reader, seconds: float
-) -> dict[TopicPartition, int]:
-    """Return the log ends of topics with these ids. Partitions whose leader does not return them in time are missing."""
-    topics = watch.latest.topics if watch.latest is not None else {}
-    by_leader: dict[int, list[TopicPartition]] = {}
-    for name, topic_id in topic_ids.items():
-        topic = topics.get(name)
-        if topic is not None and not topic.error and topic.topic_id == topic_id:
-            for index, partition in topic.partitions.items():
-                if partition.leader >= 0:
-                    by_leader.setdefault(partition.leader, []).append((name, index))
-    ends: dict[TopicPartition, int] = {}
-
-    async def ask(leader: int) -> None:
-        # If a cluster does not respond, the state of the link shows why, and the lag shows its age.
-        with suppress(KafkaError, TimeoutError):
-            found = await asyncio.wait_for(read(watch.cluster, leader, by_leader[leader]), seconds)
-            ends.update({partition: end.offset for partition, end in found.items() if not end.error})
-
-    await asyncio.gather(*map(ask, by_leader))
-    return ends
+def _sources(mirrors: Iterable[MirrorTopic]) -> dict[str, str]:
+    return {mirror.source_topic: mirror.source_topic_id for mirror in mirrors}
 
 
-def _key(mirror: MirrorTopic) -> tuple[str, str]:
+def _key(mirror: MirrorTopic) -> _Key:
     return mirror.name, mirror.topic_id
 
 
-def _source_key(mirror: MirrorTopic) -> tuple[str, str]:
+def _source_key(mirror: MirrorTopic) -> _Key:
     return mirror.name, mirror.source_topic_id

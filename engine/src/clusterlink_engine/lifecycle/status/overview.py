@@ -67,6 +67,7 @@ class TopicNow:
         lost: Number of offsets that the source deleted recently before they were mirrored.
         former_source: Records that only its former source has.
         slowed: Number of partitions whose backlog is slowed down for clients of the destination.
+        quotas: Quotas of brokers that delay it.
     """
 
     mirror: MirrorTopic
@@ -80,6 +81,7 @@ class TopicNow:
     lost: int = 0
     former_source: FormerSource | None = None
     slowed: int = 0
+    quotas: Collection[str] = ()
 
     def age_ms(self, now: int) -> float:
         """Return for how long it has had its state. `now` is in milliseconds since 1970."""
@@ -249,6 +251,7 @@ class Overview:
                     losses[mirror.link, name],
                     self._former_sources.of(mirror),
                     sum(copy.slowed for copy in copies.values()),
+                    {quota for copy in copies.values() for quota in copy.quotas},
                 )
             )
         self._topics = {topic.mirror.name: topic for some in topics.values() for topic in some}
@@ -268,13 +271,9 @@ class Overview:
         self._records.update(mirror, found)
         self._bytes.update(mirror, found)
         heard = all_heard(status.heard for status in found.values())
-        if self._lags.is_read(mirror):
-            known = self._lags.of(mirror, self._coordinator.statuses(mirror.name))
-            return self._lags.total(mirror, known, now), heard
         lag = combined(status.lag for status in found.values())
         unknown = max(mirror.partition_count - sum(status.known_partitions for status in found.values()), 0)
-        is_chained = self._local_worker.source_is_mirror(mirror)
-        return lag._replace(unknown_partitions=unknown, source_is_mirror=is_chained), heard
+        return self._lags.with_fetched(mirror, lag._replace(unknown_partitions=unknown), now), heard
 
     def _link(
         self,

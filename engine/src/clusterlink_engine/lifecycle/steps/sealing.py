@@ -17,6 +17,7 @@ from clusterlink_engine.admin.destruction import OwnerChose
 from clusterlink_engine.aio import all_of
 from clusterlink_engine.errors import BrokerRefusedError, is_retriable
 from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.status.log_ends import copied_ends
 from clusterlink_engine.lifecycle.steps.late_seals import FILLERS_REMAIN
 from clusterlink_engine.lifecycle.steps.reversal import Reversal
 from clusterlink_engine.lifecycle.steps.side_change import note_side_change
@@ -201,13 +202,16 @@ class Sealing:
 
     async def _ends(self, mirror: MirrorTopic) -> dict[int, int]:
         """Return the end of the records that came from the source, by partition. Unknown ones are omitted."""
-        ends = self._known_ends(mirror)
-        for index, failure in self._state.failures(mirror).items():
-            if failure.exact_below is not None:  # A restore must not take the records above it for common ones.
-                ends[index] = failure.exact_below
+        # A restore must not take the records above the exact ones for common ones.
+        ends = self._known_ends(mirror) | self._state.exact_ends(mirror)
         if len(ends) == mirror.partition_count:
             return ends
-        topics = self._local_worker.flow(mirror).destination.topics
-        topic = await topics.find(mirror.name)
+        flow = self._local_worker.flow(mirror)
+        topic = await flow.destination.topics.find(mirror.name)
+        if topic is None:
+            return ends
         # The log ends of unsealed partitions are read later.
-        return {**(await topics.reachable_log_ends(topic) if topic is not None else {}), **ends}
+        read = await flow.destination.topics.reachable_log_ends(topic)
+        failed = {index: read[index] for index in self._state.failures(mirror) if index in read and index not in ends}
+        copied = await copied_ends(self._state, flow.destination.cluster, {mirror.name: failed}, _SLOW_SEAL_SECONDS)
+        return read | copied.get(mirror.name, {}) | ends

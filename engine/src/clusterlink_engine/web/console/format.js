@@ -98,6 +98,8 @@ export function shortLag(lag) {
   const parts = [counted(lag.records, "record")];
   if (isOld(lag)) parts.push(`${ageOf(lag)} ago`);
   if (lag.unknown_partitions) parts.push(`${counted(lag.unknown_partitions, "partition")} unknown`);
+  if (lag.failed_records) parts.push(`${number(lag.failed_records)} in failed topics`);
+  if (lag.left_out) parts.push(`${number(lag.left_out)} older left out`);
   if (lag.source_is_mirror) parts.push("source is a mirror");
   return parts.join(", ");
 }
@@ -123,9 +125,10 @@ export function missingAtFailover(lag) {
   return `${counted(lag.records, "record")}${more} as of ${timeOfDay(lag.as_of)}${before}${chain}`;
 }
 
-/** Return the sum of several lags, with the age of the oldest. */
+/** Return the sum of several lags, with the age of the oldest. Failed mirror topics do not date working ones. */
 export function totalLag(lags) {
-  const known = lags.filter((lag) => lag?.as_of);
+  const isWorking = lags.some((lag) => lag && !lag.has_failed);
+  const known = lags.filter((lag) => lag?.as_of && !(isWorking && lag.has_failed));
   const sum = (name) => lags.reduce((total, lag) => total + (lag?.[name] ?? 0), 0);
   const oldest = known.reduce((worst, lag) => (lag.age_ms > (worst?.age_ms ?? -1) ? lag : worst), null);
   return {

@@ -154,7 +154,7 @@ class MirrorTopicAction(WithoutRules, ABC):
         if possible:
             names = [start.name for start in possible]
             loss = preview.response.lag_text if self.shows_lag else self.loss([start.lost for start in possible])
-            texts = (self.effect, loss, failback, caution)
+            texts = (preview.response.source_text, self.effect, loss, failback, caution)
             context.diagnostics.warning(
                 f"{self.noun} of {counted(len(topics) - len(starts) + len(possible), 'mirror topic')} of the link {link}",
                 f"{some_of(names)}: {' '.join(filter(None, texts))}\n\n{cutover_texts.applications(preview.response)}".strip(),

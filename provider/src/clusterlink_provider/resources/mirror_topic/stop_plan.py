@@ -123,6 +123,8 @@ def _preview(
         )
         return None
     # Terraform prints only the first warning with the same title, so the titles have the subject.
+    if preview.source_text:
+        context.diagnostics.warning(f"The source of the link {link} still responds", preview.source_text, ("status",))
     codes, text = {said.code for said in preview.applications}, cutover_texts.applications(preview)
     if is_promote and codes - {"LAST_WRITE"}:
         context.diagnostics.warning(f"Applications may still use the source of {subject}", text, ("status",))

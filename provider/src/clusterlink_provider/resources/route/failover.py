@@ -62,7 +62,8 @@ class RouteFailoverAction(WithoutRules):
         if response.HasField("expected_loss"):
             context.diagnostics.warning(
                 "Clients leave the remote cluster",
-                f"Apply moves the clients of the route {wanted.name} to the LOCAL cluster. {response.expected_loss.summary}",
+                f"{response.source_text} Apply moves the clients of the route {wanted.name} to the LOCAL cluster. "
+                f"{response.expected_loss.summary}".lstrip(),
             )
 
     def invoke(self, context: ActionContext[Session], config: Object) -> Iterator[str]:

@@ -9,7 +9,7 @@ import { openDialog } from "../dialog.js";
 import { h } from "../dom.js";
 import { applications, consequences, readinessFindings } from "../findings.js";
 import { counted, number, shortLag, totalLag } from "../format.js";
-import { problem, someOf } from "../parts.js";
+import { caution, problem, someOf } from "../parts.js";
 import { OPTIONS, stopRequest } from "./stop_options.js";
 
 // Names in one call. By default the engine accepts 512 KiB, and a name has up to 249 characters.
@@ -205,6 +205,7 @@ function loss(topics, response) {
   const amount = lag.records ? `About ${counted(lag.records, "record")}` : "An unknown number of records";
   const isLosing = lag.records > 0 || lag.unknown_partitions > 0;
   return [
+    response.source_text && caution(response.source_text),
     isLosing && h("p", { class: "figure" }, `${amount} will be lost`),
     h("p", { class: isLosing ? "help" : null }, response.lag_text),
   ];

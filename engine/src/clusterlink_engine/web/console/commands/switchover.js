@@ -66,10 +66,11 @@ export function failOverRoute(route, done) {
     fields: deadGatewayFields(silent),
     preview: async (values, signal) => {
       const wanted = { ...request(values), validate_only: true };
-      const { expected_loss: loss } = await call(`${SERVICE}/FailoverRoute`, wanted, signal);
+      const { expected_loss: loss, source_text: alive } = await call(`${SERVICE}/FailoverRoute`, wanted, signal);
       if (!loss) return { body: h("p", null, `The route is on ${sideName("LOCAL")}, or on its way there.`) };
       const effect = `The clients move while they run, and ${sideName("REMOTE")} is given up. This cannot be undone.`;
-      return { body: [h("p", null, effect), caution(loss.summary)], confirm: "Fail over", isDangerous: true };
+      const body = [alive && caution(alive), h("p", null, effect), caution(loss.summary)];
+      return { body, confirm: "Fail over", isDangerous: true };
     },
     run: async (values) => {
       await call(`${SERVICE}/FailoverRoute`, request(values));
