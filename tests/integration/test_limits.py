@@ -1,22 +1,18 @@
 """Mirroring yields to others: limits of links and of the engine, changed live, and the quotas of brokers."""
 
-import asyncio
 import re
 import time
 from collections.abc import Callable
 
 import pytest
-from kafka.protocol.admin.client_quotas import AlterClientQuotasRequest, AlterClientQuotasResponse
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
-from clusterlink_engine.errors import Side
 from clusterlink_engine.model.properties import MAX_BYTES_PER_SECOND
-from clusterlink_engine.security.connection import Security
-from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_proto import v1
 from tests.support import produce, topics
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
+from tests.support.quotas import set_quota
 
 StartEngine = Callable[..., EngineProcess]
 
@@ -104,28 +100,6 @@ def test_processes_share_the_limit_of_the_engine_by_their_partitions(
     assert _metric(first, "clusterlink_link_limit_bytes_per_second", link="link") == 4 * _RATE
 
 
-def _quota(cluster: KafkaCluster, key: str, value: float | None) -> None:
-    """Set or remove the quota of the engine's client id."""
-
-    async def alter() -> None:
-        entry = AlterClientQuotasRequest.EntryData
-        request = AlterClientQuotasRequest(
-            entries=[
-                entry(
-                    entity=[entry.EntityData(entity_type="client-id", entity_name="clusterlink")],
-                    ops=[entry.OpData(key=key, value=value or 0.0, remove=value is None)],
-                )
-            ],
-            validate_only=False,
-        )
-        asked = Cluster(Side.LOCAL, [cluster.bootstrap_servers], Security())
-        response = await asked.call(-1, request, AlterClientQuotasResponse, (0, 1))
-        asked.close()
-        assert [entry.error_code for entry in response.entries] == [0]
-
-    asyncio.run(alter())
-
-
 @pytest.mark.slow_except("destination")
 @pytest.mark.parametrize("side", ["source", "destination"])
 def test_quotas_of_brokers_are_obeyed(
@@ -144,12 +118,12 @@ def test_quotas_of_brokers_are_obeyed(
     _write(source_cluster, topic_name, 4)
     engine = start_engine()
     engine.create_link("link", source_cluster.bootstrap_servers)
-    _quota(cluster, key, 300_000.0)  # of which ten seconds' worth may come at once
+    set_quota(cluster, key, 300_000.0)  # of which ten seconds' worth may come at once
     try:
         engine.create_mirror("link", topic_name)
         assert_becomes_equal(source_cluster, destination_cluster, topic_name)
     finally:
-        _quota(cluster, key, None)
+        set_quota(cluster, key, None)
     read = _metric(engine, "clusterlink_link_throttled_seconds_total", link="link")
     written = _metric(engine, "clusterlink_write_throttled_seconds_total", cluster="local")
     assert ((read > 0), (written > 0)) == ((side == "source"), (side == "destination"))

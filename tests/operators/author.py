@@ -257,6 +257,8 @@ class Author:
             (f"grow {active}", f"write {active}"): 1,
             (f"commit {active}",): 1,
             ("kill engine",): 1,
+            (f"write {mirror.place}", f"write {active}"): 1,
+            ("set quotas", f"write {active}", f"write {active}", "lift quotas"): 0.5,
             ("cut network", f"write {active}", f"trim {active}", "mend network"): 1,
             ("kill remote", "start remote"): 0.2,
             ("create shop-tmp on remote",): 0.5,

@@ -108,6 +108,8 @@ _OF_MACHINES = {
     "kill remote": lambda play: play.stage.clusters[REMOTE].nodes[0].kill(),
     "start remote": lambda play: play.stage.start_remote(),
     "build remote again": _build_remote,
+    "set quotas": lambda play: play.stage.set_quotas(100),
+    "lift quotas": lambda play: play.stage.set_quotas(None),
     "kill engine": _kill_engine,
     "start gateway": _start_gateway,
     "stop gateway": lambda play: play.stage.stop_gateway(properly=True),

@@ -41,12 +41,14 @@ class Ledger:
     """Acknowledged records and chosen settings of a play.
 
     Attributes:
-        acknowledged: All records that a broker has acknowledged.
+        acknowledged: All records that a broker has acknowledged, each with that time in milliseconds.
+        detached: Source topics whose mirror topics a user has deleted.
         copies: Accounts by place.
     """
 
     def __init__(self):
-        self.acknowledged = set()
+        self.acknowledged = {}
+        self.detached = set()
         self.copies = {}
 
     def created(self, place, chosen, log, *, is_active):
@@ -56,7 +58,7 @@ class Ledger:
 
     def written(self, place, records):
         """Note that a broker has acknowledged records."""
-        self.acknowledged.update(records)
+        self.acknowledged.update(dict.fromkeys(records, time.time() * 1000))
         copy = self.copies[place]
         copy.had.update(records)
         if copy.choices.role == "mirror":
@@ -124,4 +126,4 @@ class Ledger:
         if copy.id and (log is None or log.id != copy.id):
             copy = self.copies[place] = Copy(Choices(place.side) if copy.is_doomed else copy.choices)
         copy.id = log.id if log else ""
-        copy.had |= present & self.acknowledged
+        copy.had |= present & self.acknowledged.keys()

@@ -4,7 +4,7 @@ import shlex
 import textwrap
 import time
 
-from tests.operators import commands, effects, events, pipeline, recovery, rest
+from tests.operators import commands, effects, events, pipeline, recovery, reports, rest
 from tests.operators.ledger import Ledger
 from tests.support.waiting import MAX_WAIT
 
@@ -64,6 +64,9 @@ class Play:
         if words[0] == "clusterlink":
             self._due = self.command = commands.run(self, words[1:])
             is_accepted = self.command.is_accepted
+            if words[1:3] == ["mirror", "delete"]:
+                named = (one for one in self.before.mirrors.values() if one.name in words or "--all" in words)
+                self.ledger.detached.update(one.message.source_topic for one in named)
         elif words[0] == "terraform":
             is_accepted = pipeline.apply(self)
         else:
@@ -72,6 +75,7 @@ class Play:
             self._look()
             self.was_at_rest = False
             return is_accepted
+        self._check_preview()
         self.come_to_rest()
         if was_at_rest and words[0] != "terraform":
             for violation in effects.side_effects(self.command, self.before, self.scene):
@@ -92,6 +96,7 @@ class Play:
                 *rest.unrest(self.scene, self.ledger),
                 *(effects.missing(self._due, self.scene) if self._due else ()),
             ]
+            found = found or list(reports.false_health(self.stage.engine, self.scene, self.ledger))
             if not found:
                 break
             if time.monotonic() > end:
@@ -100,6 +105,12 @@ class Play:
         for place, log in self.scene.logs.items():
             self.ledger.copies[place].choices.confirm(log.settings)
         self.was_at_rest = True
+
+    def _check_preview(self):
+        if results := reports.preview(self.stage.engine, self.scene):
+            self._look()
+            for violation in reports.understated_loss(results, self.scene, self.ledger):
+                raise violation
 
     def _look(self):
         self.scene = self.stage.look()

@@ -73,7 +73,7 @@ def _differences(scene, mirror, ledger):
 
 
 def _invented(scene, place, ledger):
-    if invented := scene.records(place) - ledger.acknowledged:
+    if invented := scene.records(place) - ledger.acknowledged.keys():
         yield Violation(1, "records are invented", f"{place} shows {sorted(invented)[:3]}")
 
 

@@ -23,6 +23,7 @@ from tests.operators.scene import LINK, LOCAL, REMOTE, ROUTE, Mirror, Place, Sce
 from tests.support import clusters, topics
 from tests.support.engine import EngineProcess
 from tests.support.proxy import Proxy
+from tests.support.quotas import set_quota
 from tests.support.waiting import MAX_WAIT, wait_until
 from tests.switchover.gateway import GatewayProcess
 
@@ -105,6 +106,7 @@ class Stage:
         self._end_play()
         self.start_remote()
         self.mend()
+        self.set_quotas(None)
         for cluster in self.clusters.values():
             for name in topics.admin(cluster.bootstrap_servers).list_topics(timeout=MAX_WAIT).topics:
                 if not name.startswith("__"):
@@ -125,6 +127,12 @@ class Stage:
         """Repair the network."""
         if self._proxy is None:
             self._proxy = Proxy(self.clusters[REMOTE].nodes[0].port, 0, own_port=self._port).__enter__()
+
+    def set_quotas(self, rate):
+        """Limit the engine's fetches from the remote cluster and its writes to the local one, in bytes per second."""
+        for side, key in ((REMOTE, "consumer_byte_rate"), (LOCAL, "producer_byte_rate")):
+            if self.clusters[side].nodes[0].running:
+                set_quota(self.clusters[side], key, rate)
 
     def start_remote(self):
         """Start the remote broker again if it was killed."""

@@ -133,7 +133,7 @@ def test_a_dead_source_is_one_problem_with_all_records_at_risk(state: str, shown
     """A frozen broker keeps its connections open, so the link can be ACTIVE for half a minute."""
     topics = [topic(name, silent_ms=62_000, records=100) for name in ("t", "u")]
     found = seen(link(*topics, topic("f", "FAILED"), state=state, error=DOWN if state == "UNAVAILABLE" else None))
-    assert [(problem.state, problem.name) for problem in found] == [("FAILED", "f"), (shown, "a")]
+    assert [(problem.state, problem.name) for problem in found] == [(shown, "a"), ("FAILED", "f")]
     assert "The source has not responded for 62 s. 200 records of 2 partitions are missing" in found[1].reason
     assert "as of 2027-01-15 07:58:58 UTC (62 s before)" in found[1].reason
 

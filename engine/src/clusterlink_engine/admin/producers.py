@@ -90,16 +90,28 @@ async def transactional_ids_of(cluster: Cluster, producer_ids: Collection[int]) 
     Raises:
         KafkaError: A request failed.
     """
+    # An empty filter would select all.
+    return await _listed(cluster, [], producer_ids) if producer_ids else {}
 
+
+async def ongoing_producers(cluster: Cluster) -> Collection[int]:
+    """Return the producer ids whose transactions are neither committed nor aborted, as far as the engine may describe them.
+
+    Raises:
+        KafkaError: A request failed.
+    """
+    return (await _listed(cluster, ["Ongoing"], ())).keys()
+
+
+async def _listed(cluster: Cluster, states: list[str], producer_ids: Collection[int]) -> dict[int, str]:
     async def ask(node: int) -> dict[int, str]:
-        request = ListTransactionsRequest(state_filters=[], producer_id_filters=sorted(producer_ids))
+        request = ListTransactionsRequest(state_filters=states, producer_id_filters=sorted(producer_ids))
         response = await cluster.call(node, request, ListTransactionsResponse, LIST_TRANSACTIONS)
         if response.error_code:
             raise broker_error(response.error_code, f"ListTransactions of broker {node}", cluster.side)
         return {state.producer_id: state.transactional_id for state in response.transaction_states}
 
-    # An empty filter would select all.
-    listed = await at_all_brokers(cluster, ask) if producer_ids else []
+    listed = await at_all_brokers(cluster, ask)
     return {producer_id: name for some in listed for producer_id, name in some.items()}
 
 

@@ -3,10 +3,11 @@
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 
 from clusterlink_engine.checks.actions import Action, advice, command_for_all
-from clusterlink_engine.checks.advice import KINDS, RUNBOOKS
+from clusterlink_engine.checks.advice import AFTER_THE_OUTAGE, KINDS, NEED_BOTH_CLUSTERS, RUNBOOKS
 from clusterlink_engine.checks.facts.status import RouteNow, TopicStatus
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.problems import Problem, of_topic
+from clusterlink_engine.core.failures import without_advice
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_proto import v1
 
@@ -50,7 +51,7 @@ def causes(groups: Iterable[Sequence[Problem]], describe: Describe) -> Iterator[
 
 
 def _order(found: Problem) -> tuple[object, ...]:
-    return _severity(found.finding), found.rank, found.link, found.kind, found.name
+    return not found.is_outage, _severity(found.finding), found.rank, found.link, found.kind, found.name
 
 
 def problem(found: Problem) -> v1.Problem:
@@ -69,6 +70,10 @@ def problem(found: Problem) -> v1.Problem:
         message.since.FromMicroseconds(round(finding.since * 1000))
     if isinstance(facts, RouteNow):
         add_advice(message, [Action.CANCEL_SWITCHOVER] * facts.can_cancel)
+    elif isinstance(facts, TopicStatus) and facts.is_source_down:
+        add_advice(message, set(facts.described.allowed_actions) - NEED_BOTH_CLUSTERS)
+        if NEED_BOTH_CLUSTERS.intersection(KINDS[message.code].actions):
+            message.help, message.reason = AFTER_THE_OUTAGE, without_advice(message.reason)
     else:
         add_advice(message, facts.described.allowed_actions if isinstance(facts, TopicStatus) else None)
     return message

@@ -1,13 +1,16 @@
 """API methods and messages about the cost and the progress of a copy."""
 
+import asyncio
 from math import isfinite
 
 from clusterlink_engine.api import convert, convert_mirrors
+from clusterlink_engine.api.previews import consequences
 from clusterlink_engine.checks.copy_estimates import MAX_SECONDS, PlannedCopy
+from clusterlink_engine.checks.facts.preview import Selection
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.model.copy_progress import Progress
 from clusterlink_engine.model.copy_text import estimate_text, progress_text
-from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.specs import check_start_offset
 from clusterlink_engine.printable import printable
 from clusterlink_proto import v1
@@ -30,17 +33,28 @@ async def estimate_copy(leader: Leader, request: v1.EstimateCopyRequest) -> v1.C
         check_start_offset(request.start_offset, "start_offset")
     direction = convert_mirrors.direction(request.direction) or Direction.REMOTE_TO_LOCAL
     copy = PlannedCopy(link, request.source_topics, direction, request.start_offset, with_automatic=is_planned)
-    return await estimated(leader, copy) or v1.CopyEstimate()
+    return await _with_warnings(leader, copy)
 
 
 async def estimate_new_link(leader: Leader, request: v1.EstimateNewLinkRequest) -> v1.CopyEstimate:
     """Estimate a copy on a link that does not exist."""
     link = await leader.commands.links.validated(convert.link_spec(request.link))
     direction = convert_mirrors.direction(request.direction) or Direction.REMOTE_TO_LOCAL
-    return (
-        await estimated(leader, PlannedCopy(link, request.source_topics, direction, with_automatic=True))
-        or v1.CopyEstimate()
-    )
+    return await _with_warnings(leader, PlannedCopy(link, request.source_topics, direction, with_automatic=True))
+
+
+async def _with_warnings(leader: Leader, copy: PlannedCopy) -> v1.CopyEstimate:
+    if copy.topics or not copy.with_automatic:
+        return await estimated(leader, copy) or v1.CopyEstimate()
+    found, warnings = await asyncio.gather(estimated(leader, copy), filter_warnings(leader, copy.link))
+    found = found or v1.CopyEstimate()
+    found.consequences.extend(warnings)
+    return found
+
+
+async def filter_warnings(leader: Leader, link: Link, seconds: float = MAX_SECONDS) -> list[v1.Consequence]:
+    """Return the warnings about the topics that the filters of a link select."""
+    return await asyncio.to_thread(consequences, Selection(await leader.estimates.selected(link, seconds)))
 
 
 async def add_estimate(

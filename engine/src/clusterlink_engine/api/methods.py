@@ -9,7 +9,7 @@ from clusterlink_engine.aio import CallerTurns, now_ms
 from clusterlink_engine.api import convert, convert_mirrors
 from clusterlink_engine.api.calls import Method
 from clusterlink_engine.api.convert_problems import problem
-from clusterlink_engine.api.copies import add_estimate, estimate_copy, estimate_new_link
+from clusterlink_engine.api.copies import add_estimate, estimate_copy, estimate_new_link, filter_warnings
 from clusterlink_engine.api.events import list_events
 from clusterlink_engine.api.overview import OverviewMethods
 from clusterlink_engine.api.previews import add_routes, add_texts, consequences, source_text
@@ -33,7 +33,7 @@ from clusterlink_engine.lifecycle.commands.link_removal import delete_with_autom
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop
 from clusterlink_engine.lifecycle.status.affected_groups import copied_groups, groups_with_members
-from clusterlink_engine.model.links import Link
+from clusterlink_engine.model.links import EARLIEST, LATEST, Link
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Phase, Stop
 from clusterlink_proto import v1
 
@@ -147,7 +147,10 @@ async def _checked(
 ) -> v1.CheckLinkResponse:
     """Describe the results of a link check, and estimate the copy within the same time limit."""
     response, copy = v1.CheckLinkResponse(), PlannedCopy(link, topics, with_automatic=True)
-    results, _ = await asyncio.gather(check, add_estimate(leader, response, copy, seconds))
+    results, warnings, _ = await asyncio.gather(
+        check, filter_warnings(leader, link, seconds), add_estimate(leader, response, copy, seconds)
+    )
+    response.consequences.extend(warnings)
     response.MergeFrom(convert.checks(results))
     return response
 
@@ -159,6 +162,9 @@ async def _tried(leader: Leader, request: Any, link: Link, stored: Link | None, 
         link, note = await leader.commands.links.try_out(link, stored, fields)
     described = _link(leader, link)
     described.validation_note = note
+    has_new_filters = stored is None or stored.auto_create_mirror_topics != link.auto_create_mirror_topics
+    if has_new_filters and (request.contact_remote_cluster or not request.validate_only):
+        described.consequences.extend(await filter_warnings(leader, link))
     return described
 
 
@@ -245,6 +251,8 @@ async def _rebuild(leader: Leader, request: v1.RebuildMirrorTopicRequest) -> v1.
         link = leader.state.link(mirror.link)
         flow, start = leader.local_worker.flow(mirror), mirror.start_on(link)
         is_same = await flow.source.cluster.unchanged({message.source_topic: message.source_topic_id})
+        if start == LATEST and not mirror.origin.start and not (is_same and leader.state.started_late(mirror, link)):
+            start = EARLIEST
         message.consequences.extend(consequences(Rebuild(message, not is_same, start)))
         await add_estimate(leader, message, PlannedCopy(link, [mirror.source_topic], mirror.direction, start))
     return message

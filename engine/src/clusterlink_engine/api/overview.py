@@ -103,13 +103,16 @@ class OverviewMethods:
             await turns.share()
             causes.append(self._marked(problem))
         stored = [now.route for now in routes]
+        links = [_summary(link, stored, snapshot.at, engine.local_bootstrap_servers) for link in snapshot.links]
+        for summary, link in zip(links, snapshot.links, strict=True):
+            summary.not_ready_reason = self._leader.readiness.not_ready_reason(link.link) if link.lag else ""
         return v1.Status(
             engine=engine,
             problems=problems,
             problem_count=len(found),
             causes=causes,
             cause_count=len(shared),
-            links=[_summary(link, stored, snapshot.at, engine.local_bootstrap_servers) for link in snapshot.links],
+            links=links,
             routes=[convert_routes.route(now, self._leader.state.links.get(now.route.link)) for now in routes],
         )
 

@@ -13,6 +13,11 @@ from clusterlink_engine.retries import RETRYING
 # These are possible in every state.
 _ALWAYS = frozenset({Action.DESCRIBE, Action.DESCRIBE_ROUTE, Action.CHECK_LINK})
 
+NEED_BOTH_CLUSTERS = frozenset({Action.REBUILD, Action.VERIFY, Action.RESTORE})
+"""Actions that are not advised while the remote cluster is unavailable."""
+
+AFTER_THE_OUTAGE = "Deal with the unavailable remote cluster first. A repair needs it."
+
 
 class Kind(NamedTuple):
     """Kind of problem.
@@ -90,6 +95,16 @@ KINDS: Mapping[str, Kind] = {
         (Action.CHECK_LINK,),
     ),
     "LINK_RETRYING": Kind("The link {} cannot do some of its work", _BY_ITSELF, (Action.CHECK_LINK,)),
+    "TOPICS_NOT_COPIED": Kind(
+        "The link {} does not copy all topics that it selects",
+        "Resume, create or fail back their mirror topics. If they need no copy, exclude them in the filters.",
+        (Action.LIST_MIRROR_TOPICS,),
+    ),
+    "QUOTA_EXCEEDED": Kind(
+        "A quota throttles the link {}",
+        "Copying continues at its rate. Raise the quota for the engine's user or the client id clusterlink.",
+        (Action.LIST_MIRROR_TOPICS,),
+    ),
     "TASK_FAILING": Kind("{} has errors", "The next run tries again.", (Action.LIST_TASKS, Action.CHECK_LINK)),
     # Mirror topics.
     "MAY_BE_ONLY_COPY": _failed(
@@ -147,7 +162,7 @@ KINDS: Mapping[str, Kind] = {
     ),
     "FORMER_SOURCE_WRITTEN": Kind(
         "The former source of {} has records that are not here",
-        "Stop the producers there. Then save or accept these records.",
+        "Stop the producers there, and then save or accept these records. If the failover was a drill, leave them running.",
         (Action.DESCRIBE, Action.RESTORE, Action.ACKNOWLEDGE),
         "former sources have records that are not here",
     ),
@@ -220,12 +235,12 @@ _RUNBOOKS: Mapping[str, tuple[str, ...]] = {
     ),
     "failback-after-a-disaster": ("FORMER_SOURCE_DOWN", "UNSEALED"),
     "former-source-has-records": ("FORMER_SOURCE_WRITTEN",),
-    "sync-has-errors": ("TASK_FAILING", "PERMISSION_MISSING", "LINK_RETRYING"),
+    "sync-has-errors": ("TASK_FAILING", "PERMISSION_MISSING", "LINK_RETRYING", "TOPICS_NOT_COPIED"),
     "mirror-has-failed": (
         *("MAY_BE_ONLY_COPY", "FOREIGN_WRITE", "MIRROR_CHANGED", "RECORDS_NOT_COPYABLE", "MAY_DIFFER"),
         EXTRA_PARTITIONS,
     ),
-    "lag-grows": ("WAITING", RETRYING, "STALLED", "LATE", "RECORDS_LOST"),
+    "lag-grows": ("WAITING", RETRYING, "STALLED", "LATE", "RECORDS_LOST", "QUOTA_EXCEEDED"),
     "route-needs-attention": (
         *("GATEWAY_SILENT", "GATEWAY_CANNOT_CONNECT", "NO_GATEWAY", "ROUTE_LEFT_BEHIND", "WRITES_HELD"),
         *("SWITCHOVER_STUCK", "SWITCHOVER_WAITING", "SWITCHOVER_WARNINGS", "ROUTE_WAITING", "ROUTE_DEGRADED"),

@@ -23,6 +23,7 @@ from clusterlink_engine.model.links import EARLIEST, Direction, Link
 from clusterlink_engine.model.names import is_internal
 from clusterlink_engine.model.properties import MAX_BYTES_PER_SECOND, value_of
 from clusterlink_engine.replication.gap_strategy import GapFillingMethod
+from clusterlink_engine.runtime.link import open_remote
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.wire.cluster import Cluster
 
@@ -110,7 +111,8 @@ class CopyEstimates:
             return None
         detached = (self._state.detached.get(link.topic_prefix + name) for name in names if is_inbound)
         copied = {found.source_topic_id: found.log_ends for found in detached if found}
-        facts = SourceFacts(source, names, copy.start or (link.mirror_start_offset if is_inbound else EARLIEST), copied)
+        start = copy.start or (link.mirror_start_offset if is_inbound else EARLIEST)
+        facts = SourceFacts(source, names, start, copied, None if copy.start else self._state.older_sources(link))
         await facts.read(deadline)
         logs = await asyncio.to_thread(lambda: list(facts.logs()))
         if compacted := next((each.topic for each in logs if each.bulk), ""):
@@ -122,10 +124,20 @@ class CopyEstimates:
         return Estimated(cost, list(facts.caveats()), len(facts.topics), path)
 
     async def _automatic(self, link: Link, source: Cluster) -> set[str]:
-        selected = await asyncio.to_thread(select, link.auto_create_mirror_topics.filters, await source.topic_names())
+        selected = await _selected(link, source)
         mirrored = {mirror.source_topic for mirror in self._state.mirrors_of(link.name)}
-        taken = self._state.mirrors.keys() | self._state.detached.keys()
-        return {name for name in selected if not is_internal(name) and link.topic_prefix + name not in taken} - mirrored
+        taken = self._state.mirrors.keys() | {name for name, left in self._state.detached.items() if not left.with_link}
+        return {name for name in selected if link.topic_prefix + name not in taken} - mirrored
+
+    async def selected(self, link: Link, seconds: float = MAX_SECONDS) -> list[str]:
+        """Return the topics of the remote cluster that the filters of a link select. Empty if it does not respond."""
+        if link.auto_create_mirror_topics.enable:
+            slots = self._slots.setdefault(link.link_id, asyncio.Semaphore(_AT_ONCE))
+            with suppress(KafkaError, TimeoutError):
+                async with asyncio.timeout(min(seconds, _CONNECT_SECONDS)), slots:
+                    with closing(open_remote(link.remote, link.config)) as remote:
+                        return await _selected(link, remote)
+        return []
 
     async def _path(self, link: Link, source: Cluster, destination: Cluster) -> CopyPath:
         (to_source, _), (to_destination, brokers) = await all_of(map(_ping, (source, destination)))
@@ -143,6 +155,11 @@ class CopyEstimates:
             merges=settings.merge_batches != "off",
             has_markers=destination.side is Side.REMOTE or not has_transactions,
         )
+
+
+async def _selected(link: Link, source: Cluster) -> list[str]:
+    names = (name for name in await source.topic_names() if not is_internal(name))
+    return await asyncio.to_thread(select, link.auto_create_mirror_topics.filters, names)
 
 
 async def _ping(cluster: Cluster) -> tuple[float, int]:

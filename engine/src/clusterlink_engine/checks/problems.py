@@ -12,7 +12,10 @@ from clusterlink_engine.model.states import MirrorTopicState
 # If the remote cluster does not respond, mirror topics in these states have no problem of their own, and findings with
 # these codes have the same cause or are less urgent.
 _FOLLOWS_LINK = (MirrorTopicState.ACTIVE, MirrorTopicState.SOURCE_UNAVAILABLE, MirrorTopicState.LINK_FAILED)
-_FOLLOWS_REMOTE = ("LOGIN_REFUSED", "LINK_RETRYING")
+_FOLLOWS_REMOTE = ("LOGIN_REFUSED", "LINK_RETRYING", "TASK_FAILING", "QUOTA_EXCEEDED", "TOPICS_NOT_COPIED")
+
+# A cluster that mirror topics need cannot be used.
+_OUTAGES = ("SOURCE_DOWN", "LINK_FAILED", "MIRROR_CLUSTER_DOWN")
 
 
 class Problem(NamedTuple):
@@ -33,6 +36,11 @@ class Problem(NamedTuple):
     link: str = ""
     name: str = ""
     rank: int = 0
+
+    @property
+    def is_outage(self) -> bool:
+        """Whether it concerns a whole cluster or the engine. That comes first, because other problems follow from it."""
+        return self.kind == "engine" or self.finding.code in _OUTAGES
 
 
 def find(
@@ -56,13 +64,16 @@ def find(
         facts = LinkStatus(link, at, missing(name))
         findings = judge(facts)
         is_cut_off = any(finding.code in remote_responds.codes for finding in findings)
+        is_down = link.error is not None or any(finding.code in _OUTAGES for finding in findings)
         for finding in findings:
             if not (is_cut_off and finding.code in _FOLLOWS_REMOTE):
                 kind, subject = ("task", finding.subject[0]) if finding.subject else ("link", name)
                 yield Problem(finding, facts, kind, name, subject, rank)
         for topic in link.topics:
             has_own = not (is_cut_off and topic.entered.state in _FOLLOWS_LINK)
-            found = of_topic(TopicStatus(topic, at, link.error is not None), rank) if has_own else None
+            found = of_topic(TopicStatus(topic, at, is_down), rank) if has_own else None
+            if found and found.finding.code == "LATE" and topic.is_held_by_quota:
+                found = None
             # The switchover is reported, and the reverse of one of its topics cannot be cancelled alone.
             yield None if found and found.finding.code == "WAITING" and found.name in moving else found
 

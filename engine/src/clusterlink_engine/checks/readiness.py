@@ -2,16 +2,17 @@
 
 import asyncio
 import time
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import NamedTuple
 
 from clusterlink_engine.aio import CallerTurns, Tasks, now_ms
 from clusterlink_engine.checks.facts.move import Access, Coverage, Cutover, Failover, MaxLag, Topic
 from clusterlink_engine.checks.facts.survey import Survey, mirrored_topics, own_users
-from clusterlink_engine.checks.finding import Finding, one_for_each_code
+from clusterlink_engine.checks.finding import MAX_TEXT, Finding, Severity, one_for_each_code
 from clusterlink_engine.checks.selection import judge
-from clusterlink_engine.errors import Side
+from clusterlink_engine.errors import NotFoundError, Side
 from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup, copied_groups
 from clusterlink_engine.lifecycle.status.lags import Lags
@@ -20,12 +21,16 @@ from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic
 from clusterlink_engine.model.protection import Protection
 from clusterlink_engine.model.routes import Route, other_side, source_side
+from clusterlink_engine.printable import printable
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.sync.source_offsets import group_prefix
 
 # The clusters are also read without a caller, so that there are results when the source goes down.
 _INTERVAL_SECONDS = 300.0
 _LOOK_SECONDS = 30.0
+
+# Shortest pause between two verdicts for `status`, and the same as a multiple of the time that they take.
+_VERDICT_SECONDS, _VERDICT_FACTOR = 5.0, 50
 
 # Callers within this time share one reading.
 _FRESH_SECONDS = 2.0
@@ -61,6 +66,7 @@ class Readiness:
         self._turns = turns
         self._tasks = tasks
         self._surveys: dict[tuple[str, Direction], Survey] = {}  # By the id of the link.
+        self._reasons: dict[str, str] = {}
 
     async def report(
         self,
@@ -92,6 +98,28 @@ class Readiness:
             waits.append(self._tasks.start("reading log ends", self._lags.look(mirrors)))
         if waits:
             await asyncio.wait(waits, timeout=seconds)
+        report = await self._judge(name, max_lag, only, surveys, is_orderly=is_orderly)
+        if only is None and max_lag == MaxLag():
+            self._keep_verdict(report)
+        return report
+
+    def not_ready_reason(self, link: Link) -> str:
+        """Return why a link was not ready for a failover at the last look. Empty if it was, or mirrors nothing."""
+        return self._reasons.get(link.link_id, "")
+
+    def _keep_verdict(self, report: Report) -> None:
+        errors = (found.text for found in report.findings if found.severity is Severity.ERROR and report.facts.topics)
+        self._reasons[report.facts.link.link_id] = printable(next(errors, ""), MAX_TEXT)
+
+    async def _judge(
+        self,
+        name: str,
+        max_lag: MaxLag,
+        only: Collection[str] | None,
+        surveys: Mapping[Direction, Survey],
+        *,
+        is_orderly: bool,
+    ) -> Report:
         async with self._turns as turns:
             failover = await self._failover(name, max_lag, only, next(iter(surveys.values())), turns)
             facts: list[object] = [] if is_orderly else [failover]
@@ -103,15 +131,28 @@ class Readiness:
             return Report(failover, one_for_each_code(await asyncio.to_thread(judge, *facts)))
 
     async def run(self) -> None:
-        """Read the clusters of all links that mirror something, again and again."""
+        """Judge all links, and read the clusters of those that mirror something, again and again."""
+        seconds = 0.0
         while True:
-            await asyncio.sleep(_LOOK_SECONDS)
-            links = {link.link_id: link for link in self._state.links.values()}
+            await asyncio.sleep(min(max(_VERDICT_SECONDS, _VERDICT_FACTOR * seconds), _LOOK_SECONDS))
+            began, links = time.monotonic(), {link.link_id: link for link in self._state.links.values()}
             self._surveys = {key: survey for key, survey in self._surveys.items() if key[0] in links}
+            self._reasons = {key: reason for key, reason in self._reasons.items() if key in links}
             for link in links.values():
-                for direction in Direction:
-                    if not link.paused and self._following(link.name, direction):
-                        self._refresh(link, direction, _INTERVAL_SECONDS)
+                with suppress(NotFoundError, KeyError):  # It was deleted meanwhile.
+                    await self._look(link)
+            seconds = time.monotonic() - began
+
+    async def _look(self, link: Link) -> None:
+        directions = [direction for direction in Direction if self._following(link.name, direction)]
+        surveys = {way: self._surveys.setdefault((link.link_id, way), Survey()) for way in directions}
+        for direction, survey in surveys.items():
+            if not link.paused and time.monotonic() - survey.began_at > _LOOK_SECONDS:
+                self._refresh(link, direction, _INTERVAL_SECONDS)
+        if surveys:
+            self._keep_verdict(await self._judge(link.name, MaxLag(), None, surveys, is_orderly=False))
+        else:
+            self._reasons.pop(link.link_id, None)
 
     def _following(self, link: str, direction: Direction, only: Collection[str] | None = None) -> list[MirrorTopic]:
         mirrors = following(self._state.mirrors_of(link), link, direction)

@@ -95,7 +95,7 @@ def _print(options: argparse.Namespace, status: v1.Status) -> int:
         for route in status.routes:
             for text in route.protection.unprotected:
                 print(printable(f"Not protected by route {route.name}: {text}."))
-        for line in _slowed_lines(status.links):
+        for line in (*_not_ready_lines(status.links), *_slowed_lines(status.links)):
             print(line)
         print()
         processes = ", ".join(
@@ -113,7 +113,7 @@ def _problem_lines(status: v1.Status) -> Iterator[str]:
         idle = [f"Link {link.name} protects nothing: {link.idle_reason}." for link in status.links if link.idle_reason]
         yield (
             "Nothing has failed."
-            if idle or any(link.recovery.stage for link in status.links)
+            if idle or any(link.recovery.stage or link.not_ready_reason for link in status.links)
             else "Everything is healthy."
         )
         yield from map(printable, idle)
@@ -171,6 +171,14 @@ def _copy_lines(links: Iterable[v1.LinkSummary]) -> Iterator[str]:
             yield from wrapped(printable(link.copy_progress.text), "  ", "  ", sys.stdout)
 
 
+def _not_ready_lines(links: Iterable[v1.LinkSummary]) -> Iterator[str]:
+    for link in links:
+        if link.not_ready_reason:
+            yield ""
+            text = f"Link {link.name} is not ready for a failover. {link.not_ready_reason}"
+            yield from wrapped(printable(text), "", "  ", sys.stdout)
+
+
 def _slowed_lines(links: Iterable[v1.LinkSummary]) -> Iterator[str]:
     """Yield which links copy more slowly than they could, and how to change that."""
     for link in links:
@@ -224,5 +232,6 @@ def _link_summary(link: v1.LinkSummary) -> dict[str, object]:
         "failover": to_plain(link.failover) if link.HasField("failover") else None,
         "recovery": to_plain(link.recovery) if link.HasField("recovery") else None,
         "idle_reason": link.idle_reason,
+        "not_ready_reason": link.not_ready_reason,
         "copy_progress": to_plain(link.copy_progress) if link.HasField("copy_progress") else None,
     }

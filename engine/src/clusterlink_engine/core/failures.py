@@ -1,5 +1,7 @@
 """Reasons why a partition fails, in the words that users read."""
 
+import re
+
 from clusterlink_engine.core.batch_header import FailureReason
 from clusterlink_engine.model.states import MirrorError
 from clusterlink_engine.printable import command_line
@@ -126,3 +128,8 @@ def _offsets(first: int, end: int) -> str:
 def _rebuild(name: str) -> str:
     """Return the sentence that tells users how to repair the mirror of a partition."""
     return f"Run `{command_line('mirror rebuild', [name.rpartition('-')[0]])}` to copy the topic again."
+
+
+def without_advice(message: str) -> str:
+    """Return the message of a failure without the sentence of `_rebuild`."""
+    return re.sub(r" Run `[^`]*` to copy the topic again\.", "", message)

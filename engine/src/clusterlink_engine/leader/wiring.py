@@ -23,6 +23,7 @@ from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.events.reader import EventReader, Query
 from clusterlink_engine.events.topic import EventTopic
 from clusterlink_engine.leader.launch import Launch
+from clusterlink_engine.lifecycle import older_sources
 from clusterlink_engine.lifecycle.commands.bulk_changes import BulkChanges
 from clusterlink_engine.lifecycle.commands.links import Links
 from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
@@ -232,6 +233,7 @@ class Leader:
         self._tasks.start("assigning shards", self.coordinator.run())
         self.status.start(self._tasks)
         self._tasks.start("comparing the clusters of links", self.readiness.run())
+        self._tasks.start("listing older source topics", older_sources.add_missing(self.state))
         self._tasks.start("permissions", self.permissions.run())
         self._tasks.start("state topic", self.state.keep())
         self._tasks.start("guarding mirror topics with ACLs", self.guard.run())

@@ -5,6 +5,7 @@ created there from then on belong to the applications that have moved. Older one
 copied by a filter. Kafka does not know when a topic was created, so the names of the older ones are stored.
 """
 
+from bisect import bisect_left
 from collections.abc import Iterable
 from zlib import crc32
 
@@ -18,7 +19,7 @@ _NOT_FOLLOWING = (Phase.SEALING, Phase.RELEASING, Phase.STOPPED, Phase.DETACHING
 class OlderTopics(Named):
     """Topics that the local cluster had when it became active. It exists while that cluster is active.
 
-    The name is the link's name.
+    The name is the link's name. `model.start_offsets` keeps such a record of the remote cluster, with another name.
     """
 
     link_id: str
@@ -32,8 +33,12 @@ class OlderTopics(Named):
 
     def newer(self, topics: Iterable[str]) -> list[str]:
         """Return the topics that were created later."""
-        older = frozenset(self.checksums)
-        return [name for name in topics if _checksum(name) not in older]
+        return [name for name in topics if not self.has(name)]
+
+    def has(self, topic: str) -> bool:
+        """Return whether a topic is one of them."""
+        at = bisect_left(self.checksums, checksum := _checksum(topic))
+        return checksum in self.checksums[at : at + 1]
 
 
 def _checksum(topic: str) -> int:

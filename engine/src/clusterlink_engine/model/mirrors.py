@@ -296,6 +296,8 @@ class MirrorTopic(Named):
     seals: tuple[int, ...] = ()
     """Partitions that got a seal in the last stop or reverse, or will get one because they are `unsealed`."""
     joint_stop: JointStop | None = Field(default=None, alias="cohort")  # words: stored name
+    with_link: bool = False
+    """See `DetachedMirror`."""
     before: "MirrorTopic | None" = None
     """Record to restore if the cluster refuses to delete the topic."""
 
@@ -467,3 +469,5 @@ class DetachedMirror(Named):
     has written to it."""
     failure: str = ""
     """Failure of the mirror topic when it was detached. A failed topic is not attached again."""
+    with_link: bool = False
+    """Whether it was detached only because its link was deleted. Then the next link that selects it continues it."""

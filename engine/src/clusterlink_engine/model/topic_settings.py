@@ -358,7 +358,11 @@ def mirror_settings(
     wanted.update(raised_to_legal(wanted, known))
     wanted.update(overrides)
     wanted.update(FORCED)
-    wanted.update(_marks(desired_settings(source, include=include, overrides=overrides)))
+    # Without a policy, the retention of the source has no effect, and brokers refuse to move the log start of the mirror.
+    keeps_all = not wanted.get(CLEANUP_POLICY, "delete").strip()
+    wanted.update(_marks({} if keeps_all else desired_settings(source, include=include, overrides=overrides)))
+    if keeps_all and not retention:
+        wanted[CLEANUP_POLICY] = "delete"
     wanted.update(retention_while_mirrored(retention or {}, wanted))
     replicas = whole_number(wanted.get("min.insync.replicas"), 1)
     # With three or more replicas, an acknowledged batch must survive the loss of one broker.

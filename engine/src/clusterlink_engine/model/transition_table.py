@@ -96,6 +96,7 @@ VALID_IN: Mapping[str, frozenset[Phase]] = {
     "stopping": frozenset({PROMOTING, SEALING, RELEASING, STOPPED, DETACHING, DELETING}),
     "joint_stop": frozenset({PROMOTING, SEALING, RELEASING, REVERSING}),
     "seals": frozenset({RELEASING, STOPPED, REVERSING, ACTIVE, DETACHING, DELETING}),
+    "with_link": frozenset({DETACHING}),
     "before": frozenset({CLEARING, DETACHING, DELETING}),
 }
 """Phases in which fields of `MirrorTopic` can have a value. In all others they are empty."""

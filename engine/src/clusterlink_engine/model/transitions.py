@@ -54,6 +54,7 @@ class _Changes(MirrorTopicChanges, total=False):
     knows_groups: bool
     seals: tuple[int, ...]
     joint_stop: JointStop | None
+    with_link: bool
     before: MirrorTopic | None
 
 
@@ -240,9 +241,10 @@ def restore(
     )
 
 
-def remove(mirror: MirrorTopic, disposal: TopicDisposal) -> MirrorTopic | Unchanged:
+def remove(mirror: MirrorTopic, disposal: TopicDisposal, *, with_link: bool = False) -> MirrorTopic | Unchanged:
     """Begin to detach or delete the topic. Until that is complete, one can replace the other."""
-    found = _next(mirror, Command[disposal.name], before=mirror.before or mirror)
+    with_link = mirror.with_link if mirror.phase is Phase.DETACHING else with_link
+    found = _next(mirror, Command[disposal.name], before=mirror.before or mirror, with_link=with_link)
     return IN_PROGRESS if found == mirror else found
 
 

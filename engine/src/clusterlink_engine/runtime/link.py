@@ -142,7 +142,11 @@ class LinkRuntime:
             listeners.leader.is_above_acls,
         )
         inward, outward = (partial(listeners.leader.create_mirror, direction=direction) for direction in Direction)
-        self.discoveries = [AutoCreateMirror(cluster, admin, self._now, self._known_sources, inward)]
+        self.discoveries = [
+            AutoCreateMirror(
+                cluster, admin, self._now, self._known_sources, inward, self._detached_sources, local.end.cluster
+            )
+        ]
         if self.outbound is not None:
             self.discoveries.append(
                 AutoCreateOutbound(local.end.cluster, local.end.admin, self._now, view, outward, listeners.leader.store)
@@ -382,11 +386,15 @@ class LinkRuntime:
 
     def _known_sources(self) -> set[str]:
         """Return the source topics that are mirrored, or were until a user ended that. Those are not mirrored again."""
+        return {mirror.source_topic for mirror in self._view().mirrors_of(self.name)} | self._detached_sources()
+
+    def _detached_sources(self) -> set[str]:
         view, link = self._view(), self._link
-        return {mirror.source_topic for mirror in view.mirrors_of(self.name)} | {
+        return {
             detached.source_topic
             for detached in view.detached.values()
-            if detached.remote_cluster_id == link.remote.cluster_id
+            if not detached.with_link
+            and detached.remote_cluster_id == link.remote.cluster_id
             and (detached.renamed_on == link.name or detached.name == link.topic_prefix + detached.source_topic)
         }
 

@@ -41,7 +41,7 @@ from clusterlink_engine.model.synced import GuardAcl, SavedOffsets, SyncedAcls, 
 from clusterlink_engine.state.keyring import Keyring, key_id_of
 from clusterlink_proto.link.table import FIELDS
 
-VERSION = 12
+VERSION = 13
 
 # A record is written in the oldest version that has all it uses, down to this one, so that a rollback stays possible.
 PLAIN_VERSION = 9
@@ -73,6 +73,7 @@ _LATER_FIELDS: Mapping[str, tuple[int, object]] = {
     "protection_revision": (12, 0),
     "is_proven": (12, False),
     "unmirrored_topics": (12, []),
+    "with_link": (13, False),
 }
 _LATER_KINDS: Mapping[type[Stored], int] = {Route: 10, OlderTopics: 11}
 

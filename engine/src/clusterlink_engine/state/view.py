@@ -8,6 +8,7 @@ from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import DetachedMirror, Failure, FormerMirror, MirrorTopic, PartitionProgress
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.shards import ShardAssignment
+from clusterlink_engine.model.start_offsets import older_partitions, record_name
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.synced import GuardAcl, SavedOffsets, SyncedAcls, SyncedGroup
@@ -171,6 +172,16 @@ class View:
         """Return the topics that the local cluster had when it became the active one of a link, if that is stored."""
         found = self.older.get(link.name)
         return found if found is not None and found.link_id == link.link_id else None
+
+    def older_sources(self, link: Link) -> OlderTopics | None:
+        """Return the source topics that are older than a link that starts at `latest`, if that is stored."""
+        found = self.older.get(record_name(link.name))
+        return found if found is not None and found.link_id == link.link_id else None
+
+    def started_late(self, mirror: MirrorTopic, link: Link) -> int:
+        """Return the number of partitions to which the start offset of a mirror topic applies. The others are copied whole."""
+        older = None if mirror.origin.start else self.older_sources(link)
+        return older_partitions(older, mirror.source_topic, mirror.source_topic_id, mirror.partition_count)
 
     def mirrors_of(self, link: str) -> list[MirrorTopic]:
         """Return the mirror topics of a link, sorted by name."""

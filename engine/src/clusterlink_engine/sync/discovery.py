@@ -13,7 +13,7 @@ prefix in front, so the name of such a topic ends with that of the link's own mi
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Container, Mapping, Sequence
 from itertools import islice
 from typing import Protocol
 
@@ -27,6 +27,7 @@ from clusterlink_engine.model.names import MAX_TOPIC_NAME, is_internal
 from clusterlink_engine.model.properties import value_of
 from clusterlink_engine.model.stored import Named
 from clusterlink_engine.model.topic_settings import is_mirror
+from clusterlink_engine.printable import some_of
 from clusterlink_engine.sync.task import (
     LEFT_ALONE,
     NOTHING_SELECTED,
@@ -64,7 +65,11 @@ _TOO_MANY_TOPICS = TaskError(
 
 
 class AutoCreateMirror(SyncTask):
-    """Automatic creation of mirror topics for one link. It runs every `metadata.max.age.ms`."""
+    """Automatic creation of mirror topics for one link. It runs every `metadata.max.age.ms`.
+
+    Attributes:
+        chained: Selected topics that the last run left out because they are mirrors of a third cluster.
+    """
 
     name = "AutoCreateMirror"
 
@@ -75,6 +80,8 @@ class AutoCreateMirror(SyncTask):
         link: Callable[[], Link],
         known: Callable[[], Collection[str]],
         create: Callable[[str, str], Awaitable[object]],
+        detached: Callable[[], Collection[str]] = tuple,
+        destination: Cluster | None = None,
     ) -> None:
         """Configure the task.
 
@@ -85,12 +92,17 @@ class AutoCreateMirror(SyncTask):
             known: Returns the source topics that this link mirrors, has mirrored, or must not
                 mirror.
             create: Creates a mirror topic for a link and a source topic.
+            detached: Returns those of `known` that a user has detached.
+            destination: Cluster of the mirrors, if the source can have copies of its topics.
         """
         super().__init__(link)
         self._source = source
         self._admin = admin
         self._known = known
         self._create = create
+        self._detached = detached
+        self._destination = destination
+        self.chained: Sequence[str] = ()
         self._mirrors: dict[str, float] = {}  # Source topics that were mirrors, with the time of that observation.
 
     @property
@@ -111,11 +123,13 @@ class AutoCreateMirror(SyncTask):
         errors = await self._forbidden(named(filters).difference(names))
         selected, new = await asyncio.to_thread(_selected, filters, names, known)
         if not selected and not errors:
+            self.chained = ()
             text = f"No topic of the {self._source.side} cluster matches the filters."
             return [TaskError(NOTHING_SELECTED, text, is_retriable=False)]
         new = await self._eligible(new, names)
         room = max(_MAX_TOPICS - len(known), 0)
         found = await self._without_mirrors(new, room + 1, errors)
+        errors += await self._left_out(selected, [name for name in new if name in self._mirrors])
         copies = await asyncio.to_thread(copies_of_ours, found, link.topic_prefix, [*selected, *known])
         errors.extend(_left_alone(name, link.topic_prefix) for name in copies)
         found = [name for name in found if name not in copies]
@@ -135,6 +149,17 @@ class AutoCreateMirror(SyncTask):
         for first in range(0, min(len(found), room), _CREATES_AT_ONCE):
             await asyncio.gather(*map(create, found[first : min(first + _CREATES_AT_ONCE, room)]))
         return errors
+
+    async def _left_out(self, selected: Collection[str], mirrors: Sequence[str]) -> list[TaskError]:
+        """Return notes about the selected topics that get no mirror. `mirrors` are mirror topics themselves."""
+        there = frozenset(await self._destination.topic_names() if mirrors and self._destination else ())
+        self.chained = [name for name in mirrors if not is_named_after(name, there)]
+        detached = sorted(name for name in self._detached() if name in selected)
+        return [
+            TaskError(LEFT_ALONE, f"Left out, because {why}: {some_of(names)}. `mirror create` mirrors them.", False)
+            for names, why in ((self.chained, "they are mirror topics themselves"), (detached, "they were detached"))
+            if names
+        ]
 
     async def _eligible(self, new: list[str], _names: Collection[str]) -> list[str]:
         """Return those of the selected topics without a mirror that may get one. `_names` are all of the cluster."""
@@ -225,10 +250,15 @@ class AutoCreateOutbound(AutoCreateMirror):
 
 def _selected(
     filters: Collection[Filter], names: Collection[str], known: Collection[str]
-) -> tuple[list[str], list[str]]:
+) -> tuple[frozenset[str], list[str]]:
     """Return the names that the filters select, and those of them that are unknown. Run this in a thread."""
     selected = [name for name in select(filters, names) if len(name) <= MAX_TOPIC_NAME and not is_internal(name)]
-    return selected, [name for name in selected if name not in known]
+    return frozenset(selected), [name for name in selected if name not in known]
+
+
+def is_named_after(topic: str, originals: Container[str]) -> bool:
+    """Return whether a name is a prefix followed by one of these. If two clusters mirror each other, their copies are."""
+    return any(topic[start:] in originals for start in range(1, min(len(topic), MAX_TOPIC_NAME)))
 
 
 def copies_of_ours(topics: Collection[str], prefix: str, originals: Collection[str]) -> dict[str, None]:

@@ -2,7 +2,8 @@
 
 An application commits an offset after it has written the results of the records before it. So the results of all offsets
 that were read are below the log ends that are read afterwards. If the mirror topics have reached these ends, a failover
-makes the application process some records again, and skip none.
+makes the application process some records again, and skip none. Records of open transactions need not arrive: see
+`uncommitted`.
 """
 
 import asyncio
@@ -12,11 +13,13 @@ from functools import partial
 
 from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.joint_requests import JointRequests
+from clusterlink_engine.admin.single_batches import LogOffset
 from clusterlink_engine.aio import Turns
 from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.retries import Delays
 from clusterlink_engine.sync.group_offsets import LogRange
+from clusterlink_engine.sync.uncommitted import Uncommitted
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.protocol.types import TopicPartition
 
@@ -25,6 +28,9 @@ _LEADER_SECONDS = 2.0
 
 # Shortest and longest pause between two checks.
 _FIRST_SECONDS, _LONGEST_SECONDS = 0.02, 0.5
+
+# Time after which a mirror that has not moved may be waiting for a long transaction.
+_HELD_SECONDS = 1.0
 
 Ends = dict[TopicPartition, int]
 """High watermarks of the source, by mirror topic and partition."""
@@ -54,6 +60,8 @@ class OutputGate:
         self._copying = copying
         self._logs_of = logs_of
         self._reads = JointRequests(self._read_ends)
+        self._uncommitted = Uncommitted(source)
+        self._reading = asyncio.Lock()
 
     async def require_complete(self, failed_over: Sequence[MirrorTopic]) -> None:
         """Raise OutputLostError unless topics that were failed over have all that their former sources have now."""
@@ -72,7 +80,8 @@ class OutputGate:
         Raises:
             OutputLostError: See there.
         """
-        until = asyncio.get_running_loop().time() + seconds
+        clock = asyncio.get_running_loop().time
+        until, look_at = clock() + seconds, clock() + min(_HELD_SECONDS, seconds / 2)
         backoff, turns = Delays(_FIRST_SECONDS, _LONGEST_SECONDS), Turns()
         ends: Ends = {}
         behind = unknown = list(mirrors)
@@ -80,6 +89,9 @@ class OutputGate:
             if unknown:
                 # Calls that wait for the same request share it.
                 ends = {**await self._reads.ask(",".join(mirror.name for mirror in unknown), unknown), **ends}
+            if clock() >= look_at and seconds:
+                ends |= await self._before_uncommitted(behind, ends)
+                look_at = clock() + _HELD_SECONDS
             lagging, unknown = [], []
             for mirror in behind:
                 await turns.share()
@@ -92,9 +104,24 @@ class OutputGate:
                 if any(end is None for _, end in wanted):
                     unknown.append(mirror)
             behind = lagging
-            if not behind or asyncio.get_running_loop().time() >= until:
+            if not behind or clock() >= until:
                 return [mirror.name for mirror in behind]
             await backoff.wait()
+
+    async def _before_uncommitted(self, mirrors: Sequence[MirrorTopic], ends: Ends) -> Ends:
+        """Return the log ends of the mirror partitions that lack only records of open transactions."""
+        names, found = {mirror.source_topic: mirror.name for mirror in mirrors}, set[LogOffset]()
+        ranges = {
+            LogOffset(mirror.source_topic, mirror.source_topic_id, index, log_end): ends[mirror.name, index]
+            for mirror in mirrors
+            for index, (_, log_end) in self._logs_of(mirror.name).items()
+            if ends.get((mirror.name, index), 0) > log_end
+        }
+        if ranges:
+            with suppress(KafkaError, TimeoutError):  # Then the groups wait, which is safe.
+                async with asyncio.timeout(_LEADER_SECONDS), self._reading:
+                    await self._uncommitted.among(ranges, found)
+        return {(names[at.topic], at.partition): at.offset for at in found}
 
     async def _read_ends(self, calls: Mapping[str, Sequence[MirrorTopic]]) -> dict[str, Ends]:
         """Return the ends of the sources of mirror topics. Those whose leader does not respond are missing."""

@@ -30,6 +30,7 @@ from clusterlink_engine.sync.task import (
     TaskError,
     task_error,
 )
+from clusterlink_engine.wire.error_codes import Code
 
 # If a source topic is compacted for a shorter time than this, it was a mistake, and its mirror
 # keeps all records.
@@ -96,6 +97,13 @@ class TopicConfigSync(MirrorSyncTask):
         self._mirror_sources: set[tuple[str, str]] = set()  # Names and ids.
         self.restored = 0
 
+    def source_seen(self, mirror: MirrorTopic, settings: Mapping[str, str]) -> None:
+        """Register the settings of the source of a mirror topic."""
+        source = mirror.source_topic, mirror.source_topic_id
+        self._mirror_sources.discard(source)
+        if is_mirror(settings):
+            self._mirror_sources.add(source)
+
     def source_is_mirror(self, mirror: MirrorTopic) -> bool:
         """Return whether the source of a mirror topic was itself a mirror topic when its settings were last read."""
         return (mirror.source_topic, mirror.source_topic_id) in self._mirror_sources
@@ -150,14 +158,14 @@ class TopicConfigSync(MirrorSyncTask):
         for mirror in mirrors:
             # If the mirror topic was reversed during the request, its former source is its own mirror now.
             if mirror.source_topic in described and self._access.following(mirror.name) is not None:
-                source = mirror.source_topic, mirror.source_topic_id
-                self._mirror_sources.discard(source)
-                if is_mirror(described[mirror.source_topic].own):
-                    self._mirror_sources.add(source)
+                self.source_seen(mirror, described[mirror.source_topic].own)
         read_at = asyncio.get_running_loop().time()
         ours, not_ours = await self._destination.settings_of_each([mirror.name for mirror in mirrors], self._ours)
         mirrors = [mirror for mirror in mirrors if mirror.source_topic in theirs and mirror.name in ours]
-        errors = [task_error(error) for error in [*not_theirs, *not_ours]]
+        # A topic that is gone is a problem of its mirror topic, and not a second one of this task.
+        errors = [
+            task_error(error) for error in [*not_theirs, *not_ours] if error.code != Code.UNKNOWN_TOPIC_OR_PARTITION
+        ]
         errors += [
             _not_tiered(mirror)
             for mirror in mirrors

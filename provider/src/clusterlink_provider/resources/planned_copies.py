@@ -53,7 +53,10 @@ class PlannedCopies:
         with self._lock:
             (self._new if is_new else self._changed)[link.name] = link
         if link.auto_create_mirror_topics.enable:
-            self._warn(diagnostics, link.name, self._ask(link.name, _INBOUND, []))
+            found = self._ask(link.name, _INBOUND, [])
+            for said in found.consequences if found else ():
+                diagnostics.warning(f"Filters of the link {link.name} may select too much", said.text)
+            self._warn(diagnostics, link.name, found)
 
     def has_link(self, name: str) -> bool:
         """Return whether `add_link` has got this link."""

@@ -63,12 +63,14 @@ class SourceTopics(NamedTuple):
         passed_over: Those that the applications may need, but for which it creates none. They are mirror topics
             themselves, or the local cluster had them before it became active, or a failback has no filters.
         taken: Those for which the other cluster has a topic with the name that the mirror would get.
+        copies: Those that are mirrors of topics of the other cluster.
     """
 
     names: frozenset[str] = frozenset()
     expected: frozenset[str] = frozenset()
     passed_over: frozenset[str] = frozenset()
     taken: frozenset[str] = frozenset()
+    copies: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,7 +29,7 @@ from clusterlink_engine.runtime.flow import ReplicationFlow
 from clusterlink_engine.runtime.link import LinkRuntime
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.state.view import View
-from clusterlink_engine.sync.discovery import copies_of_ours
+from clusterlink_engine.sync.discovery import copies_of_ours, is_named_after
 from clusterlink_engine.sync.source_offsets import read_share_groups
 from clusterlink_engine.wire.capabilities import Use
 from clusterlink_engine.wire.cluster import Cluster
@@ -175,22 +175,25 @@ async def read_topics(view: View, link: Link, flow: ReplicationFlow) -> SourceTo
         sorted(name for name in names - mirrored if not is_internal(name)),
         link.auto_create_mirror_topics,
     )
+    selected = await asyncio.to_thread(select, automatic.filters, others) if automatic.enable else []
+    namesakes = await asyncio.to_thread(lambda: [name for name in others if is_named_after(name, there)])
+    mirrors, described = set[str](), list(dict.fromkeys([*selected, *namesakes]))[:_MAX_DESCRIBED]
+    for first in range(0, len(described), _DESCRIBED_AT_ONCE):
+        settings, _ = await flow.source.admin.own_settings_of_each(described[first : first + _DESCRIBED_AT_ONCE])
+        mirrors.update(name for name, own in settings.items() if is_mirror(own))
+    copies = frozenset(namesakes) & mirrors
     if not automatic.enable:
         # Without filters, a failback may need every topic that only the local cluster has.
-        return SourceTopics(names, passed_over=frozenset(others if is_outbound else ()) - there)
-    selected = await asyncio.to_thread(select, automatic.filters, others)
-    mirrors: set[str] = set()
-    for first in range(0, min(len(selected), _MAX_DESCRIBED), _DESCRIBED_AT_ONCE):
-        settings, _ = await flow.source.admin.own_settings_of_each(selected[first : first + _DESCRIBED_AT_ONCE])
-        mirrors.update(name for name, own in settings.items() if is_mirror(own))
+        return SourceTopics(names, passed_over=frozenset(others if is_outbound else ()) - there, copies=copies)
     expected = [name for name in selected if name not in mirrors]
     if is_outbound:
         expected = older.newer(expected) if (older := view.older_topics(link)) is not None else []
-    # If two clusters mirror each other, each has copies of the other's topics, with a prefix.
-    copies = {name for name in mirrors if any(name[start:] in there for start in range(len(name)))}
-    copies.update(await asyncio.to_thread(copies_of_ours, selected, link.topic_prefix, [*selected, *mirrored]))
+    copies |= mirrors & there
+    copies = copies.union(await asyncio.to_thread(copies_of_ours, selected, link.topic_prefix, [*selected, *mirrored]))
     taken = frozenset(name for name in selected if link.topic_prefix + name in there)
-    return SourceTopics(names, frozenset(expected) - copies, frozenset(selected).difference(expected, copies), taken)
+    return SourceTopics(
+        names, frozenset(expected) - copies, frozenset(selected).difference(expected, copies), taken, copies
+    )
 
 
 async def _acls(cluster: Cluster) -> Acls:

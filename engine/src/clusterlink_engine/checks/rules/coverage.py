@@ -1,15 +1,17 @@
 """Rules for the topics that applications need, and that have no mirror."""
 
 import re
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from clusterlink_engine.checks.facts.known import dated, unchecked
 from clusterlink_engine.checks.facts.move import Coverage, Cutover
+from clusterlink_engine.checks.facts.preview import Selection
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
 from clusterlink_engine.errors import Side
 from clusterlink_engine.model.filters import Filter, select
 from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.names import MAX_TOPIC_NAME
 from clusterlink_engine.printable import command_line, quoted_name, shown_name, some_of
 from clusterlink_proto.link.filters import ANY
 
@@ -59,6 +61,7 @@ def inputs(facts: Cutover) -> Iterator[Finding]:
     # "*" also selects the groups of applications that have nothing to do with the link.
     named = set(select([entry for entry in sync.group_filters if entry.name != ANY], topics))
     sources, mirrored = {mirror.source_topic for mirror in facts.mirrors}, set(coverage.mirrored)
+    mirrored.update(coverage.topics.value.copies if coverage.topics.value else ())
     readers: dict[str, str] = {}
     for group in sorted(select(sync.group_filters, topics)):
         if group in named or not sources.isdisjoint(topics[group]):
@@ -97,7 +100,18 @@ def filters(facts: Cutover) -> Iterator[Finding]:
 @rule(Cutover, "UNWISE_TOPICS")
 def bookkeeping_topics(facts: Cutover) -> Iterator[Finding]:
     """Check that no mirror topic is named like the bookkeeping topics of MirrorMaker 2, Connect or another tool."""
-    if names := [mirror.name for mirror in facts.mirrors if _UNWISE.fullmatch(mirror.source_topic)]:
+    return _unwise([mirror.name for mirror in facts.mirrors if _UNWISE.fullmatch(mirror.source_topic)])
+
+
+@rule(Selection, "UNWISE_TOPICS")
+def selected_bookkeeping(facts: Selection) -> Iterator[Finding]:
+    """Check that the filters select no topic that is named like the bookkeeping of MirrorMaker 2, Connect or another tool."""
+    for found in _unwise([name for name in facts.topics if len(name) <= MAX_TOPIC_NAME and _UNWISE.fullmatch(name)]):
+        yield found._replace(text=f"{found.text} Exclude them in the filters unless you need them.")
+
+
+def _unwise(names: Sequence[str]) -> Iterator[Finding]:
+    if names:
         text = "Named like the topics of tools that belong to one cluster, so a copy can mislead the same tool here"
         yield Finding("UNWISE_TOPICS", Severity.WARNING, f"{text}: {some_of(names)}.", subject=names)
 

@@ -49,6 +49,24 @@ def repeated_records(facts: Failover) -> Iterator[Finding]:
         yield Finding(code, Severity.OK, "No offsets of consumer groups were copied.")
 
 
+@rule(Cutover, "GROUP_OFFSETS")
+def two_active_sites(facts: Cutover) -> Iterator[Finding]:
+    """Check that no group also reads a mirror of the cluster to which it moves. Offsets never flow back to a source."""
+    topics, groups = facts.coverage.topics.value, facts.groups.value
+    if topics is None or groups is None:
+        return
+    sources = {mirror.source_topic for mirror in facts.mirrors}
+    readers = [group for group in groups.groups if group.topics & sources and group.topics & topics.copies]
+    if names := sorted(group.name for group in readers):
+        copies = some_of(sorted({topic for group in readers for topic in group.topics & topics.copies}))
+        text = (
+            f"It is unknown how many records these groups would read again or skip: {_names(names)}. Both clusters are "
+            f"active, and their offsets on {copies} are not copied back to the originals on the {facts.coverage.to} "
+            "cluster. Set the same offsets there before you move the groups."
+        )
+        yield dated(Finding("GROUP_OFFSETS", Severity.UNKNOWN, text, subject=names), facts.groups)
+
+
 @rule(Cutover, "UNSYNCED_GROUPS")
 def unsynced_groups(facts: Cutover) -> Iterator[Finding]:
     """Check that the link copies the offsets of all groups on these topics. It is only a warning for one without members."""

@@ -12,6 +12,7 @@ from clusterlink_engine.lifecycle.status.overview import LinkNow
 from clusterlink_engine.model.lag import Heard, all_heard
 from clusterlink_engine.model.lag_text import missing_records
 from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.quotas import READ_QUOTA, quota_text
 from clusterlink_engine.model.states import PARTLY_SILENT, LinkState, MirrorTopicState
 from clusterlink_engine.printable import counted, duration, some_of
 from clusterlink_engine.retries import Stall
@@ -103,6 +104,23 @@ def tasks_succeed(facts: LinkStatus) -> Iterator[Finding]:
         yield Finding(code, severity, f"{first.message}{more}", subject=[name], state=first.code, since=since)
 
 
+@rule(LinkStatus, "TOPICS_NOT_COPIED")
+def selected_topics_are_copied(facts: LinkStatus) -> Iterator[Finding]:
+    """Check that each topic that the filters select is being copied, unless a user has detached it."""
+    kinds = (facts.link.resting, "Paused or stopped"), (facts.link.chained, "Mirror topics themselves, so left out")
+    if texts := [f"{why}: {some_of(names)}." for names, why in kinds if names]:
+        yield Finding("TOPICS_NOT_COPIED", Severity.WARNING, " ".join(texts), state="NOT_COPIED")
+
+
+@rule(LinkStatus, "QUOTA_EXCEEDED")
+def quotas_suffice(facts: LinkStatus) -> Iterator[Finding]:
+    """Check that no quota of a broker keeps mirror topics behind."""
+    if late := [topic for topic in facts.link.topics if topic.is_held_by_quota]:
+        causes = sorted({quota_text(quota, topic.mirror.direction) for topic in late for quota in topic.quotas})
+        text = f"Behind, because {' and '.join(causes)}: {some_of([topic.mirror.name for topic in late])}."
+        yield Finding("QUOTA_EXCEEDED", Severity.WARNING, text, state="THROTTLED")
+
+
 def _retrying(code: str, stalls: Sequence[Stall], now: int) -> Finding:
     return Finding(code, Severity.ERROR, stall_text(stalls, now), state="RETRYING", since=stalls[0].since)
 
@@ -122,7 +140,7 @@ def _silence(link: LinkNow, now: int) -> Heard | None:
     """Return when the source last responded if its next response is overdue, otherwise None."""
     # A source that never responded has some time, because mirroring may have just started.
     asked = [topic for topic in link.topics if topic.entered.state in _COPIED and topic.age_ms(now) > _SILENT_MS]
-    heard = all_heard(topic.heard for topic in asked)
+    heard = all_heard(topic.heard for topic in asked if READ_QUOTA not in topic.quotas)
     return heard if heard is not None and now - heard.oldest > _SILENT_MS else None
 
 

@@ -20,6 +20,7 @@ from clusterlink_engine.cli.shared.output import (
     is_for_scripts,
     name_of,
     print_dry_run,
+    print_warning,
     show,
     table,
 )
@@ -143,7 +144,9 @@ def _create(channel: grpc.Channel, options: argparse.Namespace) -> int:
 def _send(channel: grpc.Channel, request: Any, options: argparse.Namespace) -> int:
     """Create or update a link. A dry run goes as far as the role of the caller allows, and says how far that was."""
     if not options.dry_run:
-        return _show(options, ask(channel, request))
+        code = _show(options, link := ask(channel, request))
+        _warn(link.consequences)
+        return code
     request.validate_only = request.contact_remote_cluster = True
     reason = "this version of the engine cannot do that in a dry run"
     try:
@@ -154,12 +157,19 @@ def _send(channel: grpc.Channel, request: Any, options: argparse.Namespace) -> i
         request.contact_remote_cluster, reason = False, "that needs the role admin"
         link = ask(channel, request)
     _show(options, link)
+    _warn(link.consequences)
     note = link.validation_note or (
         f"The remote cluster was not contacted, because {reason}. Its address, its id, the credentials and permissions "
         "were not checked."
     )
     print_dry_run(f"{note} `clusterlink link check` checks permissions, too.")
     return 0
+
+
+def _warn(consequences: Sequence[v1.Consequence]) -> None:
+    sys.stdout.flush()
+    for consequence in consequences:
+        print_warning(consequence.text)
 
 
 def _say_if_refused(channel: grpc.Channel, link: v1.Link) -> None:
@@ -189,6 +199,7 @@ def _check(channel: grpc.Channel, options: argparse.Namespace) -> int:
         response = ask(channel, v1.CheckLinkRequest(name=options.name, **known), timeout=timeout)
     show(options, response, ("CHECK", "CLUSTER", "NEEDED BY", "STATUS", "DETAIL"), _check_rows(response.checks))
     print_estimate(options, response.copy_estimate)
+    _warn(response.consequences)
     missing = [row for row in response.checks if row.status == v1.CHECK_STATUS_MISSING]
     if not is_for_scripts(options):
         # The table is longer than most terminals, so the rows that matter are repeated at its end.

@@ -29,5 +29,5 @@ async def delete_with_automatic_topics(links: Links, topics: MirrorTopics, link:
         disabled = {"auto_create_mirror_topics": link.auto_create_mirror_topics.model_copy(update={"enable": False})}
         await links.update(link.model_copy(update=disabled), disabled.keys(), validate_only=False)
     while some := live()[:_AT_ONCE]:
-        await all_of(topics.delete(topic, name, TopicDisposal.KEEP_TOPIC) for topic in some)
+        await all_of(topics.delete(topic, name, TopicDisposal.KEEP_TOPIC, with_link=True) for topic in some)
     await links.delete(name)

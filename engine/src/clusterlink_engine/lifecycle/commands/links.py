@@ -15,16 +15,18 @@ from clusterlink_engine.errors import (
     LimitExceededError,
 )
 from clusterlink_engine.lifecycle.commands.remote_contact import RemoteContact, new_producer_id
+from clusterlink_engine.lifecycle.older_sources import list_older
 from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.steps.producer_blocks import log_kept_block
 from clusterlink_engine.model.active_side import following
-from clusterlink_engine.model.links import Direction, Link, LinkMode, LinkSpec, RemoteCluster
+from clusterlink_engine.model.links import LATEST, Direction, Link, LinkMode, LinkSpec, RemoteCluster
 from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.protection import check_link_change
 from clusterlink_engine.model.recipients import new_recipient
 from clusterlink_engine.model.renaming import check_acl_sync
 from clusterlink_engine.model.secret_fields import secrets_of
 from clusterlink_engine.model.specs import check_certificates, check_link
+from clusterlink_engine.model.start_offsets import record_name
 from clusterlink_engine.model.topic_settings import synced_names
 from clusterlink_engine.printable import command_line, counted, some_of
 from clusterlink_engine.settings import Limits
@@ -84,7 +86,8 @@ class Links:
                 client_token=client_token,
                 producer_id=await own_producer.init_producer_id(self._local),
             )
-            await self._state.write(link, guard=lambda: self._check_available(spec, replaces))
+            older = [await list_older(link)] if link.mirror_start_offset == LATEST else []
+            await self._state.write(link, *older, guard=lambda: self._check_available(spec, replaces))
         log.info("link %s to cluster %s created", link.name, link.remote.cluster_id)
         return link
 
@@ -198,7 +201,8 @@ class Links:
         self.check_empty(name)
         topics = {mirror.name for mirror in self._state.mirrors_of(name)}
         mirrors = [key_of("mirror", topic) for topic in topics]
-        own = [key for key in (key_of("acls", name), key_of("older", name)) if self._state.get(key) is not None]
+        keys = key_of("acls", name), key_of("older", name), key_of("older", record_name(name))
+        own = [key for key in keys if self._state.get(key) is not None]
         former = [key_of("former", topic) for topic, record in self._state.former.items() if record.link == name]
         return dict.fromkeys([*mirrors, *self._state.group_keys(topics), *own, *former, key_of("link", name)])
 

@@ -305,13 +305,20 @@ class MirrorTopics:
         return source, present
 
     async def delete(
-        self, name: str, link: str, disposal: TopicDisposal, *, is_forced: bool = False, validate_only: bool = False
+        self,
+        name: str,
+        link: str,
+        disposal: TopicDisposal,
+        *,
+        is_forced: bool = False,
+        with_link: bool = False,
+        validate_only: bool = False,
     ) -> None:
         """Delete a mirror topic, and detach or delete its topic. The topic of a STOPPED one is kept by default.
 
         A topic that is being created or seeded is always deleted, because it contains fillers that
         consumers must not see. If the cluster rejects the deletion, the mirror topic is not changed.
-        With `validate_only`, only check the request.
+        With `validate_only`, only check the request. For `with_link`, see `DetachedMirror`.
 
         Raises:
             NotFoundError: The mirror topic does not exist.
@@ -331,7 +338,9 @@ class MirrorTopics:
             if mirror.phase is Phase.STOPPED and phase is Phase.DETACHING:
                 await self._state.transact(lambda: removal_changes(self._state, mirror))
                 return
-            removed = await apply_one(self._state, name, link, partial(transitions.remove, disposal=disposal))
+            removed = await apply_one(
+                self._state, name, link, partial(transitions.remove, disposal=disposal, with_link=with_link)
+            )
         # Its own phase comes first, so that it does not get the error of the command that it has replaced.
         await self._reconciler.wait_until_left(name, removed.record().phase)
         if name in self._state.mirrors:
@@ -385,7 +394,9 @@ class MirrorTopics:
                 field=_NAME_FIELD if mirror.renamed else SOURCE_FIELD,
                 reason="TOPIC_EXISTS",
             )
-        if detached.retention_ms and not spec.retention_ms:
+        if spec.automatic:
+            mirror = mirror.changed(retention_ms=detached.retention_ms)
+        elif detached.retention_ms and not spec.retention_ms:
             raise FailedPreconditionError(
                 f'The topic "{name}" had its own retention, and would now delete all records that its source no longer has. '
                 f"Create it with retention_ms {detached.retention_ms}, and change that afterwards if you want to.",

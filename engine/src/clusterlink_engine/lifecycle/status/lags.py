@@ -90,8 +90,9 @@ class Lags:
 
     def at_failover(self, mirror: MirrorTopic) -> TopicLag | None:
         """Return what a mirror topic lacked at its failover, if it had one."""
-        source = mirror.stopping.source_at_failover
-        return source and self._completed(mirror, mirror.missing_of(source)._replace(milliseconds=source.lag_ms))
+        if (source := mirror.stopping.source_at_failover) is None:
+            return None
+        return self._completed(mirror, mirror.missing_of(source)._replace(milliseconds=source.lag_ms))
 
     def _completed(self, mirror: MirrorTopic, lag: TopicLag) -> TopicLag:
         left_out, link = 0, self._view.links.get(mirror.link)
@@ -143,10 +144,12 @@ class Lags:
 
     def idle(self) -> dict[tuple[str, int], PartitionLag]:
         """Return the lag of all paused and failed partitions, by mirror topic and number."""
-        found = {}
+        found: dict[tuple[str, int], PartitionLag] = {}
         for mirror in filter(self._is_idle, self._view.mirrors.values()):
-            lags = self.of(mirror, self._coordinator.statuses(mirror.name))
-            found |= {(mirror.name, index): lags[index] for index in self._view.idle(mirror) if index in lags}
+            lags, idle = self.of(mirror, self._coordinator.statuses(mirror.name)), self._view.idle(mirror)
+            found |= {
+                (mirror.name, index): lags[index] for index in lags if index in idle or index >= mirror.partition_count
+            }
         return found
 
     async def run(self) -> None:

@@ -16,7 +16,8 @@ from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.samples import STEP_SECONDS, Point, Samples
 from clusterlink_engine.lifecycle.status.state_tracker import StateTracker
 from clusterlink_engine.model.copy_progress import Progress
-from clusterlink_engine.model.lag import Heard, TopicLag, all_heard, combined, total
+from clusterlink_engine.model.filters import select
+from clusterlink_engine.model.lag import SILENT_MS, Heard, TopicLag, all_heard, combined, total
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.properties import MAX_BYTES_PER_SECOND, value_of
@@ -36,6 +37,8 @@ _FRESH_FACTOR, _LONGEST_FRESH_SECONDS = 20, 2.0
 
 # Time over which the current throughput is measured, if the engine looked often enough.
 _RATE_MS = 5_000
+
+_RESTING = (MirrorTopicState.STOPPED, MirrorTopicState.PAUSED, MirrorTopicState.LINK_PAUSED)
 
 ALL = ""
 """Name of the series with all links."""
@@ -83,6 +86,11 @@ class TopicNow:
     slowed: int = 0
     quotas: Collection[str] = ()
 
+    @property
+    def is_held_by_quota(self) -> bool:
+        """Whether it is throttled, and is not known to keep up."""
+        return bool(self.quotas) and not 0 <= self.lag.milliseconds <= SILENT_MS
+
     def age_ms(self, now: int) -> float:
         """Return for how long it has had its state. `now` is in milliseconds since 1970."""
         return now - self.entered.since.timestamp() * 1000
@@ -104,6 +112,8 @@ class LinkNow:
         tasks_failing_since: Time in seconds since 1970 since which a task has had errors, by its name.
         bytes_per_second: Size of the records that are copied at the moment.
         copy: Progress of its backlog, or None if it has none.
+        resting: Topics that its filters select, and whose mirror topics are paused or stopped.
+        chained: Selected topics that get no mirror, because they are mirror topics themselves.
     """
 
     link: Link
@@ -117,6 +127,8 @@ class LinkNow:
     tasks_failing_since: Mapping[str, float] = field(default_factory=dict)
     bytes_per_second: float = 0.0
     copy: Progress | None = None
+    resting: Sequence[str] = ()
+    chained: Sequence[str] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -292,6 +304,8 @@ class Overview:
             if any(task.is_enabled for task in tasks)
         }
         copied = [topic.lag for topic in topics if topic.entered.state is not MirrorTopicState.STOPPED]
+        automatic = link.auto_create_mirror_topics
+        resting = [topic.mirror.source_topic for topic in topics if topic.entered.state in _RESTING]
         return LinkNow(
             link,
             entered,
@@ -308,6 +322,8 @@ class Overview:
             },
             rates[1],
             copy,
+            select(automatic.filters, resting) if automatic.enable and resting else (),
+            [name for task in runtime.discoveries if task.is_enabled for name in task.chained],
         )
 
 

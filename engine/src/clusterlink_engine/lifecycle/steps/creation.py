@@ -153,10 +153,13 @@ class Creation:
         # settings that depend on it.
         settings = await self._settings(mirror, flow, source)
         link = link_of(self._state, mirror.link)
-        start = mirror.start_on(link)
+        start, older = mirror.start_on(link), self._state.started_late(mirror, link)
         topics = flow.destination.topics
         has_cleaner = mirror.source_topic_id not in self._uncleaned
-        begin = await plan_start(flow.source.topics, topics.limits, mirror, start, settings, has_cleaner=has_cleaner)
+        begin = await plan_start(
+            flow.source.topics, topics.limits, mirror, start, settings, has_cleaner=has_cleaner, older=older
+        )
+        flow.config_sync.source_seen(mirror, source)
         initial = {**settings, **begin.settings, **tiering(source, mirror.overrides)}
         topic = await topics.create(mirror, initial, first=is_new)
         if begin.first_offsets:

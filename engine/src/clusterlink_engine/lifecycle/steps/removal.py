@@ -105,6 +105,7 @@ class Removal:
             renamed_on=link.name if mirror.renamed else "",
             log_ends=log_ends,
             unread=unread,
+            with_link=mirror.with_link,
             producer_ids=(link.producer_id, *(assignment.gap_producer_ids if assignment is not None else ()))
             if unread
             else (),

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime
+from sys import maxsize
 
 from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.topic_limits import Candidate, TopicLimits
@@ -48,6 +49,7 @@ async def plan_start(
     settings: Mapping[str, str],
     *,
     has_cleaner: bool = True,
+    older: int = maxsize,
 ) -> StartPlan:
     """Return the plan for a new mirror topic, after reading the log offsets of its source topic.
 
@@ -58,6 +60,7 @@ async def plan_start(
         start: Where mirroring starts, in the format of `Link.mirror_start_offset`.
         settings: Settings of the mirror topic after its seeding.
         has_cleaner: False if the destination has failed to remove fillers from the gaps of this topic.
+        older: Number of partitions to which `latest` applies. See `model.start_offsets`.
 
     Raises:
         FailedPreconditionError: The source topic was re-created in the meantime.
@@ -78,7 +81,7 @@ async def plan_start(
     ends = await read_offsets(cluster, topic, logs.last_stable_offsets) if needs_ends else {}
     wanted = dict(starts)
     if start == LATEST:
-        wanted = ends
+        wanted |= {index: end for index, end in ends.items() if index < older}
     elif start != EARLIEST:
         time = int(datetime.fromisoformat(start).timestamp() * 1000)
         found = await read_offsets(

@@ -19,8 +19,10 @@ from clusterlink_engine.aio import all_of, now_ms, run_all
 from clusterlink_engine.checks.facts.copy.density import density_of, mean
 from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.lifecycle.steps.tail_release import bulk_offsets
+from clusterlink_engine.model.active_side import OlderTopics
 from clusterlink_engine.model.copy_cost import UNSAMPLED, Density, Log
 from clusterlink_engine.model.links import EARLIEST, LATEST
+from clusterlink_engine.model.start_offsets import older_partitions
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, has_policy
 from clusterlink_engine.printable import some_of
 from clusterlink_engine.wire.cluster import Cluster
@@ -68,11 +70,16 @@ class SourceFacts:
     """What is known of source topics. It can be used at any time, also if a broker has not responded."""
 
     def __init__(
-        self, cluster: Cluster, names: Collection[str], start: str, copied: Mapping[str, Mapping[int, int]]
+        self,
+        cluster: Cluster,
+        names: Collection[str],
+        start: str,
+        copied: Mapping[str, Mapping[int, int]],
+        older: OlderTopics | None = None,
     ) -> None:
         """Set the topics. `copied` has the log ends of detached mirrors that continue, by the id of their source."""
         self._cluster, self._names, self._start, self._copied = cluster, names, start, copied
-        self._at = now_ms()
+        self._at, self._older = now_ms(), older
         self._topics: dict[str, TopicInfo] = {}
         self._partitions: dict[str, list[_Partition]] = {}
         self._settings: Mapping[str, Mapping[str, str]] = {}
@@ -179,6 +186,11 @@ class SourceFacts:
         except KafkaError:
             return
         firsts = timed[0] if timed else ends if self._start == LATEST else starts
+        topics = (self._topics[name] for name in {name for name, _ in keys})
+        older = {
+            each.name: older_partitions(self._older, each.name, each.topic_id, len(each.partitions)) for each in topics
+        }
+        firsts = {key: (firsts if key[1] < older[key[0]] else starts)[key] for key in keys}
         for key in keys:
             start, end, topic = starts[key].offset, ends[key].offset, self._topics[key[0]]
             if 0 <= start <= end and not (starts[key].error or ends[key].error or firsts[key].error):

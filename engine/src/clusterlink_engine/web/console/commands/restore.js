@@ -72,7 +72,8 @@ export function restore({ link, name }, role, done) {
       // Only the call for a single mirror topic can refuse to discard records that were not saved.
       for (const one of previewed) {
         const accepted = one.truncations;
-        const request = { name: one.name, link, ...values, accepted, saved: saved && (saved.get(one.name) ?? accepted) };
+        const kept = saved && (saved.get(one.name) ?? accepted);
+        const request = { name: one.name, link, ...values, accepted, saved: kept };
         try {
           results.push({ name: one.name, ...(await call(`${SERVICE}/TruncateAndRestoreMirrorTopic`, request)) });
         } catch (error) {

@@ -53,7 +53,8 @@ function healthy({ links, routes }) {
     counts[name] = (counts[name] ?? 0) + count;
   }
   const idle = links.filter((link) => link.idle_reason);
-  const tone = idle.length ? "neutral" : "good";
+  const unready = links.filter((link) => link.not_ready_reason && !link.idle_reason);
+  const tone = unready.length ? "warning" : idle.length ? "neutral" : "good";
   return h(
     "div",
     { class: `verdict ${tone}`, key: "verdict" },
@@ -61,9 +62,10 @@ function healthy({ links, routes }) {
     h(
       "div",
       { class: "head" },
-      h("p", { class: "title", role: "status" }, "No problems"),
+      h("p", { class: "title", role: "status" }, unready.length ? "Not ready for a failover" : "No problems"),
       h("p", null, `${counted(links.length, "link")}${andRoutes}. Mirror topics: ${byState(counts)}.`),
       idle.map(({ name, idle_reason: reason }) => h("p", null, `The link ${name} protects nothing: ${reason}.`)),
+      unready.map(({ name, not_ready_reason: reason }) => h("p", null, to(["links", name], name), `: ${reason}`)),
     ),
     lag.as_of &&
       h("div", { class: "risk" }, h("p", { class: "title" }, number(lag.records)), h("p", null, lagUnit)),

@@ -4,18 +4,17 @@ import { advice } from "../advice.js";
 import { h } from "../dom.js";
 import { counted, isOld, number, since, timeOfDay, totalLag } from "../format.js";
 import { plainTitle } from "../names.js";
-import { errorText, icon, section, to, toTopic, toneOf } from "../parts.js";
+import { errorText, icon, section, to, toTopic } from "../parts.js";
 import { address } from "../router.js";
-
-// More problems of the same kind are shown as one.
-const ALONE = 2;
 
 const TONES = { STOPPED: "bad", SILENT: "bad" };
 
 /** Describe the problems, the worst first and large, with the records that are at risk. */
 export function problemList(context) {
-  const { problems, problem_count: count, links } = context.status.value;
-  const [worst, ...others] = grouped(missingFirst(problems, links));
+  const { problems, causes, cause_count: count, links } = context.status.value;
+  // The list of problems is limited, so many with one cause can hide another.
+  const isHidden = (cause) => !problems.some((entry) => keyOf(entry, false) === keyOf(cause, false));
+  const [worst, ...others] = grouped([...problems, ...causes.filter(isHidden)]);
   const concerned = worst[0].link ? links.filter((link) => link.name === worst[0].link) : links;
   const lag = totalLag(concerned.map((link) => link.lag));
   return [
@@ -24,15 +23,15 @@ export function problemList(context) {
       { class: `verdict ${toneOfProblem(worst[0])}`, key: "verdict" },
       icon(toneOfProblem(worst[0])),
       h("div", { class: "head" }, subject(worst, "title", context)),
-      worst[0].kind !== "route" && lag.partitions + lag.unknown_partitions > 0 && risk(lag),
+      ["link", "engine"].includes(worst[0].kind) && lag.partitions + lag.unknown_partitions > 0 && risk(lag),
       h("div", { class: "body" }, explanation(worst, context)),
     ),
     others.length > 0 &&
       section(
-        counted(count - worst.length, "more problem"),
+        counted(Math.max(count - 1, others.length), "more problem"),
         cards(others, context),
-        count > problems.length &&
-          h("p", { class: "quiet" }, `The ${counted(problems.length, "worst problem")} are shown.`),
+        count > causes.length &&
+          h("p", { class: "quiet" }, `The ${counted(causes.length, "worst problem")} are shown.`),
       ),
   ];
 }
@@ -45,15 +44,6 @@ export function problemCards(problems, context) {
 /** Return the tone of a problem: bad or warning. */
 export function toneOfProblem({ severity }) {
   return TONES[severity] ?? "warning";
-}
-
-/** Keep the engine's order, except that among equally severe problems, broken links with missing records lead. */
-function missingFirst(problems, links) {
-  const broken = links.filter((link) => toneOf(link.shown_state) === "bad");
-  const records = new Map([["", Number.MAX_SAFE_INTEGER], ...broken.map(({ name, lag }) => [name, lag?.records])]);
-  const missing = ({ link }) => records.get(link) ?? 0;
-  const bySeverity = [...Map.groupBy(problems, ({ severity }) => severity).values()];
-  return bySeverity.flatMap((same) => same.sort((a, b) => missing(b) - missing(a)));
 }
 
 function cards(groups, context) {
@@ -90,10 +80,9 @@ function risk(lag) {
   );
 }
 
-/** Put problems of mirror topics together if many have the same. */
+/** Put problems of mirror topics together if they have the same. */
 function grouped(problems) {
-  const groups = [...Map.groupBy(problems, (entry) => keyOf(entry, false)).values()];
-  return groups.flatMap((group) => (group.length > ALONE ? [group] : group.map((entry) => [entry])));
+  return [...Map.groupBy(problems, (entry) => keyOf(entry, false)).values()];
 }
 
 function keyOf({ code, kind, link, name, reason }, isSingle) {
@@ -102,13 +91,15 @@ function keyOf({ code, kind, link, name, reason }, isSingle) {
 }
 
 /** Describe what has the problem, and since when. */
-function subject(group, size, { path }) {
+function subject(group, size, { path, status }) {
   const [first] = group;
-  const isAlone = group.length === 1;
+  const cause = status.value?.causes.find((entry) => keyOf(entry, false) === keyOf(first, false));
+  const count = group.length > 1 ? (cause?.name_count ?? group.length) : first.name_count;
+  const isAlone = !(count > 1);
   const page = first.link && (isAlone ? pageOf(first) : ["links", first.link]);
   const title = isAlone
     ? plainTitle(first.title)
-    : `${number(group.length)} ${first.plural_title} (link ${first.link})`;
+    : `${number(count)} ${first.plural_title} (link ${first.link})`;
   return [
     h("h2", { class: size }, page && address(page) !== address(path) ? to(page, title) : title),
     isAlone && first.since && h("p", { class: "help" }, since(first.since)),

@@ -70,6 +70,7 @@ function row(link, isMissing) {
         topics(link.mirror_topics),
         h("span", null, ways.length > 0 && throughput(link)),
       ),
+      link.not_ready_reason && h("p", { class: "alarming", title: link.not_ready_reason }, "Not ready for a failover"),
     ),
   );
 }

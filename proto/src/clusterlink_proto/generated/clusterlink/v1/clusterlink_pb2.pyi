@@ -1797,6 +1797,7 @@ class CopyEstimate(google.protobuf.message.Message):
     SOURCE_ROUND_TRIP_MS_FIELD_NUMBER: builtins.int
     DESTINATION_ROUND_TRIP_MS_FIELD_NUMBER: builtins.int
     CAVEATS_FIELD_NUMBER: builtins.int
+    CONSEQUENCES_FIELD_NUMBER: builtins.int
     text: builtins.str
     """Sentences for users. Empty if there are no topics."""
     seconds: builtins.float
@@ -1825,6 +1826,10 @@ class CopyEstimate(google.protobuf.message.Message):
     def caveats(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
         """Sentences about what could not be read. They are also in `text`."""
 
+    @property
+    def consequences(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Consequence]:
+        """As in Link. Only for a new or planned link, and without `source_topics`."""
+
     def __init__(
         self,
         *,
@@ -1843,9 +1848,10 @@ class CopyEstimate(google.protobuf.message.Message):
         source_round_trip_ms: builtins.float = ...,
         destination_round_trip_ms: builtins.float = ...,
         caveats: collections.abc.Iterable[builtins.str] | None = ...,
+        consequences: collections.abc.Iterable[global___Consequence] | None = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["_catch_up_seconds", b"_catch_up_seconds", "_seconds", b"_seconds", "catch_up_seconds", b"catch_up_seconds", "seconds", b"seconds"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["_catch_up_seconds", b"_catch_up_seconds", "_seconds", b"_seconds", "catch_up_seconds", b"catch_up_seconds", "caveats", b"caveats", "cleanup_seconds", b"cleanup_seconds", "destination_round_trip_ms", b"destination_round_trip_ms", "filler_bytes", b"filler_bytes", "fillers", b"fillers", "is_long", b"is_long", "limit", b"limit", "limiting_topic", b"limiting_topic", "never_catches_up", b"never_catches_up", "record_bytes", b"record_bytes", "seconds", b"seconds", "source_round_trip_ms", b"source_round_trip_ms", "text", b"text", "topic_count", b"topic_count"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["_catch_up_seconds", b"_catch_up_seconds", "_seconds", b"_seconds", "catch_up_seconds", b"catch_up_seconds", "caveats", b"caveats", "cleanup_seconds", b"cleanup_seconds", "consequences", b"consequences", "destination_round_trip_ms", b"destination_round_trip_ms", "filler_bytes", b"filler_bytes", "fillers", b"fillers", "is_long", b"is_long", "limit", b"limit", "limiting_topic", b"limiting_topic", "never_catches_up", b"never_catches_up", "record_bytes", b"record_bytes", "seconds", b"seconds", "source_round_trip_ms", b"source_round_trip_ms", "text", b"text", "topic_count", b"topic_count"]) -> None: ...
     @typing.overload
     def WhichOneof(self, oneof_group: typing.Literal["_catch_up_seconds", b"_catch_up_seconds"]) -> typing.Literal["catch_up_seconds"] | None: ...
     @typing.overload

@@ -1,0 +1,89 @@
+"""No restore or rebuild deletes records that its preview has not shown, or a topic whose producer still runs."""
+
+import threading
+from contextlib import contextmanager
+
+import pytest
+
+from clusterlink_engine.cli import main, recovery
+from clusterlink_engine.cli.mirror import commands, restore
+from clusterlink_proto import v1
+from tests.support import reading, topics
+from tests.support.cutover import RECORDS, add_records, linked, transactional, wait_for_state
+from tests.support.waiting import wait_until
+
+
+@contextmanager
+def _producer(cluster, topic, pause=0.2):
+    stop, written = threading.Event(), []
+
+    def write():
+        while not stop.is_set():
+            add_records(cluster, topic, 1)
+            written.append(1)
+            stop.wait(pause)
+
+    thread = threading.Thread(target=write)
+    thread.start()
+    try:
+        yield written
+    finally:
+        stop.set()
+        thread.join()
+
+
+def _linked(source, engine, *names):
+    return linked(source, engine, names[0], names, mode=v1.LINK_MODE_BIDIRECTIONAL)
+
+
+@pytest.mark.parametrize("pause", [0.2, pytest.param(10, marks=pytest.mark.slow)])
+def test_a_failback_after_a_drill_deletes_nothing(source_cluster, start_engine, topic_name, pause):
+    quiet, busy = names = f"{topic_name}-a", f"{topic_name}-b"
+    engine = _linked(source_cluster, start_engine(), *names)
+    with _producer(source_cluster, busy, pause) as written:
+        wait_until(lambda: engine.mirror(busy).HasField("last_write_at"), "a write")
+        first = engine.run("failover", "link", "--yes").stderr.splitlines()[0]
+        assert first.startswith("The source still responds, and receives " + "about" * (pause < 1))
+        wait_until(lambda: len(written) > 3, "more writes")
+        assert "another client still writes" in engine.run("failback", "link", "--yes", code=1).stderr
+        assert "was not deleted" in engine.run("mirror", "truncate-and-restore", busy, "--yes", code=1).stderr
+    assert engine.state(quiet) == engine.state(busy) == "STOPPED"
+    assert topics.log_ends(source_cluster.bootstrap_servers, busy) == {0: RECORDS + len(written)}
+
+
+def test_a_record_between_the_preview_and_the_answer_is_kept(
+    source_cluster, destination_cluster, start_engine, topic_name, monkeypatch, capsys, tmp_path
+):
+    engine = _linked(source_cluster, start_engine(), topic_name)
+
+    def refuses(module, cluster, *words):
+        monkeypatch.setattr(module, "is_confirmed", lambda *_: not add_records(cluster, topic_name, 1))
+        assert main.main([*words, "--engine", engine.endpoint]) == 1
+        assert "has received records since the preview" in capsys.readouterr().err
+
+    with _producer(destination_cluster, topic_name):
+        wait_for_state(engine, [topic_name], "FAILED")
+        assert "was not deleted" in engine.run("mirror", "rebuild", topic_name, "--yes", code=1).stderr
+    refuses(commands, destination_cluster, "mirror", "rebuild", topic_name)
+    engine.run("failover", "link", "--yes")
+    refuses(restore, source_cluster, "mirror", "truncate-and-restore", topic_name)
+    refuses(recovery, source_cluster, "failback", "link")
+    refuses(recovery, source_cluster, "failback", "link", "--save-to", str(tmp_path))
+    assert topics.log_ends(source_cluster.bootstrap_servers, topic_name) == {0: RECORDS + 3}
+
+
+@pytest.mark.slow
+def test_a_record_after_the_command_is_kept_by_the_next_engine(source_cluster, start_engine, topic_name):
+    engine = _linked(source_cluster, start_engine(), topic_name)
+    engine.run("failover", "link", "--yes")
+    producer = transactional(source_cluster, topic_name)
+    producer.begin_transaction()
+    producer.produce(topic_name, b"shown")
+    producer.flush()
+    engine.restore(topic_name)  # It waits for the transaction.
+    engine.kill()
+    producer.produce(topic_name, b"later")
+    producer.commit_transaction()
+    engine.start()
+    wait_for_state(engine, [topic_name], "STOPPED")
+    assert "later" in str(reading.keys_and_values(source_cluster.bootstrap_servers, topic_name))

@@ -1,0 +1,202 @@
+"""What an operator sees before a decision is true, also when something has failed or was left out."""
+
+import re
+import time
+
+import pytest
+
+from tests.support import clusters, groups, produce, topics
+from tests.support.cutover import RECORDS, add_records, as_json, linked, transactional, wait_for_detail, wait_for_state
+from tests.support.quotas import set_quota
+from tests.support.waiting import wait_until
+
+
+def _link(engine, name, source, *options):
+    remote = ("--remote-bootstrap-server", source.bootstrap_servers)
+    return engine.run("link", "create", name, *remote, "--config", "metadata.max.age.ms=500", *options)
+
+
+def _new_topic(cluster, name, records):
+    topics.create(cluster.bootstrap_servers, name, is_empty=True)
+    add_records(cluster, name, records)
+
+
+def _wait_for_copy(engine, source, *names):
+    for name in names:
+        wait_until(lambda name=name: name in engine.run("mirror", "list").stdout, f"a mirror topic for {name}")
+        engine.wait_until_caught_up(name, source)
+
+
+def _codes(engine):
+    return [problem.code for problem in engine.status().causes]
+
+
+def test_foreign_records_are_not_copied_ones(source_cluster, destination_cluster, start_engine, topic_name):
+    failed, paused, _ = names = [f"{topic_name}-{suffix}" for suffix in "abc"]
+    engine = linked(source_cluster, start_engine(), topic_name, names)
+    engine.pause(paused)
+    for name in (failed, paused):
+        add_records(destination_cluster, name, 500)
+    wait_for_state(engine, [failed], "FAILED")
+    add_records(source_cluster, failed, 300)
+    add_records(source_cluster, paused, 20)
+    topics.grow(source_cluster.bootstrap_servers, paused, 2)
+    produce.write(source_cluster.bootstrap_servers, paused, produce.random_bytes(2, partitions=2))
+
+    expected = "322 records of 3 partitions are missing"
+    preview = engine.run("failover", "link", "--dry-run").stdout
+    assert expected in preview
+    assert "That includes 300 records of 1 failed mirror topic" in preview
+    assert engine.mirror(failed).partitions[0].source_high_watermark == RECORDS + 300
+    assert "At risk are 322 known records" in engine.run("link", "readiness", "link", code=1).stdout
+    wait_until(lambda: engine.status().links[0].lag.records == 322, "the status to have the same number")
+    wait_until(lambda: "Failed" in engine.status().links[0].not_ready_reason, "the status to show the readiness")
+    assert sum(map(float, re.findall(r"(?m)^clusterlink_mirror_lag_offsets.* (\S+)$", engine.metrics()))) == 322
+    assert expected in engine.run("failover", "link", "--yes").stdout
+
+
+def test_latest_leaves_out_only_what_is_older_than_the_link(
+    source_cluster, destination_cluster, start_engine, topic_name
+):
+    old, young = f"{topic_name}-old", f"{topic_name}-young"
+    _new_topic(source_cluster, old, 30)
+    engine = start_engine()
+    _link(engine, "link", source_cluster, "--config", "mirror.start.offset.spec=latest")
+    _new_topic(source_cluster, young, 50)
+    topics.grow(source_cluster.bootstrap_servers, old, 2)
+    produce.write(source_cluster.bootstrap_servers, old, produce.random_bytes(10, partitions=2))
+    engine.run("link", "update", "link", "--include-topics", f"{topic_name}-*")
+    _wait_for_copy(engine, source_cluster, old, young)
+    wait_for_state(engine, [old], "ACTIVE")
+    assert topics.log_starts(destination_cluster.bootstrap_servers, young) == {0: 0}
+    assert topics.log_starts(destination_cluster.bootstrap_servers, old) == {0: 35, 1: 0}
+    assert "left out up to 35 older records on purpose" in engine.run("failover", "link", "--dry-run").stdout
+
+
+def test_a_link_continues_the_automatic_topics_of_the_one_that_it_replaces(source_cluster, start_engine, topic_name):
+    kept, unwanted = names = f"{topic_name}-a", f"{topic_name}-connect-offsets"
+    for name in names:
+        _new_topic(source_cluster, name, 10)
+    engine, filters = start_engine(), ("--include-topics", f"{topic_name}-*")
+    assert f"the same tool here: {unwanted}." in _link(engine, "old", source_cluster, *filters).stderr
+    _wait_for_copy(engine, source_cluster, *names)
+    assert [said["code"] for said in as_json(engine, "link", "check", "old")["consequences"]] == ["UNWISE_TOPICS"]
+    topic_id = engine.mirror(kept).topic_id
+    engine.run("mirror", "update", kept, "--retention", "30d", "--yes")
+    engine.run("mirror", "delete", unwanted, "--yes")
+    engine.run("link", "delete", "old", "--detach")
+    add_records(source_cluster, kept, 10)
+
+    _link(engine, "new", source_cluster, *filters)
+    _wait_for_copy(engine, source_cluster, kept)
+    assert (engine.mirror(kept).topic_id, engine.mirror(kept).retention_ms) == (topic_id, 30 * 86_400_000)
+    wait_until(lambda: f"detached: {unwanted}" in str(as_json(engine, "link", "task", "list", "new")), "a note")
+    assert _codes(engine) == []
+    engine.pause(kept)
+    assert _codes(engine) == ["TOPICS_NOT_COPIED"]
+
+
+@pytest.mark.slow
+def test_a_chain_says_what_it_cannot_know(source_cluster, destination_cluster, start_cluster, start_engine, topic_name):
+    linked(source_cluster, start_engine(), topic_name, [topic_name])
+    last = start_engine(start_cluster(past=clusters.DESTINATION))
+    _link(last, "link", destination_cluster, "--include-topics", f"{topic_name}*")
+    wait_until(lambda: _codes(last) == ["TOPICS_NOT_COPIED"], "the status to name the topic")
+    assert f"mirror topics themselves: {topic_name}" in str(as_json(last, "link", "task", "list", "link"))
+    last.create_mirror("link", topic_name)
+    last.wait_until_caught_up(topic_name, destination_cluster)
+    assert "The source is itself a mirror" in last.run("mirror", "promote", topic_name).stderr
+
+
+def test_two_active_sites_say_what_they_cannot_know(source_cluster, destination_cluster, start_engine, topic_name):
+    linked(destination_cluster, east := start_engine(source_cluster), topic_name, [], topic_prefix="west.")
+    linked(source_cluster, west := start_engine(), topic_name, [], topic_prefix="east.")
+    for engine, cluster in ((east, destination_cluster), (west, source_cluster)):
+        _new_topic(cluster, topic_name, 10)
+        engine.create_mirror("link", topic_name)
+    for name in (topic_name, f"west.{topic_name}"):
+        groups.commit(source_cluster.bootstrap_servers, topic_name, name, {0: 10})
+    preview = west.run("failover", "link", "--dry-run").stdout
+    assert f"offsets on west.{topic_name} are not copied back" in preview
+    assert "also read topics without a mirror" not in preview
+
+
+def test_only_committed_records_behind_a_transaction_delay_groups(
+    source_cluster, destination_cluster, start_engine, topic_name
+):
+    held, other = names = f"{topic_name}-a", f"{topic_name}-b"
+    config = {"consumer.offset.sync.max.wait.ms": "600000"}
+    linked(source_cluster, start_engine(), topic_name, names, config=config)
+    slow, exact = (transactional(source_cluster, name) for name in names)
+    slow.begin_transaction()
+    slow.produce(held, b"open")
+    slow.flush()
+
+    def copied():
+        return groups.committed(destination_cluster.bootstrap_servers, topic_name, other, 1).get(0)
+
+    groups.commit(source_cluster.bootstrap_servers, topic_name, other, {0: 50})
+    wait_until(lambda: copied() == 50, "the offset to pass the open transaction", deadline=40)
+    exact.begin_transaction()
+    exact.produce(held, b"result")
+    exact.commit_transaction()
+    exact.begin_transaction()
+    exact.produce(held, b"next")
+    exact.flush()
+    groups.commit(source_cluster.bootstrap_servers, topic_name, other, {0: 60})
+    time.sleep(5)
+    assert copied() == 50
+    slow.commit_transaction()
+    wait_until(lambda: copied() == 60, "the offset to follow its result", deadline=40)
+    exact.abort_transaction()
+
+
+def test_the_log_start_follows_a_source_without_a_cleanup_policy(
+    source_cluster, destination_cluster, start_engine, topic_name
+):
+    source, destination = source_cluster.bootstrap_servers, destination_cluster.bootstrap_servers
+
+    def set_policy(policy):
+        topics.alter(source, topic_name, {"cleanup.policy": policy})
+        wait_until(lambda: topics.settings(source, topic_name)["cleanup.policy"] == policy, "the policy")
+
+    topics.create(source, topic_name, config={"cleanup.policy": ""}, is_empty=True)
+    engine = linked(source_cluster, start_engine(), topic_name, [topic_name])
+    engine.pause(topic_name)
+    set_policy("delete")
+    topics.delete_records(source, topic_name, {0: 40})
+    set_policy("")
+    engine.resume(topic_name)
+    wait_until(lambda: topics.log_starts(destination, topic_name) == {0: 40}, "the log start to follow")
+    assert engine.state(topic_name) == "ACTIVE"
+    engine.run("failover", "link", "--yes")
+    wait_until(lambda: not topics.settings(destination, topic_name)["cleanup.policy"], "the topic's own policy")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seconds", [0, 50])
+@pytest.mark.parametrize(("side", "quota"), [("remote", "consumer_byte_rate"), ("local", "producer_byte_rate")])
+def test_a_quota_is_named_and_delays_no_failover(start_cluster, start_engine, topic_name, side, quota, seconds):
+    source, destination = start_cluster(), start_cluster(past=clusters.DESTINATION)
+    engine = linked(source, start_engine(destination), topic_name, [f"{topic_name}-quiet"])
+    topics.create(source.bootstrap_servers, topic_name, 4, is_empty=True)
+    produce.write(source.bootstrap_servers, topic_name, produce.random_bytes(160_000, partitions=4))
+    set_quota(source if side == "remote" else destination, quota, 500_000)
+    engine.create_mirror("link", topic_name)
+    wait_for_detail(engine, topic_name, f"a quota of the {side} cluster")
+    wait_until(lambda: _codes(engine) == ["QUOTA_EXCEEDED"], "the status to name the quota")
+    for _ in range(seconds):
+        time.sleep(1)
+        assert _codes(engine) == ["QUOTA_EXCEEDED"]
+    assert quota in engine.status().causes[0].reason
+
+    began = time.monotonic()
+    engine.run("failover", "link", "--yes")
+    print(f"failover under {quota}: {time.monotonic() - began:.1f} s")
+    mirror = engine.mirror(topic_name)
+    assert not mirror.state_detail
+    assert "did not respond in time" not in engine.log()
+    time.sleep(0 if seconds or side == "remote" else 60)  # The broker reads the batches that were given up.
+    cut = {index: end + (index in mirror.sealed_partitions) for index, end in mirror.cut_offsets.items()}
+    assert topics.log_ends(destination.bootstrap_servers, topic_name) == cut
+    assert mirror.missing_at_failover.records == 160_000 - sum(mirror.cut_offsets.values())
