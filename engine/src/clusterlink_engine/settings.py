@@ -24,6 +24,7 @@ from clusterlink_engine.security.sasl import LocalSasl
 from clusterlink_engine.security.section import Section
 from clusterlink_engine.settings_api import Api, ApiTls, Certificate, Http, ListenAddress, Role, Token
 from clusterlink_engine.settings_errors import first_problem
+from clusterlink_proto import stray_secrets
 from clusterlink_proto.link.addresses import bootstrap_addresses
 
 # Other modules import all settings from here.
@@ -310,6 +311,8 @@ def load(
             raise SettingsError(f"{path}: is not valid TOML: {error}") from error
     _merge(values, _from_environment(environment))
     _merge(values, dict(flags or {}))
+    for key, _ in stray_secrets.find(values):
+        raise SettingsError(f"{key}: {stray_secrets.PROBLEM}")
     if isinstance(section := values.get("local_cluster"), dict) and isinstance(section.get("properties_file"), str):
         values["local_cluster"] = _with_properties(section)
     try:

@@ -17,6 +17,7 @@ from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
 from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_proto import stray_secrets
 
 _M = TypeVar("_M", bound=Message)
 
@@ -154,7 +155,7 @@ def _fill(message: Message, data: object, path: str, admit: Admit) -> None:
     fields = {field.name: field for field in message.DESCRIPTOR.fields}
     for name, value in data.items():
         field = fields.get(name)
-        shown = str(name)[:_SHOWN]
+        shown = stray_secrets.hide_in_value(str(name)[:_SHOWN])
         below = f"{path}.{shown}" if path else shown
         if field is None:
             raise _unknown(below, shown, fields)
@@ -178,7 +179,7 @@ def _set(message: Message, field: Any, value: object, path: str, admit: Admit) -
             raise _unexpected(path, value, "an object")
         of_values = field.message_type.fields_by_name["value"]
         for key, entry in value.items():
-            target[key] = _scalar(of_values, entry, f"{path}.{str(key)[:_SHOWN]}")
+            target[key] = _scalar(of_values, entry, f"{path}.{stray_secrets.hide_in_value(str(key)[:_SHOWN])}")
     elif isinstance(target, MutableSequence):
         _extend(target, field, value, path, admit)
     elif field.message_type is None:
@@ -241,7 +242,7 @@ def _prefix(enum: Any) -> str:
 def _unexpected(path: str, value: object, expected: str, *, show: bool = False) -> InvalidArgumentError:
     """Return the error for a value of the wrong type. The value is shown only if it cannot be a secret."""
     found = _JSON_TYPES.get(type(value), "a number")
-    if show and isinstance(value, str):
+    if show and isinstance(value, str) and not stray_secrets.has_secret(value):
         found = f'"{value[:100]}"'
     return InvalidArgumentError(f"{path or 'request'}: expected {expected}, but found {found}.", field=path)
 

@@ -1,10 +1,10 @@
-"""Size limits for the fields of requests, checked before any other processing. No I/O.
+"""Checks of the fields of requests before any other processing: sizes and stray secrets. No I/O.
 
 Every field has a limit. The tables contain the exceptions, and all other fields, including new
 ones, have the default limit. So the work for one request is bounded.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, MutableSequence
 from typing import Any, NamedTuple
 
 from google.protobuf.descriptor import FieldDescriptor
@@ -15,7 +15,7 @@ from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.model.doubts import MAX_DOUBTS
 from clusterlink_engine.model.gateway_reports import MAX_SEEN_GROUPS, MAX_SEEN_PARTITIONS, MAX_UNMIRRORED_TOPICS
 from clusterlink_engine.model.route_rules import MAX_TOPICS
-from clusterlink_proto import v1
+from clusterlink_proto import stray_secrets, v1
 from clusterlink_proto.link.field import Field
 from clusterlink_proto.link.table import LINK
 
@@ -137,6 +137,29 @@ def check_link_update(wanted: v1.Link, stored: v1.Link) -> None:
     for found in _sizes(stored, "link."):
         allowed[found.at, found.text] = max(found.size, allowed.get((found.at, found.text), 0))
     _check(_sizes(wanted, "link."), allowed)
+
+
+def check_secrets(request: Message, stored: v1.Link | None = None) -> None:
+    """Check that no secret has run into another field. A link may keep the texts that are stored.
+
+    Raises:
+        InvalidArgumentError: A field that is not secret contains a secret.
+    """
+    kept = set(stray_secrets.find(_content(stored), "link"))
+    for at, text in stray_secrets.find(_content(request)):
+        if (at, text) not in kept:
+            raise InvalidArgumentError(f"`{at}` {stray_secrets.PROBLEM}.", field=at)
+
+
+def _content(value: object) -> object:
+    """Return what a caller has set in a message, as mappings and lists."""
+    if isinstance(value, Message):
+        return {
+            field.name: _content(part) for field, part in value.ListFields() if _name(field) not in _FILLED_BY_ENGINE
+        }
+    if isinstance(value, MutableSequence):
+        return [entry if isinstance(entry, str) else _content(entry) for entry in value]
+    return value
 
 
 def limit_of(field: FieldDescriptor) -> int:

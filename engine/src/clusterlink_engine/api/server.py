@@ -1,7 +1,8 @@
 """gRPC servers of the engine: the API for users, health and reflection, and the service for other processes."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 from grpc import aio
@@ -9,8 +10,10 @@ from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection
 
 from clusterlink_engine.address import format_address, parse_address
+from clusterlink_engine.api import convert
+from clusterlink_engine.api.access import is_of_gateway
 from clusterlink_engine.api.admission import Admission
-from clusterlink_engine.api.audit import accept_caller, audited
+from clusterlink_engine.api.audit import Method, accept_caller, audited
 from clusterlink_engine.api.calls import FORWARDED, Calls
 from clusterlink_engine.api.certificates import Certificates
 from clusterlink_engine.api.errors import FailedCall
@@ -18,6 +21,7 @@ from clusterlink_engine.api.listeners import add_address
 from clusterlink_engine.api.methods import methods_of
 from clusterlink_engine.api.peers.service import Peers
 from clusterlink_engine.api.peers.transport import PeerTransport
+from clusterlink_engine.api.request_limits import check_secrets
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.settings import Api
@@ -113,7 +117,9 @@ class Server:
     def lead(self, leader: Leader) -> None:
         """Execute calls in this process from now on, because it is the leader."""
         methods = methods_of(leader)
-        self.calls.lead({service: audited(service, table, leader) for service, table in methods.items()})
+        self.calls.lead(
+            {service: audited(service, _guarded(service, table, leader), leader) for service, table in methods.items()}
+        )
 
     async def refuse(self, grace: float) -> None:
         """Reject new calls of users, and let current calls finish for at most `grace` seconds.
@@ -155,3 +161,17 @@ class Server:
             return await context.abort(*response) if isinstance(response, FailedCall) else response
 
         return call
+
+
+def _guarded(service: str, methods: Mapping[str, Method], leader: Leader) -> dict[str, Method]:
+    """Return methods that refuse stray secrets. Gateways are exempt, because their clients choose the reported names."""
+
+    async def call(run: Method, request: Any) -> Any:
+        known = leader.state.links.get(request.link.name) if isinstance(request, v1.UpdateLinkRequest) else None
+        check_secrets(request, None if known is None else convert.link(known, None, None, 0, None))
+        return await run(request)
+
+    return {
+        name: run if is_of_gateway(f"/{v1.DESCRIPTOR.package}.{service}/{name}") else partial(call, run)
+        for name, run in methods.items()
+    }

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from difflib import get_close_matches
 
 from clusterlink_engine.configs import jaas, logins, names, stores
-from clusterlink_engine.configs.errors import ConfigError
+from clusterlink_engine.configs.errors import UNKNOWN, ConfigError, refuse_stray_secrets
 from clusterlink_engine.configs.link_properties import CAS, CERTIFICATE, KEY, NAMES, SERVER_NAME, UNCHECKED
 from clusterlink_proto.link.security import AWS_MSK_IAM
 
@@ -75,6 +75,7 @@ def translate(properties: Mapping[str, str]) -> Translation:
     """
     if "clusters" in properties:
         raise ConfigError("clusters", "this is a configuration of MirrorMaker 2; `clusterlink convert` translates it")
+    refuse_stray_secrets(properties)
     result = Translation()
     taken = _sorted_out({name: value.strip() for name, value in properties.items()}, result)
     if login := taken.pop(jaas.KEY, ""):
@@ -148,10 +149,10 @@ def _unknown(name: str) -> str:
     known = [*_TAKEN, *_JUDGED, *names.WITHOUT_EFFECT]
     close = get_close_matches(name[:100].lower().replace("_", "."), known, 1, 0.8)
     if close:
-        return f"unknown setting; did you mean {close[0]}?"
+        return f"{UNKNOWN}; did you mean {close[0]}?"
     if "." not in name:
-        return "unknown setting; if it continues the line before, end that line with a backslash and nothing after it"
-    return "unknown setting; remove it, or correct its name"
+        return f"{UNKNOWN}; if it continues the line before, end that line with a backslash and nothing after it"
+    return f"{UNKNOWN}; remove it, or correct its name"
 
 
 def _take_certificates(taken: dict[str, str], result: Translation) -> None:

@@ -2,6 +2,10 @@
 
 from collections.abc import Sequence
 
+from clusterlink_proto import stray_secrets
+
+UNKNOWN = "unknown setting"
+
 
 class ConfigError(Exception):
     """A setting or file cannot be used. No text has the value of a setting, because any of them can be a secret.
@@ -23,3 +27,9 @@ class ConfigError(Exception):
     def lines(self) -> list[str]:
         """Return one line for each problem."""
         return [f"{key}: {text}" for key, text in self.problems]
+
+
+def refuse_stray_secrets(settings: object) -> None:
+    """Raise ConfigError if a secret has run into the name or the value of another setting."""
+    for name, _ in stray_secrets.find(settings):
+        raise ConfigError(name, stray_secrets.PROBLEM)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from clusterlink_engine.configs import java_properties, names, stores, text
 from clusterlink_engine.configs.client import Translation
-from clusterlink_engine.configs.errors import ConfigError
+from clusterlink_engine.configs.errors import ConfigError, refuse_stray_secrets
 from clusterlink_engine.configs.link_properties import CAS, CERTIFICATE, KEY, KEYTAB
 from clusterlink_engine.configs.properties import Properties
 
@@ -35,6 +35,7 @@ def read(path: Path) -> Properties:
         return reference[0] if provider is None else _value(provider, reference[2], path.parent)
 
     with found.located():
+        refuse_stray_secrets(found)  # Errors about a reference quote it.
         for key, value in found.items():
             with _about(key):
                 found[key] = value if names.has_no_effect(key) else _REFERENCE.sub(resolved, value)

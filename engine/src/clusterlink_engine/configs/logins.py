@@ -6,6 +6,7 @@ from typing import NamedTuple
 from clusterlink_engine.configs import jaas
 from clusterlink_engine.configs.errors import ConfigError
 from clusterlink_engine.configs.link_properties import CLIENT_SECRET, PASSWORD, USERNAME
+from clusterlink_proto import stray_secrets
 from clusterlink_proto.link.security import AWS_MSK_IAM, GSSAPI, OAUTHBEARER
 
 KEYTAB_FILE = "sasl.kerberos.keytab"
@@ -81,6 +82,8 @@ def properties_of(text: str) -> dict[str, str]:
     if module is None:
         name = login.module if login.module.endswith("LoginModule") and login.module.isalnum() else "its login module"
         raise ConfigError(jaas.KEY, f"{name} is not supported; use one of {', '.join(_MODULES)}")
+    if any(stray_secrets.find(login.options)):
+        raise ConfigError(jaas.KEY, f"an option {stray_secrets.PROBLEM}")
     found = {"sasl.mechanism": module.mechanism} if module.mechanism else {}
     extensions = []
     for name, value in login.options.items():

@@ -4,7 +4,8 @@ import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from clusterlink_engine.configs.errors import ConfigError
+from clusterlink_engine.configs.errors import UNKNOWN, ConfigError
+from clusterlink_proto import stray_secrets
 
 # After a broken line, a part of a secret is taken for a key. So errors only show keys that look like settings.
 _SETTING = re.compile(r"[a-z][a-z0-9_>-]{0,40}(\.[A-Za-z0-9_>-]{1,40}){1,12}")
@@ -37,9 +38,11 @@ class Properties(dict[str, str]):
         try:
             yield
         except ConfigError as error:
-            raise ConfigError.of([(self._named(key), problem) for key, problem in error.problems]) from error
+            raise ConfigError.of([(self._named(key, problem), problem) for key, problem in error.problems]) from error
 
-    def _named(self, key: str) -> str:
+    def _named(self, key: str, problem: str) -> str:
+        if problem.startswith(UNKNOWN) and key in stray_secrets.doubtful_names(self):
+            return self.where(key) or f"entry {list(self).index(key) + 1}"
         if not (place := self.where(key)):
             return key
         return f"{place}: {key}" if self[key] and _SETTING.fullmatch(key) else place

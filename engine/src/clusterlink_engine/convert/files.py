@@ -27,7 +27,7 @@ from clusterlink_engine.convert.draft import ConvertError, Draft, Setting, Setti
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.model.specs import check_link
 from clusterlink_engine.settings import Limits
-from clusterlink_proto import v1
+from clusterlink_proto import stray_secrets, v1
 
 # With a comment or a Markdown fence before it, so that the error names that line.
 _JSON = re.compile(r"\s*(?:(?://|```).*\n\s*)*+(\{\s*[\"}]|\[\s*[{\]])")
@@ -160,7 +160,7 @@ class _Found:
                 self._add_flows(strimzi.flows(node))
             elif kind == "KafkaConnector":
                 spec = node["spec"]
-                self._add_connector(spec["config"].settings() | {connectors.CLASS: spec["class"].setting()})
+                self._read_connector(spec["config"], spec["class"])
             elif kind == "ClusterLink":
                 self.cluster_links.append(node)
             elif kind == "ConfigMap" and not config_map:
@@ -173,9 +173,15 @@ class _Found:
                 links = confluent_state.links(node)
                 self.links += [(f"The link {link.name}", partial(confluent_state.convert, link)) for link in links]
             elif node[connectors.CLASS]:
-                self._add_connector(node.settings())
+                self._read_connector(node, node[connectors.CLASS])
             elif isinstance(node["config"].value, dict):
-                self._add_connector(node["config"].settings())
+                self._read_connector(node["config"], node["config"][connectors.CLASS])
+
+    def _read_connector(self, config: tree.Node, kind: tree.Node) -> None:
+        # Other connectors are not read, because they may have a password in any value.
+        named = {connectors.CLASS: kind.setting()}
+        if connectors.is_mirror_maker(named):
+            self.connectors.append(named | config.settings())
 
     def _add_connector(self, settings: Settings) -> None:
         if connectors.is_mirror_maker(settings):
@@ -192,10 +198,14 @@ def _objects(document: tree.Node) -> list[tree.Node]:
 
 def _settings(properties: java_properties.Properties) -> Settings:
     found = {}
+    known = (*link_properties.NAMES, *names.WITHOUT_EFFECT)
+    doubtful = {key for key in stray_secrets.doubtful_names(properties) if not key.endswith(known)}
     for key, value in properties.items():
         place = properties.where(key)
-        is_shown = value and (_SHOWN_KEY.fullmatch(key) or key in names.WITHOUT_EFFECT)
+        is_shown = value and ((_SHOWN_KEY.fullmatch(key) and key not in doubtful) or key in names.WITHOUT_EFFECT)
         found[key] = Setting(value.strip(), key if is_shown else f"line {place.rpartition(':')[2]}", place)
+        if stray_secrets.is_stray(key, value):
+            raise found[key].error(stray_secrets.PROBLEM)
     return found
 
 

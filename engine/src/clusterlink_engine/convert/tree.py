@@ -7,6 +7,7 @@ from typing import Any
 import yaml
 
 from clusterlink_engine.convert.draft import ConvertError, Setting, Settings
+from clusterlink_proto import stray_secrets
 
 
 @dataclass(frozen=True)
@@ -25,6 +26,8 @@ class Node:
 
     def fields(self) -> dict[str, "Node"]:
         """Return the parts of an object."""
+        if any(stray_secrets.has_secret(str(key)) for key in self._as(dict, "an object")):
+            raise self.error(stray_secrets.PROBLEM)
         return {key: self[key] for key in self._as(dict, "an object") if isinstance(key, str)}
 
     def elements(self) -> list["Node"]:
@@ -39,6 +42,8 @@ class Node:
         """Return a text, number or boolean as a text, which may have placeholders."""
         if isinstance(self.value, bool | int | float):
             return str(self.value).lower()
+        if isinstance(self.value, str) and stray_secrets.is_stray(self.path, self.value):
+            raise self.error(stray_secrets.PROBLEM)
         # JSON can have half of a character, which a message of protobuf cannot.
         return str(self._as(str, "a text")).strip().encode(errors="replace").decode()
 

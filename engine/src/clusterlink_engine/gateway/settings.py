@@ -11,7 +11,7 @@ from pydantic import Field, field_validator, model_validator
 
 from clusterlink_engine.address import parse_address
 from clusterlink_engine.configs import text
-from clusterlink_engine.configs.errors import ConfigError
+from clusterlink_engine.configs.errors import ConfigError, refuse_stray_secrets
 from clusterlink_engine.security.connection import TlsFiles
 from clusterlink_engine.security.section import Section
 from clusterlink_engine.settings import SettingsError
@@ -167,8 +167,10 @@ def load(path: Path) -> dict[str, Any]:
         SettingsError: The file cannot be read.
     """
     try:
-        return tomllib.loads(text.read(path))
+        values = tomllib.loads(text.read(path))
+        refuse_stray_secrets(values)
     except ConfigError as error:
         raise SettingsError(str(error)) from error
     except (ValueError, RecursionError) as error:
         raise SettingsError(f"{path}: is not valid TOML: {error}") from error
+    return values

@@ -4,6 +4,7 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
+from clusterlink_proto import stray_secrets
 from clusterlink_proto.generated import tfplugin6_pb2 as pb
 from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.cty import InvalidValueError, Type, Value
@@ -71,7 +72,9 @@ def diagnostics_to_pb(
 
 
 def _diagnostic_to_pb(item: Diagnostic, schema: Schema | None, config: Value) -> pb.Diagnostic:
-    message = pb.Diagnostic(severity=_SEVERITIES[item.severity], summary=item.summary, detail=item.detail)
+    message = pb.Diagnostic(
+        severity=_SEVERITIES[item.severity], summary=item.summary, detail=stray_secrets.hide(item.detail)
+    )
     path = item.path if schema is None else schema.locate(item.path, config)
     if path:
         message.attribute.CopyFrom(path_to_pb(path))

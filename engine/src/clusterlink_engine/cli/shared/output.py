@@ -12,6 +12,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any, TextIO
 
 from clusterlink_engine.printable import printable
+from clusterlink_proto import stray_secrets
 
 # A longer cell moves the rest of its own row, and does not widen the table.
 _WIDEST = 60
@@ -101,7 +102,7 @@ def wrapped(text: str, head: str, indent: str, file: TextIO) -> list[str]:
 
 def print_error(text: str) -> None:
     """Print an error message on standard error and escape control characters."""
-    print(f"clusterlink: {printable(text)}", file=sys.stderr)
+    print(f"clusterlink: {printable(stray_secrets.hide(text))}", file=sys.stderr)
 
 
 def print_warning(text: str) -> None:

@@ -9,6 +9,7 @@ from typing import Any, NoReturn
 
 from clusterlink_engine.cli.shared.examples import EXAMPLES
 from clusterlink_engine.printable import printable
+from clusterlink_proto import stray_secrets
 
 DEFAULT_PORT = 7171
 DEFAULT_ENDPOINT = f"127.0.0.1:{DEFAULT_PORT}"
@@ -101,6 +102,8 @@ class Parser(argparse.ArgumentParser):
         if self._names and not any(text.startswith("-") for text in unknown):
             getattr(options, self._names).extend(unknown)  # `argparse` only takes those before the first option.
             unknown = []
+        if unknown and stray_secrets.has_secret(" ".join(given)):
+            self.error("unexpected argument, which may be a part of a secret; put values with spaces in quotes")
         if unknown:
             self.error(f'unexpected argument "{unknown[0]}"')
         if not hasattr(options, "parser"):  # No command below this one has parsed them.
@@ -122,7 +125,7 @@ class Parser(argparse.ArgumentParser):
 
     def error(self, message: str) -> NoReturn:
         """Print what is wrong with the arguments, and where to find help."""
-        message = message.replace("invalid int value:", "not a whole number:")
+        message = stray_secrets.hide(message).replace("invalid int value:", "not a whole number:")
         print(f"clusterlink: {printable(message)}\nSee `{self.prog} --help`.", file=sys.stderr)
         sys.exit(EXIT_BAD_ARGUMENTS)
 

@@ -8,6 +8,7 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationEr
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.printable import printable
 from clusterlink_engine.web.rest.errors import MALFORMED
+from clusterlink_proto import stray_secrets
 
 # Maximum length of a name from a request in an error.
 _SHOWN = 100
@@ -95,7 +96,7 @@ def parse(kind: type[B], body: bytes) -> B:
         return kind.model_validate_json(body or b"{}")
     except ValidationError as error:
         first = error.errors(include_url=False, include_input=False, include_context=False)[0]
-    where = printable(".".join(map(str, first["loc"])), _SHOWN)
+    where = printable(stray_secrets.hide_in_value(".".join(map(str, first["loc"]))), _SHOWN)
     raise InvalidArgumentError(
         f"The request is invalid{f' at `{where}`' if where else ''}: {first['msg'].removeprefix('Value error, ')}.",
         reason=MALFORMED,

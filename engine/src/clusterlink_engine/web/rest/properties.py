@@ -13,6 +13,7 @@ from clusterlink_engine.configs import jaas, link_properties
 from clusterlink_engine.configs.client import Translation, translate
 from clusterlink_engine.configs.errors import ConfigError
 from clusterlink_engine.configs.link_properties import CAS, CERTIFICATE, KEY, SERVER_NAME
+from clusterlink_engine.configs.properties import Properties
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.model.links import Link, LinkSpec, RemoteCluster
 from clusterlink_engine.model.properties import ATTRIBUTES, PROPERTIES
@@ -110,7 +111,10 @@ def _translated(values: Mapping[str, str | None]) -> Translation:
         raise ConfigError(_KEY_PASSWORD, f"the engine does not decrypt keys; send {KEY} unencrypted")
     # For Kafka, an empty algorithm is not the default, but switches the check of host names off.
     defaults = {SERVER_NAME: _DEFAULTS[SERVER_NAME]}
-    translation = translate({name: defaults.get(name, "") if text is None else text for name, text in values.items()})
+    given = Properties()
+    given.update({name: defaults.get(name, "") if text is None else text for name, text in values.items()})
+    with given.located():
+        translation = translate(given)
     if translation.named_files:
         raise ConfigError(
             translation.named_files[0],

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from typing import Any
 
+from clusterlink_proto import stray_secrets
 from clusterlink_proto.generated import tfplugin6_pb2 as pb
 from clusterlink_provider.framework import convert
 from clusterlink_provider.framework.diagnostics import Diagnostics
@@ -49,6 +50,10 @@ def _check(
     """Check each attribute on its own, and then the rules."""
     config = convert.value_from_pb(schema.type, request.config) or {}
     diagnostics = Diagnostics()
-    for check in (schema.validate, *rules):
-        check(config, diagnostics)
+    for at, _ in stray_secrets.find(config):
+        # With a path, Terraform would print the line of the configuration.
+        diagnostics.error("Secret in another value", f"`{at}` {stray_secrets.PROBLEM}.")
+    if not diagnostics.has_errors:
+        for check in (schema.validate, *rules):
+            check(config, diagnostics)
     return core.messages(request, diagnostics)
