@@ -10,6 +10,7 @@ from enum import StrEnum
 from typing import Self
 
 from clusterlink_engine.printable import command_line, printable
+from clusterlink_proto import stray_secrets
 
 STAYS_IN_EFFECT = "stays in effect: the engine carries it out as soon as it can."
 
@@ -32,7 +33,7 @@ class ClusterlinkError(Exception):
     reason = "INTERNAL"
 
     def __init__(self, message: str, *, metadata: Mapping[str, str] | None = None) -> None:
-        super().__init__(printable(message))
+        super().__init__(printable(stray_secrets.hide(message)))
         self.metadata = dict(metadata or {})
 
     def again(self) -> Self:

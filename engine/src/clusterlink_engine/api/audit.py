@@ -16,7 +16,13 @@ from urllib.parse import unquote
 
 from clusterlink_engine.api.access import is_command
 from clusterlink_engine.api.plain import short_name
-from clusterlink_engine.errors import STAYS_IN_EFFECT, ClusterlinkError, RequestError, UnfinishedError
+from clusterlink_engine.errors import (
+    STAYS_IN_EFFECT,
+    ClusterlinkError,
+    InvalidArgumentError,
+    RequestError,
+    UnfinishedError,
+)
 from clusterlink_engine.events.journal import Add
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.model.events import MAX_NAMES, Event, EventKind
@@ -268,7 +274,7 @@ def _event(method: str, request: Any, response: Any, error: BaseException | None
         state = _state_of(response)
     elif isinstance(error, ClusterlinkError):
         topics = topics[:_MAX_REFUSED_NAMES]
-        text = f"{'Refused' if isinstance(error, RequestError) else 'Failed'}: {error}"
+        text = f"{'Refused' if isinstance(error, RequestError) else 'Failed'}: {_cause(request, error)}"
         text = f"{_DRY_RUN} {text}" if getattr(request, "validate_only", False) else text
     else:
         text = "Failed with an unexpected error, or was interrupted; the engine's log has details."
@@ -287,6 +293,20 @@ def _event(method: str, request: Any, response: Any, error: BaseException | None
         message=text,
         records_lost=_discarded(response),
     )
+
+
+def _cause(request: Any, error: ClusterlinkError) -> str:
+    """Return why a command has failed. If the error may quote a setting, only its reason and field are returned."""
+    if not isinstance(error, InvalidArgumentError) and not isinstance(getattr(request, "link", None), v1.Link):
+        return str(error)
+    path, message = [], request.DESCRIPTOR
+    for name in re.split(r"[.\[]", getattr(error, "field", "")):
+        if message is None or name not in dict(message.fields_by_name):  # The caller chooses the keys of a map.
+            break
+        path.append(name)
+        message = message.fields_by_name[name].message_type
+    at = f" at `{'.'.join(path)}`" if path else ""
+    return f"{error.reason}{at}. Only the caller has received the details."
 
 
 def _discarded(response: Any) -> int:
@@ -331,7 +351,8 @@ def _refusals(response: v1.ChangeMirrorTopicsResponse) -> Iterable[str]:
     for result in response.results:
         if result.reason:
             is_pending = result.reason == UnfinishedError.reason or result.message.endswith(STAYS_IN_EFFECT)
-            (pending if is_pending else refused).append(f"{result.name} ({result.reason})")
+            name = result.name if is_topic_name(result.name) else "an invalid name"
+            (pending if is_pending else refused).append(f"{name} ({result.reason})")
     for names, words in ((refused, "were not changed"), (pending, "are still being changed")):
         if names:
             yield f"{len(names)} of {len(response.results)} {words}: {some_of(names, 10)}."

@@ -17,7 +17,7 @@ from clusterlink_engine.model.topic_settings import CONFIGURABLE
 from clusterlink_engine.replication.gap_strategy import GapFillingMethod
 from clusterlink_engine.runtime.link import LinkRuntime
 from clusterlink_engine.sync.task import SyncTask
-from clusterlink_proto import v1
+from clusterlink_proto import stray_secrets, v1
 from clusterlink_proto.link.field import Field, Kind
 from clusterlink_proto.link.table import ACL_FILTER, LINK, REMOTE_CLUSTER
 
@@ -183,7 +183,12 @@ def _shown(fields: Iterable[Field], model: BaseModel) -> dict[str, Any]:
         if field.is_group:
             value = _shown(field.fields, value)
         elif field.kind is Kind.FILTERS:
-            value = [_shown(field.fields, entry) for entry in value]
+            # Clients send filters back with each change, so they stay as they are.
+            value = [{part.name: getattr(entry, part.name) for part in field.fields} for entry in value]
+        elif field.kind is Kind.MAP:
+            value = {stray_secrets.hide_in_value(key): stray_secrets.hide_in_value(text) for key, text in value.items()}
+        elif isinstance(value, str):  # Earlier versions have stored stray secrets.
+            value = stray_secrets.hide_in_value(value)
         values[field.name] = f"LINK_MODE_{value}" if field.kind is Kind.MODE else value
     return values
 

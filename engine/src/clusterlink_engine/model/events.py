@@ -3,6 +3,7 @@
 The events topic contains one event per record, as a JSON object.
 """
 
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -10,9 +11,11 @@ from enum import StrEnum
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
+from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.model.lag import MAX_RECORDS
-from clusterlink_engine.model.names import MAX_TOPIC_NAME
+from clusterlink_engine.model.names import MAX_TOPIC_NAME, is_topic_name
 from clusterlink_engine.printable import counted
+from clusterlink_proto import stray_secrets
 
 VERSION = 1
 """Version of the format. It increases when the meaning of a field changes, but not when a field is added."""
@@ -21,6 +24,9 @@ MAX_NAMES = 1_000
 """Maximum number of mirror topics in one event."""
 
 _MAX_CHARACTERS = 2_000
+
+_REFUSAL = re.compile(r"\b(?:Refused|Failed): ")
+_QUOTED = re.compile(r'"([^"]*)"?')
 
 
 class EventKind(StrEnum):
@@ -62,19 +68,36 @@ class Event(BaseModel):
 
 
 def limited(event: Event) -> Event:
-    """Return an event with texts of limited length, and a number of records that fits into the API.
+    """Return an event without refused values, with texts of limited length, and a number that fits into the API.
 
     A refused request can contain names that are as long as the request, and a remote broker can report any offset.
     """
     changes: dict[str, object] = {}
     if event.records_lost > MAX_RECORDS:
         changes["records_lost"] = MAX_RECORDS
-    if len(event.message) > _MAX_CHARACTERS:
-        changes["message"] = event.message[: _MAX_CHARACTERS - 3] + "..."
+    if (message := _without_values(event)) != event.message:
+        changes["message"] = message
+    if len(message) > _MAX_CHARACTERS:
+        changes["message"] = message[: _MAX_CHARACTERS - 3] + "..."
     if any(len(name) > MAX_TOPIC_NAME for name in (event.link, *event.mirror_topics)):
         changes["link"] = event.link[:MAX_TOPIC_NAME]
         changes["mirror_topics"] = tuple(name[:MAX_TOPIC_NAME] for name in event.mirror_topics)
     return event.model_copy(update=changes) if changes else event
+
+
+def _without_values(event: Event) -> str:
+    """Return the message up to its first secret or refused value. Earlier versions have stored whole errors."""
+    text = event.message
+    refusal = _REFUSAL.search(text) if event.kind is EventKind.COMMAND else None
+    if refusal is None:
+        return stray_secrets.hide(text)
+    text = stray_secrets.hide_in_value(text)
+    for quoted in _QUOTED.finditer(text, refusal.end()):
+        # A part of a password can look like a name, for example if a list was split at a comma in it.
+        is_name = is_topic_name(quoted[1]) and event.state != InvalidArgumentError.reason
+        if not is_name and quoted[1] not in (event.link, *event.mirror_topics):
+            return text[: quoted.start()] + stray_secrets.HIDDEN
+    return text
 
 
 def encode(event: Event) -> bytes:

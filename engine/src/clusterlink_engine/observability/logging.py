@@ -5,6 +5,7 @@ import time
 from collections import Counter
 
 from clusterlink_engine.printable import printable
+from clusterlink_proto import stray_secrets
 
 # Maximum length of a line without its traceback.
 _LONGEST = 4000
@@ -49,7 +50,7 @@ class _Formatter(logging.Formatter):
     converter = staticmethod(time.gmtime)
 
     def formatMessage(self, record: logging.LogRecord) -> str:  # noqa: N802 - the name is logging's
-        record.message = printable(record.message, _LONGEST)
+        record.message = printable(stray_secrets.hide(record.message), _LONGEST)
         record.name = record.name.removeprefix("clusterlink_engine.")
         return super().formatMessage(record)
 

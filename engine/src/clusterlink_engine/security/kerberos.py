@@ -132,7 +132,7 @@ def begin_now(sasl: Sasl, host: str) -> Exchange:
     except gssapi.exceptions.GSSError as error:
         reason = printable("; ".join(error.get_all_statuses(error.min_code, False)), 300)
         raise TokenError(
-            f'Kerberos gave "{sasl.username}" no ticket for {service}/{printable(host, 253)} ({reason}); check the '
+            f'Kerberos gave "{sasl.principal}" no ticket for {service}/{printable(host, 253)} ({reason}); check the '
             "KDC, the principal, the keytab, and krb5.conf on the engine's machine",
             is_passing=error.min_code in _KDC_UNAVAILABLE,
         ) from None

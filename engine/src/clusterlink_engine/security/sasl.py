@@ -12,6 +12,7 @@ from pydantic import ConfigDict, Field, ValidationInfo, field_validator, model_v
 
 from clusterlink_engine.security import pem
 from clusterlink_engine.security.section import Section
+from clusterlink_proto import stray_secrets
 from clusterlink_proto.link.security import AWS_MSK_IAM, GSSAPI, OAUTHBEARER, SASL_MECHANISMS
 from clusterlink_proto.link.table import FIELDS, SASL
 
@@ -283,8 +284,8 @@ class Sasl(Section):
     def principal(self) -> str:
         """Name of the authenticated user for messages. Empty if only the token contains it."""
         if self.mechanism == OAUTHBEARER and self.oauth is not None:
-            return self.oauth.client_id
-        return self.username or self.aws_role_arn
+            return stray_secrets.hide_in_value(self.oauth.client_id)
+        return stray_secrets.hide_in_value(self.username) or self.aws_role_arn
 
     def secret(self) -> str:
         """Return the password. If it is in a file, the file is read now.

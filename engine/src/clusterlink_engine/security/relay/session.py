@@ -141,7 +141,7 @@ class Session:
             response = SaslAuthenticateResponse.decode(frame[4:], version=header.version)
             if response.error_code:
                 raise TokenError(
-                    f'the broker rejected "{sasl.username}": {printable(response.error_message or "", 300)}'
+                    f'the broker rejected "{sasl.principal}": {printable(response.error_message or "", 300)}'
                 )
             exchange.receive(bytes(response.auth_bytes))
             if exchange.is_done():
