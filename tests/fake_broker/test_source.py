@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator
 
 import pytest
+from kafka.protocol.consumer import FetchResponse
 from kafka.protocol.consumer.fetch import FetchRequest
 
 from clusterlink_engine.core.events import LogState, ProbeResult, Producer
@@ -75,6 +76,21 @@ async def test_both_partitions_are_fetched(broker: FakeBroker, running: Running)
 
 
 @pytest.mark.parametrize("is_small", [True, False])
+@pytest.mark.parametrize(("throttle_ms", "session"), [(20, 7), (20, 0), (0, 0)])
+async def test_a_throttled_or_empty_response_proves_nothing(broker, running, throttle_ms, session):
+    broker.handlers[FETCH], responses = source_of(good), []
+    await until(lambda: [entry.core.fetch_offset for entry in running.cursors] == [30, 30], "everything to be fetched")
+
+    def nothing(request):
+        responses.append([entry.fetch.lag.heard_at for entry in running.cursors])
+        response = FetchResponse(throttle_time_ms=throttle_ms, error_code=0, session_id=session, responses=[])
+        return frame(request.correlation, b"\0" + bytes(response.encode(version=request.version)))
+
+    broker.handlers[FETCH] = sending(nothing)
+    await until(lambda: len(responses) > 4, "some responses")
+    assert responses[-1] == responses[0]
+
+
 async def test_after_a_small_response_records_may_gather(
     broker: FakeBroker, running: Running, monkeypatch: pytest.MonkeyPatch, is_small: bool
 ) -> None:

@@ -1,5 +1,6 @@
 """What an operator sees before a decision is true, also when something has failed or was left out."""
 
+import logging
 import re
 import time
 
@@ -99,7 +100,7 @@ def test_a_link_continues_the_automatic_topics_of_the_one_that_it_replaces(sourc
 @pytest.mark.slow
 def test_a_chain_says_what_it_cannot_know(source_cluster, destination_cluster, start_cluster, start_engine, topic_name):
     linked(source_cluster, start_engine(), topic_name, [topic_name])
-    last = start_engine(start_cluster(past=clusters.DESTINATION))
+    last = start_engine(start_cluster(past=clusters.DESTINATION).bootstrap_servers)
     _link(last, "link", destination_cluster, "--include-topics", f"{topic_name}*")
     wait_until(lambda: _codes(last) == ["TOPICS_NOT_COPIED"], "the status to name the topic")
     assert f"mirror topics themselves: {topic_name}" in str(as_json(last, "link", "task", "list", "link"))
@@ -109,7 +110,13 @@ def test_a_chain_says_what_it_cannot_know(source_cluster, destination_cluster, s
 
 
 def test_two_active_sites_say_what_they_cannot_know(source_cluster, destination_cluster, start_engine, topic_name):
-    linked(destination_cluster, east := start_engine(source_cluster), topic_name, [], topic_prefix="west.")
+    linked(
+        destination_cluster,
+        east := start_engine(source_cluster.bootstrap_servers),
+        topic_name,
+        [],
+        topic_prefix="west.",
+    )
     linked(source_cluster, west := start_engine(), topic_name, [], topic_prefix="east.")
     for engine, cluster in ((east, destination_cluster), (west, source_cluster)):
         _new_topic(cluster, topic_name, 10)
@@ -178,7 +185,7 @@ def test_the_log_start_follows_a_source_without_a_cleanup_policy(
 @pytest.mark.parametrize(("side", "quota"), [("remote", "consumer_byte_rate"), ("local", "producer_byte_rate")])
 def test_a_quota_is_named_and_delays_no_failover(start_cluster, start_engine, topic_name, side, quota, seconds):
     source, destination = start_cluster(), start_cluster(past=clusters.DESTINATION)
-    engine = linked(source, start_engine(destination), topic_name, [f"{topic_name}-quiet"])
+    engine = linked(source, start_engine(destination.bootstrap_servers), topic_name, [f"{topic_name}-quiet"])
     topics.create(source.bootstrap_servers, topic_name, 4, is_empty=True)
     produce.write(source.bootstrap_servers, topic_name, produce.random_bytes(160_000, partitions=4))
     set_quota(source if side == "remote" else destination, quota, 500_000)
@@ -192,7 +199,7 @@ def test_a_quota_is_named_and_delays_no_failover(start_cluster, start_engine, to
 
     began = time.monotonic()
     engine.run("failover", "link", "--yes")
-    print(f"failover under {quota}: {time.monotonic() - began:.1f} s")
+    logging.getLogger(__name__).warning("failover under %s: %.1f s", quota, time.monotonic() - began)
     mirror = engine.mirror(topic_name)
     assert not mirror.state_detail
     assert "did not respond in time" not in engine.log()

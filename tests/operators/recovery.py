@@ -81,6 +81,9 @@ def _advice(problem, scene):
     if problem.state == "TOPIC_EXISTS_ERROR" and (found := re.search(r'"([\w.-]+)"', problem.reason)):
         name = found[1].removeprefix(scene.properties["cluster.link.prefix"])
         yield f"clusterlink link update {LINK} --exclude-topics {','.join([*scene.filters(TOPIC_FILTERS, 'EXCLUDE'), name])}"
+    if problem.code == "TOPICS_NOT_COPIED":
+        names = re.findall(r"[:,] ([\w.-]*\w)(?=[,.]| and)", problem.reason)
+        yield f"clusterlink link update {LINK} --exclude-topics {','.join([*scene.filters(TOPIC_FILTERS, 'EXCLUDE'), *names])}"
     if problem.code == "GATEWAY_SILENT":  # It was stopped while it could not reach the engine.
         yield "start gateway"
     if problem.code == "NO_GATEWAY":

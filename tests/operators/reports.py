@@ -1,4 +1,4 @@
-"""Invariant 7: what an operator sees before a decision is true."""
+"""Invariant 5: what an operator sees before a decision is true."""
 
 from clusterlink_proto import v1
 from tests.operators.scene import REMOTE, Violation
@@ -32,7 +32,7 @@ def understated_loss(results, scene, ledger):
         # Below its log start, a mirror has left out records on purpose, or its own retention has ended.
         lost = {record for record in lost if record.offset >= scene.logs[mirror.place].starts.get(record.partition, 0)}
         if len(lost) > lag.records:
-            yield Violation(7, "a preview understates the loss", f"{mirror} lacks {sorted(lost)}, not {lag.records}")
+            yield Violation(5, "a preview understates the loss", f"{mirror} lacks {sorted(lost)}, not {lag.records}")
 
 
 def false_health(engine, scene, ledger):
@@ -47,4 +47,4 @@ def false_health(engine, scene, ledger):
     }
     for place in scene.logs.keys() - copied:
         if place.side == REMOTE and scene.selects(place.name) and place.name not in ledger.detached:
-            yield Violation(7, "healthy although a topic is not copied", place)
+            yield Violation(5, "healthy although a topic is not copied", place)

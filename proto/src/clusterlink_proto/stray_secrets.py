@@ -72,7 +72,7 @@ def find(content: object, path: str = "") -> Iterator[tuple[str, str]]:
             yield path, content
     elif isinstance(content, Mapping):
         for key, value in content.items():
-            if has_secret(key):
+            if has_secret(str(key)):
                 yield path or "a name", key
             else:
                 yield from find(value, f"{path}.{key}" if path else key)

@@ -1,6 +1,7 @@
 """Texts about missing records, and what the API says about the lag of a mirror topic."""
 
 from datetime import UTC, datetime
+from unittest.mock import Mock
 
 import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
@@ -10,11 +11,13 @@ from clusterlink_engine.api.lag_messages import missing_records_of
 from clusterlink_engine.api.status_text import promoting
 from clusterlink_engine.cli.shared.lag import short_lag
 from clusterlink_engine.errors import ClusterUnavailableError, Side
+from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.model.lag import PartitionLag
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase, SourceAtFailover, Stop
 from clusterlink_engine.model.states import Entered, MirrorTopicState
+from clusterlink_engine.state.view import View
 from clusterlink_proto import v1
-from tests.support.stored import with_fields
+from tests.support.stored import parts_of, with_fields
 
 _AS_OF = Timestamp(seconds=1_800_000_000)
 _TIME = "2027-01-15 08:00:00 UTC"
@@ -55,14 +58,20 @@ def test_missing_records_in_words(lag: v1.MirrorLag, short: str, sentences: str)
     assert (short_lag(lag), missing_records_of([lag])) == (short, sentences)
 
 
-def _now(state: MirrorTopicState, lags: dict[int, PartitionLag]) -> convert_mirrors.MirrorNow:
-    return convert_mirrors.MirrorNow(Entered(state, datetime.now(UTC)), None, {}, {}, {}, lags, {}, "")
+_NOW = 100_000
 
 
-def test_a_mirror_topic_has_the_sum_of_its_lags() -> None:
+def _now(state, mirror, lags):
+    account = Lags(parts_of(View(), Mock(source_is_mirror=lambda _: False)), None)
+    sums = {"lag": account.total(mirror, lags, _NOW), "at_failover": account.at_failover(mirror)}
+    return convert_mirrors.MirrorNow(Entered(state, datetime.now(UTC)), None, {}, {}, {}, lags, {}, "", **sums)
+
+
+def test_a_mirror_topic_has_the_sum_of_its_lags(monkeypatch) -> None:
+    monkeypatch.setattr(convert_mirrors, "now_ms", lambda: _NOW)
     mirror = _MIRROR.model_copy(update={"phase": Phase.ACTIVE, "paused": True})
     lags = {0: PartitionLag(5, 9, 1000, 2000), 1: PartitionLag(5, 5, 0, 3000)}
-    found = convert_mirrors.mirror_topic(mirror, _now(MirrorTopicState.PAUSED, lags), partitions=True)
+    found = convert_mirrors.mirror_topic(mirror, _now(MirrorTopicState.PAUSED, mirror, lags), partitions=True)
     assert (found.lag.records, found.lag.partitions, found.lag.unknown_partitions) == (4, 1, 1)
     assert found.lag.as_of.ToMilliseconds() == 2000
     assert found.lag.lag_ms >= found.lag.age_ms + 1000
@@ -83,7 +92,7 @@ def test_the_missing_records_of_a_failover_are_kept() -> None:
         "source_at_failover": source,
     }
     stored = MirrorTopic.model_validate_json(with_fields(_MIRROR, **stopped).model_dump_json())
-    found = convert_mirrors.mirror_topic(stored, _now(MirrorTopicState.STOPPED, {})).missing_at_failover
+    found = convert_mirrors.mirror_topic(stored, _now(MirrorTopicState.STOPPED, stored, {})).missing_at_failover
     assert (found.records, found.partitions, found.unknown_partitions) == (4, 1, 1)
     assert (found.as_of.ToMilliseconds(), found.age_ms, found.lag_ms) == (2000, 62_000, 70_000)
 

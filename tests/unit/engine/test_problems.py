@@ -134,8 +134,8 @@ def test_a_dead_source_is_one_problem_with_all_records_at_risk(state: str, shown
     topics = [topic(name, silent_ms=62_000, records=100) for name in ("t", "u")]
     found = seen(link(*topics, topic("f", "FAILED"), state=state, error=DOWN if state == "UNAVAILABLE" else None))
     assert [(problem.state, problem.name) for problem in found] == [(shown, "a"), ("FAILED", "f")]
-    assert "The source has not responded for 62 s. 200 records of 2 partitions are missing" in found[1].reason
-    assert "as of 2027-01-15 07:58:58 UTC (62 s before)" in found[1].reason
+    assert "The source has not responded for 62 s. 200 records of 2 partitions are missing" in found[0].reason
+    assert "as of 2027-01-15 07:58:58 UTC (62 s before)" in found[0].reason
 
 
 @pytest.mark.parametrize(("state", "shown"), [("ACTIVE", "SILENT"), ("UNAVAILABLE", "UNAVAILABLE")])
@@ -258,7 +258,7 @@ def test_an_operation_that_waits_says_for_what(state: str, stored: dict[str, Any
 def test_a_promote_that_waits_for_a_dead_source_needs_a_decision() -> None:
     waiting = topic("t", "PENDING_STOPPED", phase=Phase.PROMOTING, stop=Stop.PROMOTE)
     first, second = seen(link(waiting, state="UNAVAILABLE", error=DOWN))
-    assert (first.severity, first.name, second.severity) == (v1.SEVERITY_STOPPED, "t", v1.SEVERITY_SILENT)
+    assert (first.severity, second.name, second.severity) == (v1.SEVERITY_SILENT, "t", v1.SEVERITY_STOPPED)
 
 
 def test_problems_of_the_engine_itself() -> None:

@@ -31,6 +31,7 @@ def _leader(mirror, *routes):
     leader.state.link.return_value = LINK.model_copy(update={"mode": LinkMode.BIDIRECTIONAL})
     leader.state.mirrors_of.return_value = [mirror]
     leader.state.routes = {route.name: route for route in routes}
+    leader.commands.restores.require_stopped = AsyncMock()
     leader.commands.restores.compare = AsyncMock(return_value=(None, None, []))
     return leader
 

@@ -237,7 +237,7 @@ def _exceed(request: Any, path: tuple[FieldDescriptor, ...]) -> bool:
     elif field.message_type is None:
         value.append("a")
     elif field.message_type.GetOptions().map_entry:
-        value["one more"] = "a"
+        value.update({"one more": "a"} if isinstance(next(iter(value)), str) else {-1: 0})
     else:
         value.add()
     return True

@@ -2,6 +2,7 @@
 
 import time
 from itertools import product
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -22,9 +23,10 @@ from clusterlink_engine.replication.status import (
     glance_over,
     status_of,
 )
+from clusterlink_engine.replication.throttle import Quota
 from tests.support.statuses import STATUS
 
-_SOMEWHERE: Any = object()
+_SOMEWHERE: Any = SimpleNamespace(quota=Quota())
 
 
 def cursor(*, has_source: bool = True, was_sought: bool = True, error: int = 0, seeding: bool = False) -> Cursor:

@@ -66,6 +66,7 @@ def test_the_command_has_an_exit_code_for_scripts(
         "failover": None,
         "recovery": None,
         "idle_reason": "",
+        "not_ready_reason": "",
         "copy_progress": None,
     }
     text = capsys.readouterr().out

@@ -16,6 +16,7 @@ from clusterlink_engine.replication.lease import Lease, WriteGrant
 from clusterlink_engine.replication.roles import Watcher
 from clusterlink_engine.replication.sink import Sink
 from clusterlink_engine.replication.status import status_of
+from clusterlink_engine.replication.throttle import Quota
 from tests.support.fetches import response
 from tests.support.stored import with_fields
 
@@ -30,7 +31,7 @@ MIRROR = MirrorTopic(
     phase=Phase.ACTIVE,
 )
 SEEDING = with_fields(MIRROR, phase=Phase.SEEDING, first_offsets={0: 1_000_000, 1: 200_000})
-SOMEWHERE: Any = object()
+SOMEWHERE: Any = SimpleNamespace(quota=Quota())
 
 
 def cursor(index: int, log_end: int = 0, fetch_error: int = 0, **attributes: Any) -> Cursor:

@@ -22,7 +22,6 @@ from clusterlink_engine.leader.access import LeaderAccess
 from clusterlink_engine.lifecycle.commands.links import Links
 from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
 from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop, StopCommands
-from clusterlink_engine.lifecycle.status.lags import AskedEnds
 from clusterlink_engine.lifecycle.steps.creation import Creation
 from clusterlink_engine.lifecycle.steps.producer_blocks import ProducerBlocks
 from clusterlink_engine.lifecycle.steps.removal import Removal
@@ -31,6 +30,7 @@ from clusterlink_engine.lifecycle.steps.seeding import Seeding
 from clusterlink_engine.lifecycle.steps.storing import store_steps
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.acls import denial
+from clusterlink_engine.model.lag import AskedEnds, total
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import DetachedMirror, Phase, Stop, TopicDisposal
 from clusterlink_engine.model.specs import MirrorTopicSpec
@@ -165,6 +165,7 @@ async def test_a_reverse_that_waits_for_a_dead_cluster_delays_no_failover(monkey
 
     monkeypatch.setattr("clusterlink_engine.lifecycle.commands.stopping.prepare_failback", wait)
     lags = Mock(of=Mock(return_value={}), ask_sources=AsyncMock(), asked=Mock(return_value=AskedEnds({0: 12}, 1000)))
+    lags.total.return_value, lags.foreign_from.return_value = total([None], 0), {}
     stops = StopCommands(parts_of(state, None, Mock(statuses=Mock(return_value={}))), None, lags)
     reverse = asyncio.ensure_future(
         stops.stop_when_equal(["t"], "", OrderlyStop(Stop.REVERSE_AND_START), validate_only=validate_only)

@@ -52,9 +52,9 @@ class Grantee:
         used.
         """
         if security.sasl is not None:
-            name = security.sasl.username if security.sasl.mechanism in PASSWORD_MECHANISMS else "TOKEN-SUBJECT"
+            name = security.sasl.principal if security.sasl.mechanism in PASSWORD_MECHANISMS else "TOKEN-SUBJECT"
             if security.sasl.mechanism == GSSAPI:  # The default of sasl.kerberos.principal.to.local.rules.
-                name = security.sasl.username.partition("@")[0].partition("/")[0]
+                name = security.sasl.principal.partition("@")[0].partition("/")[0]
             return cls(bootstrap_servers, f"User:{name}", security.uses_iam)
         has_certificate = security.tls is not None and security.tls.has_certificate
         return cls(bootstrap_servers, "User:CERTIFICATE-SUBJECT" if has_certificate else "User:ANONYMOUS")

@@ -25,7 +25,7 @@ RULES: tuple[Rule[Any], ...] = tuple(
 _BY_KIND = {kind: [rule for rule in RULES if rule.kind is kind] for kind in {rule.kind for rule in RULES}}
 
 GATHERED: Mapping[str, tuple[type, ...]] = {
-    "link check": (*get_args(LinkFact), preview.Selection),
+    "link check": get_args(LinkFact),
     "link create": (preview.Selection,),
     "status": (status.EngineStatus, status.LinkStatus, status.TopicStatus, status.RouteNow),
     "mirror describe": (status.TopicStatus,),

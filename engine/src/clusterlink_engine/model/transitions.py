@@ -174,9 +174,15 @@ def cancel(mirror: MirrorTopic) -> MirrorTopic | Unchanged:
 
 
 def fail_over(
-    mirror: MirrorTopic, source: SourceAtFailover, options: StopOptions | None = None
+    mirror: MirrorTopic,
+    source: SourceAtFailover,
+    options: StopOptions | None = None,
+    cuts: Mapping[int, int] | None = None,
 ) -> MirrorTopic | Unchanged:
-    """Stop now. This replaces a promote, a reverse that is not complete, and a detach that waits."""
+    """Stop now. This replaces a promote, a reverse that is not complete, and a detach that waits.
+
+    `cuts` has the ends of the copied records in partitions that have foreign ones behind them.
+    """
     if mirror.phase is Phase.DETACHING and can_take_back(mirror):
         mirror = mirror.before or mirror
     options = mirror.stopping.options.plus(options or StopOptions())
@@ -187,7 +193,7 @@ def fail_over(
             update={"stop": Stop.FAILOVER, "source_at_failover": source, "options": options}
         ),
         joint_stop=None,
-        end_offsets=mirror.end_offsets if mirror.phase in (Phase.SEALING, Phase.RELEASING) else {},
+        end_offsets=mirror.end_offsets if mirror.phase in (Phase.SEALING, Phase.RELEASING) else dict(cuts or {}),
         # After the turn, the topic that blocks producers is the mirror itself, and gets its own settings anyway.
         producer_block={} if mirror.phase is Phase.REVERSING else mirror.producer_block,
     )

@@ -395,7 +395,8 @@ LINK = (
     Field(
         "mirror_start_offset",
         "Start of new mirror topics of the link: `earliest` (all records of the source), `latest` (only new records) or an "
-        "RFC 3339 time such as `2026-01-31T00:00:00Z` (records from that time on; a partition without any starts at its end).",
+        "RFC 3339 time such as `2026-01-31T00:00:00Z` (records from that time on; a partition without any starts at its end). "
+        "`latest` copies a topic or partition whole if it is younger than the link.",
         default="earliest",
         mutable=False,
         kafka_name="mirror.start.offset.spec",

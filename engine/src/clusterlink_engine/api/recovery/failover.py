@@ -30,6 +30,7 @@ async def plan_failover(leader: Leader, methods: Methods, request: v1.PlanFailov
     plan.warnings.extend(refusals)
     if plan.steps:
         plan.text = "starting the failover"
+        plan.preview[:] = dict.fromkeys(plan.preview)
         if planner.source_responds:
             await leader.status.lags.ask_sources(inbound)
             plan.preview[:] = filter(None, [await source_text(leader.status.lags, inbound), *plan.preview])

@@ -141,7 +141,8 @@ class StopCommands:
         def fail_over(mirror: MirrorTopic) -> MirrorTopic | Unchanged:
             source = SourceAtFailover() if validate_only else self.source_now(mirror)
             is_routed = any(failovers.is_abandoning(route, mirror, state.mirrors) for route in state.routes.values())
-            return transitions.fail_over(mirror, source, options.plus(failovers.BLOCKING) if is_routed else options)
+            wanted = options.plus(failovers.BLOCKING) if is_routed else options
+            return transitions.fail_over(mirror, source, wanted, self._lags.foreign_from(mirror))
 
         def fence_routes(mirrors: Sequence[MirrorTopic]) -> dict[str, Route]:
             """Let gateways stop the writes to these topics. A route follows by itself when that are all of its topics."""

@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from clusterlink_engine.admin import partitions as logs
-from clusterlink_engine.aio import now_ms
+from clusterlink_engine.aio import both, now_ms
 from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.status.log_ends import Offsets, copied_ends, read_offsets
 from clusterlink_engine.lifecycle.status.writers import Writers
@@ -66,6 +66,7 @@ class Lags:
         self._writers = writers
         self._read: dict[_Key, _Idle] = {}
         self._asked: dict[_Key, AskedEnds] = {}
+        self._responding: set[_Key] = set()  # To the last question.
         self._rate_from: dict[_Key, AskedEnds] = {}
         self._left_out: dict[_Key, tuple[int, int]] = {}  # Number of offsets, and the time of the read.
 
@@ -106,6 +107,11 @@ class Lags:
             has_failed=bool(self._view.failures(mirror)),
         )
 
+    def foreign_from(self, mirror: MirrorTopic) -> dict[int, int]:
+        """Return where the records of other clients begin in paused partitions. A new cursor could not always tell."""
+        ends, failures = self._read.get(_key(mirror), _Idle()).ends, self._view.failures(mirror)
+        return {index: copied for index, (end, copied) in ends.items() if copied < end and index not in failures}
+
     def asked(self, mirror: MirrorTopic) -> AskedEnds:
         """Return what `ask_sources` has found out lately."""
         return self._asked.get(_source_key(mirror), _NOT_ASKED)
@@ -120,15 +126,20 @@ class Lags:
             asked_at = now_ms()
             ends = await read_offsets(flow.replication.watch, _sources(some), logs.high_watermarks, _CALLER_SECONDS)
             for mirror in some:
+                self._responding.discard(_source_key(mirror))
                 if found := ends.get(mirror.source_topic):
                     self._asked[_source_key(mirror)] = AskedEnds(found, asked_at)
+                    self._responding.add(_source_key(mirror))
 
-        await asyncio.gather(self.look(mirrors), *(ask(*each) for each in self._by_flow(mirrors)))
+        await asyncio.gather(
+            self._read_all(filter(self._is_idle, mirrors), _CALLER_SECONDS),
+            *(ask(*each) for each in self._by_flow(mirrors)),
+        )
 
     async def write_rate(self, mirrors: Collection[MirrorTopic]) -> float | None:
         """Return the offsets per second that the sources receive. None unless one has just responded to `ask_sources`."""
         now = now_ms()
-        live = [mirror for _, some in self._by_flow(mirrors) for mirror in some if self.asked(mirror).at > now - 1000]
+        live = [mirror for mirror in mirrors if _source_key(mirror) in self._responding and mirror.phase in MIRRORED]
         if not any(self._may_be_written(mirror, now) for mirror in live):
             return 0.0 if live else None
         firsts = [self._rate_from.setdefault(_source_key(mirror), self.asked(mirror)) for mirror in live]
@@ -157,12 +168,13 @@ class Lags:
         while True:
             now, mirrors = now_ms(), list(self._view.mirrors.values())
             self._asked = {key: asked for key, asked in self._asked.items() if asked.at > now - _ASKED_MS}
+            self._responding &= self._asked.keys()
             self._rate_from = {key: asked for key, asked in self._rate_from.items() if asked.at > now - _MAX_RATE_MS}
             self._left_out = {key: self._left_out[key] for key in map(_key, mirrors) if key in self._left_out}
             idle = list(filter(self._is_idle, mirrors))
             self._read = {key: self._read[key] for key in map(_key, idle) if key in self._read}
             await asyncio.gather(
-                *(self._read_ends(*each, _READ_SECONDS) for each in self._by_flow(idle)),
+                self._read_all(idle, _READ_SECONDS),
                 *(self._read_starts(*each) for each in self._by_flow(filter(self._may_leave_out, mirrors))),
             )
             await asyncio.sleep(_READ_SECONDS)
@@ -171,19 +183,21 @@ class Lags:
         """Read the log ends of mirror topics that have just been paused or have failed."""
         unread = [mirror for mirror in mirrors if self._is_idle(mirror) and _key(mirror) not in self._read]
         self._read.update({_key(mirror): _Idle() for mirror in unread})
-        await asyncio.gather(*(self._read_ends(*each, _CALLER_SECONDS) for each in self._by_flow(unread)))
+        await self._read_all(unread, _CALLER_SECONDS)
+
+    async def _read_all(self, mirrors: Iterable[MirrorTopic], seconds: float) -> None:
+        await asyncio.gather(*(self._read_ends(*each, seconds) for each in self._by_flow(mirrors)))
 
     def _is_idle(self, mirror: MirrorTopic) -> bool:
         """Return whether a mirror topic has a source, but some of its partitions are not fetched."""
         return mirror.phase in MIRRORED and bool(self._view.idle(mirror))
 
     def _by_flow(self, mirrors: Iterable[MirrorTopic]) -> Iterator[tuple[ReplicationFlow, list[MirrorTopic]]]:
-        """Yield the flows whose sources are not known to be unavailable, each with its mirror topics."""
+        """Yield the flows of mirror topics that have a source, each with its own."""
         for (link, direction), own in by_flow(mirror for mirror in mirrors if mirror.phase in MIRRORED).items():
             runtime = self._local_worker.find(link)
-            for flow in runtime.flows if runtime is not None else ():
-                if flow.direction is direction and flow.replication.watch.error is None:
-                    yield flow, own
+            flows = runtime.flows if runtime is not None else ()
+            yield from ((flow, own) for flow in flows if flow.direction is direction)
 
     def _may_leave_out(self, mirror: MirrorTopic) -> bool:
         count, read_at = self._left_out.get(_key(mirror), (len(mirror.origin.first_offsets), 0))
@@ -198,10 +212,10 @@ class Lags:
 
     async def _read_ends(self, flow: ReplicationFlow, mirrors: Collection[MirrorTopic], seconds: float) -> None:
         heard_at = now_ms()
-        source_ends = await read_offsets(flow.replication.watch, _sources(mirrors), logs.high_watermarks, seconds)
-        if not source_ends:
-            return
-        copied = await self._copied(flow, mirrors, seconds)
+        source_ends, copied = await both(
+            read_offsets(flow.replication.watch, _sources(mirrors), logs.high_watermarks, seconds),
+            self._copied(flow, mirrors, seconds),
+        )
         for mirror in mirrors:
             idle, ends = self._read.setdefault(_key(mirror), _Idle()), copied[mirror.name]
             for index, source_end in source_ends.get(mirror.source_topic, {}).items():
@@ -226,7 +240,7 @@ class Lags:
             moved[name] = {index: end for index, end in ends.items() if end != known[name].get(index, (-1, -1))[0]}
         for name, ends in (await copied_ends(self._view, watch.cluster, moved, seconds)).items():
             known[name].update({index: (moved[name][index], end) for index, end in ends.items()})
-        return {name: {index: min(both) for index, both in ends.items()} for name, ends in known.items()}
+        return {name: {index: min(pair) for index, pair in ends.items()} for name, ends in known.items()}
 
 
 def _sources(mirrors: Iterable[MirrorTopic]) -> dict[str, str]:

@@ -27,10 +27,12 @@ _Reader = Callable[[Cluster, int, Collection[TopicPartition]], Awaitable[Mapping
 
 async def read_offsets(watch: MetadataWatch, topic_ids: Mapping[str, str], read: _Reader, seconds: float) -> Offsets:
     """Return offsets of the topics with these ids, also of partitions that were added a moment ago."""
+    if watch.error is not None or not topic_ids:
+        return {}
     deadline = asyncio.get_running_loop().time() + seconds
     topics = watch.latest.topics if watch.latest is not None else {}
     with suppress(KafkaError, TimeoutError):
-        topics = await asyncio.wait_for(watch.cluster.topics(topic_ids.keys()), seconds / 2) if topic_ids else {}
+        topics = await asyncio.wait_for(watch.cluster.topics(topic_ids.keys()), seconds / 2)
     by_leader: dict[int, list[TopicPartition]] = {}
     for name, topic_id in topic_ids.items():
         topic = topics.get(name)

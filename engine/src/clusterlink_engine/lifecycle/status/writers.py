@@ -17,7 +17,7 @@ from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.metadata import TopicInfo
 
 # The silence must last for this multiple of the time between the last two writes. Callers wait for at most a minute.
-_QUIET_FACTOR, _MIN_QUIET_SECONDS, _MAX_QUIET_SECONDS = 1.5, 3.0, 25.0
+_QUIET_FACTOR, _MIN_QUIET_SECONDS, _MAX_QUIET_SECONDS = 1.2, 3.0, 25.0
 
 _LOOK_SECONDS = 0.5
 _MAX_TOPICS = 100_000
@@ -26,10 +26,14 @@ Ends = Mapping[int, int]
 
 
 class _Silence(NamedTuple):
-    """Log ends of a topic, the time at which they last moved, and the time from which their writers count as stopped."""
+    """Log ends of a topic at the time `seen_at`.
+
+    Their last move came after `moved_after`, and their writers count as stopped from `quiet_at` on.
+    """
 
     ends: Ends
-    moved_at: float
+    seen_at: float
+    moved_after: float
     quiet_at: float
 
 
@@ -42,14 +46,14 @@ class Writers:
     def seen(self, name: str, topic_id: str, ends: Ends) -> float:
         """Register log ends of a topic, and return for how many more seconds they have to stay."""
         now = monotonic()
-        last = self._topics.pop((name, topic_id), _Silence({}, -inf, 0.0))
+        last = self._topics.pop((name, topic_id), _Silence({}, now, -inf, 0.0))
         if any(end > last.ends.get(index, end) for index, end in ends.items()):
-            pause = now - last.moved_at
+            pause = now - last.moved_after
             seconds = min(_QUIET_FACTOR * pause, _MAX_QUIET_SECONDS) if pause < 2 * _MAX_QUIET_SECONDS else 0.0
-            last = last._replace(moved_at=now, quiet_at=now + max(seconds, _MIN_QUIET_SECONDS))
+            last = last._replace(moved_after=last.seen_at, quiet_at=now + max(seconds, _MIN_QUIET_SECONDS))
         elif ends.keys() - last.ends.keys():
             last = last._replace(quiet_at=max(last.quiet_at, now + _MIN_QUIET_SECONDS))
-        self._topics[name, topic_id] = last._replace(ends={**last.ends, **ends})
+        self._topics[name, topic_id] = last._replace(ends={**last.ends, **ends}, seen_at=now)
         if len(self._topics) > _MAX_TOPICS:
             del self._topics[next(iter(self._topics))]
         return last.quiet_at - now

@@ -28,7 +28,7 @@ from clusterlink_engine.lifecycle.write_guard import WriteGuard
 from clusterlink_engine.model import failovers, transitions
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.setting_limits import is_harmless
-from clusterlink_engine.model.states import MirrorWarning
+from clusterlink_engine.model.states import MirrorError, MirrorWarning
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, FORCED, own_settings
 
 log = logging.getLogger(__name__)
@@ -204,6 +204,9 @@ class Sealing:
         """Return the end of the records that came from the source, by partition. Unknown ones are omitted."""
         # A restore must not take the records above the exact ones for common ones.
         ends = self._known_ends(mirror) | self._state.exact_ends(mirror)
+        for index, failure in self._state.failures(mirror).items():
+            if failure.error is MirrorError.FOREIGN_WRITE and index in mirror.end_offsets:
+                ends[index] = mirror.end_offsets[index]  # It was known before a new cursor met the foreign records.
         if len(ends) == mirror.partition_count:
             return ends
         flow = self._local_worker.flow(mirror)
