@@ -51,7 +51,7 @@ def test_a_failback_after_a_drill_deletes_nothing(source_cluster, start_engine, 
     assert topics.log_ends(source_cluster.bootstrap_servers, busy) == {0: RECORDS + len(written)}
 
 
-def test_a_record_between_the_preview_and_the_answer_is_kept(
+def test_a_record_between_the_preview_and_the_confirmation_is_kept(
     source_cluster, destination_cluster, start_engine, topic_name, monkeypatch, capsys, tmp_path
 ):
     engine = _linked(source_cluster, start_engine(), topic_name)
