@@ -206,3 +206,25 @@ def test_committed_offsets_lose_their_epochs_and_nothing_else(version):
     # The metadata is not UTF-8, because the gateway must not depend on it.
     frames = (frame_of(committed(epoch), version).replace(b"meta", b"\xc3\x28\xfe\xfe") for epoch in (_EPOCH, -1))
     _assert_relayed(group.OffsetFetchRequest(), version, *frames)
+
+
+@pytest.mark.parametrize("magic", [0, 1, 2])
+@pytest.mark.parametrize("chunk", [1, 7, 100, 10_000])
+def test_the_end_of_each_batch_is_shown_before_its_records(magic, chunk):
+    def ending_at(end):
+        built = bytearray(_batch(magic, -1, b"<%d>" % end))
+        struct.pack_into(">q", built, 0, end - (3 if magic == 2 else 1))
+        if magic == 2:
+            struct.pack_into(">i", built, 23, 2)
+        return bytes(built)
+
+    shown = []
+    for tail in [bytes(30), *(ending_at(16)[:size] for size in range(len(ending_at(16))))]:
+        frame = _frame(12, [_partition(ending_at(10) + ending_at(13) + tail, -1)])
+        shown[:] = [0]
+        rewriter, passed = FetchEpochs(12, show=lambda _topic, _index, end: shown.append(end)), b""
+        for at in range(0, len(frame), chunk):
+            passed += rewriter.rewrite(frame[at : at + chunk])
+            assert all(end <= max(shown) for end in (10, 13, 16) if b"<%d" % end in passed)
+        assert passed == frame
+        assert max(shown) in ((13, 16) if any(tail) else (13,))

@@ -169,3 +169,18 @@ def test_a_topic_without_a_mirror_is_reported_until_it_is_stored_although_none_i
     assert route.report().unmirrored_topics == ["t"] * is_synchronous
     route.follow(desired(unmirrored_topics=["t"]))
     assert not route.report().unmirrored_topics
+
+
+@pytest.mark.parametrize("isolation", [0, 1])
+@pytest.mark.parametrize("protected", [["t"], []])
+def test_a_record_beyond_the_watermark_of_its_response_waits_and_counts_as_seen(isolation, protected):
+    route, client = RouteView(itertools.count().__next__), Client("app")
+    desired = _SYNCHRONOUS | {"protected_topics": protected}
+    route.follow(v1.GatewayOrders(advertise="h:1", topics=[v1.RouteTopic(name="t")], **desired))
+    take = partial(route.standby.take, [v1.MirrorEnd(topic="t", end=end) for end in (0, 7)])
+    response = _fetch_response((7).to_bytes(8) + bytes(batch(-1))[8:])
+    _exchange(route, client, FetchRequest(isolation_level=isolation), response, take, version=12)
+    assert route.standby.lets_pass(client.awaited, 0) == (not protected)
+    route.standby.take([v1.MirrorEnd(topic="t", end=8)])
+    assert route.standby.lets_pass(client.awaited, 0)
+    assert route.witness.ends == {"t": [8]}

@@ -24,6 +24,9 @@ _BATCH = struct.Struct(">8xi4xb")
 _FORMAT, _OLD_FORMATS = 2, (0, 1)
 _MIN_LENGTH, _MIN_OLD_LENGTH = HEADER_BYTES - PREFIX_BYTES, 14
 
+_OFFSET = struct.Struct(">q8xb")  # Base offset and format of a batch. Older formats have their last offset there.
+_OFFSETS_BYTES = 27  # Size of a header of format 2, up to the end of its last offset delta.
+
 _PARTITION = struct.Struct(">ihqq")  # Index, error code, high watermark and last stable offset.
 
 _ABORTED_TRANSACTION_BYTES = 16
@@ -39,9 +42,10 @@ class FetchEpochs:
     """Rewriter of one response of versions 4 to 12. Its batches get `batch_epoch`.
 
     The set `accepted` gets the topics of which a partition has no error. `show` gets the topic, index and high watermark
-    of each such partition, or with `is_stable` its last stable offset, before these bytes are returned.
+    of each such partition, or with `is_stable` its last stable offset, before these bytes are returned. It also gets
+    the end of batches beyond that offset, because a broker notes the offset first, and reads up to the current one later.
 
-    Between two chunks it keeps only the part of a batch before its format, or the name of a topic.
+    Between two chunks it keeps only a part of the header of a batch, or the name of a topic.
 
     The parser is a generator that yields when it needs bytes that have not arrived. It skips bytes by moving its position,
     also beyond the current chunk.
@@ -61,6 +65,7 @@ class FetchEpochs:
         self._batch_epoch = _INT32.pack(batch_epoch)
         self._accepted = accepted
         self._show, self._is_stable = show, is_stable
+        self._shown: tuple[str, int, int] | None = None  # What `show` got for the current partition.
         self._data = bytearray()  # Bytes that have not been returned yet.
         self._at = 0  # Position of the parser, from the start of `_data`.
         self._end = SIZE.size  # End of the response, likewise. At first only its size is certain to come.
@@ -103,13 +108,16 @@ class FetchEpochs:
                 name = self._data[self._at : self._at + size].decode(errors="replace")
             self._at += size
             for _ in range((yield from self._length())):
+                self._shown = None
                 if name:
                     yield from self._wait(_PARTITION.size)
                     index, error, high_watermark, stable = _PARTITION.unpack_from(self._data, self._at)
                     if accepted is not None and not error:
                         accepted.add(name)
                     if show is not None and not error:
-                        show(name, index, stable if self._is_stable else high_watermark)
+                        offset = stable if self._is_stable else high_watermark
+                        self._shown = name, index, offset
+                        show(name, index, offset)
                 yield from self._partition()
             yield from self._tags()
 
@@ -131,11 +139,13 @@ class FetchEpochs:
         if self._at + left > self._end:
             raise ValueError("the records end after the response")
         magic, unpack, epoch = _FORMAT, _BATCH.unpack_from, self._batch_epoch
+        head = _BATCH.size if self._shown is None else _OFFSETS_BYTES
         while left >= _BATCH.size:
-            yield from self._wait(_BATCH.size)
+            yield from self._wait(min(head, left))
             data, at = self._data, self._at
             end = at + left
-            last = min(end, len(data)) - _BATCH.size
+            last = end - _BATCH.size if end <= len(data) else len(data) - head
+            newest = -1
             while at <= last:  # This loop runs for each batch, so it calls no method.
                 length, magic = unpack(data, at)
                 at += PREFIX_BYTES
@@ -143,12 +153,28 @@ class FetchEpochs:
                     data[at : at + 4] = epoch
                 elif magic not in _OLD_FORMATS or length < _MIN_OLD_LENGTH:
                     # The next batch cannot be found. The client reports the damage, and reads its other partitions.
-                    self._at = end
-                    return
+                    at = end
+                    break
+                newest = at - PREFIX_BYTES
                 at += length
+            if newest >= 0:
+                self._show_batch(newest, end)
             self._at, left = min(at, end), max(end - at, 0)
         # A batch that is cut off before its format is taken to be like the one before. Clients discard it.
         yield from self._overwrite(left, PREFIX_BYTES if magic == _FORMAT else left, epoch)
+
+    def _show_batch(self, at: int, records_end: int) -> None:
+        """Show the end of a batch, which covers all before it. One that is cut off counts, because a client may stream it."""
+        shown, show = self._shown, self._show
+        if shown is None or show is None:
+            return
+        offset, magic = _OFFSET.unpack_from(self._data, at)
+        if magic != _FORMAT:
+            offset += 1
+        elif at + _OFFSETS_BYTES <= records_end:
+            offset += _INT32.unpack_from(self._data, at + _OFFSETS_BYTES - _INT32.size)[0] + 1
+        if offset > shown[2]:
+            show(shown[0], shown[1], offset)
 
     def _tags(self, *, has_epochs: bool = False) -> _Parsing:
         for _ in range((yield from self._varint()) if self._is_flexible else 0):
