@@ -95,9 +95,12 @@ class Engine:
                 raise ClusterUnavailableError(f"The {side} cluster does not respond.", side=side)
             return result()
 
-        nothing = AsyncMock(return_value=[])
+        nothing, led = AsyncMock(return_value=[]), {0: SimpleNamespace(leader=1)}
         topics = SimpleNamespace(
-            find=lambda _: respond(lambda: SimpleNamespace(topic_id=self.state.mirrors["t"].source_topic_id)),
+            find=lambda _: respond(
+                lambda: SimpleNamespace(topic_id=self.state.mirrors["t"].source_topic_id, partitions=led)
+            ),
+            log_ends_at=lambda _, topic: topics.log_ends(topic),
             log_ends=lambda _: respond(lambda: {0: len(self._world.logs[side])}),
         )
         return SimpleNamespace(

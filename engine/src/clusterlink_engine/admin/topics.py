@@ -16,6 +16,7 @@ from clusterlink_engine.admin.size_limits import refuses_size
 from clusterlink_engine.admin.topic_admin import TopicAdmin, apply_allowed
 from clusterlink_engine.admin.topic_creation import NewTopic
 from clusterlink_engine.admin.topic_limits import Candidate, TopicLimits
+from clusterlink_engine.aio import all_of
 from clusterlink_engine.errors import (
     AlreadyExistsError,
     BrokerRefusedError,
@@ -313,6 +314,16 @@ class Topics:
         """
         return await self._read_jointly(topic, logs.log_ends)
 
+    async def log_ends_at(self, node: int, topic: TopicInfo) -> dict[int, int]:
+        """Return the log end offsets of the partitions that a broker leads, without those that it refuses.
+
+        Raises:
+            KafkaError: The request failed.
+        """
+        led = [(topic.name, index) for index, partition in topic.partitions.items() if partition.leader == node]
+        found = await self._ask_jointly(logs.log_ends, node, topic.name, led)
+        return {index: end.offset for (_, index), end in found.items() if not end.error}
+
     async def log_starts(self, topic: TopicInfo) -> dict[int, int]:
         """Return the log start offset of each partition.
 
@@ -331,10 +342,13 @@ class Topics:
 
     async def _read_jointly(self, topic: TopicInfo, reader: OffsetReader) -> dict[int, int]:
         async def ask(_: Cluster, node: int, partitions: _Partitions) -> _LogEnds:
-            requests = self._offsets.setdefault((reader, node), JointRequests(partial(self._read_at, reader, node)))
-            return await requests.ask(topic.name, partitions)
+            return await self._ask_jointly(reader, node, topic.name, partitions)
 
         return await read_offsets(self.cluster, topic, ask)
+
+    async def _ask_jointly(self, reader: OffsetReader, node: int, topic: str, partitions: _Partitions) -> _LogEnds:
+        requests = self._offsets.setdefault((reader, node), JointRequests(partial(self._read_at, reader, node)))
+        return await requests.ask(topic, partitions)
 
     async def _read_at(self, reader: OffsetReader, node: int, topics: Mapping[str, _Partitions]) -> dict[str, _LogEnds]:
         found = await reader(self.cluster, node, [key for partitions in topics.values() for key in partitions])
@@ -454,8 +468,8 @@ async def _read_offsets_once(cluster: Cluster, topic: TopicInfo, reader: OffsetR
         if partition.leader < 0:
             raise broker_error(Code.LEADER_NOT_AVAILABLE, f"Reading an offset of {topic.name}-{index}", cluster.side)
         by_leader.setdefault(partition.leader, []).append((topic.name, index))
-    for leader, partitions in by_leader.items():
-        for (_, index), found in (await reader(cluster, leader, partitions)).items():
+    for response in await all_of(reader(cluster, leader, partitions) for leader, partitions in by_leader.items()):
+        for (_, index), found in response.items():
             if found.error:
                 raise broker_error(found.error, f"Reading an offset of {topic.name}-{index}", cluster.side)
             offsets[index] = found.offset

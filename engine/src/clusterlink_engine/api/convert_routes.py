@@ -1,6 +1,6 @@
 """Conversion between the messages of routes and gateways, and the engine's own types. No I/O."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import asdict
 from hashlib import sha256
 
@@ -248,13 +248,14 @@ def desired_state(stored: Route, now_ms: int) -> v1.GatewayOrders:
     )
 
 
-def ends(found: Mapping[str, Mapping[int, int]]) -> v1.RouteEnds:
+def ends(found: Mapping[str, Mapping[int, int]], unread: Iterable[tuple[str, int]] = ()) -> v1.RouteEnds:
     """Describe offsets by topic and partition."""
     return v1.RouteEnds(
         topics=[
             v1.SeenEnds(topic=topic, ends=[some.get(index, 0) for index in range(max(some, default=-1) + 1)])
             for topic, some in found.items()
-        ]
+        ],
+        unread=[v1.SourcePartition(topic=topic, partition=index) for topic, index in unread],
     )
 
 

@@ -13,7 +13,12 @@ from google.protobuf.message import Message
 from clusterlink_engine.core.topic_rules import MAX_PARTITIONS
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.model.doubts import MAX_DOUBTS
-from clusterlink_engine.model.gateway_reports import MAX_SEEN_GROUPS, MAX_SEEN_PARTITIONS, MAX_UNMIRRORED_TOPICS
+from clusterlink_engine.model.gateway_reports import (
+    MAX_ASKED_PARTITIONS,
+    MAX_SEEN_GROUPS,
+    MAX_SEEN_PARTITIONS,
+    MAX_UNMIRRORED_TOPICS,
+)
 from clusterlink_engine.model.route_rules import MAX_TOPICS
 from clusterlink_proto import stray_secrets, v1
 from clusterlink_proto.link.field import Field
@@ -64,6 +69,7 @@ _LISTS: Mapping[str, int] = {
     "GatewayWitness.topics": MAX_TOPICS,
     "SeenEnds.ends": MAX_SEEN_PARTITIONS,
     "ReadRouteEndsRequest.topics": MAX_TOPICS,
+    "ReadRouteEndsRequest.partitions": max(MAX_ASKED_PARTITIONS, MAX_TOPICS),
     **dict.fromkeys(_CLIENT_LISTS, 10_000),
     "GatewayWitness.groups": MAX_SEEN_GROUPS,
 }

@@ -126,6 +126,10 @@ def gateway_methods(routing: Routing) -> dict[str, Method]:
         return convert_routes.desired_state(route, now_ms())
 
     async def read_ends(request: v1.ReadRouteEndsRequest) -> v1.RouteEnds:
+        if wanted := [(entry.topic, entry.partition) for entry in request.partitions]:
+            return convert_routes.ends(
+                *await source_ends.of_partitions(routing.parts, request.route, request.generation, wanted)
+            )
         return convert_routes.ends(
             await source_ends.of_route(routing.parts, request.route, request.generation, set(request.topics))
         )

@@ -10,7 +10,7 @@ from typing import Final
 
 from clusterlink_engine.gateway.awaited import Awaited, Offset, Reading, SourceEnds
 from clusterlink_engine.gateway.witness import Witness
-from clusterlink_engine.model.gateway_reports import MAX_UNMIRRORED_TOPICS
+from clusterlink_engine.model.gateway_reports import ALL_PARTITIONS, MAX_UNMIRRORED_TOPICS
 from clusterlink_engine.wire.protocol.types import TopicPartition
 from clusterlink_proto import v1
 
@@ -27,7 +27,7 @@ class Standby:
     Attributes:
         topics: Protected topics.
         revision: See `protection_revision` in `v1.GatewayOrders`.
-        reading: The next question to the engine. It is due if it has topics.
+        reading: The next question to the engine. It is due if it wants partitions.
         released_at: Time since which responses do not wait, or infinity.
         unmirrored_topics: See `v1.GatewayReport`.
         has_news: Whether that set has grown, or a release has begun or ended, since the last report.
@@ -98,10 +98,13 @@ class Standby:
 
     def source_ends(self, partitions: frozenset[TopicPartition] | None) -> SourceEnds | None:
         """Ask for the ends of some source partitions, or of all. None if none is protected."""
-        topics = self.topics if partitions is None else self.topics.intersection(topic for topic, _ in partitions)
-        if not topics:
+        if partitions is None:
+            wanted = {(topic, ALL_PARTITIONS) for topic in self.topics}
+        else:
+            wanted = {(topic, index) for topic, index in partitions if topic in self.topics}
+        if not wanted:
             return None
-        self.reading.topics.update(topics)
+        self.reading.wanted |= wanted
         self._on_work()
         return SourceEnds(self.reading, partitions)
 
@@ -115,7 +118,7 @@ class Standby:
                 if self.holds(entry.topic) and not self._has(entry):
                     return False
                 self._passed(awaited.pop())
-            elif entry.reading.ends is not None:
+            elif entry.is_read:
                 awaited[-1:] = entry.offsets()
             elif self.topics and self.released_at == inf:
                 return False

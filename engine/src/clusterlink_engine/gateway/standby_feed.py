@@ -11,12 +11,16 @@ from clusterlink_engine.aio import run_all
 from clusterlink_engine.gateway.awaited import Reading
 from clusterlink_engine.gateway.engine_calls import Call
 from clusterlink_engine.gateway.route import RouteView
+from clusterlink_engine.model.gateway_reports import ALL_PARTITIONS, MAX_ASKED_PARTITIONS
 from clusterlink_proto import v1
 
 # Calls that wait for the next versions. Each takes a round trip, so with fewer, a new end would wait for the next call.
 _CALLS = 8
 _WAIT_MS = 1000
 _RETRY_SECONDS, _READ_AGAIN_SECONDS = 0.05, 0.25
+
+# Concurrent readings. Further commits share the next one. A slow reading does not count, so it delays no other for long.
+_READINGS, _SLOW_SECONDS = 4, 0.25
 
 
 class StandbyFeed:
@@ -27,6 +31,8 @@ class StandbyFeed:
         self._name, self._route, self._call, self._wake = name, route, call, wake
         self._ordered, self._asked = asyncio.Event(), asyncio.Event()
         self._scope = self._scope_now()
+        # Readings to repeat, by generation and topics. Only the responses that wait for a reading keep it alive.
+        self._failed: dict[tuple[int, frozenset[str]], list[ref[Reading]]] = {}
         route.on_standby_work = self._has_work
 
     async def run(self) -> None:
@@ -83,34 +89,50 @@ class StandbyFeed:
                     task.exception()  # It is of no use any more.
 
     async def _read_sources(self) -> None:
-        async with asyncio.TaskGroup() as retries:
-            while True:
-                self._asked.clear()
-                standby = self._route.standby
-                if not standby.reading.topics:
-                    await self._asked.wait()
-                    continue
-                request = v1.ReadRouteEndsRequest(
-                    route=self._name, generation=self._route.generation, topics=standby.reading.topics
-                )
-                # Only the responses that wait for a reading keep it alive.
-                reading, standby.reading = ref(standby.reading), Reading()
-                if not await self._read(request, reading):
-                    retries.create_task(self._read_again(request, reading))
+        async with asyncio.TaskGroup() as calls:
+            for _ in range(_READINGS):
+                calls.create_task(self._start_readings(calls))
 
-    async def _read_again(self, request: v1.ReadRouteEndsRequest, reading: ref[Reading]) -> None:
-        """Repeat a reading by itself, so that a topic that cannot be read does not stall the commits of the others."""
+    async def _start_readings(self, calls: asyncio.TaskGroup) -> None:
         while True:
-            await asyncio.sleep(_READ_AGAIN_SECONDS)
-            if reading() is None or await self._read(request, reading):
-                return
+            standby = self._route.standby
+            if standby.reading.wanted:
+                reading, standby.reading = ref(standby.reading), Reading()
+                call = calls.create_task(self._read(calls, self._route.generation, [reading]))
+                await asyncio.wait([call], timeout=_SLOW_SECONDS)
+            else:
+                self._asked.clear()
+                await self._asked.wait()
 
-    async def _read(self, request: v1.ReadRouteEndsRequest, reading: ref[Reading]) -> bool:
+    async def _read(self, calls: asyncio.TaskGroup, generation: int, readings: list[ref[Reading]]) -> None:
+        wanted = {partition for reading in _alive(readings) for partition in reading.missing}
+        if not wanted:
+            return
+        topics = {topic for topic, _ in wanted}
+        if len(wanted) > MAX_ASKED_PARTITIONS:
+            wanted = {(topic, ALL_PARTITIONS) for topic in topics}
+        # An engine of an earlier version ignores `partitions`, and reads the whole topics.
+        partitions = [v1.SourcePartition(topic=topic, partition=index) for topic, index in wanted]
+        request = v1.ReadRouteEndsRequest(route=self._name, generation=generation, topics=topics, partitions=partitions)
         try:
             found = await self._call(request)
         except grpc.RpcError:
-            return False
-        if (awaited := reading()) is not None:
-            awaited.ends = {topic.topic: topic.ends for topic in found.topics}
-            self._wake()
-        return True
+            found = None
+        for reading in _alive(readings):
+            if found is not None:
+                reading.take(found)
+            if reading.missing:
+                key = generation, frozenset(topic for topic, _ in reading.missing)
+                if key not in self._failed:
+                    calls.create_task(self._read_again(calls, key))
+                self._failed.setdefault(key, []).append(ref(reading))
+        self._wake()
+
+    async def _read_again(self, calls: asyncio.TaskGroup, key: tuple[int, frozenset[str]]) -> None:
+        """Repeat readings apart from new ones, and in one call, because thousands of commits can wait for one broker."""
+        await asyncio.sleep(_READ_AGAIN_SECONDS)
+        await self._read(calls, key[0], self._failed.pop(key))
+
+
+def _alive(readings: list[ref[Reading]]) -> list[Reading]:
+    return [reading for reference in readings if (reading := reference()) is not None]

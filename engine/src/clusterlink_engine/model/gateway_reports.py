@@ -16,6 +16,12 @@ MAX_SEEN_GROUPS: Final = 2000
 MAX_SEEN_PARTITIONS: Final = 10_000
 """Maximum number of partitions of one topic in a `Witness`."""
 
+ALL_PARTITIONS: Final = -1
+"""Index that stands for all partitions of a topic in a request for source ends."""
+
+MAX_ASKED_PARTITIONS: Final = 2000
+"""Maximum number of partitions in such a request. For more, a gateway asks for their topics."""
+
 MAX_UNMIRRORED_TOPICS: Final = 100
 """Maximum number of written topics without a mirror that a gateway or a route remembers."""
 

@@ -5514,6 +5514,7 @@ class ReadRouteEndsRequest(google.protobuf.message.Message):
     ROUTE_FIELD_NUMBER: builtins.int
     GENERATION_FIELD_NUMBER: builtins.int
     TOPICS_FIELD_NUMBER: builtins.int
+    PARTITIONS_FIELD_NUMBER: builtins.int
     route: builtins.str
     generation: builtins.int
     """It must be the current one."""
@@ -5521,30 +5522,60 @@ class ReadRouteEndsRequest(google.protobuf.message.Message):
     def topics(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
         """Empty for all topics of the route."""
 
+    @property
+    def partitions(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___SourcePartition]:
+        """Partitions of `topics` that are needed. If it is set, other ends can be 0, and the response can have `unread`."""
+
     def __init__(
         self,
         *,
         route: builtins.str = ...,
         generation: builtins.int = ...,
         topics: collections.abc.Iterable[builtins.str] | None = ...,
+        partitions: collections.abc.Iterable[global___SourcePartition] | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["generation", b"generation", "route", b"route", "topics", b"topics"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["generation", b"generation", "partitions", b"partitions", "route", b"route", "topics", b"topics"]) -> None: ...
 
 global___ReadRouteEndsRequest = ReadRouteEndsRequest
+
+@typing.final
+class SourcePartition(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    TOPIC_FIELD_NUMBER: builtins.int
+    PARTITION_FIELD_NUMBER: builtins.int
+    topic: builtins.str
+    partition: builtins.int
+    """-1 for all."""
+    def __init__(
+        self,
+        *,
+        topic: builtins.str = ...,
+        partition: builtins.int = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["partition", b"partition", "topic", b"topic"]) -> None: ...
+
+global___SourcePartition = SourcePartition
 
 @typing.final
 class RouteEnds(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 
     TOPICS_FIELD_NUMBER: builtins.int
+    UNREAD_FIELD_NUMBER: builtins.int
     @property
     def topics(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___SeenEnds]: ...
+    @property
+    def unread(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___SourcePartition]:
+        """Needed partitions that could not be read in time. The gateway asks for them again."""
+
     def __init__(
         self,
         *,
         topics: collections.abc.Iterable[global___SeenEnds] | None = ...,
+        unread: collections.abc.Iterable[global___SourcePartition] | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["topics", b"topics"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["topics", b"topics", "unread", b"unread"]) -> None: ...
 
 global___RouteEnds = RouteEnds
 
