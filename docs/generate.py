@@ -21,6 +21,7 @@ from clusterlink_engine.gateway.settings import GatewaySettings
 from clusterlink_engine.model import topic_settings
 from clusterlink_engine.model.properties import ATTRIBUTES, PROPERTIES
 from clusterlink_engine.observability import metrics
+from clusterlink_engine.observability.certificates import certificate_metric
 from clusterlink_engine.observability.former_sources import former_source_metrics
 from clusterlink_engine.observability.problems import problem_metric
 from clusterlink_engine.observability.routes import protection_metric, route_metrics
@@ -236,6 +237,7 @@ async def _families() -> list[Any]:
         *route_metrics([], Mock()),
         protection_metric([], Mock()),
         problem_metric([]),
+        certificate_metric({}),
     ]
 
 

@@ -38,27 +38,28 @@ class Authority:
         pem: Its certificate.
     """
 
-    def __init__(self, name: str, parent: "Authority | None" = None) -> None:
+    def __init__(self, name: str, parent: "Authority | None" = None, *, days: int = 90) -> None:
         self._name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
         self._key = ec.generate_private_key(ec.SECP256R1())
         self._parent = parent
         signer, key = (parent._name, parent._key) if parent is not None else (self._name, self._key)
-        builder = _builder(self._name, signer, self._key, key, datetime.now(UTC) + _DAY)
+        builder = _builder(self._name, signer, self._key, key, datetime.now(UTC) + days * _DAY)
         builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
         builder = builder.add_extension(_SIGNS_CERTIFICATES, critical=True)
         self.pem = builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM).decode()
 
-    def issue(self, name: str, *servers: str, expired: bool = False) -> Certificate:
-        """Signs a certificate, for a day, or until yesterday.
+    def issue(self, name: str, *servers: str, expired: bool = False, days: int = 90) -> Certificate:
+        """Signs a certificate, for some days, or until yesterday.
 
         Args:
             name: Common name; a client that shows the certificate is Kafka's user `CN=name`. Empty for none.
             servers: Host names and addresses that it is for.
             expired: Whether it is not valid any more.
+            days: Days for which it is valid otherwise.
         """
         key = ec.generate_private_key(ec.SECP256R1())
         subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)] if name else [])
-        builder = _builder(subject, self._name, key, self._key, datetime.now(UTC) + (-_DAY if expired else _DAY))
+        builder = _builder(subject, self._name, key, self._key, datetime.now(UTC) + (-1 if expired else days) * _DAY)
         if servers:
             builder = builder.add_extension(x509.SubjectAlternativeName(map(_general_name, servers)), critical=not name)
         signed = builder.sign(self._key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM).decode()
@@ -83,7 +84,7 @@ def _builder(
         .issuer_name(issuer)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
-        .not_valid_before(until - 2 * _DAY)
+        .not_valid_before(datetime.now(UTC) - 3 * _DAY)
         .not_valid_after(until)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         .add_extension(issued_by, critical=False)

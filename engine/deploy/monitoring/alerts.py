@@ -8,6 +8,8 @@ Each alert waits for longer than the restart of an engine process, and ignores l
 
 from dataclasses import dataclass
 
+from clusterlink_engine.security.validity import WARNING_DAYS
+
 _PARTITION = "job, link, topic, partition"
 
 # An idle source responds every half second.
@@ -209,6 +211,19 @@ ALERTS = [
         "The engine in job {{ $labels.job }} cannot write to its state topic.",
         "Records are copied, but commands such as a failover are refused. Do not stop the engine before this is repaired.",
         "state-topic-is-lost",
+    ),
+    Alert(
+        "ClusterlinkCertificateExpires",
+        "warning",
+        "5m",
+        f"""
+        min by (job, link, route, use, kind, subject) (
+          clusterlink_certificate_expiry_timestamp_seconds or clusterlink_gateway_certificate_expiry_timestamp_seconds
+        ) < time() + {WARNING_DAYS} * 86400
+        """,
+        "The certificate {{ $labels.subject }} for {{ $labels.use }} is valid until {{ $value | humanizeTimestamp }}.",
+        "New connections fail after that. `clusterlink status` shows where it is used.",
+        "certificate-expires",
     ),
     Alert(
         "ClusterlinkGatewaySilent",

@@ -48,6 +48,8 @@ _HEALTHY = {
     f'clusterlink_gateway_sync_wait_seconds{{{_GATEWAY},route="apps"}}': "0x180",
     f'clusterlink_gateway_released{{{_GATEWAY},route="apps"}}': "0x180",
     f'clusterlink_gateway_errors_total{{{_GATEWAY},route="apps",reason="connection_limit"}}': "3x180",
+    f'clusterlink_certificate_expiry_timestamp_seconds{{{_LINK},use="u",subject="CN=a"}}' % "a": "1900000x180",
+    f'clusterlink_gateway_certificate_expiry_timestamp_seconds{{{_GATEWAY},use="u",subject="CN=a"}}': "1900000x180",
     f"process_cpu_seconds_total{{{_GATEWAY}}}": "0+7x180",
     f"process_cpu_seconds_total{{{_EACH}}}" % "a": "0+15x180",
 }
@@ -83,6 +85,20 @@ _OF_ROUTE = {"job": "clusterlink", "link": "shop", "route": "apps"}
 _OF_GATEWAYS = {"job": "gateways", "route": "apps"}
 
 _CASES = [
+    *(
+        _Case(
+            {series: f"{21 * 86400 + 600}x180"},
+            "ClusterlinkCertificateExpires",
+            "15m",
+            "16m",
+            "The certificate CN=a for u is valid until 1970-01-22 00:10:00 +0000 UTC.",
+            {**labels, "use": "u", "subject": "CN=a"},
+        )
+        for series, labels in (
+            ("clusterlink_certificate_expiry_timestamp_seconds a", {"job": "clusterlink", "link": "shop"}),
+            ("clusterlink_gateway_certificate_expiry_timestamp_seconds g", {"job": "gateways"}),
+        )
+    ),
     _Case(
         {"clusterlink_gateway_sync_wait_seconds g": "0x3 15+15x177"},
         "ClusterlinkClientsWaitForStandby",

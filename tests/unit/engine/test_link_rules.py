@@ -6,6 +6,7 @@ import pytest
 
 from clusterlink_engine.admin.topic_limits import NO_CEILING
 from clusterlink_engine.api.convert import checks
+from clusterlink_engine.checks.facts.certificates import Certificates
 from clusterlink_engine.checks.facts.link import observed as facts
 from clusterlink_engine.checks.finding import Requirement, Severity
 from clusterlink_engine.checks.grants import Grantee
@@ -15,6 +16,7 @@ from clusterlink_engine.checks.selection import GATHERED, RULES, judge
 from clusterlink_engine.errors import AuthenticationFailedError, ClusterUnavailableError, Side
 from clusterlink_engine.model.acls import AclOperation
 from clusterlink_engine.model.states import WriteGuardMethod
+from clusterlink_engine.security.validity import Expiry
 from clusterlink_proto import v1
 
 OK, WARNING, UNKNOWN, ERROR = Severity.OK, Severity.WARNING, Severity.UNKNOWN, Severity.ERROR
@@ -39,6 +41,9 @@ def _refused(name: str, value: str, default: str) -> facts.RefusedSettings:
 # Facts, and the severity and a part of the text of each of their findings.
 CASES: list[tuple[facts.LinkFact, list[tuple[Severity, str]]]] = [
     (facts.Unchecked(NEED, "no response within 3 s"), [(UNKNOWN, "no response within 3 s")]),
+    (Certificates([Expiry(21 * 86400, "CN=a", "own", "api")], 0), []),
+    (Certificates([Expiry(21 * 86400, "CN=a", "own", "api")], 1), [(Severity.WARNING, "(api) expires in 21 days")]),
+    (Certificates([Expiry(0, "CN=a", "ca", "api")], 1), [(Severity.WARNING, "expired on 1970-01-01")]),
     (facts.Bootstrap(Side.REMOTE, USER, [None, None]), [(OK, "a:1, b:2"), (OK, "as User:link")]),
     (facts.Bootstrap(Side.REMOTE, USER, [DOWN, None]), [(WARNING, "It is down."), (OK, "as User:link")]),
     (facts.Bootstrap(Side.REMOTE, USER, [DOWN, DOWN]), [(ERROR, "It is down."), (UNKNOWN, "unreachable")]),

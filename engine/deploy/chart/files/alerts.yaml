@@ -151,6 +151,18 @@ groups:
       summary: The engine in job {{ $labels.job }} cannot write to its state topic.
       description: Records are copied, but commands such as a failover are refused. Do not stop the engine before this is repaired.
       runbook_url: docs/operations/runbooks/state-topic-is-lost.md
+  - alert: ClusterlinkCertificateExpires
+    expr: |
+      min by (job, link, route, use, kind, subject) (
+        clusterlink_certificate_expiry_timestamp_seconds or clusterlink_gateway_certificate_expiry_timestamp_seconds
+      ) < time() + 21 * 86400
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: The certificate {{ $labels.subject }} for {{ $labels.use }} is valid until {{ $value | humanizeTimestamp }}.
+      description: New connections fail after that. `clusterlink status` shows where it is used.
+      runbook_url: docs/operations/runbooks/certificate-expires.md
   - alert: ClusterlinkGatewaySilent
     expr: max by (job, link, route) (clusterlink_route_silent_gateways) > 0
     for: 2m

@@ -25,6 +25,7 @@ from clusterlink_engine.api.request_limits import check_sizes
 from clusterlink_engine.errors import ClusterlinkError, InvalidArgumentError
 from clusterlink_engine.events.journal import Add
 from clusterlink_engine.rates import Rates
+from clusterlink_engine.security.expiry import CALLERS
 from clusterlink_engine.settings import Api
 
 # Time for a caller to send the request after it has started a call.
@@ -133,7 +134,11 @@ class Admission(aio.ServerInterceptor):  # type: ignore[type-arg] # the class is
         given = [str(value) for key, value in context.invocation_metadata() or () if key == "authorization"]
         authorization = given[0] if len(given) == 1 else "" if given else None
         name_client(str(dict(context.invocation_metadata() or ()).get("user-agent", "")))
-        return self._gate.identify(authorization, names_of(context.auth_context()), host, method=method)
+        certificate = context.auth_context()
+        caller = self._gate.identify(authorization, names_of(certificate), host, method=method)
+        for text in certificate.get("x509_pem_cert", ()):
+            CALLERS.note("api", text.decode(errors="replace"))
+        return caller
 
 
 async def _received(context: aio.ServicerContext[Any, Any], late: AbstractContextManager[None]) -> bytes:

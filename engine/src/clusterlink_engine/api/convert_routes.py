@@ -29,6 +29,7 @@ from clusterlink_engine.model.routes import (
     other_side,
 )
 from clusterlink_engine.printable import printable
+from clusterlink_engine.security.validity import Expiry
 from clusterlink_proto import v1
 
 _SIDES = {Side.REMOTE: v1.ROUTE_SIDE_REMOTE, Side.LOCAL: v1.ROUTE_SIDE_LOCAL}
@@ -166,7 +167,13 @@ def report(message: v1.GatewayReport) -> GatewayReport:
         sync_wait_partition=message.sync_wait_partition,
         released_ms=message.released_ms,
         unmirrored_topics=tuple(message.unmirrored_topics),
+        certificates=tuple(_expiry(certificate, message.name) for certificate in message.certificates),
     )
+
+
+def _expiry(message: v1.GatewayCertificate, gateway: str) -> Expiry:
+    texts = message.subject, message.kind, message.use, message.address, f"gateway {gateway}"
+    return Expiry(message.expire_time.seconds, *map(printable, texts))
 
 
 def _witness(message: v1.GatewayWitness) -> Witness:

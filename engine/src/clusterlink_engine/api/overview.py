@@ -175,7 +175,7 @@ class OverviewMethods:
 
 async def all_problems(leader: Leader, snapshot: Snapshot, routes: Sequence[RouteNow]) -> list[Problem]:
     """Return all problems in an overview and on routes."""
-    turns, found = Turns(), []
+    turns, found = Turns(), list(leader.certificates.problems())
     engine = EngineStatus(snapshot, _warnings(leader), leader.coordinator.lost_processes())
     for problem in find(engine, leader.permissions.missing, routes):
         await turns.share()

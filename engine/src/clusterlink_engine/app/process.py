@@ -25,6 +25,7 @@ from clusterlink_engine.api.server import Server
 from clusterlink_engine.app.follower import Follower, remove_dead_members
 from clusterlink_engine.app.metrics import metrics_text
 from clusterlink_engine.build_info import MODULES
+from clusterlink_engine.checks.facts.certificates import OfProcess
 from clusterlink_engine.coordination.assignment import ASSIGNMENT, SHARDS
 from clusterlink_engine.coordination.group import Member, Membership
 from clusterlink_engine.coordination.messages import WorkerReport
@@ -51,6 +52,7 @@ from clusterlink_engine.runtime.flow import ClusterHandle
 from clusterlink_engine.runtime.link import LinkRuntime, Local, is_mirrored
 from clusterlink_engine.runtime.roles import Listeners
 from clusterlink_engine.security import msk_iam
+from clusterlink_engine.security.expiry import to_report
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.start_retries import StartRetries
 from clusterlink_engine.state.provisioning import StateTopicProvisioner
@@ -147,6 +149,7 @@ class Process:
         self._provisioner = StateTopicProvisioner(self._topics, admin, settings.state)
         self._retries = StartRetries(settings)
         self._journal = Journal()
+        self._certificates = OfProcess(settings)
         self._turns = CallerTurns(current_caller)
         self._event_topic = EventTopic(self._topics, admin, settings, self._turns)
 
@@ -295,7 +298,9 @@ class Process:
 
     async def _metrics(self) -> str:
         worker = self._supervised.number if self._supervised is not None else 0
-        return await metrics_text(self.leader, self._local_worker, self._local, self._turns, worker)
+        return await metrics_text(
+            self.leader, self._local_worker, self._local, self._turns, worker, own=self._certificates
+        )
 
     async def _is_ready(self) -> bool:
         # A rolling upgrade replaces the next process only when this one is ready. It gets no work before
@@ -349,7 +354,8 @@ class Process:
         self._local_worker.on_change()
 
     def _about(self) -> WorkerReport:
-        return WorkerReport(self._membership.member_id, socket.gethostname(), os.getpid(), identity())
+        due = to_report(self._certificates.current())
+        return WorkerReport(self._membership.member_id, socket.gethostname(), os.getpid(), identity(), certificates=due)
 
     # Stopping.
 

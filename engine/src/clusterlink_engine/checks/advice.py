@@ -57,6 +57,10 @@ KINDS: Mapping[str, Kind] = {
     "ENGINE_WARNING": Kind("The engine does not work normally", ""),
     "PROCESS_GONE": Kind("An engine process is gone", ""),
     "ENGINE_RETRYING": Kind("The engine cannot do some of its work", _BY_ITSELF),
+    "CERTIFICATE_EXPIRES": Kind(
+        "A certificate must be renewed",
+        "New connections fail after it has expired. Engines and gateways load renewed files by themselves.",
+    ),
     # Links.
     "SOURCE_DOWN": Kind(
         "The source of {} does not respond",
@@ -234,6 +238,7 @@ _RUNBOOKS: Mapping[str, tuple[str, ...]] = {
         *("LINK_FAILED", "LOGIN_REFUSED"),
     ),
     "failback-after-a-disaster": ("FORMER_SOURCE_DOWN", "UNSEALED"),
+    "certificate-expires": ("CERTIFICATE_EXPIRES",),
     "former-source-has-records": ("FORMER_SOURCE_WRITTEN",),
     "sync-has-errors": ("TASK_FAILING", "PERMISSION_MISSING", "LINK_RETRYING", "TOPICS_NOT_COPIED"),
     "mirror-has-failed": (

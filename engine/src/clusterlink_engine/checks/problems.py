@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from clusterlink_engine.checks.facts.status import EngineStatus, LinkStatus, RouteNow, TopicStatus
-from clusterlink_engine.checks.finding import Finding, Requirement
+from clusterlink_engine.checks.finding import Finding, Requirement, Severity
 from clusterlink_engine.checks.rules.status_links import remote_responds
 from clusterlink_engine.checks.selection import judge
 from clusterlink_engine.model.states import MirrorTopicState
@@ -40,7 +40,7 @@ class Problem(NamedTuple):
     @property
     def is_outage(self) -> bool:
         """Whether it concerns a whole cluster or the engine. That comes first, because other problems follow from it."""
-        return self.kind == "engine" or self.finding.code in _OUTAGES
+        return (self.kind == "engine" and self.finding.severity is Severity.ERROR) or self.finding.code in _OUTAGES
 
 
 def find(

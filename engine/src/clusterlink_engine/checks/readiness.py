@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from clusterlink_engine.aio import CallerTurns, Tasks, now_ms
+from clusterlink_engine.checks.facts.certificates import Certificates
 from clusterlink_engine.checks.facts.move import Access, Coverage, Cutover, Failover, MaxLag, Topic
 from clusterlink_engine.checks.facts.survey import Survey, mirrored_topics, own_users
 from clusterlink_engine.checks.finding import MAX_TEXT, Finding, Severity, one_for_each_code
@@ -56,11 +57,13 @@ class Readiness:
         turns: CallerTurns,
         tasks: Tasks,
         protection: Callable[[Route], Protection] = lambda _: Protection(),
+        certificates: Callable[[Link], Certificates] = lambda _: Certificates((), 0),
     ) -> None:
         """Start without any knowledge. `tasks` continue the readings that take longer than a caller waits."""
         self._state, self._local_worker, self._coordinator = parts
         self._lags = lags
         self._protection = protection
+        self._certificates = certificates
         self._missing_for_failback = missing_for_failback
         self._local_security = local_security
         self._turns = turns
@@ -127,6 +130,7 @@ class Readiness:
                 mirrors = [topic.mirror for topic in failover.topics if topic.mirror.direction is direction]
                 cutover = self._cutover(failover.link, direction, survey, mirrors, failover.copied_groups)
                 facts += [cutover.coverage, cutover, *([cutover.access] if mirrors else [])]
+            facts += [self._certificates(failover.link)] if only is None else []
             # Comparing thousands of ACLs with thousands of topics takes too long for the event loop.
             return Report(failover, one_for_each_code(await asyncio.to_thread(judge, *facts)))
 

@@ -7,6 +7,7 @@ from typing import Any, get_args
 
 from clusterlink_engine.checks import rules
 from clusterlink_engine.checks.facts import preview, status
+from clusterlink_engine.checks.facts.certificates import Certificates
 from clusterlink_engine.checks.facts.link.observed import LinkFact
 from clusterlink_engine.checks.facts.move import Access, Coverage, Cutover, Failover
 from clusterlink_engine.checks.facts.route import Compatibility, GatewayClients, RouteClients, RouteContact, RouteSetup
@@ -27,14 +28,14 @@ _BY_KIND = {kind: [rule for rule in RULES if rule.kind is kind] for kind in {rul
 GATHERED: Mapping[str, tuple[type, ...]] = {
     "link check": get_args(LinkFact),
     "link create": (preview.Selection,),
-    "status": (status.EngineStatus, status.LinkStatus, status.TopicStatus, status.RouteNow),
+    "status": (status.EngineStatus, status.LinkStatus, status.TopicStatus, status.RouteNow, Certificates),
     "mirror describe": (status.TopicStatus,),
     "mirror update": (preview.Retention,),
     "mirror rebuild": (preview.Rebuild,),
     "mirror delete": (preview.Removal,),
     "link delete": (preview.Removal,),
     "route describe": (status.RouteNow,),
-    "link readiness": (Failover, Cutover, Coverage, Access),
+    "link readiness": (Failover, Cutover, Coverage, Access, Certificates),
     "mirror failover": (
         Failover,
         Cutover,

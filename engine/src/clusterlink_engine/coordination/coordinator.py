@@ -43,6 +43,7 @@ from clusterlink_engine.replication.status import (
     PartitionStatus,
 )
 from clusterlink_engine.retries import Backoff, Stall, stalls
+from clusterlink_engine.security.validity import Expiry
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.wire.cluster import Cluster
 
@@ -146,6 +147,10 @@ class Coordinator:
     def stalls(self) -> list[Stall]:
         """Return what has been failing in any process for too long, the oldest first."""
         return sorted([*stalls(), *(stall for member in self._members.values() for stall in member.stalls)])
+
+    def certificates(self) -> list[Expiry]:
+        """Return the certificates that the other processes have reported."""
+        return [expiry for member in self._members.values() for expiry in member.certificates]
 
     def processes(self) -> list[tuple[Worker, int]]:
         """Return the engine processes, each with its number of shards."""

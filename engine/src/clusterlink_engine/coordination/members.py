@@ -18,6 +18,7 @@ from clusterlink_engine.replication.status import (
     status_of,
 )
 from clusterlink_engine.retries import Stall
+from clusterlink_engine.security.validity import Expiry
 
 
 class MemberProcess:
@@ -46,6 +47,7 @@ class MemberProcess:
         self.leaving = False
         self.outranked_by = 0
         self.stalls: Sequence[Stall] = ()
+        self.certificates: Sequence[Expiry] = ()
         self._send = send
         self._usage = Usage()
         self._recently: Mapping[str, int] = {}
@@ -69,6 +71,7 @@ class MemberProcess:
             self._statuses.get(topic, {}).pop(index, None)
         self._recently, self._usage = report.recently, report.usage
         self.applied, self.leaving, self.stalls = report.number, report.leaving, report.stalls
+        self.certificates = [expiry._replace(holder=f"the engine on {report.host}") for expiry in report.certificates]
         self.claimed, self.undrained, self.outranked_by = report.claimed, report.undrained, report.outranked_by
 
     def send(self, **parts: object) -> None:

@@ -9,6 +9,7 @@ from clusterlink_engine.model.lag import silence_ms
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.replication.status import RECENTLY, PartitionStatus
 from clusterlink_engine.retries import Stall
+from clusterlink_engine.security.validity import Expiry
 
 Key = tuple[str, int]
 
@@ -127,6 +128,7 @@ class WorkerReport:
         stalls: What has been failing in the process for too long.
         recently: By topic, the time for which `RECENTLY` stands in its statuses, also in unchanged ones.
         usage: What limits its copies.
+        certificates: Its certificates that expire soon.
     """
 
     member_id: str
@@ -143,6 +145,7 @@ class WorkerReport:
     stalls: tuple[Stall, ...] = ()
     recently: Mapping[str, int] = field(default_factory=dict)
     usage: Usage = field(default_factory=Usage)
+    certificates: tuple[Expiry, ...] = ()
 
     def encode(self) -> bytes:
         """Encode the report for another process."""
@@ -159,4 +162,5 @@ class WorkerReport:
         values["claimed"], values["undrained"] = tuple(values["claimed"]), tuple(values["undrained"])
         values["stalls"] = tuple(Stall(*stall) for stall in values["stalls"])
         values["usage"] = Usage(*values["usage"])
+        values["certificates"] = tuple(Expiry(*expiry) for expiry in values["certificates"])
         return WorkerReport(**values)

@@ -7,7 +7,9 @@ from typing import Any
 
 import grpc
 
+from clusterlink_engine.gateway.certificates import Renewals
 from clusterlink_engine.gateway.route import RouteView
+from clusterlink_engine.security.renewal import CertificateFiles
 from clusterlink_proto import rpc, v1
 
 Call = Callable[[Any], Awaitable[Any]]
@@ -17,13 +19,30 @@ _CALL_SECONDS = 5.0
 _LOOK_SECONDS, _RETRY_SECONDS = 0.05, 0.5
 
 
-def caller(channel: grpc.Channel) -> Call:
-    """Return a function that calls the engine without blocking the event loop."""
-    stub = rpc.Stub(channel, v1.DESCRIPTOR, "RouteService")
+class EngineChannel:
+    """Channel to the engine. It is replaced after a renewal, because gRPC cannot change the certificates of a channel.
 
-    async def call(request: Any) -> Any:
+    Attributes:
+        stub: Methods on the current channel.
+    """
+
+    def __init__(self, channel: grpc.Channel, files: CertificateFiles, reopen: Callable[[], grpc.Channel]) -> None:
+        """Start with an open channel. `reopen` returns one with the current content of `files`."""
+        self._channel, self._files, self._reopen = channel, files, reopen
+        self.stub = rpc.Stub(channel, v1.DESCRIPTOR, "RouteService")
+
+    def follow(self, renewals: Renewals) -> None:
+        """Use renewed certificates from now on."""
+        renewals.watch(self._files, self._reopen, self._use)
+
+    def _use(self, channel: grpc.Channel) -> None:
+        asyncio.get_running_loop().call_later(_CALL_SECONDS, self._channel.close)  # Its calls have ended by then.
+        self._channel, self.stub = channel, rpc.Stub(channel, v1.DESCRIPTOR, "RouteService")
+
+    async def call(self, request: Any) -> Any:
+        """Call the engine without blocking the event loop. See `Call`."""
         loop, done = asyncio.get_running_loop(), asyncio.Event()
-        running = getattr(stub, rpc.method_for(request.DESCRIPTOR).name).future(request, timeout=_CALL_SECONDS)
+        running = getattr(self.stub, rpc.method_for(request.DESCRIPTOR).name).future(request, timeout=_CALL_SECONDS)
 
         def wake(_: Any) -> None:
             with suppress(RuntimeError):  # The event loop is closed.
@@ -35,8 +54,6 @@ def caller(channel: grpc.Channel) -> Call:
             return running.result()
         finally:
             running.cancel()
-
-    return call
 
 
 async def cover_witness(name: str, route: RouteView, call: Call, report: Callable[[], None]) -> None:

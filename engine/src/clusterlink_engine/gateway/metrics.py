@@ -13,6 +13,7 @@ from clusterlink_engine.gateway.rules.requests import APIS
 from clusterlink_engine.gateway.server import Gateway
 from clusterlink_engine.gateway.settings import GatewaySettings
 from clusterlink_engine.gateway.traffic import LATENCY_BOUNDS, Traffic
+from clusterlink_engine.observability.certificates import certificate_metric
 from clusterlink_engine.wire.protocol.api_names import api_name
 
 _PREFIX = "clusterlink_gateway_"
@@ -62,6 +63,7 @@ def describe(gateway: Gateway, settings: GatewaySettings, *, hears_engine: bool)
             "released", "1 while a synchronous route goes on without the standby.", int(route.standby.released_at < inf)
         ),
         families.gauge("buffered_bytes", "Memory that counts for `limits.max_buffered_bytes`.", gateway.buffered_bytes),
+        certificate_metric({settings.route: gateway.certificates()}, _PREFIX, "route"),
         *_totals(gateway.traffic, families),
     ]
 

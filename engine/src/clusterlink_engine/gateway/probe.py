@@ -20,6 +20,7 @@ from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.exchange import Request
 from clusterlink_engine.gateway.route import Address
 from clusterlink_engine.printable import printable, quoted_name, some_of
+from clusterlink_engine.security.expiry import SERVERS, chain_of
 from clusterlink_engine.wire.framing import SIZE
 
 NO_LOGIN = ""
@@ -109,6 +110,7 @@ class _Talk(NamedTuple):
         try:
             async with asyncio.timeout(_BROKER_SECONDS):
                 reader, writer = await asyncio.open_connection(*broker, ssl=tls)
+                SERVERS.note(tls, chain_of(writer.get_extra_info("ssl_object")), address)
                 yield cls(reader, writer)
         except Exception as error:  # Any program can be at that address.
             if writer is not None:

@@ -17,6 +17,7 @@ from clusterlink_engine.address import format_address, parse_address
 from clusterlink_engine.errors import InvalidArgumentError, LimitExceededError
 from clusterlink_engine.gateway import engine_calls
 from clusterlink_engine.gateway.endpoints import endpoints
+from clusterlink_engine.gateway.engine_calls import EngineChannel
 from clusterlink_engine.gateway.metrics import describe
 from clusterlink_engine.gateway.server import Gateway
 from clusterlink_engine.gateway.settings import GatewaySettings
@@ -57,7 +58,7 @@ class AsWorker:
 
 
 def serve(
-    settings: GatewaySettings, channel: grpc.Channel, say: Callable[[str], None], worker: AsWorker | None = None
+    settings: GatewaySettings, channel: EngineChannel, say: Callable[[str], None], worker: AsWorker | None = None
 ) -> None:
     """Run a gateway until SIGTERM or SIGINT, or until its supervisor ends. `say` gets one line when it is ready.
 
@@ -90,7 +91,7 @@ def unavailable(host: str, port: int) -> InvalidArgumentError:
 
 class _Process:
     def __init__(
-        self, settings: GatewaySettings, channel: grpc.Channel, say: Callable[[str], None], worker: AsWorker | None
+        self, settings: GatewaySettings, channel: EngineChannel, say: Callable[[str], None], worker: AsWorker | None
     ) -> None:
         self._settings = settings
         self._say = say
@@ -100,9 +101,9 @@ class _Process:
             self._name = of_worker(self._name, str(worker.supervised.number))
             self._incarnation = of_worker(worker.incarnation, self._incarnation)
         self._numbers = count(1)
-        self._sync = rpc.Stub(channel, v1.DESCRIPTOR, "RouteService").SyncGateway
-        self._call_engine = engine_calls.caller(channel)
+        self._channel = channel
         self._gateway = Gateway(settings, reuse_port=worker is not None)
+        channel.follow(self._gateway.renewals)
         self._claimed: set[int] = set()
         self._stopping = asyncio.Event()
         self._is_listening = self._hears_engine = False
@@ -128,9 +129,10 @@ class _Process:
     async def _serve(self) -> None:
         """Follow the engine until the connections are drained, because a switchover may hold or wait for their requests."""
         gateway = self._gateway
-        covering = engine_calls.cover_witness(self._settings.route, gateway.route, self._call_engine, gateway.news.set)
-        feed = StandbyFeed(self._settings.route, gateway.route, self._call_engine, gateway.wake)
-        tasks = [asyncio.create_task(work) for work in (self._follow(), self._drain_at_stop(), covering, feed.run())]
+        covering = engine_calls.cover_witness(self._settings.route, gateway.route, self._channel.call, gateway.news.set)
+        feed = StandbyFeed(self._settings.route, gateway.route, self._channel.call, gateway.wake)
+        works = self._follow(), self._drain_at_stop(), covering, feed.run(), gateway.renewals.run()
+        tasks = [asyncio.create_task(work) for work in works]
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             for task in done:
@@ -228,7 +230,7 @@ class _Process:
     async def _call(self, report: v1.GatewayReport) -> v1.GatewayOrders | None:
         """Send a report, and return the desired state. Return None if there is news before it."""
         loop, news = asyncio.get_running_loop(), self._gateway.news
-        call = self._sync.future(report, timeout=_CALL_SECONDS)  # type: ignore[attr-defined] # see `rpc.Stub`
+        call = self._channel.stub.SyncGateway.future(report, timeout=_CALL_SECONDS)  # type: ignore[attr-defined] # see `rpc.Stub`
 
         def done(_: Any) -> None:
             with suppress(RuntimeError):  # The event loop is closed.
@@ -253,7 +255,9 @@ class _Process:
         # The engine may have stored a starting gateway that has not got its response.
         if self._gateway.route.desired.revision or self._hears_engine or self._stopping.is_set():
             with suppress(grpc.RpcError):
-                await asyncio.to_thread(self._sync, self._report(is_leaving=True), timeout=_CALL_SECONDS)
+                await asyncio.to_thread(
+                    self._channel.stub.SyncGateway, self._report(is_leaving=True), timeout=_CALL_SECONDS
+                )
 
 
 def is_final(failure: Any, *, is_serving: bool) -> bool:

@@ -3,14 +3,18 @@
 import asyncio
 import logging
 import socket
+import ssl
 from collections import Counter
 from contextlib import suppress
 from functools import partial
 from math import inf
 from time import monotonic
 
+from google.protobuf.timestamp_pb2 import Timestamp
+
 from clusterlink_engine.address import format_address, parse_address
 from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.gateway.certificates import Renewals
 from clusterlink_engine.gateway.clients import Client, described
 from clusterlink_engine.gateway.cluster_watch import watch_clusters
 from clusterlink_engine.gateway.connection_states import State
@@ -20,6 +24,9 @@ from clusterlink_engine.gateway.probe import Endpoint
 from clusterlink_engine.gateway.route import FENCED_PHASES, RouteView
 from clusterlink_engine.gateway.settings import GatewaySettings
 from clusterlink_engine.gateway.upstream import Upstreams
+from clusterlink_engine.security.expiry import to_report
+from clusterlink_engine.security.renewal import CertificateFiles
+from clusterlink_engine.security.validity import Expiry
 from clusterlink_proto import v1
 
 log = logging.getLogger(__name__)
@@ -45,12 +52,16 @@ class Gateway:
     def __init__(self, settings: GatewaySettings, *, reuse_port: bool = False) -> None:
         """Configure the gateway. It listens after the first `follow`. With `reuse_port`, other processes share its ports."""
         self.route = RouteView(monotonic)
-        self.upstreams = Upstreams(settings, self.route)
+        self.renewals = Renewals()
+        self.upstreams = Upstreams(settings, self.route, self.renewals)
         self.news = asyncio.Event()
         self._pool = Pool(self.route, self.upstreams.connect, self.progressed, **settings.limits.model_dump())
         self.traffic = self._pool.traffic
         self._settings = settings
         self._reuse_port = reuse_port
+        if settings.tls is not None:
+            files = CertificateFiles("listener", None, settings.tls.certificate_file, settings.tls.key_file)
+            self.renewals.watch(files, settings.tls.context, self._use_tls)
         self._tls = settings.tls.context() if settings.tls is not None else None
         self._listeners: dict[int | None, list[Listener]] = {}
         self._release: asyncio.TimerHandle | None = None
@@ -73,6 +84,10 @@ class Gateway:
         """Return the number of connections in each state."""
         found = Counter(connection.state for connection in self._pool.open | self._pool.closing)
         return {state: found[state] for state in State if state is not State.CLOSED}
+
+    def certificates(self) -> list[Expiry]:
+        """Return the certificates that the gateway uses, and those of the brokers."""
+        return [*self.renewals.expiries(), *self.upstreams.presented()]
 
     async def check_port(self) -> None:
         """Try the bootstrap port, without accepting a client.
@@ -113,6 +128,7 @@ class Gateway:
             watch = watch_clusters(self.route, self._endpoints, self._pool.logged_in, self._ordered, self.progressed)
             self._tasks.append(asyncio.create_task(watch, name="try the clusters"))
             self._tasks.append(asyncio.create_task(self._tick(), name="wake held requests"))
+            self._tasks.append(asyncio.create_task(self.upstreams.visit_brokers(), name="visit the brokers"))
         advertised = parse_address(desired.advertise)[1]
         ports: dict[int | None, int] = {None: advertised}
         ports.update(desired.broker_ports.items())
@@ -128,7 +144,15 @@ class Gateway:
         clients, has_more = described(self._pool.clients(), name, self._pool.memory)
         self.news.clear()
         self._reported = self.route.confirms, len(self.route.arrived_members)
-        return self.route.report(connections=len(self._pool.open), clients=clients, has_more_clients=has_more)
+        certificates = [
+            v1.GatewayCertificate(
+                expire_time=Timestamp(seconds=at), subject=subject, kind=kind, use=use, address=address
+            )
+            for at, subject, kind, use, address, _ in to_report(self.certificates())
+        ]
+        return self.route.report(
+            connections=len(self._pool.open), clients=clients, has_more_clients=has_more, certificates=certificates
+        )
 
     async def drain(self, seconds: float) -> None:
         """Stop listening, and close each connection once its requests in flight have their responses, for a time at most."""
@@ -186,6 +210,9 @@ class Gateway:
         for listeners in self._listeners.values():
             for listener in listeners:
                 listener.close()
+
+    def _use_tls(self, context: ssl.SSLContext) -> None:
+        self._tls = context
 
     def _accept(self, broker_id: int | None, accepted: socket.socket, host: str) -> None:
         if self._tls is not None:

@@ -6,29 +6,63 @@ import socket
 import ssl
 from collections.abc import Iterable
 from contextlib import ExitStack
+from functools import partial
 
 from clusterlink_engine.address import format_address, parse_address
-from clusterlink_engine.gateway.probe import Endpoint
+from clusterlink_engine.aio import wait_for
+from clusterlink_engine.gateway.certificates import Renewals
+from clusterlink_engine.gateway.probe import Endpoint, problem_of
 from clusterlink_engine.gateway.route import Address, RouteView
 from clusterlink_engine.gateway.settings import GatewaySettings
 from clusterlink_engine.gateway.stream import Events, Stream
 from clusterlink_engine.security import pem
+from clusterlink_engine.security.connection import TlsFiles
+from clusterlink_engine.security.expiry import SERVERS, chain_of
+from clusterlink_engine.security.renewal import CertificateFiles
+from clusterlink_engine.security.validity import Expiry
 from clusterlink_proto import v1
 
 _CONNECT_SECONDS = 5.0
+
+# Time between two looks at the certificates of all brokers, and time after which a broker counts as gone.
+_VISIT_SECONDS, _GONE_SECONDS = 600.0, 1500.0
+
+_USES: dict[int, str] = {v1.ROUTE_SIDE_REMOTE: "remote_cluster", v1.ROUTE_SIDE_LOCAL: "local_cluster"}
 
 
 class Upstreams:
     """Both clusters of a route."""
 
-    def __init__(self, settings: GatewaySettings, route: RouteView) -> None:
+    def __init__(self, settings: GatewaySettings, route: RouteView, renewals: Renewals) -> None:
         self._route = route
         self._settings = {v1.ROUTE_SIDE_REMOTE: settings.remote_cluster, v1.ROUTE_SIDE_LOCAL: settings.local_cluster}
-        self._contexts: dict[int, ssl.SSLContext] = {
-            side: pem.client_context(upstream.tls.pems(), accept_any_server_name=upstream.tls.accept_any_server_name)
-            for side, upstream in self._settings.items()
-            if upstream.tls is not None
-        }
+        self._contexts: dict[int, ssl.SSLContext] = {}
+        self._renewed = asyncio.Event()
+        for side, upstream in self._settings.items():
+            if upstream.tls is not None:
+                files = CertificateFiles.of_cluster(_USES[side], upstream.tls)
+                renewals.watch(files, partial(_context, upstream.tls), partial(self._use, side))
+                self._contexts[side] = _context(upstream.tls)
+
+    def _use(self, side: int, context: ssl.SSLContext) -> None:
+        self._contexts[side] = context
+        self._renewed.set()
+
+    def presented(self) -> list[Expiry]:
+        """Return the certificates that the brokers have presented last."""
+        return [
+            expiry
+            for side, context in self._contexts.items()
+            for expiry in SERVERS.of(context, _USES[side], max_age=_GONE_SECONDS)
+        ]
+
+    async def visit_brokers(self) -> None:
+        """Connect to all active brokers from time to time, because the connections of clients outlive a renewal."""
+        while True:
+            await wait_for(self._renewed, _VISIT_SECONDS)
+            self._renewed.clear()
+            if self.active.tls is not None:
+                await problem_of(self.active._replace(servers=tuple(self._route.active_brokers.values())))
 
     @property
     def active(self) -> Endpoint:
@@ -71,14 +105,20 @@ class Upstreams:
         raise failure
 
 
+def _context(tls: TlsFiles) -> ssl.SSLContext:
+    return pem.client_context(tls.pems(), accept_any_server_name=tls.accept_any_server_name)
+
+
 async def _open(events: Events, host: str, port: int, context: ssl.SSLContext | None) -> Stream:
     connected = await _dial(host, port)
     if context is None:
         return Stream(connected, events)
     with connected:  # TLS takes it over, unless that fails.
-        stream = Stream(context.wrap_socket(connected, server_hostname=host, do_handshake_on_connect=False), events)
+        secured = context.wrap_socket(connected, server_hostname=host, do_handshake_on_connect=False)
+        stream = Stream(secured, events)
     try:
         await stream.handshake()
+        SERVERS.note(context, chain_of(secured), format_address(host, port))
     except BaseException:
         stream.abort()
         raise

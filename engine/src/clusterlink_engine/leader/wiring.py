@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from clusterlink_engine import __version__
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.aio import CallerTurns, FatalHandler, Tasks
+from clusterlink_engine.checks.certificate_watch import CertificateWatch
 from clusterlink_engine.checks.copy_estimates import CopyEstimates
 from clusterlink_engine.checks.facts.link.gathering import EngineSettings
 from clusterlink_engine.checks.link_check import LinkCheck
@@ -191,6 +192,7 @@ class Leader:
         )
         self.routing = Routing(self, parts, tasks)
 
+        self.certificates = CertificateWatch(parts, settings, self.local, self.routing.gateways)
         engine_settings = EngineSettings(
             settings.local_cluster.bootstrap_servers,
             settings.local_cluster,
@@ -199,6 +201,7 @@ class Leader:
             lambda: not self.journal.problem,
             gap_filling=settings.replication.gap_filling,
             write_guard=lambda: self.guard.method,
+            certificates=self.certificates.beside,
         )
         self.link_check = LinkCheck(engine_settings, state, self.routing.gateways.clients)
         self.estimates = CopyEstimates(parts, settings)
@@ -211,6 +214,7 @@ class Leader:
             turns=turns,
             tasks=tasks,
             protection=self.routing.protection,
+            certificates=self.certificates.facts,
         )
 
     def _commands(self, parts: Parts, mirror_topics: MirrorTopics) -> Commands:

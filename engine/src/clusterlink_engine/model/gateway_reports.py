@@ -6,6 +6,7 @@ from typing import Final
 
 from clusterlink_engine.model.doubts import Doubt
 from clusterlink_engine.model.routes import GroupHandover
+from clusterlink_engine.security.validity import Expiry
 
 VERSIONS_PER_KEY: Final = 100
 """Factor of the API key in a number of `RouteClient.request_versions`."""
@@ -89,3 +90,4 @@ class GatewayReport:
     sync_wait_partition: int = 0
     released_ms: int = 0
     unmirrored_topics: tuple[str, ...] = ()
+    certificates: tuple[Expiry, ...] = ()

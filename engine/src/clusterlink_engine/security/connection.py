@@ -106,14 +106,14 @@ class TlsFiles(Tls):
         if path is None:
             return super()._text(part)
         try:
-            return pem.blocks(_content(path) if part == "ca" else path.read_bytes(), _PARTS[part])
+            return pem.blocks(content_of(path) if part == "ca" else path.read_bytes(), _PARTS[part])
         except OSError as error:
             raise ValueError(f"{part}_file: {path} cannot be read: {error.strerror}") from error
         except ValueError as error:
             raise ValueError(f"{part}_file: {path}: {error}") from error
 
 
-def _content(path: Path) -> bytes:
+def content_of(path: Path) -> bytes:
     """Return the content of a file, or of all certificate files in a directory."""
     if not path.is_dir():
         return path.read_bytes()

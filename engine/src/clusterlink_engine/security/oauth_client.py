@@ -13,9 +13,10 @@ from typing import Any, NamedTuple
 from urllib.parse import quote_plus, urlencode, urlsplit
 
 from clusterlink_engine.printable import without_secrets
-from clusterlink_engine.security import pem, tunnels
+from clusterlink_engine.security import expiry, pem, tunnels
 from clusterlink_engine.security.proxy import Proxy
 from clusterlink_engine.security.sasl import OAuth, is_here
+from clusterlink_engine.security.validity import Expiry
 
 _SECONDS = 10.0  # Time limit for the whole request.
 _MAX_BYTES = 256 * 1024
@@ -76,6 +77,7 @@ def ask(oauth: OAuth, proxy: Proxy | None = None) -> Granted:
     try:
         with _deadline(connection):
             connection.request("POST", path, urlencode(fields), headers)
+            expiry.SERVERS.note(proxy, expiry.chain_of(connection.opened), url.netloc)
             status, body = _response(connection)
     except ssl.SSLCertVerificationError as error:
         raise TokenError(f"the certificate of {where} is not trusted: {error.verify_message.rstrip('.')}") from error
@@ -91,6 +93,11 @@ def ask(oauth: OAuth, proxy: Proxy | None = None) -> Granted:
     finally:
         connection.close()
     return _granted(where, status, body, (secret, f"{quote_plus(oauth.client_id)}:{quote_plus(secret)}"))
+
+
+def presented(oauth: OAuth, proxy: Proxy | None, use: str) -> list[Expiry]:
+    """Return the certificates that the token endpoint has presented last."""
+    return expiry.SERVERS.of(proxy, use, [urlsplit(oauth.token_endpoint_url).netloc])
 
 
 class _Http(http.client.HTTPConnection):

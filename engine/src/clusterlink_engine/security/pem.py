@@ -57,6 +57,16 @@ def blocks(data: bytes, label: str) -> str:
     raise ValueError(f"it contains no PEM block of type {label}")
 
 
+def certificates(data: bytes) -> list[bytes]:
+    """Return each certificate of a PEM text."""
+    return [block for label, block in _blocks(data) if label == CERTIFICATE.encode()]
+
+
+def is_complete(data: bytes) -> bool:
+    """Return whether a file has PEM blocks, and none of them is cut off."""
+    return 0 < data.count(_BEGIN) == len(list(_blocks(data))) and not _BEGIN.startswith(data.split()[-1])
+
+
 def is_encrypted(data: bytes) -> bool:
     """Return whether a PEM text has an encrypted key."""
     return _ENCRYPTED.search(data) is not None

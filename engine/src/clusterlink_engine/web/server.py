@@ -25,6 +25,7 @@ from uvicorn.server import ServerState
 from clusterlink_engine.address import format_address, network_of, parse_address
 from clusterlink_engine.errors import InvalidArgumentError, TooManyCallsError
 from clusterlink_engine.rates import Rates
+from clusterlink_engine.security.expiry import CALLERS, chain_of
 
 log = logging.getLogger(__name__)
 
@@ -217,7 +218,9 @@ class _Connections:
                 "ssl_shutdown_timeout": _STOP_SECONDS,
             }
         try:
-            await connection.loop.connect_accepted_socket(lambda: connection, client, **options)
+            transport, _ = await connection.loop.connect_accepted_socket(lambda: connection, client, **options)
+            if not transport.is_closing():
+                CALLERS.note("http", chain_of(transport.get_extra_info("ssl_object")))
             await connection.ended.wait()
         except OSError:
             pass  # The client has disconnected, or there was no TLS handshake.

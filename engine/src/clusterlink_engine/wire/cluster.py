@@ -26,7 +26,9 @@ from clusterlink_engine.errors import (
     WrongClusterError,
 )
 from clusterlink_engine.retries import Backoff
+from clusterlink_engine.security import expiry, oauth_client
 from clusterlink_engine.security.connection import Security, Tls
+from clusterlink_engine.security.validity import Expiry
 from clusterlink_engine.wire import rpc
 from clusterlink_engine.wire.arrivals import Share
 from clusterlink_engine.wire.auth import Authenticator
@@ -99,6 +101,9 @@ class Cluster:
         self._bootstrap = _bootstrap(bootstrap_servers, security.security_protocol)
         self._authenticator = Authenticator(security.sasl, side, security.via) if security.sasl is not None else None
         self._tls = Contexts(security.tls or Tls(), side) if security.uses_tls else None
+        self._security = security
+        # The proxy decides which broker has an address, and the CAs decide which chain is verified.
+        self._trust = security.via, security.tls.ca_pem if security.tls is not None else ""
         self.timeout = timeout
         self._brokers: dict[int, tuple[str, int]] = {}
         self._last_metadata: LastResult[Metadata] = LastResult()
@@ -120,6 +125,16 @@ class Cluster:
     def bootstrap_servers(self) -> list[str]:
         """Addresses from the settings, for commands that users run."""
         return [format_address(*address) for address in self._bootstrap]
+
+    def presented(self) -> list[Expiry]:
+        """Return the certificates that the current brokers and the token endpoint have last presented to this process."""
+        use, sasl, found = f"{self.side}_cluster", self._security.sasl, []
+        if self._tls is not None:
+            addresses = {format_address(*address) for address in (*self._bootstrap, *self._brokers.values())}
+            found += expiry.SERVERS.of(self._trust, use, addresses)
+        if sasl is not None and sasl.oauth is not None:
+            found += oauth_client.presented(sasl.oauth, self._security.via, f"{use}.sasl.oauth")
+        return found
 
     async def metadata(self, topics: Iterable[str]) -> Metadata:
         """Return the id of the cluster, its brokers and the named topics, from any broker.
@@ -496,6 +511,8 @@ class Cluster:
             share=self._share,
         )
         try:
+            if tls is not None:
+                expiry.SERVERS.note(self._trust, expiry.chain_of(connection.tls), connection.address)
             connection.versions = await self._api_versions(connection)
             Capabilities(self.side, connection.versions).require_metadata()
             if self._authenticator is not None:

@@ -242,6 +242,11 @@ class Connection:
         return connection
 
     @property
+    def tls(self) -> ssl.SSLObject | None:
+        """TLS session, if there is one."""
+        return self._transport.get_extra_info("ssl_object") if self._transport is not None else None
+
+    @property
     def is_open(self) -> bool:
         """Whether requests can be sent."""
         return self._transport is not None and self._error is None

@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
+from clusterlink_engine.checks.facts.certificates import of_route
 from clusterlink_engine.checks.finding import Finding, Requirement
 from clusterlink_engine.coordination.lost_processes import LostProcess
 from clusterlink_engine.errors import Side
@@ -11,6 +12,7 @@ from clusterlink_engine.model import failovers, switchovers
 from clusterlink_engine.model.protection import Protection
 from clusterlink_engine.model.routes import Route, other_side
 from clusterlink_engine.routes.gateways import Gateways
+from clusterlink_engine.security.validity import Expiry
 from clusterlink_proto import v1
 
 
@@ -52,6 +54,7 @@ class RouteNow(NamedTuple):
         unusable: Why gateways cannot use a cluster, by its side and by gateway.
         left_behind: Topics that were failed over without it.
         protection: State of its synchronous acknowledgements.
+        certificates: Certificates that its gateways have reported.
     """
 
     route: Route
@@ -63,6 +66,7 @@ class RouteNow(NamedTuple):
     unusable: Mapping[Side, Mapping[str, str]] = {}
     left_behind: Sequence[str] = ()
     protection: Protection = Protection()
+    certificates: Sequence[Expiry] = ()
 
 
 def look(route: Route, gateways: Gateways, mirrors: switchovers.Mirrors, now: int) -> RouteNow:
@@ -76,4 +80,5 @@ def look(route: Route, gateways: Gateways, mirrors: switchovers.Mirrors, now: in
         switchovers.can_abort(route, mirrors),
         {route.active: gateways.active_problems(route), other_side(route.active): gateways.target_problems(route)},
         failovers.left_behind(route, mirrors),
+        certificates=of_route(route, gateways),
     )

@@ -12,8 +12,10 @@ from uuid import uuid4
 import grpc
 
 from clusterlink_engine.cli.serve import set_process_limits
+from clusterlink_engine.cli.shared.call import connect
 from clusterlink_engine.cli.shared.output import print_error
 from clusterlink_engine.cli.shared.parser import EXIT_BAD_ARGUMENTS, EXIT_FAILURE, GLOBAL, Parser, add_global_options
+from clusterlink_engine.configs.errors import ConfigError
 from clusterlink_engine.errors import ClusterlinkError
 from clusterlink_engine.supervisor.child import EXIT_REPLACED, Supervised
 
@@ -98,8 +100,12 @@ def _serve(channel: grpc.Channel, options: argparse.Namespace) -> int:
 def _run(settings: "GatewaySettings", channel: grpc.Channel, options: argparse.Namespace) -> int:
     """Run the only process of a gateway, its supervisor, or one of its workers."""
     from clusterlink_engine.gateway import process, supervisor
+    from clusterlink_engine.gateway.engine_calls import EngineChannel
     from clusterlink_engine.observability import logging
+    from clusterlink_engine.security.renewal import CertificateFiles
 
+    files = CertificateFiles("engine", options.ca_file, options.certificate_file, options.key_file)
+    engine = EngineChannel(channel, files, partial(_reconnect, options))
     incarnation, number, connection = options.worker or ("", 0, 0)
     logging.configure(options.log_level, int(number))
     gc.freeze()
@@ -107,13 +113,20 @@ def _run(settings: "GatewaySettings", channel: grpc.Channel, options: argparse.N
     say = partial(print, flush=True)
     if options.worker:
         worker = process.AsWorker(Supervised(int(number), int(connection)), incarnation)
-        process.serve(settings, channel, lambda _: None, worker)
+        process.serve(settings, engine, lambda _: None, worker)
     elif settings.workers > 1:
         code = asyncio.run(supervisor.supervise(settings, _worker_command(settings, options), say))
         return EXIT_BAD_ARGUMENTS if code == EXIT_REPLACED else code
     else:
-        process.serve(settings, channel, say)
+        process.serve(settings, engine, say)
     return 0
+
+
+def _reconnect(options: argparse.Namespace) -> grpc.Channel:
+    try:
+        return connect(options)
+    except ConfigError as error:
+        raise ValueError(str(error)) from error
 
 
 def _worker_command(settings: "GatewaySettings", options: argparse.Namespace) -> list[str]:

@@ -70,7 +70,10 @@ def connect(options: argparse.Namespace) -> grpc.Channel:
         CredentialsError: A token or certificate is unusable.
     """
     all_options = (*_OPTIONS, *getattr(options, "channel_options", ()))
-    return open_channel(endpoint(options), token=_token(options), tls=_tls(options), options=all_options)
+    # A gateway connects again after a renewal of its certificates. A new token may not be valid yet then.
+    if not hasattr(options, "first_token"):
+        options.first_token = _token(options)
+    return open_channel(endpoint(options), token=options.first_token, tls=_tls(options), options=all_options)
 
 
 def endpoint(options: argparse.Namespace) -> str:

@@ -8,6 +8,7 @@ from time import time
 
 from clusterlink_engine.admin.brokers import broker_settings, controller_time, topic_settings
 from clusterlink_engine.admin.cluster_identity import is_local_cluster
+from clusterlink_engine.checks.facts.certificates import Certificates, of_link
 from clusterlink_engine.checks.facts.link import observed
 from clusterlink_engine.checks.facts.link.access import authorizer, default_access, try_permission
 from clusterlink_engine.checks.facts.link.cluster import STEP, ProbedCluster
@@ -22,6 +23,7 @@ from clusterlink_engine.model.numbers import whole_number
 from clusterlink_engine.model.setting_limits import MAX_BYTES
 from clusterlink_engine.model.states import WriteGuardMethod
 from clusterlink_engine.security.connection import Security
+from clusterlink_engine.security.validity import Expiry
 from clusterlink_engine.wire.cluster import Cluster
 
 
@@ -37,6 +39,7 @@ class EngineSettings:
         stores_events: Returns whether events can be written to it.
         gap_filling: Value of the setting `replication.gap_filling`.
         write_guard: Returns how foreign writes are handled, or None while this is unknown.
+        certificates: Returns the certificates of the engine, and of the gateways of a link.
     """
 
     bootstrap_servers: Sequence[str]
@@ -46,6 +49,7 @@ class EngineSettings:
     stores_events: Callable[[], bool] = lambda: True
     gap_filling: str = "auto"
     write_guard: Callable[[], WriteGuardMethod | None] = lambda: None
+    certificates: Callable[[Link], Sequence[Expiry]] = lambda _: ()
 
 
 async def gather(
@@ -85,6 +89,8 @@ async def gather(
         remote.close()
         local.close()
     writing = Writing(engine.gap_filling, engine.write_guard(), engine.security.uses_iam)
+    to_remote.append(Certificates(of_link(link, remote.cluster), time(), Side.REMOTE))
+    to_local.append(Certificates(engine.certificates(link), time()))
     return [*to_remote, identity, *of_remote, *to_local, *of_local, *limits, writing]
 
 

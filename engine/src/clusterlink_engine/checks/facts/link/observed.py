@@ -3,6 +3,7 @@
 from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
+from clusterlink_engine.checks.facts.certificates import Certificates
 from clusterlink_engine.checks.finding import Requirement
 from clusterlink_engine.checks.grants import Grantee
 from clusterlink_engine.checks.permissions import Permission
@@ -148,7 +149,7 @@ class Secrets(NamedTuple):
     can_encrypt: bool
 
 
-_Connection = Bootstrap | Version | Brokers | Identity
+_Connection = Bootstrap | Version | Brokers | Identity | Certificates
 _Access = ResourceAccess | ClusterPermission | Authorizer | DefaultAccess
 LinkFact = (
     Unchecked | _Connection | _Access | Clock | BrokerSetting | RefusedSettings | AllowedSettings | Writing | Secrets

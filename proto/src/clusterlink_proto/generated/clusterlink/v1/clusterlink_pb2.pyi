@@ -5294,6 +5294,7 @@ class GatewayReport(google.protobuf.message.Message):
     SYNC_WAIT_PARTITION_FIELD_NUMBER: builtins.int
     RELEASED_MS_FIELD_NUMBER: builtins.int
     UNMIRRORED_TOPICS_FIELD_NUMBER: builtins.int
+    CERTIFICATES_FIELD_NUMBER: builtins.int
     route: builtins.str
     name: builtins.str
     """It stays the same after a restart, so that the new process replaces the old one."""
@@ -5344,6 +5345,10 @@ class GatewayReport(google.protobuf.message.Message):
     def unmirrored_topics(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
         """Topics outside a synchronous route that clients have written, and that `GatewayOrders` does not list yet."""
 
+    @property
+    def certificates(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___GatewayCertificate]:
+        """Certificates that expire soon, the most urgent first."""
+
     def __init__(
         self,
         *,
@@ -5370,11 +5375,43 @@ class GatewayReport(google.protobuf.message.Message):
         sync_wait_partition: builtins.int = ...,
         released_ms: builtins.int = ...,
         unmirrored_topics: collections.abc.Iterable[builtins.str] | None = ...,
+        certificates: collections.abc.Iterable[global___GatewayCertificate] | None = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["witness", b"witness"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["abandoned_attempt", b"abandoned_attempt", "active_problem", b"active_problem", "arrived_guests", b"arrived_guests", "clients", b"clients", "confirms", b"confirms", "connections", b"connections", "doubts", b"doubts", "has_more_clients", b"has_more_clients", "incarnation", b"incarnation", "is_leaving", b"is_leaving", "known_revision", b"known_revision", "name", b"name", "number", b"number", "pause_ms", b"pause_ms", "released_ms", b"released_ms", "route", b"route", "sync_wait_ms", b"sync_wait_ms", "sync_wait_partition", b"sync_wait_partition", "sync_wait_topic", b"sync_wait_topic", "target_problem", b"target_problem", "unmirrored_topics", b"unmirrored_topics", "wait_ms", b"wait_ms", "witness", b"witness"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["abandoned_attempt", b"abandoned_attempt", "active_problem", b"active_problem", "arrived_guests", b"arrived_guests", "certificates", b"certificates", "clients", b"clients", "confirms", b"confirms", "connections", b"connections", "doubts", b"doubts", "has_more_clients", b"has_more_clients", "incarnation", b"incarnation", "is_leaving", b"is_leaving", "known_revision", b"known_revision", "name", b"name", "number", b"number", "pause_ms", b"pause_ms", "released_ms", b"released_ms", "route", b"route", "sync_wait_ms", b"sync_wait_ms", "sync_wait_partition", b"sync_wait_partition", "sync_wait_topic", b"sync_wait_topic", "target_problem", b"target_problem", "unmirrored_topics", b"unmirrored_topics", "wait_ms", b"wait_ms", "witness", b"witness"]) -> None: ...
 
 global___GatewayReport = GatewayReport
+
+@typing.final
+class GatewayCertificate(google.protobuf.message.Message):
+    """Certificate that a gateway uses, or that a broker has presented to it. The texts are the labels of its metric."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    EXPIRE_TIME_FIELD_NUMBER: builtins.int
+    SUBJECT_FIELD_NUMBER: builtins.int
+    KIND_FIELD_NUMBER: builtins.int
+    USE_FIELD_NUMBER: builtins.int
+    ADDRESS_FIELD_NUMBER: builtins.int
+    subject: builtins.str
+    kind: builtins.str
+    use: builtins.str
+    address: builtins.str
+    @property
+    def expire_time(self) -> google.protobuf.timestamp_pb2.Timestamp: ...
+    def __init__(
+        self,
+        *,
+        expire_time: google.protobuf.timestamp_pb2.Timestamp | None = ...,
+        subject: builtins.str = ...,
+        kind: builtins.str = ...,
+        use: builtins.str = ...,
+        address: builtins.str = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["expire_time", b"expire_time"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["address", b"address", "expire_time", b"expire_time", "kind", b"kind", "subject", b"subject", "use", b"use"]) -> None: ...
+
+global___GatewayCertificate = GatewayCertificate
 
 @typing.final
 class WatchMirrorEndsRequest(google.protobuf.message.Message):

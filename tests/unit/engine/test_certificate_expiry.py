@@ -1,0 +1,58 @@
+"""Which certificates count for the warning, and which files count as renewed."""
+
+import time
+from pathlib import Path
+
+import certifi
+import pytest
+
+from clusterlink_engine.security.expiry import Presented, configured, to_report
+from clusterlink_engine.security.renewal import CertificateFiles
+from tests.support.certificates import Authority
+
+
+def _due(found):
+    return {(expiry.kind, expiry.subject) for expiry in to_report(found)}
+
+
+def test_intermediate_and_trusted_cas_count_but_not_a_replaced_one_or_the_bundle_of_a_system():
+    old, new = Authority("root", days=1), Authority("root")
+    chain = Authority("between", new, days=20).issue("client", days=22).certificate
+    assert _due(configured("use", old.pem, chain)) == {("ca", "CN=root"), ("ca", "CN=between")}
+    assert not _due(configured("use", new.pem + old.pem))
+    assert _due(configured("use", new.pem + old.pem, sees_chains=False))
+    assert not configured("use", Path(certifi.where()).read_text())
+    assert not configured("use", old.pem.replace("MI", "AA"))
+
+
+def test_a_server_counts_with_its_latest_certificate_until_it_is_gone():
+    root, servers = Authority("root"), Presented("server")
+    for address, days in (("a:1", 1), ("b:1", 1), ("a:1", 90)):
+        servers.note("scope", root.issue(address, days=days).certificate, address)
+    assert _due(servers.of("scope", "use")) == {("server", "CN=b:1")}
+    assert not _due(servers.of("scope", "use", ["a:1"]))
+    time.sleep(0.002)
+    assert servers.of("scope", "use", max_age=0.001) == servers.of("other", "use") == []
+
+
+@pytest.mark.parametrize("last", range(3))
+def test_a_renewal_counts_only_when_its_last_file_is_complete(tmp_path, last):
+    root, paths = Authority("root"), [tmp_path / name for name in ("ca", "certificate", "key")]
+    old, new = root.issue("old", days=1), Authority("between", root).issue("new")
+    for path, text in zip(paths, (root.pem, old.certificate, old.key), strict=True):
+        path.write_text(text)
+    files, texts = CertificateFiles("use", *paths), (Authority("next").pem + root.pem, new.certificate, new.key)
+    paths[2].write_text(new.key)
+    with pytest.raises(ValueError, match="different certificate"):
+        files.renew(lambda: "loaded")
+    for path, text in zip(paths, texts, strict=True):
+        path.write_text(text)
+    for part in (texts[last][:size] for size in range(len(texts[last]) - 1)):
+        if not part.rstrip().endswith("END CERTIFICATE-----"):  # That is a valid file.
+            paths[last].write_text(part)
+            with pytest.raises(ValueError, match="not a complete PEM file"):
+                files.renew(lambda: "loaded")
+    assert _due(files.expiries) == {("own", "CN=old")}
+    paths[last].write_text(texts[last])
+    assert [files.renew(lambda: "loaded") for _ in range(2)] == ["loaded", None]
+    assert not _due(files.expiries)
