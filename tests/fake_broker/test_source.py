@@ -75,7 +75,6 @@ async def test_both_partitions_are_fetched(broker: FakeBroker, running: Running)
     assert running.throttle.fetched_bytes == 2 * sum(len(good(0, offset)) for offset in range(0, 30, 3))
 
 
-@pytest.mark.parametrize("is_small", [True, False])
 @pytest.mark.parametrize(("throttle_ms", "session"), [(20, 7), (20, 0), (0, 0)])
 async def test_a_throttled_or_empty_response_proves_nothing(broker, running, throttle_ms, session):
     broker.handlers[FETCH], responses = source_of(good), []
@@ -91,6 +90,7 @@ async def test_a_throttled_or_empty_response_proves_nothing(broker, running, thr
     assert responses[-1] == responses[0]
 
 
+@pytest.mark.parametrize("is_small", [True, False])
 async def test_after_a_small_response_records_may_gather(
     broker: FakeBroker, running: Running, monkeypatch: pytest.MonkeyPatch, is_small: bool
 ) -> None:

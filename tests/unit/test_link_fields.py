@@ -25,7 +25,7 @@ from clusterlink_proto.link.table import FIELDS, LINK, REMOTE_CLUSTER, SASL
 _REPORTED = {
     "Link": {
         *("link_id", "state", "state_since", "error", "error_message", "mirror_topic_count", "tasks"),
-        *("gap_filling", "write_guard", "validation_note", "is_managed_by_terraform"),
+        *("gap_filling", "write_guard", "validation_note", "consequences", "is_managed_by_terraform"),
     },
     "TopicConfigSync": {"include_is_default"},
 }
