@@ -4,6 +4,8 @@ from collections.abc import Callable
 
 import grpc
 
+from clusterlink_engine.api.previews import consequences
+from clusterlink_engine.checks.facts.preview import LiveSource, Selection
 from clusterlink_engine.checks.permissions import WITHOUT_MARKERS, Feature
 from clusterlink_engine.model.copy_cost import Estimate, Limit
 from clusterlink_engine.model.copy_text import estimate_text
@@ -301,6 +303,34 @@ def _(s: Scene) -> None:
     s.engine.create_source_topic("orders")
     cost = Estimate(2e9, 1e11, 9000, 15, 9000, 0, Limit.FILLERS, "", 4e10)
     s.engine.estimate = v1.CopyEstimate(text=estimate_text(cost, 1), is_long=True)
+    s.show("plan")
+
+
+@scene("Filters that select the topics of other tools")
+def _(s: Scene) -> None:
+    s.make(link())
+    everything = '{ name = "*", pattern_type = "LITERAL", filter_type = "INCLUDE" }'
+    s.write(link(f"auto_create_mirror_topics = {{ enable = true, filters = [{everything}] }}"))
+    s.engine.estimate = v1.CopyEstimate(consequences=consequences(Selection(["orders", "connect-offsets"])))
+    s.show("plan")
+
+
+@scene("Secret in another value")
+def _(s: Scene) -> None:
+    s.write(link('topic_prefix = "west.sasl.password=hunter2"'))
+    s.show("plan")
+
+
+@scene("Failover of a source that responds")
+def _(s: Scene) -> None:
+    def with_source(preview: v1.ChangeMirrorTopicsResponse) -> v1.ChangeMirrorTopicsResponse:
+        preview.source_text = consequences(LiveSource(260))[0].text
+        return preview
+
+    s.engine.create_source_topic("orders")
+    s.make(link() + mirror(link_name="clusterlink_link.x.name"))
+    s.write(link() + mirror('status = "FAILED_OVER"', link_name="clusterlink_link.x.name"))
+    s.engine.always["ChangeMirrorTopics(validate_only)"] = Fault(change=with_source)
     s.show("plan")
 
 

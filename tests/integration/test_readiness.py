@@ -147,6 +147,7 @@ def test_the_end_of_a_chain_does_not_claim_to_be_ready(source_cluster, destinati
     middle = destination_cluster.bootstrap_servers
     engine.run("link", "create", "link", "--source-bootstrap-server", middle, "--config", "cluster.link.prefix=end.")
     engine.run("mirror", "create", f"end.{topic_name}", "--link", "link", "--source-topic", topic_name)
+    wait_until(lambda: engine.state(f"end.{topic_name}") == "ACTIVE", "the end of the seeding")
     found = _wait_for(engine, LAG="READY", CHAINED_TOPICS="UNKNOWN")
     assert found["CHAINED_TOPICS"].names == [f"end.{topic_name}"]
     engine.run("link", "readiness", "link", code=2)

@@ -10,6 +10,7 @@ from confluent_kafka import Producer
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
 from tests.support import aging, groups, produce, topics
+from tests.support.certificates import Authority
 from tests.support.engine import EngineProcess
 from tests.support.runbooks import FOLDER, Runbook
 from tests.support.waiting import wait_until
@@ -93,6 +94,15 @@ def test_the_source_is_down(
             assert shop.state(topic_name) == "STOPPED"
         finally:
             broker.start()
+
+
+@pytest.mark.slow
+def test_a_certificate_expires(start_engine: StartEngine, tmp_path: Path) -> None:
+    issued = Authority().issue("console", "127.0.0.1", days=3)
+    (certificate := tmp_path / "console.crt").write_text(issued.certificate)
+    (key := tmp_path / "console.key").write_text(issued.key)
+    engine = start_engine(settings={"http": {"tls": {"certificate_file": str(certificate), "key_file": str(key)}}})
+    _follow_all(Runbook("certificate-expires", engine, tmp_path, {}))
 
 
 @pytest.mark.slow

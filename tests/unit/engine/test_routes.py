@@ -221,7 +221,7 @@ async def test_a_route_protects_its_link_and_gateways_protect_their_route(engine
 
 async def test_a_running_switchover_allows_only_a_failover(engine):
     await engine.begin()
-    lags = SimpleNamespace(ask_sources=lambda _: asyncio.sleep(0))
+    lags = SimpleNamespace(ask_sources=lambda _: asyncio.sleep(0), foreign_from=lambda _: {})
     stops = StopCommands(parts_of(engine.state, None, SimpleNamespace(statuses=lambda _: {})), None, lags)
     promoted = await stops.stop_when_equal(["a", "b"], "", OrderlyStop(Stop.PROMOTE), validate_only=False)
     assert [outcome.error and outcome.error.reason for outcome in promoted] == ["SWITCHOVER_RUNNING", None]
