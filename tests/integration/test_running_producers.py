@@ -3,12 +3,13 @@
 import threading
 from contextlib import contextmanager
 
+import grpc
 import pytest
 
 from clusterlink_engine.cli import main, recovery
-from clusterlink_engine.cli.mirror import commands, restore
+from clusterlink_engine.cli.mirror import changes, commands, restore
 from clusterlink_proto import v1
-from tests.support import reading, topics
+from tests.support import produce, reading, topics
 from tests.support.cutover import RECORDS, add_records, linked, transactional, wait_for_state
 from tests.support.waiting import wait_until
 
@@ -87,3 +88,33 @@ def test_a_record_after_the_command_is_kept_by_the_next_engine(source_cluster, s
     engine.start()
     wait_for_state(engine, [topic_name], "STOPPED")
     assert "later" in str(reading.keys_and_values(source_cluster.bootstrap_servers, topic_name))
+
+
+def test_the_latest_preview_counts_for_a_client_that_cannot_name_it(source_cluster, start_engine, topic_name):
+    engine = _linked(source_cluster, start_engine(), topic_name)
+    engine.run("failover", "link", "--yes")
+    assert engine.restore(topic_name, validate_only=True).messages_truncated == 0
+    add_records(source_cluster, topic_name, 30)
+    with pytest.raises(grpc.RpcError, match="has received records since the preview"):
+        engine.restore(topic_name)
+    assert engine.restore(topic_name).messages_truncated == 30
+
+
+def test_a_record_in_a_working_partition_prevents_a_rebuild_or_deletion(
+    source_cluster, destination_cluster, start_engine, topic_name, monkeypatch, capsys
+):
+    def write(partition):
+        record = produce.Record(b"key", b"stray", partition=partition)
+        return produce.write(destination_cluster.bootstrap_servers, topic_name, [record]) or True
+
+    topics.create(source_cluster.bootstrap_servers, topic_name, 3, is_empty=True)
+    engine = linked(source_cluster, start_engine(settings={"replication": {"watch_interval_ms": 2000}}), topic_name, [])
+    topic_id = engine.create_mirror("link", topic_name).topic_id
+    write(0)
+    wait_for_state(engine, [topic_name], "FAILED")
+    monkeypatch.setattr(commands, "is_confirmed", lambda *_: write(1))
+    assert main.main(["mirror", "rebuild", topic_name, "--engine", engine.endpoint]) == 1
+    monkeypatch.setattr(changes, "is_confirmed", lambda *_, **__: write(2))
+    assert main.main(["mirror", "delete", topic_name, "--delete-topic", "--engine", engine.endpoint]) == 1
+    assert "".join(capsys.readouterr()).count("has received records since the preview") == 2
+    assert engine.mirror(topic_name).topic_id == topic_id

@@ -3,13 +3,16 @@
 import logging
 import re
 import time
+from contextlib import ExitStack
 
 import pytest
 
+from clusterlink_proto import v1
 from tests.support import clusters, groups, produce, topics
 from tests.support.cutover import RECORDS, add_records, as_json, linked, transactional, wait_for_detail, wait_for_state
 from tests.support.quotas import set_quota
 from tests.support.waiting import wait_until
+from tests.switchover.drill import Drill
 
 
 def _link(engine, name, source, *options):
@@ -95,6 +98,74 @@ def test_a_link_continues_the_automatic_topics_of_the_one_that_it_replaces(sourc
     assert _codes(engine) == []
     engine.pause(kept)
     assert _codes(engine) == ["TOPICS_NOT_COPIED"]
+
+
+def test_a_new_link_does_not_take_foreign_records_for_copied_ones(
+    source_cluster, destination_cluster, start_engine, topic_name
+):
+    _new_topic(source_cluster, topic_name, 100)
+    engine, filters = start_engine(), ("--include-topics", f"{topic_name}*")
+    _link(engine, "old", source_cluster, *filters)
+    _wait_for_copy(engine, source_cluster, topic_name)
+    engine.run("link", "pause", "old")
+    add_records(destination_cluster, topic_name, 20)
+    engine.run("link", "delete", "old", "--detach")
+    _link(engine, "new", source_cluster, *filters)
+    wait_until(lambda: _codes(engine) == ["TASK_FAILING"], "the status to name the topic")
+    assert "100 instead of 120" in engine.status().causes[0].reason
+
+
+def test_a_preview_says_that_it_does_not_count_a_source_that_was_created_again(
+    source_cluster, start_engine, topic_name
+):
+    engine = linked(source_cluster, start_engine(), topic_name, [topic_name])
+    topics.delete(source_cluster.bootstrap_servers, topic_name)
+    wait_until(lambda: not topics.exists(source_cluster.bootstrap_servers, topic_name), "the deletion")
+    _new_topic(source_cluster, topic_name, 300)
+    wait_for_state(engine, [topic_name], "FAILED")
+    assert "all its records are missing too" in engine.run("failover", "link", "--dry-run").stdout
+
+
+@pytest.mark.slow
+def test_the_numbers_of_a_route_include_what_its_gateways_have_not_seen(
+    source_cluster, destination_cluster, start_engine, log_directory, topic_name
+):
+    (directory := log_directory / topic_name).mkdir()
+    with ExitStack() as stack:
+        drill = Drill(topic_name, source_cluster, destination_cluster, engine := start_engine(), directory, stack)
+        stack.callback(drill.kill)
+        drill.link()
+        drill.serve()
+        topic = drill.inputs[0]
+        produce.write(drill.bootstrap, topic, produce.random_bytes(100, size=10))
+        engine.wait_until_caught_up(topic, source_cluster)
+        engine.pause(topic)
+        link = engine.mirror(topic).link
+        assert "No acknowledged record is missing" in engine.run("failover", link, "--dry-run").stdout
+        add_records(source_cluster, topic, 300)
+        assert "without a gateway: 300 records" in engine.run("failover", link, "--dry-run").stdout
+        assert "without a gateway: 300 records" in engine.run("failover", link, "--yes").stdout
+
+
+@pytest.mark.slow
+def test_records_can_be_saved_under_a_quota(start_cluster, start_engine, topic_name, tmp_path):
+    source = start_cluster()
+    engine = linked(source, start_engine(), topic_name, [topic_name], mode=v1.LINK_MODE_BIDIRECTIONAL)
+    engine.run("failover", "link", "--yes")
+    produce.write(source.bootstrap_servers, topic_name, produce.random_bytes(12_000))
+    set_quota(source, "consumer_byte_rate", 500_000)
+    saving = engine.run("mirror", "truncate-and-restore", topic_name, "--dry-run", "--save-to", str(tmp_path))
+    assert "Saved 12,000 records" in saving.stderr
+
+
+@pytest.mark.slow
+def test_two_sites_without_a_prefix_are_healthy(source_cluster, destination_cluster, start_engine, topic_name):
+    east, west = start_engine(source_cluster.bootstrap_servers), start_engine()
+    for engine, cluster, name in ((east, destination_cluster, "west"), (west, source_cluster, "east")):
+        _new_topic(cluster, f"{topic_name}-{name}", 1)
+        _link(engine, "link", cluster, "--include-topics", f"{topic_name}-*")
+        _wait_for_copy(engine, cluster, f"{topic_name}-{name}")
+    assert _codes(west) == []
 
 
 @pytest.mark.slow

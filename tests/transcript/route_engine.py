@@ -11,6 +11,9 @@ from clusterlink_engine.api.routes import gateway_methods
 from clusterlink_engine.coordination.mirror_ends import End, MirrorEnds
 from clusterlink_engine.errors import ClusterUnavailableError, Side
 from clusterlink_engine.leader.launch import Launch
+from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.status.lags import Lags
+from clusterlink_engine.lifecycle.status.writers import Writers
 from clusterlink_engine.model import switchovers, transitions
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MIRRORED, PartitionProgress, Phase, SourceAtFailover
@@ -72,8 +75,9 @@ class Engine:
         )
         newcomers = SimpleNamespace(check=AsyncMock(return_value=ClientCheck(None, ())), warnings=lambda _: [])
         gateways = Gateways(self.state, time.monotonic)
+        lags = Lags(Parts(self.state, worker, coordinator), Writers())
         self.parts = RouteParts(
-            self.state, worker, coordinator, gateways, lambda _: None, newcomers, lambda _: self._heard
+            self.state, worker, coordinator, gateways, lambda _: None, newcomers, lambda _: self._heard, lags
         )
         self.enrollment = Enrollment(self.state, gateways)
         self.switchovers = switchover.Switchovers(self.parts, self._tasks)

@@ -8,7 +8,7 @@ from clusterlink_engine.core.batch_header import BatchHeader, has_records
 from clusterlink_engine.errors import BrokerRefusedError
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection
-from clusterlink_engine.wire.error_codes import Code
+from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.metadata import TopicInfo
 from clusterlink_engine.wire.records import batch
 
@@ -70,7 +70,9 @@ async def own_end(connection: Connection, at: LogOffset, end: int, own_ids: Cont
     while low < end:
         try:
             header = batch.peek((await records_at(connection, at._replace(offset=offset), 1)).records)
-            is_below = header is not None and header.producer_id in own_ids
+            if header is None:  # It is not replicated yet.
+                raise broker_error(Code.LEADER_NOT_AVAILABLE, f"Fetch of {at.topic}-{at.partition}", connection.side)
+            is_below = header.producer_id in own_ids
         except BrokerRefusedError as error:
             if error.code != Code.OFFSET_OUT_OF_RANGE:
                 raise

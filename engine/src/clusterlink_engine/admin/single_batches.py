@@ -1,5 +1,6 @@
 """Fetch and search single batches of a partition, independently of the data path."""
 
+import asyncio
 from collections.abc import Sequence
 from typing import NamedTuple
 
@@ -16,6 +17,9 @@ from clusterlink_engine.wire.records import batch, record
 _UNKNOWN_SERVER_ERROR = -1
 
 _SCAN_BYTES = 1024 * 1024
+
+# Quotas are measured over eleven seconds, and callers of the API wait for a minute.
+_THROTTLED_RETRIES, _MAX_PAUSE_SECONDS = 4, 11.0
 
 
 class LogOffset(NamedTuple):
@@ -87,6 +91,12 @@ def fetch_version(connection: Connection, *, by_id: bool) -> int:
 async def _fetch_at(connection: Connection, at: LogOffset, size: int) -> tuple[int, fetch.FetchedPartition | None]:
     """Fetch one partition, and return the error code too."""
     response = await fetch_one(connection, at, size)
+    for _ in range(_THROTTLED_RETRIES):
+        if response.partitions or response.throttle_ms <= 0:
+            break
+        # A broker leaves out all partitions if a quota is exceeded.
+        await asyncio.sleep(min(response.throttle_ms / 1000, _MAX_PAUSE_SECONDS))
+        response = await fetch_one(connection, at, size)
     entry = next(iter(response.partitions), None)
     return response.error or (entry.error if entry is not None else _UNKNOWN_SERVER_ERROR), entry
 

@@ -9,6 +9,9 @@ from clusterlink_engine.checks.finding import MAX_TEXT
 from clusterlink_engine.checks.selection import refuses
 from clusterlink_engine.leader.launch import SwitchoverOptions
 from clusterlink_engine.leader.wiring import Leader, Routing
+from clusterlink_engine.model.lag import combined
+from clusterlink_engine.model.lag_text import beyond_gateways
+from clusterlink_engine.model.mirrors import MIRRORED
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.printable import printable
 from clusterlink_engine.routes import source_ends
@@ -33,7 +36,12 @@ def _look(leader: Leader, route: Route) -> RouteNow:
 
 
 def _described(leader: Leader, route: Route) -> v1.Route:
-    return convert_routes.route(_look(leader, route), leader.state.links.get(route.link))
+    message = convert_routes.route(_look(leader, route), leader.state.links.get(route.link))
+    if message.switchover.HasField("loss") and route.switchover is not None:
+        loss, mirrors = message.switchover.loss, route.mirrors_among(leader.state.mirrors.values())
+        lag = combined(filter(None, map(leader.status.lags.at_failover, mirrors)))
+        loss.summary += beyond_gateways(lag, loss.records, route.switchover.started_at)
+    return message
 
 
 def _management_methods(leader: Leader) -> dict[str, Method]:
@@ -101,17 +109,23 @@ def _switchover_methods(leader: Leader) -> dict[str, Method]:
         return _described(leader, await leader.routing.switchovers.cancel(request.name))
 
     async def fail_over(request: v1.FailoverRouteRequest) -> v1.FailoverRouteResponse:
+        lags = leader.status.lags
+        mirrors = leader.state.route(request.name).mirrors_among(leader.state.mirrors.values())
+        await lags.ask_sources(mirrors if request.validate_only else ())
         launched = await leader.routing.launch.fail_over(
             request.name, tuple(request.dead_gateways), request.skip_offsets, validate_only=request.validate_only
         )
-        mirrors = launched.route.mirrors_among(leader.state.mirrors.values()) if launched.expected_loss else []
-        await leader.status.lags.ask_sources(mirrors)
-        return v1.FailoverRouteResponse(
-            source_text=await source_text(leader.status.lags, mirrors),
+        response = v1.FailoverRouteResponse(
             route=_described(leader, launched.route),
             is_started=launched.is_started,
             expected_loss=convert_routes.loss(launched.expected_loss, launched.route),
         )
+        if (loss := launched.expected_loss) is not None:
+            now, live = now_ms(), [mirror for mirror in mirrors if mirror.phase in MIRRORED]
+            lag = combined(lags.now(mirror, now) for mirror in live)
+            response.expected_loss.summary += beyond_gateways(lag, loss.records, now)
+            response.source_text = await source_text(lags, live)
+        return response
 
     return {"Switchover": switch_over, "CancelSwitchover": cancel, "FailoverRoute": fail_over}
 

@@ -116,6 +116,7 @@ class Routing:
             leader.reconciler.waits_for,
             self.checks.newcomers,
             leader.commands.stops.source_now,
+            status.lags,
             status.state_tracker.losses,
         )
         self.switchovers = Switchovers(self.parts, tasks)

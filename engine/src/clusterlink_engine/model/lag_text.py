@@ -33,6 +33,13 @@ def missing_records(lag: TopicLag, now: int) -> str:
     )
 
 
+def beyond_gateways(lag: TopicLag, seen: int, now: int) -> str:
+    """Return what the topics of a route lack, after a space. Empty if that is only what its gateways have `seen`."""
+    if lag.records > seen or lag.left_out or lag.source_is_mirror:
+        return f" With unacknowledged records, and those of clients without a gateway: {missing_records(lag, now)}"
+    return ""
+
+
 def counted_apart(lag: TopicLag, now: int) -> str:
     """Return the sentences about failed mirror topics and about records that were left out, each after a space."""
     text, failed = "", counted(lag.failed_topics, "failed mirror topic")

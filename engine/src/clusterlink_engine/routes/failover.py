@@ -33,13 +33,7 @@ def expected_loss(parts: RouteParts, route: Route) -> Loss:
     """Return what a failover would lose now, by the latest reports."""
     mirrors = route.mirrors_among(parts.state.mirrors.values())
     seen = failovers.seen_ends(parts.gateways.witnesses(route), [mirror.name for mirror in mirrors])
-    ends = {
-        mirror.name: {
-            index: max(status.log_end, 0) for index, status in parts.coordinator.statuses(mirror.name).items()
-        }
-        | mirror.end_offsets
-        for mirror in mirrors
-    }
+    ends = {mirror.name: parts.lags.exact_ends(mirror) | mirror.end_offsets for mirror in mirrors}
     return failovers.loss(seen, ends, _unknown_reason(parts, route, parts.gateways.absent(route)))
 
 
@@ -89,7 +83,9 @@ async def fence(stage: Stage) -> str | None:
         changed, warnings = [], []
         for mirror in stage.mirrors:
             try:
-                found = transitions.fail_over(mirror, parts.source_now(mirror), failovers.BLOCKING)
+                found = transitions.fail_over(
+                    mirror, parts.source_now(mirror), failovers.BLOCKING, parts.lags.foreign_from(mirror)
+                )
             except RequestError as error:  # One topic must not keep the clients of all others waiting.
                 warnings += [] if mirror.phase is Phase.STOPPED else [str(error)]
             else:

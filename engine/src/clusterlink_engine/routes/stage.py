@@ -11,6 +11,7 @@ from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.errors import KafkaError, NotLeadingError, Side
 from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.model import switchovers
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, SourceAtFailover
@@ -62,6 +63,7 @@ class RouteParts:
     Attributes:
         waits_for: Tells what the step of a mirror topic waits for.
         source_now: Tells what is known of the source of a mirror topic.
+        lags: The account of what mirror topics lack.
         losses: Tells the links and topics of which a source has recently deleted records before they were copied.
     """
 
@@ -72,6 +74,7 @@ class RouteParts:
     waits_for: Callable[[str], str | None]
     newcomers: NewcomerChecks
     source_now: Callable[[MirrorTopic], SourceAtFailover]
+    lags: Lags
     losses: Callable[[], Collection[tuple[str, str]]] = tuple
 
     @property

@@ -153,6 +153,9 @@ class AutoCreateMirror(SyncTask):
     async def _left_out(self, selected: Collection[str], mirrors: Sequence[str]) -> list[TaskError]:
         """Return notes about the selected topics that get no mirror. `mirrors` are mirror topics themselves."""
         there = frozenset(await self._destination.topic_names() if mirrors and self._destination else ())
+        there -= {
+            self._link().topic_prefix + name for name in self._known()
+        }  # The link's own mirrors are no originals.
         self.chained = [name for name in mirrors if not is_named_after(name, there)]
         detached = sorted(name for name in self._detached() if name in selected)
         return [
@@ -257,8 +260,8 @@ def _selected(
 
 
 def is_named_after(topic: str, originals: Container[str]) -> bool:
-    """Return whether a name is a prefix followed by one of these. If two clusters mirror each other, their copies are."""
-    return any(topic[start:] in originals for start in range(1, min(len(topic), MAX_TOPIC_NAME)))
+    """Return whether a name is one of these, with or without a prefix. If two clusters mirror each other, their copies are."""
+    return any(topic[start:] in originals for start in range(min(len(topic), MAX_TOPIC_NAME)))
 
 
 def copies_of_ours(topics: Collection[str], prefix: str, originals: Collection[str]) -> dict[str, None]:

@@ -167,8 +167,8 @@ class _Failback(Planner):
         (self.plan.warnings if estimate.is_long else self.plan.preview).append(estimate.text)
         if growing := [topic.name for topic in described.values() if topic.former_source.growing]:
             self.plan.warnings.append(
-                f"Written to on the remote cluster in the last minute: {some_of(growing)}. Stop the producers there, "
-                "because the failback deletes no topic that still receives records."
+                f"Written to on the remote cluster in the last minute: {some_of(growing)}. Stop the producers there "
+                "first, because the failback deletes these topics. It cannot notice a producer that pauses for long."
             )
 
     async def _prepare(self) -> None:

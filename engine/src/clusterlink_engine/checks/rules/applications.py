@@ -10,6 +10,7 @@ from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action
 from clusterlink_engine.model.lag_text import SOURCE_IS_MIRROR
+from clusterlink_engine.model.states import MirrorError
 from clusterlink_engine.printable import counted, duration, printable, shown_name, some_of
 from clusterlink_proto import v1
 
@@ -56,6 +57,17 @@ def source_is_original(facts: Applications) -> Iterator[Finding]:
     if names and facts.change.action is not Action.FAILOVER:
         text = f"{some_of(names)}: {SOURCE_IS_MIRROR} To get all records, promote the source first."
         yield Finding("SOURCE_IS_MIRROR", Severity.UNKNOWN, text)
+
+
+@rule(Applications, "SOURCE_REPLACED")
+def source_is_the_same(facts: Applications) -> Iterator[Finding]:
+    """Check that no source was deleted, because no lag counts the records of a new topic with its name."""
+    if names := [mirror.name for mirror in facts.mirrors if mirror.error == MirrorError.SOURCE_TOPIC_ID_CHANGED]:
+        text = (
+            f"The source of {some_of(names)} was deleted. If it was re-created, all its records are missing too, and the "
+            "numbers do not count them."
+        )
+        yield Finding("SOURCE_REPLACED", Severity.UNKNOWN, text)
 
 
 @rule(Applications, "GROUPS_AT_SOURCE", "GROUPS_CONTINUE", "GROUPS_UNKNOWN")

@@ -22,6 +22,7 @@ from clusterlink_engine.errors import (
 )
 from clusterlink_engine.lifecycle.commands.attachment import continued_ends
 from clusterlink_engine.lifecycle.commands.failback import prepare_outbound
+from clusterlink_engine.lifecycle.commands.foreign_writes import ForeignWrites
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, apply_one
 from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
@@ -33,7 +34,7 @@ from clusterlink_engine.lifecycle.steps.storing import link_of, removal_changes
 from clusterlink_engine.model import renaming, transition_table, transitions
 from clusterlink_engine.model.active_side import has_moved
 from clusterlink_engine.model.links import EARLIEST, Direction, Link
-from clusterlink_engine.model.mirrors import MirrorTopic, Origin, Phase, Seed, TopicDisposal
+from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Origin, Phase, Seed, TopicDisposal
 from clusterlink_engine.model.properties import REPLICATION_FACTOR, value_of
 from clusterlink_engine.model.protection import check_not_awaited
 from clusterlink_engine.model.route_rules import check_not_in_use
@@ -78,7 +79,7 @@ class MirrorTopics:
         self._reconciler = reconciler
         self._creation = creation
         self._history = history
-        self._writers = writers
+        self._foreign = ForeignWrites(parts, writers)
 
     def list(self, link: str = "", names: Collection[str] = ()) -> list[MirrorTopic]:
         """Return mirror topics sorted by name: all, or only those of one link, or only those with these names."""
@@ -245,10 +246,11 @@ class MirrorTopics:
             if not note:
                 check_not_awaited(mirror, self._state.routes.values(), "A rebuild")
                 source, present = await self._check_rebuild(mirror)
-                cluster, read = self._local_worker.flow(mirror).destination.cluster, partial(self._idle_ends, mirror)
                 if validate_only:
-                    return Outcome(name, mirror, idle_ends=await read(present) if present else {})
-                ends = await self._writers.require_stopped(cluster, present, read, accepted or {}) if present else {}
+                    return Outcome(
+                        name, mirror, idle_ends=await self._foreign.preview(mirror, present) if present else {}
+                    )
+                ends = await self._foreign.require_none(mirror, present, accepted or {}) if present else {}
                 await self._state.transact(partial(self._rebuild_changes, name, source.topic_id, ends))
                 log.info("mirror topic %s is deleted and mirrored again from the start", name)
             elif validate_only or mirror.phase not in (Phase.CLEARING, Phase.CREATING):
@@ -263,12 +265,6 @@ class MirrorTopics:
         source = await source_of(flow.source, mirror.source_topic)
         present = await flow.destination.topics.find(mirror.name)
         return source.topic_id != mirror.source_topic_id or present is None or present.topic_id != mirror.topic_id
-
-    async def _idle_ends(self, mirror: MirrorTopic, topic: TopicInfo) -> dict[int, int]:
-        """Return the log ends of the partitions that the engine does not write. In the others, it notices a foreign write."""
-        idle = self._state.idle(mirror)
-        ends = await self._local_worker.flow(mirror).destination.topics.reachable_log_ends(topic)
-        return {index: end for index, end in ends.items() if index in idle}
 
     def _rebuild_changes(self, name: str, source_topic_id: str, ends: Mapping[int, int]) -> dict[str, Stored | None]:
         rebuilt = transitions.rebuild(self._state.mirror(name), source_topic_id, ends)
@@ -323,7 +319,7 @@ class MirrorTopics:
         Raises:
             NotFoundError: The mirror topic does not exist.
             FailedPreconditionError: The state of the mirror topic does not allow this, gateways use the topic
-                (unless `is_forced`), or the cluster rejects the deletion.
+                (unless `is_forced`), another client writes to it, or the cluster rejects the deletion.
             KafkaError: The cluster did not respond. The engine continues to retry. Until then, a
                 detach can replace a deletion, and vice versa.
         """
@@ -332,6 +328,8 @@ class MirrorTopics:
             phase = transition_table.outcome(mirror, Command[disposal.name])
             if not is_forced:
                 check_not_in_use(mirror, self._state.routes.values())
+            if disposal is TopicDisposal.DELETE_TOPIC and mirror.phase in MIRRORED and self._foreign.failed(mirror):
+                await self._require_unwritten(mirror, validate_only=validate_only)
             if validate_only:
                 return
             log_kept_block(mirror)
@@ -345,6 +343,15 @@ class MirrorTopics:
         await self._reconciler.wait_until_left(name, removed.record().phase)
         if name in self._state.mirrors:
             await self._reconciler.wait_until_left(name, Phase.DETACHING, Phase.DELETING)
+
+    async def _require_unwritten(self, mirror: MirrorTopic, *, validate_only: bool) -> None:
+        present = await self._local_worker.flow(mirror).destination.topics.find(mirror.name)
+        if present is not None and present.topic_id == mirror.topic_id:
+            await (
+                self._foreign.preview(mirror, present)
+                if validate_only
+                else self._foreign.require_none(mirror, present, {})
+            )
 
     async def _plan(
         self, spec: MirrorTopicSpec, name: str, client_token: str, link: Link, source: TopicInfo

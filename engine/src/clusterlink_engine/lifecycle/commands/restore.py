@@ -65,7 +65,7 @@ class Restores:
             ignores_transactions: Whether to go on although open transactions may be invisible.
             validate_only: Only check the request.
             kept_copy: Records of which the caller has a copy. If it is given, no others are discarded.
-            accepted: Preview that a user has accepted. If it is given, no later records are discarded.
+            accepted: Preview that a user has accepted. No later records are discarded. By default it is the latest one.
 
         Raises:
             NotFoundError: The mirror topic does not exist.
@@ -106,11 +106,14 @@ class Restores:
                 await old.topics.known_settings()
             if kept_copy:
                 _check_saved(name, truncations, kept_copy)
-            if validate_only:
-                return Outcome(name, mirror, truncations=truncations)
             saved_ends = _ends_of(truncations)
+            if validate_only:
+                if discarded is not None:
+                    self._writers.show(discarded, saved_ends)
+                return Outcome(name, mirror, truncations=truncations)
             if discarded is not None:
-                known = _ends_of(accepted) or saved_ends
+                latest = self._writers.take_shown(discarded)
+                known = _ends_of(accepted) or latest or saved_ends
                 await self._writers.require_stopped(old.cluster, discarded, old.topics.log_ends, known)
             turned = await self._turned(mirror, kept, discarded, old, start=start or EARLIEST, saved_ends=saved_ends)
             await self._state.transact(lambda: _changes(turned(self._state.mirror(name)), saved))

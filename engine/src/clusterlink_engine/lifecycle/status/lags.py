@@ -81,12 +81,16 @@ class Lags:
         """Add up the lags that `of` has returned."""
         return self._completed(mirror, of_partitions(known, mirror.partition_count, now))
 
+    def now(self, mirror: MirrorTopic, now: int) -> TopicLag:
+        """Return the lag of a mirror topic."""
+        return self.total(mirror, self.of(mirror, self._coordinator.statuses(mirror.name)), now)
+
     def with_fetched(self, mirror: MirrorTopic, fetched: TopicLag, now: int) -> TopicLag:
         """Return the lag of a mirror topic. `fetched` is the sum of its fetches, which is cheap, and usually all there is."""
         asked = self.asked(mirror)
         knows_more = asked.at > fetched.heard_at or len(asked.ends) > mirror.partition_count
         if knows_more or self._is_idle(mirror):
-            return self.total(mirror, self.of(mirror, self._coordinator.statuses(mirror.name)), now)
+            return self.now(mirror, now)
         return self._completed(mirror, fetched)
 
     def at_failover(self, mirror: MirrorTopic) -> TopicLag | None:
@@ -106,6 +110,12 @@ class Lags:
             left_out=min(left_out, MAX_RECORDS),
             has_failed=bool(self._view.failures(mirror)),
         )
+
+    def exact_ends(self, mirror: MirrorTopic) -> dict[int, int]:
+        """Return where the copied records end, also if the source has never responded. Unknown ends are missing."""
+        written = {index: max(status.log_end, 0) for index, status in self._coordinator.statuses(mirror.name).items()}
+        read = {index: min(pair) for index, pair in self._read.get(_key(mirror), _Idle()).ends.items()}
+        return written | read | self._view.exact_ends(mirror)
 
     def foreign_from(self, mirror: MirrorTopic) -> dict[int, int]:
         """Return where the records of other clients begin in paused partitions. A new cursor could not always tell."""

@@ -2,6 +2,9 @@
 
 Kafka does not know whether a producer is running. So the log ends have to stand still for a while, and for longer if
 the last writes were far apart. Background reads count, so a command rarely has to wait.
+
+Terraform, Kafka REST and earlier command lines cannot name the preview that their user has accepted. For them, the latest
+preview of the topic counts.
 """
 
 import asyncio
@@ -21,6 +24,9 @@ _QUIET_FACTOR, _MIN_QUIET_SECONDS, _MAX_QUIET_SECONDS = 1.2, 3.0, 25.0
 
 _LOOK_SECONDS = 0.5
 _MAX_TOPICS = 100_000
+
+# Time for which a preview counts.
+_SHOWN_SECONDS = 24 * 3600
 
 Ends = Mapping[int, int]
 
@@ -42,17 +48,32 @@ class Writers:
 
     def __init__(self) -> None:
         self._topics: dict[tuple[str, str], _Silence] = {}
+        self._shown: dict[tuple[str, str], tuple[Ends, float]] = {}
+
+    def show(self, topic: TopicInfo, ends: Ends) -> None:
+        """Register the log ends in a preview."""
+        now = monotonic()
+        self._shown.pop((topic.name, topic.topic_id), None)
+        self._shown[topic.name, topic.topic_id] = ends, now
+        while now - self._shown[oldest := next(iter(self._shown))][1] > _SHOWN_SECONDS:
+            del self._shown[oldest]
+
+    def take_shown(self, topic: TopicInfo) -> Ends | None:
+        """Return the log ends in the latest preview, and forget them. So a refused command can be repeated."""
+        ends, at = self._shown.pop((topic.name, topic.topic_id), (None, -inf))
+        return ends if monotonic() - at < _SHOWN_SECONDS else None
 
     def seen(self, name: str, topic_id: str, ends: Ends) -> float:
         """Register log ends of a topic, and return for how many more seconds they have to stay."""
         now = monotonic()
-        last = self._topics.pop((name, topic_id), _Silence({}, now, -inf, 0.0))
-        if any(end > last.ends.get(index, end) for index, end in ends.items()):
+        last = self._topics.pop((name, topic_id), _Silence({}, now, now, 0.0))
+        # A producer that takes the partitions of a mirror in turn makes one fail after the other.
+        if last.ends and any(end > last.ends.get(index, -1) for index, end in ends.items()):
             pause = now - last.moved_after
             seconds = min(_QUIET_FACTOR * pause, _MAX_QUIET_SECONDS) if pause < 2 * _MAX_QUIET_SECONDS else 0.0
             last = last._replace(moved_after=last.seen_at, quiet_at=now + max(seconds, _MIN_QUIET_SECONDS))
-        elif ends.keys() - last.ends.keys():
-            last = last._replace(quiet_at=max(last.quiet_at, now + _MIN_QUIET_SECONDS))
+        elif not last.ends:
+            last = last._replace(moved_after=now, quiet_at=now + _MIN_QUIET_SECONDS * bool(ends))
         self._topics[name, topic_id] = last._replace(ends={**last.ends, **ends}, seen_at=now)
         if len(self._topics) > _MAX_TOPICS:
             del self._topics[next(iter(self._topics))]

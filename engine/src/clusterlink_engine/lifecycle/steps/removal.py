@@ -7,6 +7,7 @@ from clusterlink_engine.coordination.assignment import ASSIGNMENT
 from clusterlink_engine.errors import BrokerRefusedError, ClusterlinkError, KafkaError, is_retriable
 from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
+from clusterlink_engine.lifecycle.status.log_ends import copied_ends
 from clusterlink_engine.lifecycle.steps.storing import link_of, record_keys, removal_changes, store_step, undo_step
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.links import Direction
@@ -14,6 +15,8 @@ from clusterlink_engine.model.mirrors import DetachedMirror, MirrorTopic
 from clusterlink_engine.state.records import key_of
 
 log = logging.getLogger(__name__)
+
+_READ_SECONDS = 10.0
 
 
 class Removal:
@@ -90,6 +93,9 @@ class Removal:
             log_ends = await topics.reachable_log_ends(present)
             if not log_ends:
                 return f"the mirror topic is detached as soon as a log end can be read: {error}"
+        # Records of other clients must not count as copied ones when the topic is attached again.
+        copied = await copied_ends(self._state, topics.cluster, {mirror.name: log_ends}, _READ_SECONDS)
+        log_ends |= copied.get(mirror.name, {})
         link, assignment = link_of(self._state, mirror.link), self._state.allocations.get(ASSIGNMENT)
         unread = {
             index: mirror.origin.start_offsets.get(index, 0) for index in present.partitions.keys() - log_ends.keys()
