@@ -170,7 +170,7 @@ def total(lags: Iterable[PartitionLag | None], now: int) -> TopicLag:
 
 
 def combined(lags: Iterable[TopicLag]) -> TopicLag:
-    """Add up the lags of several mirror topics. Failed ones do not date the working ones."""
+    """Add up the lags of several mirror topics. The times come from the working ones, unless all have failed."""
     every = list(lags)
     if len(every) == 1:
         return every[0]

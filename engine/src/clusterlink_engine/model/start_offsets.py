@@ -1,7 +1,8 @@
 """Which partitions the start offset `latest` of a link applies to. Pure.
 
 It is meant to leave out the past of a cluster, so a topic or partition that is younger than the link is copied whole.
-Kafka does not know when one was created, and producers choose the timestamps. So the older ones are stored.
+Kafka does not know when one was created, and producers choose the timestamps. So the link stores which ones exist
+at its creation.
 """
 
 from collections.abc import Iterable

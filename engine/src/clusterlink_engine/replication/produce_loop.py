@@ -21,7 +21,7 @@ log = logging.getLogger(__name__)
 # broker accepts at most 100 MB by default.
 _REQUEST_BYTES = 4 * 1024 * 1024
 
-# The same under a tight quota, where all partitions wait until the broker has worked a request off.
+# Size of a request under a tight quota. It is small, because all partitions wait for the throttle time that it causes.
 _THROTTLED_BYTES = 256 * 1024
 
 # Requests are passed to the kernel together until they have this size, because a call costs as much as copying it.

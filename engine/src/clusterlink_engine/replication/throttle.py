@@ -55,7 +55,7 @@ class Quota:
 
     @property
     def is_tight(self) -> bool:
-        """Whether it has done so for seconds."""
+        """Whether a recent throttle time was at least `LONG_THROTTLE_MS`."""
         return self._tight_until > 0 and monotonic() < self._tight_until
 
 

@@ -260,7 +260,7 @@ def _selected(
 
 
 def is_named_after(topic: str, originals: Container[str]) -> bool:
-    """Return whether a name is one of these, with or without a prefix. If two clusters mirror each other, their copies are."""
+    """Return whether a name ends with one of `originals`, as that of a mirror topic does, with or without a prefix."""
     return any(topic[start:] in originals for start in range(min(len(topic), MAX_TOPIC_NAME)))
 
 

@@ -62,13 +62,15 @@ class Uncommitted:
         self._tails: dict[tuple[str, TopicPartition], Tail] = {}
 
     async def among(self, ranges: dict[LogOffset, int], found: set[LogOffset]) -> None:
-        """Add to `found` the starts of the ranges that have only such records. So a time limit loses no result.
+        """Add to `found` the start of each range that has only records of open transactions.
+
+        The caller owns `found`, so it keeps the results so far if its timeout cancels this call.
 
         Raises:
             KafkaError: A request failed.
         """
-        # First, because a transaction is committed before it gets its markers. If a producer has begun its next one by
-        # now, the markers of the last one are below the ends that are read afterwards.
+        # List the transactions before reading the logs, because a transaction is committed before it gets its markers.
+        # If a producer has begun its next one by now, the markers of the last one are below the ends that are read later.
         if not (ongoing := await ongoing_producers(self._source)):
             self._tails.clear()
             return

@@ -30,7 +30,7 @@ class ForeignWrites:
         return ends
 
     async def require_none(self, mirror: MirrorTopic, topic: TopicInfo, accepted: Mapping[int, int]) -> Ends:
-        """Return the log ends when no other client writes. See `Writers.require_stopped`."""
+        """Wait until no other client writes, and return the log ends. See `Writers.require_stopped`."""
 
         async def read(_: TopicInfo) -> Ends:
             return (await self._read(mirror, topic))[0]

@@ -29,7 +29,7 @@ _READ_SECONDS = 5.0
 # Time for which a caller waits for each response.
 _CALLER_SECONDS = 1.0
 
-# Time for which the log ends count that a failover or its preview has asked for.
+# Time for which the log ends from `ask_sources` stay valid.
 _ASKED_MS = 600_000
 
 # Time between two reads of the log starts of a source that has records below the start of its mirror.
@@ -66,7 +66,7 @@ class Lags:
         self._writers = writers
         self._read: dict[_Key, _Idle] = {}
         self._asked: dict[_Key, AskedEnds] = {}
-        self._responding: set[_Key] = set()  # To the last question.
+        self._responding: set[_Key] = set()  # Sources that responded to the last `ask_sources`.
         self._rate_from: dict[_Key, AskedEnds] = {}
         self._left_out: dict[_Key, tuple[int, int]] = {}  # Number of offsets, and the time of the read.
 
@@ -118,7 +118,7 @@ class Lags:
         return written | read | self._view.exact_ends(mirror)
 
     def foreign_from(self, mirror: MirrorTopic) -> dict[int, int]:
-        """Return where the records of other clients begin in paused partitions. A new cursor could not always tell."""
+        """Return the offset at which the records of other clients begin, for each paused partition that has some."""
         ends, failures = self._read.get(_key(mirror), _Idle()).ends, self._view.failures(mirror)
         return {index: copied for index, (end, copied) in ends.items() if copied < end and index not in failures}
 

@@ -34,7 +34,7 @@ Ends = Mapping[int, int]
 class _Silence(NamedTuple):
     """Log ends of a topic at the time `seen_at`.
 
-    Their last move came after `moved_after`, and their writers count as stopped from `quiet_at` on.
+    They last grew after the time `moved_after`. The producers count as stopped from the time `quiet_at` on.
     """
 
     ends: Ends
@@ -64,10 +64,10 @@ class Writers:
         return ends if monotonic() - at < _SHOWN_SECONDS else None
 
     def seen(self, name: str, topic_id: str, ends: Ends) -> float:
-        """Register log ends of a topic, and return for how many more seconds they have to stay."""
+        """Register log ends of a topic, and return for how many more seconds they must stay unchanged."""
         now = monotonic()
         last = self._topics.pop((name, topic_id), _Silence({}, now, now, 0.0))
-        # A producer that takes the partitions of a mirror in turn makes one fail after the other.
+        # A new partition counts as growth, because a round-robin producer makes one partition fail after the other.
         if last.ends and any(end > last.ends.get(index, -1) for index, end in ends.items()):
             pause = now - last.moved_after
             seconds = min(_QUIET_FACTOR * pause, _MAX_QUIET_SECONDS) if pause < 2 * _MAX_QUIET_SECONDS else 0.0
