@@ -24,8 +24,7 @@ _WORDS = ("password", "secret")
 
 def _signs(after_name: str, after_word: str) -> dict[str, str]:
     """Return a pattern for each name and word. One pattern for all would block the engine on a long request."""
-    # The query of a URL is written on purpose.
-    words = {word: f"{word}(?<![?&]{word})(?<![?&]client_{word})(?:_wo)?(?:{after_word})" for word in _WORDS}
+    words = {word: f"{word}(?:_wo)?(?:{after_word})" for word in _WORDS}
     return words | {name: f"{re.escape(name)}(?:{after_name})" for name in _NAMES}
 
 
@@ -36,7 +35,8 @@ _IN_VALUE = _signs(rf"{_EQUALS}|{_OF_JSON}|:|\s++(?=[^,|])", rf"{_EQUALS}|{_OF_J
 _IN_MESSAGE = _signs(_EQUALS, _EQUALS)
 _IN_NAME = _signs(".", _EQUALS)
 _SEPARATOR = re.compile(r"[=:\s]")  # Spares the search in each of 10,000 topic names.
-_REFERENCE = re.compile(r"\$\{[^${}=\s]*+\}")
+# These are written on purpose: a reference to a secret, a name in the query of a URL, and the port after a host.
+_HARMLESS = re.compile(r"""\$\{[^${}=\s]*+\}|[?&][\w-]++=|:[0-9]{1,5}(?![^\s,/"])""")
 
 
 def is_secret(name: str) -> bool:
@@ -57,7 +57,7 @@ def doubtful_names(names: Collection[str]) -> set[str]:
 
 def has_secret(text: str) -> bool:
     """Return whether a text assigns a secret. A reference such as `${file:client.secret:id}` does not."""
-    return _SEPARATOR.search(text) is not None and _start(_REFERENCE.sub("$", text), _IN_VALUE) > 0
+    return _SEPARATOR.search(text) is not None and _start(text, _IN_VALUE) > 0
 
 
 def is_stray(name: str, value: str) -> bool:
@@ -99,5 +99,7 @@ def _cut(text: str, signs: Mapping[str, str]) -> str:
 def _start(text: str, signs: Mapping[str, str]) -> int:
     """Return the position of the first secret, or 0 if there is none."""
     lower = text.encode("ascii", "replace").lower().decode()  # `str.lower` can change the length.
-    ends = [found.end() for name, sign in signs.items() if name in lower and (found := re.search(sign, lower))]
-    return min(ends) if ends else 0
+    present = [sign for name, sign in signs.items() if name in lower]
+    if present:
+        lower = _HARMLESS.sub(lambda found: "$" * len(found[0]), lower)
+    return min((found.end() for sign in present if (found := re.search(sign, lower))), default=0)
