@@ -34,6 +34,7 @@ Reader = Callable[[Path], object]
 
 _CLIENT = "bootstrap.servers=a:1\nsecurity.protocol=SASL_SSL\nsasl.mechanism=PLAIN\nsasl.username=u\nclient.id=c\n"
 _LINK = f"{_CLIENT}cluster.link.prefix=dr.\ntopic.config.sync.include=retention.ms\n"
+_WITHOUT_EFFECT = (f"basic.auth.user.info={SECRET}", f"schema.registry.ssl.keystore.password={SECRET}")
 _MM2 = f"""clusters=a,b
 a.bootstrap.servers=a:1
 b.bootstrap.servers=b:1
@@ -104,9 +105,10 @@ def output(read: Reader, path: Path, text: str) -> object:
 @pytest.mark.parametrize(
     ("read", "text"),
     [
-        *((link, _LINK + line) for line in SECRET_LINES[:6]),
-        *((local_cluster, _CLIENT + line) for line in SECRET_LINES[:2]),
+        *((link, _LINK + line) for line in (*SECRET_LINES[:6], *_WITHOUT_EFFECT)),
+        *((local_cluster, _CLIENT + line) for line in (*SECRET_LINES[:2], f"sasl.password=p\n{_WITHOUT_EFFECT[0]}")),
         *((converted, text) for text in (_LINK + SECRET_LINES[0], _MM2, json.dumps(_CONNECTOR, indent=1), _YAML)),
+        *((converted, _LINK + line) for line in _WITHOUT_EFFECT),
         (engine, _TOML),
     ],
     ids=lambda value: getattr(value, "__name__", ""),

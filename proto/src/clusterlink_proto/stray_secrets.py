@@ -91,6 +91,12 @@ def hide_in_value(value: str) -> str:
     return _cut(value, _IN_VALUE)
 
 
+def hide_in_name(name: str) -> str:
+    """Return the name of a setting without a secret that follows it, because the equals sign is missing."""
+    start = _start(name, _IN_NAME)
+    return f"{name[: start - 1]}..." if start else name
+
+
 def _cut(text: str, signs: Mapping[str, str]) -> str:
     start = _start(text, signs)
     return text[:start] + HIDDEN if start else text

@@ -8,6 +8,7 @@ from difflib import get_close_matches
 from clusterlink_engine.configs import jaas, logins, names, stores
 from clusterlink_engine.configs.errors import UNKNOWN, ConfigError, refuse_stray_secrets
 from clusterlink_engine.configs.link_properties import CAS, CERTIFICATE, KEY, NAMES, SERVER_NAME, UNCHECKED
+from clusterlink_proto import stray_secrets
 from clusterlink_proto.link.security import AWS_MSK_IAM
 
 _PROTOCOL, _MECHANISM = "security.protocol", "sasl.mechanism"
@@ -63,8 +64,8 @@ class Translation:
 
     def notes(self) -> list[str]:
         """Return the warnings, and one sentence that lists all settings without effect."""
-        ignored = [f"These settings have no effect here: {', '.join(sorted(self.ignored))}."] if self.ignored else []
-        return [*self.warnings, *ignored]
+        ignored = ", ".join(sorted(map(stray_secrets.hide_in_name, self.ignored)))
+        return [*self.warnings, *([f"These settings have no effect here: {ignored}."] if ignored else [])]
 
 
 def translate(properties: Mapping[str, str]) -> Translation:
