@@ -193,3 +193,13 @@ def test_what_an_earlier_version_has_stored_is_hidden(line: str) -> None:
     check_secrets(v1.UpdateLinkRequest(link=shown), shown)  # The link can still be changed.
     with pytest.raises(InvalidArgumentError):
         check_secrets(v1.CreateLinkRequest(link=shown))
+
+
+@pytest.mark.parametrize("line", SECRET_LINES[:-1])
+def test_a_stored_user_name_is_hidden_in_errors_and_in_events_of_any_kind(line: str) -> None:
+    message = f'The proxy of "sasl.password": rejected the user "u{line}".'
+    event = decode(json.dumps({"time": 0, "kind": "FAILURE", "message": message}).encode())
+    assert event is not None
+    assert event.message == str(ClusterlinkError(message))
+    assert event.message.startswith('The proxy of "sasl.password": rejected the user "u')
+    assert_hidden(event)

@@ -34,6 +34,7 @@ _IN_VALUE = _signs(rf"{_EQUALS}|{_OF_JSON}|:|\s++(?=[^,|])", rf"{_EQUALS}|{_OF_J
 # Messages themselves put a colon or a space after the names of settings and topics.
 _IN_MESSAGE = _signs(_EQUALS, _EQUALS)
 _IN_NAME = _signs(".", _EQUALS)
+_QUOTED = re.compile(r'"([^"]*)"?')
 _SEPARATOR = re.compile(r"[=:\s]")  # Spares the search in each of 10,000 topic names.
 # These are written on purpose: a reference to a secret, a name in the query of a URL, and the port after a host.
 _HARMLESS = re.compile(r"""\$\{[^${}=\s]*+\}|[?&][\w-]++=|:[0-9]{1,5}(?![^\s,/"])""")
@@ -83,6 +84,11 @@ def find(content: object, path: str = "") -> Iterator[tuple[str, str]]:
 
 def hide(message: str) -> str:
     """Return a message up to its first secret. A secret can contain any character, so its end is unknown."""
+    if not has_secret(message):
+        return message
+    for quoted in _QUOTED.finditer(message):  # Only a value is in quotes, so a colon or a space counts there.
+        if has_secret(quoted[1]):
+            return _cut(message[: quoted.start(1)] + hide_in_value(quoted[1]), _IN_MESSAGE)
     return _cut(message, _IN_MESSAGE)
 
 
