@@ -203,3 +203,16 @@ def test_a_stored_user_name_is_hidden_in_errors_and_in_events_of_any_kind(line: 
     assert event.message == str(ClusterlinkError(message))
     assert event.message.startswith('The proxy of "sasl.password": rejected the user "u')
     assert_hidden(event)
+
+
+def test_an_update_may_repeat_a_stored_text_but_never_stores_its_hidden_form() -> None:
+    sasl = Sasl(mechanism="PLAIN", username="team-secret=1", password=SECRET)
+    remote = RemoteCluster(bootstrap_servers=("a:1",), security_protocol="SASL_SSL", sasl=sasl)
+    shown = convert.link(Link(name="dr", link_id="id", remote=remote, producer_id=1), None, None, 0, None)
+    request = v1.UpdateLinkRequest(link=shown, update_mask={"paths": ["config", "remote_cluster.tls"]})
+    check_secrets(request, shown)
+    request.update_mask.paths.append("remote_cluster.sasl")
+    with pytest.raises(InvalidArgumentError, match=r"sasl\.username` is hidden"):
+        check_secrets(request, shown)
+    request.link.remote_cluster.sasl.username = sasl.username
+    check_secrets(request, shown)

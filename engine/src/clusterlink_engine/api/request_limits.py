@@ -148,13 +148,23 @@ def check_link_update(wanted: v1.Link, stored: v1.Link) -> None:
 def check_secrets(request: Message, stored: v1.Link | None = None) -> None:
     """Check that no secret has run into another field. A link may keep the texts that are stored.
 
+    Args:
+        request: Request of any method.
+        stored: For an update, the link as callers see it.
+
     Raises:
-        InvalidArgumentError: A field that is not secret contains a secret.
+        InvalidArgumentError: A field that is not secret contains a secret, or would get the hidden form of its text.
     """
     kept = set(stray_secrets.find(_content(stored), "link"))
+    paths = request.update_mask.paths if isinstance(request, v1.UpdateLinkRequest) else ()
+    logins = tuple(f"link.{path}." for path in paths if path.startswith("remote_cluster."))
     for at, text in stray_secrets.find(_content(request)):
-        if (at, text) not in kept:
+        if (at, stray_secrets.hide_in_value(text)) not in kept:
             raise InvalidArgumentError(f"`{at}` {stray_secrets.PROBLEM}.", field=at)
+        if text.endswith(stray_secrets.HIDDEN) and at.startswith(logins):
+            raise InvalidArgumentError(
+                f"The stored `{at}` is hidden, because it may contain a secret; set it again in this change.", field=at
+            )
 
 
 def _content(value: object) -> object:
