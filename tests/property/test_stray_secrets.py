@@ -216,3 +216,10 @@ def test_an_update_may_repeat_a_stored_text_but_never_stores_its_hidden_form() -
         check_secrets(request, shown)
     request.link.remote_cluster.sasl.username = sasl.username
     check_secrets(request, shown)
+
+
+def test_the_name_of_a_group_does_not_cut_off_the_cause_of_a_refusal() -> None:
+    message = 'Refused: Consumer groups are active on it: "team:billing". Stop their consumers first.'
+    event = decode(json.dumps({"time": 0, "kind": "COMMAND", "state": "GROUPS_ACTIVE", "message": message}).encode())
+    assert event is not None
+    assert event.message == message

@@ -94,7 +94,8 @@ def _without_values(event: Event) -> str:
     text = stray_secrets.hide_in_value(text)
     for quoted in _QUOTED.finditer(text, refusal.end()):
         # A part of a password can look like a name, for example if a list was split at a comma in it.
-        is_name = is_topic_name(quoted[1]) and event.state != InvalidArgumentError.reason
+        is_group = "group" in text[refusal.end() : quoted.start()]  # Kafka allows any character in its name.
+        is_name = (is_group or is_topic_name(quoted[1])) and event.state != InvalidArgumentError.reason
         if not is_name and quoted[1] not in (event.link, *event.mirror_topics):
             return text[: quoted.start()] + stray_secrets.HIDDEN
     return text
