@@ -223,3 +223,7 @@ def test_the_name_of_a_group_does_not_cut_off_the_cause_of_a_refusal() -> None:
     event = decode(json.dumps({"time": 0, "kind": "COMMAND", "state": "GROUPS_ACTIVE", "message": message}).encode())
     assert event is not None
     assert event.message == message
+
+
+def test_deeply_nested_settings_are_refused(tmp_path: Path) -> None:
+    assert "nested too deeply" in str(output(engine, tmp_path / "file", "a." * 2000 + "a = 1"))

@@ -16,7 +16,7 @@ from pydantic import Field, ValidationError, ValidationInfo, field_validator, mo
 
 from clusterlink_engine.address import parse_address
 from clusterlink_engine.configs import text
-from clusterlink_engine.configs.errors import ConfigError
+from clusterlink_engine.configs.errors import ConfigError, refuse_stray_secrets
 from clusterlink_engine.errors import ClusterlinkError
 from clusterlink_engine.model.limits import Limits
 from clusterlink_engine.security.connection import Security, TlsFiles
@@ -24,7 +24,6 @@ from clusterlink_engine.security.sasl import LocalSasl
 from clusterlink_engine.security.section import Section
 from clusterlink_engine.settings_api import Api, ApiTls, Certificate, Http, ListenAddress, Role, Token
 from clusterlink_engine.settings_errors import first_problem
-from clusterlink_proto import stray_secrets
 from clusterlink_proto.link.addresses import bootstrap_addresses
 
 # Other modules import all settings from here.
@@ -311,8 +310,12 @@ def load(
             raise SettingsError(f"{path}: is not valid TOML: {error}") from error
     _merge(values, _from_environment(environment))
     _merge(values, dict(flags or {}))
-    for key, _ in stray_secrets.find(values):
-        raise SettingsError(f"{key}: {stray_secrets.PROBLEM}")
+    try:
+        refuse_stray_secrets(values)
+    except ConfigError as error:
+        raise SettingsError(str(error)) from error
+    except RecursionError:
+        raise SettingsError("The settings are nested too deeply; remove the unknown sections.") from None
     if isinstance(section := values.get("local_cluster"), dict) and isinstance(section.get("properties_file"), str):
         values["local_cluster"] = _with_properties(section)
     try:
