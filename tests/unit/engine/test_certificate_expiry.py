@@ -6,9 +6,13 @@ from pathlib import Path
 import certifi
 import pytest
 
+from clusterlink_engine.security import oauth_client
 from clusterlink_engine.security.expiry import Presented, configured, to_report
 from clusterlink_engine.security.renewal import CertificateFiles
+from clusterlink_engine.security.sasl import OAuth
 from tests.support.certificates import Authority
+from tests.support.slips import SECRET
+from tests.support.token_server import TokenServer
 
 
 def _due(found):
@@ -56,3 +60,18 @@ def test_a_renewal_counts_only_when_its_last_file_is_complete(tmp_path, last):
     paths[last].write_text(texts[last])
     assert [files.renew(lambda: "loaded") for _ in range(2)] == ["loaded", None]
     assert not _due(files.expiries)
+
+
+def test_certificates_without_a_subject_are_told_apart_by_their_other_names() -> None:
+    root, callers = Authority("root"), Presented("caller")
+    for host, days in (("a.test", 1), ("b.test", 90)):
+        callers.note("api", root.issue("", host, days=days).certificate)
+    assert _due(callers.of("api", "api")) == {("caller", "a.test")}
+
+
+def test_a_token_endpoint_counts_with_its_chain() -> None:
+    root = Authority("root", days=2)
+    with TokenServer({"id": SECRET}, certificate=root.issue("idp", "127.0.0.1", days=1)) as server:
+        oauth = OAuth(token_endpoint_url=server.url, client_id="id", client_secret=SECRET, ca_pem=root.pem)
+        oauth_client.ask(oauth)
+    assert _due(oauth_client.presented(oauth, None, "use")) == {("server", "CN=idp"), ("ca", "CN=root")}

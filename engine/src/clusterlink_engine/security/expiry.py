@@ -97,6 +97,15 @@ def _ends(text: str) -> _Ends:
     for block in pem.certificates(text.encode()):
         with suppress(ValueError, TypeError, KeyError, x509.InvalidVersion), warnings.catch_warnings(action="ignore"):
             parsed = x509.load_pem_x509_certificate(block)
-            subject = printable(parsed.subject.rfc4514_string(), _MAX_SUBJECT)
+            subject = printable(parsed.subject.rfc4514_string() or _alternative_names(parsed), _MAX_SUBJECT)
             found.append((int(parsed.not_valid_after_utc.timestamp()), subject))
     return tuple(found)
+
+
+def _alternative_names(certificate: x509.Certificate) -> str:
+    """Return the names of a certificate without a subject, such as cert-manager issues by default."""
+    try:
+        names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    except (ValueError, x509.ExtensionNotFound, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
+        return ""
+    return ",".join(str(name.value) for name in names)
