@@ -1,11 +1,13 @@
 """Which certificates count for the warning, and which files count as renewed."""
 
+import asyncio
 import time
 from pathlib import Path
 
 import certifi
 import pytest
 
+from clusterlink_engine.gateway.certificates import Renewals
 from clusterlink_engine.security import oauth_client
 from clusterlink_engine.security.expiry import Presented, configured, to_report
 from clusterlink_engine.security.renewal import CertificateFiles
@@ -13,6 +15,7 @@ from clusterlink_engine.security.sasl import OAuth
 from tests.support.certificates import Authority
 from tests.support.slips import SECRET
 from tests.support.token_server import TokenServer
+from tests.support.waiting import MAX_WAIT
 
 
 def _due(found):
@@ -75,3 +78,22 @@ def test_a_token_endpoint_counts_with_its_chain() -> None:
         oauth = OAuth(token_endpoint_url=server.url, client_id="id", client_secret=SECRET, ca_pem=root.pem)
         oauth_client.ask(oauth)
     assert _due(oauth_client.presented(oauth, None, "use")) == {("server", "CN=idp"), ("ca", "CN=root")}
+
+
+async def test_a_gateway_does_not_use_a_file_that_gets_further_certificates(tmp_path: Path) -> None:
+    first, second, path = Authority("first").pem, Authority("second").pem, tmp_path / "ca"
+    path.write_text(second)
+    renewals, used = Renewals(), asyncio.Queue[str]()
+    loop = asyncio.get_running_loop()
+
+    def load() -> str:
+        loop.call_soon_threadsafe(loop.call_later, 0.05, path.write_text, first + second)
+        return path.read_text()
+
+    renewals.watch(CertificateFiles("use", path), load, used.put_nowait)
+    path.write_text(first)
+    running = asyncio.create_task(renewals.run())
+    try:
+        assert await asyncio.wait_for(used.get(), MAX_WAIT) == first + second
+    finally:
+        running.cancel()

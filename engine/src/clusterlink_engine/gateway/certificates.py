@@ -2,7 +2,9 @@
 
 import asyncio
 import logging
+import time
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from clusterlink_engine.security.renewal import CertificateFiles, Loaded
@@ -11,6 +13,9 @@ from clusterlink_engine.security.validity import Expiry
 log = logging.getLogger(__name__)
 
 _LOOK_SECONDS = 0.5
+
+# A file that ends after one of its certificates looks complete, so it must also stay the same for this time.
+_SETTLE_SECONDS = 0.5
 
 
 class Renewals:
@@ -33,7 +38,7 @@ class Renewals:
             await asyncio.sleep(_LOOK_SECONDS)
             for files, load, use in self._watched:
                 try:
-                    loaded = await asyncio.to_thread(files.renew, load)
+                    loaded = await asyncio.to_thread(files.renew, partial(_settled, load))
                 except (ValueError, OSError) as error:
                     log.warning(
                         "cannot load the new certificates for %s, so the previous ones stay: %s", files.use, error
@@ -42,3 +47,10 @@ class Renewals:
                 if loaded is not None:
                     use(loaded)
                     log.info("loaded new certificates for %s", files.use)
+
+
+def _settled(load: Callable[[], Loaded]) -> Loaded:
+    """Return the result of `load` after a wait. `CertificateFiles.renew` drops it if a file has changed meanwhile."""
+    loaded = load()
+    time.sleep(_SETTLE_SECONDS)
+    return loaded
