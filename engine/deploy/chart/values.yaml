@@ -167,8 +167,8 @@ gatewayDefaults:
     loadBalancerSourceRanges: []
   # TLS between clients and the gateways.
   tls:
-    # Secret with `tls.crt` and `tls.key`, for the advertised host. Default: no TLS. Restart the
-    # pods after a renewal, because a gateway reads it only at its start.
+    # Secret with `tls.crt` and `tls.key`, for the advertised host. Default: no TLS. A gateway loads
+    # it again after a renewal.
     secret: ""
   # Listener of the remote cluster that clients use through the gateways. Clients log in there by
   # themselves.

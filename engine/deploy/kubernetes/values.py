@@ -270,8 +270,8 @@ class GatewayTls(Values):
     """TLS between clients and the gateways."""
 
     secret: str = ""
-    """Secret with `tls.crt` and `tls.key`, for the advertised host. Default: no TLS. Restart the pods
-    after a renewal, because a gateway reads it only at its start."""
+    """Secret with `tls.crt` and `tls.key`, for the advertised host. Default: no TLS. A gateway loads it
+    again after a renewal."""
 
 
 class UpstreamTls(Values):

@@ -22,7 +22,7 @@ _MIB = 1024 * 1024
 
 
 class ListenerTls(Section):
-    """TLS between clients and the gateway. The files are in PEM format, and are read at the start."""
+    """TLS between clients and the gateway. The files are in PEM format, and are reloaded when they change."""
 
     certificate_file: Path
     """Certificate for the advertised host, followed by the intermediate certificates."""
