@@ -165,6 +165,7 @@ def test_terraform_refuses_a_secret_in_every_attribute(resource: str) -> None:
         *("kafka-secret:9092", "reset-password:v1", "user.password, client.secret , orders", "/etc/sasl.password"),
         *("${file:/etc/client.secret:id}", "User:CN=secret,OU=password", "https://idp/token?client_secret=a"),
         *("kafka-api-secret:9092,b:1", "https://idp.client.secret:8443/token?realm=a&app_secret=b"),
+        "{{ .Values.client.secret }}",
     ],
 )
 def test_names_that_only_resemble_a_secret_are_accepted(value: str) -> None:

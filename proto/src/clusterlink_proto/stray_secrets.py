@@ -37,7 +37,7 @@ _IN_NAME = _signs(".", _EQUALS)
 _QUOTED = re.compile(r'"([^"]*)"?')
 _SEPARATOR = re.compile(r"[=:\s]")  # Spares the search in each of 10,000 topic names.
 # These are written on purpose: a reference to a secret, a name in the query of a URL, and the port after a host.
-_HARMLESS = re.compile(r"""\$\{[^${}=\s]*+\}|[?&][\w-]++=|:[0-9]{1,5}(?![^\s,/"])""")
+_HARMLESS = re.compile(r"""\$\{[^${}=\s]*+\}|\{\{[^{}=]*+\}\}|[?&][\w-]++=|:[0-9]{1,5}(?![^\s,/"])""")
 
 
 def is_secret(name: str) -> bool:
