@@ -34,6 +34,7 @@ Reader = Callable[[Path], object]
 
 _CLIENT = "bootstrap.servers=a:1\nsecurity.protocol=SASL_SSL\nsasl.mechanism=PLAIN\nsasl.username=u\nclient.id=c\n"
 _LINK = f"{_CLIENT}cluster.link.prefix=dr.\ntopic.config.sync.include=retention.ms\n"
+_WITHOUT_EFFECT = (f"basic.auth.user.info={SECRET}", f"schema.registry.ssl.keystore.password={SECRET}")
 _MM2 = f"""clusters=a,b
 a.bootstrap.servers=a:1
 b.bootstrap.servers=b:1
@@ -104,9 +105,10 @@ def output(read: Reader, path: Path, text: str) -> object:
 @pytest.mark.parametrize(
     ("read", "text"),
     [
-        *((link, _LINK + line) for line in SECRET_LINES[:6]),
-        *((local_cluster, _CLIENT + line) for line in SECRET_LINES[:2]),
+        *((link, _LINK + line) for line in (*SECRET_LINES[:6], *_WITHOUT_EFFECT)),
+        *((local_cluster, _CLIENT + line) for line in (*SECRET_LINES[:2], f"sasl.password=p\n{_WITHOUT_EFFECT[0]}")),
         *((converted, text) for text in (_LINK + SECRET_LINES[0], _MM2, json.dumps(_CONNECTOR, indent=1), _YAML)),
+        *((converted, _LINK + line) for line in _WITHOUT_EFFECT),
         (engine, _TOML),
     ],
     ids=lambda value: getattr(value, "__name__", ""),
@@ -162,10 +164,14 @@ def test_terraform_refuses_a_secret_in_every_attribute(resource: str) -> None:
     [
         *("kafka-secret:9092", "reset-password:v1", "user.password, client.secret , orders", "/etc/sasl.password"),
         *("${file:/etc/client.secret:id}", "User:CN=secret,OU=password", "https://idp/token?client_secret=a"),
+        *("kafka-api-secret:9092,b:1", "https://idp.client.secret:8443/token?realm=a&app_secret=b"),
+        "{{ .Values.client.secret }}",
     ],
 )
 def test_names_that_only_resemble_a_secret_are_accepted(value: str) -> None:
     assert not stray_secrets.has_secret(value)
+    assert stray_secrets.hide_in_value(value) == value
+    assert all(stray_secrets.has_secret(value + line) for line in SECRET_LINES)
 
 
 @pytest.mark.parametrize("line", SECRET_LINES)
@@ -188,3 +194,37 @@ def test_what_an_earlier_version_has_stored_is_hidden(line: str) -> None:
     check_secrets(v1.UpdateLinkRequest(link=shown), shown)  # The link can still be changed.
     with pytest.raises(InvalidArgumentError):
         check_secrets(v1.CreateLinkRequest(link=shown))
+
+
+@pytest.mark.parametrize("line", SECRET_LINES[:-1])
+def test_a_stored_user_name_is_hidden_in_errors_and_in_events_of_any_kind(line: str) -> None:
+    message = f'The proxy of "sasl.password": rejected the user "u{line}".'
+    event = decode(json.dumps({"time": 0, "kind": "FAILURE", "message": message}).encode())
+    assert event is not None
+    assert event.message == str(ClusterlinkError(message))
+    assert event.message.startswith('The proxy of "sasl.password": rejected the user "u')
+    assert_hidden(event)
+
+
+def test_an_update_may_repeat_a_stored_text_but_never_stores_its_hidden_form() -> None:
+    sasl = Sasl(mechanism="PLAIN", username="team-secret=1", password=SECRET)
+    remote = RemoteCluster(bootstrap_servers=("a:1",), security_protocol="SASL_SSL", sasl=sasl)
+    shown = convert.link(Link(name="dr", link_id="id", remote=remote, producer_id=1), None, None, 0, None)
+    request = v1.UpdateLinkRequest(link=shown, update_mask={"paths": ["config", "remote_cluster.tls"]})
+    check_secrets(request, shown)
+    request.update_mask.paths.append("remote_cluster.sasl")
+    with pytest.raises(InvalidArgumentError, match=r"sasl\.username` is hidden"):
+        check_secrets(request, shown)
+    request.link.remote_cluster.sasl.username = sasl.username
+    check_secrets(request, shown)
+
+
+def test_the_name_of_a_group_does_not_cut_off_the_cause_of_a_refusal() -> None:
+    message = 'Refused: Consumer groups are active on it: "team:billing". Stop their consumers first.'
+    event = decode(json.dumps({"time": 0, "kind": "COMMAND", "state": "GROUPS_ACTIVE", "message": message}).encode())
+    assert event is not None
+    assert event.message == message
+
+
+def test_deeply_nested_settings_are_refused(tmp_path: Path) -> None:
+    assert "nested too deeply" in str(output(engine, tmp_path / "file", "a." * 2000 + "a = 1"))

@@ -24,8 +24,7 @@ _WORDS = ("password", "secret")
 
 def _signs(after_name: str, after_word: str) -> dict[str, str]:
     """Return a pattern for each name and word. One pattern for all would block the engine on a long request."""
-    # The query of a URL is written on purpose.
-    words = {word: f"{word}(?<![?&]{word})(?<![?&]client_{word})(?:_wo)?(?:{after_word})" for word in _WORDS}
+    words = {word: f"{word}(?:_wo)?(?:{after_word})" for word in _WORDS}
     return words | {name: f"{re.escape(name)}(?:{after_name})" for name in _NAMES}
 
 
@@ -35,8 +34,10 @@ _IN_VALUE = _signs(rf"{_EQUALS}|{_OF_JSON}|:|\s++(?=[^,|])", rf"{_EQUALS}|{_OF_J
 # Messages themselves put a colon or a space after the names of settings and topics.
 _IN_MESSAGE = _signs(_EQUALS, _EQUALS)
 _IN_NAME = _signs(".", _EQUALS)
+_QUOTED = re.compile(r'"([^"]*)"?')
 _SEPARATOR = re.compile(r"[=:\s]")  # Spares the search in each of 10,000 topic names.
-_REFERENCE = re.compile(r"\$\{[^${}=\s]*+\}")
+# These are written on purpose: a reference to a secret, a name in the query of a URL, and the port after a host.
+_HARMLESS = re.compile(r"""\$\{[^${}=\s]*+\}|\{\{[^{}=]*+\}\}|[?&][\w-]++=|:[0-9]{1,5}(?![^\s,/"])""")
 
 
 def is_secret(name: str) -> bool:
@@ -57,7 +58,7 @@ def doubtful_names(names: Collection[str]) -> set[str]:
 
 def has_secret(text: str) -> bool:
     """Return whether a text assigns a secret. A reference such as `${file:client.secret:id}` does not."""
-    return _SEPARATOR.search(text) is not None and _start(_REFERENCE.sub("$", text), _IN_VALUE) > 0
+    return _SEPARATOR.search(text) is not None and _start(text, _IN_VALUE) > 0
 
 
 def is_stray(name: str, value: str) -> bool:
@@ -83,12 +84,23 @@ def find(content: object, path: str = "") -> Iterator[tuple[str, str]]:
 
 def hide(message: str) -> str:
     """Return a message up to its first secret. A secret can contain any character, so its end is unknown."""
+    if not has_secret(message):
+        return message
+    for quoted in _QUOTED.finditer(message):  # Only a value is in quotes, so a colon or a space counts there.
+        if has_secret(quoted[1]):
+            return _cut(message[: quoted.start(1)] + hide_in_value(quoted[1]), _IN_MESSAGE)
     return _cut(message, _IN_MESSAGE)
 
 
 def hide_in_value(value: str) -> str:
     """Return the value of a setting up to its first secret."""
     return _cut(value, _IN_VALUE)
+
+
+def hide_in_name(name: str) -> str:
+    """Return the name of a setting without a secret that follows it, because the equals sign is missing."""
+    start = _start(name, _IN_NAME)
+    return f"{name[: start - 1]}..." if start else name
 
 
 def _cut(text: str, signs: Mapping[str, str]) -> str:
@@ -99,5 +111,7 @@ def _cut(text: str, signs: Mapping[str, str]) -> str:
 def _start(text: str, signs: Mapping[str, str]) -> int:
     """Return the position of the first secret, or 0 if there is none."""
     lower = text.encode("ascii", "replace").lower().decode()  # `str.lower` can change the length.
-    ends = [found.end() for name, sign in signs.items() if name in lower and (found := re.search(sign, lower))]
-    return min(ends) if ends else 0
+    present = [sign for name, sign in signs.items() if name in lower]
+    if present:
+        lower = _HARMLESS.sub(lambda found: "$" * len(found[0]), lower)
+    return min((found.end() for sign in present if (found := re.search(sign, lower))), default=0)
