@@ -4,6 +4,7 @@ import ast
 import inspect
 from collections import defaultdict
 from collections.abc import Iterator
+from importlib import import_module
 from types import ModuleType
 
 from clusterlink_engine import errors
@@ -94,6 +95,9 @@ def _refusals() -> dict[str, set[str]]:
                 for keyword in node.keywords:
                     if keyword.arg == "reason" and isinstance(keyword.value, ast.Constant):
                         reasons[_code(kinds[node.func.id])].add(str(keyword.value.value))
+                    elif keyword.arg == "reason" and isinstance(keyword.value, ast.Name) and keyword.value.id.isupper():
+                        module = import_module(".".join(path.relative_to(ENGINE.parent).with_suffix("").parts))
+                        reasons[_code(kinds[node.func.id])].add(getattr(module, keyword.value.id))
     for refusal in (value for value in vars(transition_table).values() if isinstance(value, transition_table.Refusal)):
         reasons[_code(errors.FailedPreconditionError)].add(refusal.reason)
     return reasons

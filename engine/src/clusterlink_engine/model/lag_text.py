@@ -36,7 +36,7 @@ def missing_records(lag: TopicLag, now: int) -> str:
 def beyond_gateways(lag: TopicLag, seen: int, now: int) -> str:
     """Return what the topics of a route lack, after a space. Empty if that is only what its gateways have `seen`."""
     if lag.records > seen or lag.left_out or lag.source_is_mirror:
-        return f" With unacknowledged records, and those of clients without a gateway: {missing_records(lag, now)}"
+        return f" If records that no gateway has acknowledged count too: {missing_records(lag, now)}"
     return ""
 
 

@@ -107,7 +107,10 @@ def tasks_succeed(facts: LinkStatus) -> Iterator[Finding]:
 @rule(LinkStatus, "TOPICS_NOT_COPIED")
 def selected_topics_are_copied(facts: LinkStatus) -> Iterator[Finding]:
     """Check that each topic that the filters select is being copied, unless a user has detached it."""
-    kinds = (facts.link.resting, "Paused or stopped"), (facts.link.chained, "Mirror topics themselves, so left out")
+    kinds = (
+        (facts.link.resting, "Paused or stopped"),
+        (facts.link.chained, "Left out, because they are mirror topics on the remote cluster"),
+    )
     if texts := [f"{why}: {some_of(names)}." for names, why in kinds if names]:
         yield Finding("TOPICS_NOT_COPIED", Severity.WARNING, " ".join(texts), state="NOT_COPIED")
 
