@@ -177,9 +177,11 @@ def _set(message: Message, field: Any, value: object, path: str, admit: Admit) -
     if isinstance(target, MutableMapping):
         if not isinstance(value, Mapping):
             raise _unexpected(path, value, "an object")
-        of_values = field.message_type.fields_by_name["value"]
+        of_keys, of_values = field.message_type.fields
         for key, entry in value.items():
-            target[key] = _scalar(of_values, entry, f"{path}.{stray_secrets.hide_in_value(str(key)[:_SHOWN])}")
+            below = f"{path}.{stray_secrets.hide_in_value(str(key)[:_SHOWN])}"
+            # The keys of JSON are always strings.
+            target[key if of_keys.type == of_keys.TYPE_STRING else int(key)] = _scalar(of_values, entry, below)
     elif isinstance(target, MutableSequence):
         _extend(target, field, value, path, admit)
     elif field.message_type is None:
