@@ -283,9 +283,9 @@ class _Connection(H11Protocol):
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override] # as the library has it
         """Start to wait for a request. `request.state.names` has the names in the client's certificate."""
-        # Every byte that the client has not taken counts, so `pause_writing` starts the deadline.
-        transport.set_write_buffer_limits(high=1)
         super().connection_made(transport)
+        # Every byte that the client has not taken counts, so `pause_writing` starts the deadline. With TLS, that can be now.
+        transport.set_write_buffer_limits(high=1)
         self.app_state["names"] = tuple(_names(transport.get_extra_info("peercert") or {}))
         self._reading = self.loop.call_later(_REQUEST_SECONDS, transport.abort)
 
