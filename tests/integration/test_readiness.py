@@ -9,6 +9,7 @@ from confluent_kafka.admin import ScramCredentialInfo, ScramMechanism, UserScram
 from clusterlink_engine.checks.selection import GATHERED, RULES
 from clusterlink_proto import v1
 from tests.support import cutover, groups, kafka_scripts, rights, topics
+from tests.support.certificates import Authority
 from tests.support.cutover import RECORDS, as_json, linked
 from tests.support.waiting import wait_until
 
@@ -95,10 +96,14 @@ def test_what_applications_need_at_the_source_is_named(source_cluster, destinati
     assert not cutover.logged_errors(engine)
 
 
-def test_previews_say_what_readiness_says(secured_clusters, start_engine, topic_name):
+def test_previews_say_what_readiness_says(secured_clusters, start_engine, topic_name, tmp_path):
     """The scene has a finding for each kind of facts, so a command that does not gather one differs."""
     source, destination = secured_clusters
-    engine, here = start_engine(destination.bootstrap_servers), source.bootstrap_servers
+    issued = Authority("authority").issue("console", "127.0.0.1", days=3)
+    (certificate := tmp_path / "console.crt").write_text(issued.certificate)
+    (key := tmp_path / "console.key").write_text(issued.key)
+    settings = {"http": {"tls": {"certificate_file": str(certificate), "key_file": str(key)}}}
+    engine, here = start_engine(destination.bootstrap_servers, settings=settings), source.bootstrap_servers
     orders, outside = f"{topic_name}-orders", f"{topic_name}-outside"
     linked(source, engine, topic_name, [orders], mode=v1.LINK_MODE_BIDIRECTIONAL)
     topics.create(here, outside)
@@ -107,19 +112,22 @@ def test_previews_say_what_readiness_says(secured_clusters, start_engine, topic_
     for group, topic in ((topic_name, orders), (topic_name, outside), (f"stray-{topic_name}", orders)):
         groups.commit(here, group, topic, {0: 4})
     rights.create(here, rights.acl(orders, "User:app"))
-    kinds = {code: rule.kind for rule in RULES if rule.kind in GATHERED["link readiness"] for code in rule.codes}
+    rules = [rule for rule in RULES if rule.kind in GATHERED["link readiness"]]
+    kinds = {code: {other.kind for other in rules if code in other.codes} for rule in rules for code in rule.codes}
 
     def verdicts(findings):
         return {(finding.code, finding.status, *finding.names) for finding in findings}
 
     def agree():
         readiness = verdicts(_findings(engine).values())
-        assert {kinds[code] for code, *_ in readiness} == set(kinds.values())
+        assert {kind for code, *_ in readiness if len(kinds[code]) == 1 for kind in kinds[code]} == {
+            rule.kind for rule in rules
+        }
         for verb in ("failover", "promote", "reverse-and-start"):
             action = f"MIRROR_TOPIC_ACTION_{verb.upper().replace('-', '_')}"
             request = v1.ChangeMirrorTopicsRequest(action=action, link="link", all=True, validate_only=True)
             preview = verdicts(engine.mirror_topics.ChangeMirrorTopics(request, timeout=30).readiness)
-            assert preview == {each for each in readiness if kinds[each[0]] in GATHERED[f"mirror {verb}"]}, verb
+            assert preview == {each for each in readiness if kinds[each[0]] <= {*GATHERED[f"mirror {verb}"]}}, verb
         return True
 
     _wait_for(engine, UNSYNCED_GROUPS="WARNING", TOPICS_STAY_BEHIND="NOT_READY", ACLS="NOT_READY")

@@ -98,7 +98,7 @@ def test_the_source_is_down(
 
 @pytest.mark.slow
 def test_a_certificate_expires(start_engine: StartEngine, tmp_path: Path) -> None:
-    issued = Authority().issue("console", "127.0.0.1", days=3)
+    issued = Authority("authority").issue("console", "127.0.0.1", days=3)
     (certificate := tmp_path / "console.crt").write_text(issued.certificate)
     (key := tmp_path / "console.key").write_text(issued.key)
     engine = start_engine(settings={"http": {"tls": {"certificate_file": str(certificate), "key_file": str(key)}}})

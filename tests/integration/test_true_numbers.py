@@ -143,8 +143,8 @@ def test_the_numbers_of_a_route_include_what_its_gateways_have_not_seen(
         link = engine.mirror(topic).link
         assert "No acknowledged record is missing" in engine.run("failover", link, "--dry-run").stdout
         add_records(source_cluster, topic, 300)
-        assert "without a gateway: 300 records" in engine.run("failover", link, "--dry-run").stdout
-        assert "without a gateway: 300 records" in engine.run("failover", link, "--yes").stdout
+        assert "count too: 300 records" in engine.run("failover", link, "--dry-run").stdout
+        assert "count too: 300 records" in engine.run("failover", link, "--yes").stdout
 
 
 @pytest.mark.slow
