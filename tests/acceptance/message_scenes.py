@@ -278,6 +278,7 @@ def _(s: Scene) -> None:
         check="tiered storage",
         side=v1.LINK_SIDE_LOCAL,
         needed_by="settings of mirror topics",
+        code="TOPIC_SETTINGS",
         status=v1.CHECK_STATUS_WARNING,
         detail="the cluster does not allow remote.storage.enable=true",
     )
@@ -285,12 +286,14 @@ def _(s: Scene) -> None:
         check="ALTER on the cluster",
         side=v1.LINK_SIDE_LOCAL,
         needed_by=Feature.MARKERS,
+        code="MARKERS",
         status=v1.CHECK_STATUS_WARNING,
         detail=f"without it, {WITHOUT_MARKERS}",
     )
     s.engine.checks = [limit, markers]
     s.show("plan")
     s.engine.checks = [missing("cluster id", "it has the id a, not b", required=True)]
+    s.engine.checks[0].code = "CLUSTER_ID"
     s.show("plan")
     s.engine.inject("CheckNewLink", Fault(grpc.StatusCode.INTERNAL, message="The check was broken off"))
     s.show("plan")

@@ -173,8 +173,9 @@ def test_a_link_becomes_bidirectional_after_a_failover(
     before = terraform.state[LINK]["link_id"]
     terraform.step(link(engine, topic_name, 'mode = "BIDIRECTIONAL"') + stopped, {LINK: "update"})
     assert terraform.state[LINK]["link_id"] == before
-    restore = v1.TruncateAndRestoreMirrorTopicRequest(name=topic_name, validate_only=True)
-    assert client.truncate_and_restore(restore, seconds=60).messages_truncated == 0
+    restore = v1.ChangeMirrorTopicsRequest(action=v1.MIRROR_TOPIC_ACTION_TRUNCATE_AND_RESTORE, names=[topic_name])
+    (found,) = client.preview_operation(v1.StartOperationRequest(change=restore, validate_only=True)).changes.results
+    assert (found.reason, sum(cut.messages_truncated for cut in found.truncations)) == ("", 0)
     terraform.write(link(engine, topic_name) + stopped)
     assert terraform.plan().actions == {LINK: "replace"}
 

@@ -34,6 +34,16 @@ def filled(kind, values=None):
     return message
 
 
+def _progress(request):
+    """Return values with which a promote, reverse or failover of mirror topics stays in progress, and other operations end."""
+    is_start = isinstance(request, v1.StartOperationRequest)
+    is_stop = is_start and request.change.action not in (0, v1.MIRROR_TOPIC_ACTION_TRUNCATE_AND_RESTORE)
+    if is_start and request.validate_only:
+        return {}
+    is_running = is_stop or isinstance(request, v1.GetOperationRequest)
+    return {"MirrorTopicResult.reason": "UNFINISHED"} if is_running else {"Operation.state": v1.OPERATION_STATE_DONE}
+
+
 def _fill(message, values):
     for field in message.DESCRIPTOR.fields:
         sample = values.get(f"{message.DESCRIPTOR.name}.{field.name}", _SAMPLES.get(field.cpp_type, 1))
@@ -53,10 +63,10 @@ def serving(values=None, refusal=None):
     """Provide the address of an engine that responds with filled messages, or refuses all calls with a status code."""
 
     def handler(method):
-        def call(_request, context):
+        def call(request, context):
             if refusal is not None:
                 context.abort(refusal, "Refused.")
-            return filled(method.output_type, values)
+            return filled(method.output_type, {**_progress(request), **(values or {})})
 
         return call
 

@@ -223,7 +223,7 @@ def test_a_failback_takes_one_button(source_cluster, start_engine, topic_name, b
     browser.wait_for("The records are downloaded.")
     browser.click("Discard them and fail back")
     browser.wait_for("Now: ")
-    browser.click("Interrupt")
+    browser.click("Stop watching")
 
     browser.click("Fail back …")
     wait_until(lambda: browser.offers("Fail back") or browser.offers("Discard them and fail back"), "the preview")

@@ -9,6 +9,8 @@ environment, so this does not show that a release works with its own. To add one
 import compileall
 import os
 import re
+import subprocess
+import sys
 import tarfile
 from contextlib import ExitStack
 from pathlib import Path
@@ -176,3 +178,33 @@ def test_a_released_commit_can_read_the_state(commit: str, tmp_path: Path) -> No
     If that cannot be avoided, write "no rollback" into the new section of CHANGELOG.md, and remove the commit's sources.
     """
     assert _state_version(_unpack(commit, tmp_path)) >= records.PLAIN_VERSION
+
+
+@pytest.mark.slow
+def test_the_last_release_can_fail_over_and_back_and_read_the_state_afterwards(
+    source_cluster: KafkaCluster,
+    destination_cluster: KafkaCluster,
+    log_directory: Path,
+    topic_name: str,
+    tmp_path: Path,
+) -> None:
+    _unpack("709aa223", tmp_path)
+    old, new = (_Release(destination_cluster, log_directory, f"_{topic_name}", code) for code in (tmp_path, None))
+    environment = {**os.environ, "PYTHONPATH": os.pathsep.join(map(str, tmp_path.glob("*/src")))}
+    with ExitStack() as stack:
+        stack.callback((engine := new.process()).close)
+        engine.start()
+        cutover.linked(source_cluster, engine, topic_name, [topic_name])
+        for verb, state in (("failover", "STOPPED"), ("failback", "ACTIVE")):
+            command = [sys.executable, "-P", "-c", _MAIN, verb, "link", "--yes", "--engine", engine.endpoint]
+            printed = subprocess.run(command, env=environment, capture_output=True, text=True, check=True, timeout=120)
+            assert printed.stdout.startswith(f"code: {tmp_path}")
+            assert engine.state(topic_name) == state
+        engine.run("failover", "link", "--yes")
+        engine.run("failback", "link", "--yes")
+        assert engine.stop() == 0
+        stack.callback((engine := old.process()).close)
+        engine.start()
+        assert engine.code.is_relative_to(tmp_path)
+        cutover.add_records(source_cluster, topic_name, 5)
+        engine.wait_until_caught_up(topic_name, source_cluster)

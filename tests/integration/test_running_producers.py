@@ -46,8 +46,11 @@ def test_a_failback_after_a_drill_deletes_nothing(source_cluster, start_engine, 
         first = engine.run("failover", "link", "--yes").stderr.splitlines()[0]
         assert first.startswith("The source still responds, and receives " + "about" * (pause < 1))
         wait_until(lambda: len(written) > 3, "more writes")
-        assert "another client still writes" in engine.run("failback", "link", "--yes", code=1).stderr
-        assert "was not deleted" in engine.run("mirror", "truncate-and-restore", busy, "--yes", code=1).stderr
+        refusal = f'The topic "{busy}" of the remote cluster was not deleted'
+        assert refusal in engine.run("failback", "link", "--yes", code=1).stderr
+        assert (
+            refusal in engine.run("mirror", "truncate-and-restore", "--link", "link", "--all", "--yes", code=1).stderr
+        )
     assert engine.state(quiet) == engine.state(busy) == "STOPPED"
     assert topics.log_ends(source_cluster.bootstrap_servers, busy) == {0: RECORDS + len(written)}
 

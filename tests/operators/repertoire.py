@@ -25,7 +25,7 @@ COMMANDS_LEFT_OUT = {
     **dict.fromkeys(("link list", "link describe", "link check", "link readiness", "link task list"), _READS),
     **dict.fromkeys(("link group list", "link configuration list"), _READS),
     **dict.fromkeys(("token new", "state-key new", "convert", "demo", "completion", "help"), _NO_ENGINE),
-    **dict.fromkeys(("failover", "failback"), "only sends the requests of commands that are played"),
+    **dict.fromkeys(("failover", "failback", "cancel"), "only takes the steps of commands that are played"),
     **dict.fromkeys(("serve", "gateway serve"), "is started by the stage"),
 }
 FLAGS_LEFT_OUT = {

@@ -90,7 +90,7 @@ class EngineProcess(engine.EngineProcess):
             self._clock_file.write_text("0")
         self._flags = ["--log-level", log_level, "--workers", str(workers)]
         api = self._api = self.api()
-        self.links, self.mirror_topics = api.links, api.mirror_topics
+        self.links, self.mirror_topics, self.operations = api.links, api.mirror_topics, api.operations
 
     @property
     def command(self) -> list[str]:

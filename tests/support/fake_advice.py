@@ -5,17 +5,55 @@
 from datetime import UTC, datetime
 from types import SimpleNamespace
 
-from clusterlink_engine.api import convert_mirrors, previews
+from clusterlink_engine.api import convert_mirrors
 from clusterlink_engine.api.convert_problems import problem
+from clusterlink_engine.api.previews import preview_response
+from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.checks.facts.status import TopicStatus
 from clusterlink_engine.checks.problems import of_topic
+from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup
 from clusterlink_engine.lifecycle.status.overview import TopicNow
 from clusterlink_engine.model.filters import Filter
-from clusterlink_engine.model.lag import total
-from clusterlink_engine.model.links import LinkMode
-from clusterlink_engine.model.mirrors import Phase
+from clusterlink_engine.model.lag import TopicLag, total
+from clusterlink_engine.model.links import Direction, LinkMode
+from clusterlink_engine.model.mirrors import Phase, Stop
 from clusterlink_engine.model.states import Entered, MirrorError, MirrorTopicState
+from clusterlink_engine.operations import previews
 from clusterlink_proto import v1
+
+_STOPS = {
+    v1.MIRROR_TOPIC_STOP_PROMOTE: Stop.PROMOTE,
+    v1.MIRROR_TOPIC_STOP_FAILOVER: Stop.FAILOVER,
+    v1.MIRROR_TOPIC_STOP_REVERSE: Stop.REVERSE_AND_START,
+}
+
+
+def described(topic) -> Described:
+    """Return the facts that the message of a mirror topic has."""
+    lag, is_remote = topic.lag, topic.direction == v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE
+    state = v1.MirrorTopicState.Name(topic.state).removeprefix("MIRROR_TOPIC_STATE_")
+    numbers = (lag.records, lag.partitions, lag.unknown_partitions, lag.as_of.ToMilliseconds(), lag.lag_ms)
+    return Described(
+        topic.name,
+        topic.link,
+        topic.source_topic,
+        Direction.LOCAL_TO_REMOTE if is_remote else Direction.REMOTE_TO_LOCAL,
+        MirrorTopicState[state] if topic.state else None,
+        topic.state_detail,
+        _STOPS.get(topic.stop),
+        topic.error,
+        topic.error_message,
+        [warning.message for warning in topic.warnings],
+        TopicLag(*numbers, lag.source_is_mirror),
+        topic.last_write_at.ToMilliseconds(),
+        topic.quiet_since.ToMilliseconds(),
+        is_incomplete=topic.incomplete,
+        has_own_retention=bool(topic.kept_retention or (topic.retention_ms and not is_remote)),
+        producers_blocked=topic.producers_blocked,
+        wants_block=topic.stop_options.block_producers,
+        allowed_actions=topic.allowed_actions,
+        problem=topic.problem.code,
+    )
 
 
 def add_failure(topic) -> None:
@@ -30,7 +68,7 @@ def add_failure(topic) -> None:
         {MirrorError(topic.error)},
     )
     topic.allowed_actions[:] = ["PAUSE", "FAILOVER", "REBUILD", "DELETE"]
-    topic.problem.CopyFrom(problem(of_topic(TopicStatus(now, 0, False, topic))))
+    topic.problem.CopyFrom(problem(of_topic(TopicStatus(now, 0, False, described(topic)))))
 
 
 def consequences_of(request, results, links) -> list[v1.Consequence]:
@@ -38,9 +76,21 @@ def consequences_of(request, results, links) -> list[v1.Consequence]:
 
 
 def with_texts(response, request, links) -> v1.ChangeMirrorTopicsResponse:
-    names = {result.mirror_topic.link for result in response.results}
-    stored = {name: _stored(links.get(name, v1.Link(name=name))) for name in names}
-    previews.add_texts(response, convert_mirrors.change(request), stored)
+    possible = [result.mirror_topic for result in response.results if not result.reason]
+    stored = {topic.link: _stored(links.get(topic.link, v1.Link(name=topic.link))) for topic in possible}
+    groups = [
+        AffectedGroup(
+            one.name,
+            one.synchronized,
+            one.records,
+            one.offsets_age_ms / 1000 if one.offsets_age_ms >= 0 else None,
+            one.may_skip_records,
+        )
+        for one in response.groups
+    ]
+    known, unchanged = previews.Preview(groups, response.groups_error), {one.name for one in possible if one.note}
+    found = previews.with_texts(known, convert_mirrors.change(request), [*map(described, possible)], unchanged, stored)
+    response.MergeFrom(preview_response(found._replace(groups=())))
     return response
 
 

@@ -25,6 +25,7 @@ from clusterlink_proto import rpc, v1
 from tests.support import fake_advice
 from tests.support.certificates import Certificate
 from tests.support.fake_links import RefusedError, check_link, fill_link, shown
+from tests.support.fake_operations import FakeOperations
 
 
 @dataclass
@@ -130,9 +131,14 @@ class FakeEngine:
     def start(self) -> "FakeEngine":
         self.server = grpc.server(ThreadPoolExecutor(32))
         services = v1.DESCRIPTOR.services_by_name
+        self.operations = operations = FakeOperations(self)  # A new engine leader knows none.
+        verbs = {f"{verb.title()}Operation": getattr(operations, verb) for verb in ("start", "watch", "get", "cancel")}
         self.server.add_generic_rpc_handlers(
             (
                 rpc.handlers(services["EngineService"], self._methods("GetEngine")),
+                rpc.handlers(
+                    services["OperationService"], {name: self._wrap(name, run) for name, run in verbs.items()}
+                ),
                 rpc.handlers(
                     services["LinkService"],
                     self._methods(
@@ -305,7 +311,9 @@ class FakeEngine:
         ]
         if self._link(request.name).mirror_topic_count > len(detached):
             raise RefusedError(grpc.StatusCode.FAILED_PRECONDITION, "LINK_HAS_MIRROR_TOPICS", "Mirror topics are live.")
-        left = consequences(Removal([topic for topic in self.topics.values() if topic.link == request.name]))
+        left = consequences(
+            Removal([fake_advice.described(one) for one in self.topics.values() if one.link == request.name])
+        )
         for name in detached:
             self._delete_mirror_topic(
                 v1.DeleteMirrorTopicRequest(name=name, topic_disposal=v1.TOPIC_DISPOSAL_KEEP_TOPIC)
@@ -453,7 +461,9 @@ class FakeEngine:
     def _rebuild_mirror_topic(self, request: v1.RebuildMirrorTopicRequest) -> v1.MirrorTopic:
         topic = self._live(request)
         if request.validate_only:
-            return v1.MirrorTopic(name=topic.name, link=topic.link, consequences=consequences(Rebuild(topic)))
+            return v1.MirrorTopic(
+                name=topic.name, link=topic.link, consequences=consequences(Rebuild(fake_advice.described(topic)))
+            )
         if topic.state == v1.MIRROR_TOPIC_STATE_FAILED or topic.warnings:
             del topic.warnings[:]
             topic.ClearField("problem")
@@ -539,9 +549,7 @@ class FakeEngine:
             )
         return topic
 
-    def _truncate_and_restore_mirror_topic(
-        self, request: v1.TruncateAndRestoreMirrorTopicRequest
-    ) -> v1.TruncateAndRestoreMirrorTopicResponse:
+    def _truncate_and_restore_mirror_topic(self, request: Any) -> v1.TruncateAndRestoreMirrorTopicResponse:
         topic = self._topic(request.name, request.link)
         if topic.state in (v1.MIRROR_TOPIC_STATE_PENDING_SETUP_FOR_RESTORE, v1.MIRROR_TOPIC_STATE_PENDING_RESTORE):
             return v1.TruncateAndRestoreMirrorTopicResponse(
@@ -622,22 +630,36 @@ class FakeEngine:
             options=request.options,
             ignore_transactions=request.ignore_transactions,
             topic_disposal=request.topic_disposal,
+            saved=(),
         )
-        result = v1.MirrorTopicResult(name=name)
+        result, note = v1.MirrorTopicResult(name=name), ""
         try:
             self._topic(name, request.link)
-            if not request.validate_only or verb in ("promote", "failover", "reverse"):
+            if verb == "truncate_and_restore":
+                restored = self._truncate_and_restore_mirror_topic(single)
+                result.truncations.extend(restored.partitions)
+                note = restored.mirror_topic.note
+            elif not request.validate_only or verb in ("promote", "failover", "reverse"):
                 getattr(self, f"_{verb}" if verb == "unblock_producers" else f"_{verb}_mirror_topic")(single)
         except RefusedError as refusal:
             result.reason, result.message = refusal.reason, refusal.message
         if name in self.topics:
-            result.mirror_topic.CopyFrom(self.topics[name])
-            if not self.topics[name].HasField("lag"):
-                result.mirror_topic.lag.CopyFrom(_lag(self.topics[name]))
+            result.mirror_topic.CopyFrom(self.shown_topic(name))
+            result.mirror_topic.note = note
         return result
+
+    def shown_topic(self, name: str) -> v1.MirrorTopic:
+        """Return a mirror topic with its lag, as the results of changes have it."""
+        topic: v1.MirrorTopic = _copy(self.topics[name])
+        if not topic.HasField("lag"):
+            topic.lag.CopyFrom(_lag(topic))
+        if (topic.state, topic.stop) == (v1.MIRROR_TOPIC_STATE_STOPPED, v1.MIRROR_TOPIC_STOP_FAILOVER):
+            topic.missing_at_failover.CopyFrom(_lag(topic))
+        return topic
 
     def _begin(self, topic: v1.MirrorTopic, *states: v1.MirrorTopicState.ValueType) -> None:
         topic.state, *self._steps[topic.name] = states
+        topic.state_detail = self.waits_for
 
     def _step(self, topic: v1.MirrorTopic) -> None:
         """Complete the next step of an operation. The last step of a reverse changes the direction."""

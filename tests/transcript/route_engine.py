@@ -10,7 +10,6 @@ from clusterlink_engine.aio import Tasks, now_ms
 from clusterlink_engine.api.routes import gateway_methods
 from clusterlink_engine.coordination.mirror_ends import End, MirrorEnds
 from clusterlink_engine.errors import ClusterUnavailableError, Side
-from clusterlink_engine.leader.launch import Launch
 from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.writers import Writers
@@ -18,6 +17,7 @@ from clusterlink_engine.model import switchovers, transitions
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MIRRORED, PartitionProgress, Phase, SourceAtFailover
 from clusterlink_engine.model.routes import ProducerTables, other_side, source_side
+from clusterlink_engine.operations.launch import Launch
 from clusterlink_engine.replication.recent_batches import RecentBatches
 from clusterlink_engine.routes import departure, failover, groups, producers, switchover
 from clusterlink_engine.routes.commands import Routes

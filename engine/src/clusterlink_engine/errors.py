@@ -12,8 +12,6 @@ from typing import Self
 from clusterlink_engine.printable import command_line, printable
 from clusterlink_proto import stray_secrets
 
-STAYS_IN_EFFECT = "stays in effect: the engine carries it out as soon as it can."
-
 
 class Side(StrEnum):
     """One of the two clusters of a link."""
@@ -28,9 +26,11 @@ class ClusterlinkError(Exception):
     Attributes:
         reason: Stable, machine-readable name, as in `google.rpc.ErrorInfo`.
         metadata: Further details for programs.
+        is_pending: Whether the engine carries the change out all the same.
     """
 
     reason = "INTERNAL"
+    is_pending = False
 
     def __init__(self, message: str, *, metadata: Mapping[str, str] | None = None) -> None:
         super().__init__(printable(stray_secrets.hide(message)))
@@ -51,7 +51,10 @@ class ClusterlinkError(Exception):
         """Return a copy of this error that says that a change still happens, because it looks like a refusal."""
         copied = self.again()
         message = str(self).removesuffix(".")
-        copied.args = (f'{message}. The change of "{name}" {STAYS_IN_EFFECT}',)
+        copied.args = (
+            f'{message}. The change of "{name}" stays in effect: the engine carries it out as soon as it can.',
+        )
+        copied.is_pending = True
         return copied
 
 
@@ -124,6 +127,7 @@ class UnfinishedError(ClusterlinkError):
     """A change of many mirror topics got its response before this one was complete. The engine continues it."""
 
     reason = "UNFINISHED"
+    is_pending = True
 
 
 class KafkaError(ClusterlinkError):

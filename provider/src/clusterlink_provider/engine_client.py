@@ -12,7 +12,6 @@ from google.protobuf.message import Message
 
 from clusterlink_proto import v1
 from clusterlink_proto.channel import PROVIDER, Tls, open_channel
-from clusterlink_proto.rpc import method_for
 from clusterlink_provider.engine_errors import EngineError, explain
 from clusterlink_provider.framework.diagnostics import Diagnostics
 
@@ -22,6 +21,7 @@ _log = logging.getLogger(__name__)
 # Timeout of calls that only read the engine's memory.
 READ_SECONDS: Final = 15.0
 _ESTIMATE_SECONDS = 12.0  # The engine gives up after 10 s.
+_OPERATION_SECONDS = 60.0  # The engine responds within half a minute.
 _FIRST_DELAY_SECONDS = 0.2
 _LONGEST_DELAY_SECONDS = 3.0
 _OPTIONS: Final = (
@@ -155,10 +155,6 @@ class EngineClient:
         """Return the mirror topics of a link, or of all links. If there are names, return only those."""
         return self._list_mirror_topics(link, names).mirror_topics
 
-    def failover_text(self, link: str, names: Sequence[str]) -> str:
-        """Return sentences about the records that mirror topics lacked at their failover. An older engine has none."""
-        return self._list_mirror_topics(link, names).failover_text
-
     def _list_mirror_topics(self, link: str, names: Sequence[str]) -> v1.ListMirrorTopicsResponse:
         request = v1.ListMirrorTopicsRequest(link=link, names=names)
         action = f"list the mirror topics of the link {link}" if link else "list the mirror topics"
@@ -226,16 +222,6 @@ class EngineClient:
         """Change many mirror topics. It is safe to repeat the call, except for a reverse without a direction."""
         action = f"change mirror topics of the link {request.link}"
         return self._call(request, v1.ChangeMirrorTopicsResponse, action, seconds, retry=retry)
-
-    def truncate_and_restore(
-        self, request: v1.TruncateAndRestoreMirrorTopicRequest, *, seconds: float
-    ) -> v1.TruncateAndRestoreMirrorTopicResponse:
-        """Start to make the former source of a stopped mirror topic a mirror of it.
-
-        It is safe to repeat the call, but only the first response says what was discarded. Later ones have a `note`.
-        """
-        action = f"restore the mirror topic {request.name}"
-        return self._call(request, v1.TruncateAndRestoreMirrorTopicResponse, action, seconds)
 
     def read_discarded_records(
         self, request: v1.ReadDiscardedRecordsRequest, *, seconds: float
@@ -327,15 +313,13 @@ class EngineClient:
         self._require_route(response.route, wanted.name, action)
         return response
 
-    def plan_failback(self, request: v1.PlanFailbackRequest, *, seconds: float) -> v1.RecoveryPlan:
-        """Return what is left of the failback of a link."""
-        return self._call(request, v1.RecoveryPlan, f"plan the failback of the link {request.link}", seconds)
+    def preview_operation(self, request: v1.StartOperationRequest) -> v1.Operation:
+        """Return what an operation would do."""
+        return self._call(request, v1.Operation, "check an operation", _OPERATION_SECONDS)
 
-    def send_step(self, request: Message, *, seconds: float) -> Message:
-        """Send the request of a step of a plan. It is not repeated, because the next plan shows whether it is still needed."""
-        method = method_for(request.DESCRIPTOR)  # type: ignore[arg-type]
-        response: type[Message] = getattr(v1, method.output_type.name)
-        return self._call(request, response, f"call {method.name}", seconds, retry=False)
+    def call_operation(self, request: Message) -> v1.Operation:
+        """Start, watch, read or cancel an operation. The call is not repeated, because its follower does that."""
+        return self._call(request, v1.Operation, "carry an operation out", _OPERATION_SECONDS, retry=False)
 
     def fail_route_over(
         self, wanted: v1.FailoverRouteRequest, *, seconds: float, validate_only: bool = False

@@ -49,6 +49,7 @@ def test_missing_requirements_are_warnings(terraform: Terraform, fake_engine: Fa
 
 def test_a_wrong_cluster_is_an_error(terraform: Terraform, fake_engine: FakeEngine) -> None:
     fake_engine.checks = [missing("cluster id", required=True)]
+    fake_engine.checks[0].code = "CLUSTER_ID"
     terraform.write(CONFIG)
     assert terraform.plan().error("Wrong remote cluster", "why-not")
 

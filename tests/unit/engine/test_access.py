@@ -22,6 +22,7 @@ from clusterlink_engine.settings import Api, Role
 from clusterlink_proto import v1
 
 _READ = {
+    "GetOperation",
     *("GetEngine", "GetStatus", "GetHistory", "ListEvents", "ListConsumerGroups", "GetLinkReadiness"),
     *("ListLocalTopics", "ListSourceTopics"),
     *("GetRoute", "ListRoutes", "ListRouteClients"),
@@ -31,6 +32,7 @@ _READ = {
 }
 _OF_GATEWAYS = {"SyncGateway", "ReadRouteEnds", "WatchMirrorEnds"}
 _OPERATE = {
+    *("StartOperation", "WatchOperation", "CancelOperation"),
     *(
         "PauseLink",
         "ResumeLink",
@@ -84,6 +86,12 @@ def test_a_method_in_no_table_is_for_admins() -> None:
 @pytest.mark.parametrize("method", [*METHODS, "/clusterlink.v1.LinkService/BurnLink"])
 def test_who_only_checks_needs_to_be_a_viewer(method: str) -> None:
     assert role_for(method, v1.FailoverMirrorTopicRequest(validate_only=True)) is Role.VIEWER
+
+
+def test_a_failback_that_changes_the_mode_needs_the_role_that_an_update_needs() -> None:
+    method = "/clusterlink.v1.OperationService/StartOperation"
+    assert role_for(method, v1.StartOperationRequest(confirmation={})) is Role.OPERATOR
+    assert role_for(method, v1.StartOperationRequest(confirmation={"changes_mode": True})) is Role.ADMIN
 
 
 def test_deleting_many_mirror_topics_needs_the_role_that_deleting_one_needs() -> None:

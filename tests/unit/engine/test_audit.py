@@ -23,6 +23,7 @@ from clusterlink_engine.errors import (
     NotFoundError,
     PermissionDeniedError,
     Side,
+    UnfinishedError,
 )
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.model.events import Event, EventKind, encode
@@ -168,8 +169,8 @@ async def test_the_result_of_a_command_is_part_of_its_event() -> None:
 async def test_a_change_that_continues_is_no_refusal() -> None:
     away = ClusterUnavailableError("Away.", side=Side.REMOTE).of_stored_change("b")
     results = [
-        v1.MirrorTopicResult(name="a", reason="UNFINISHED"),
-        v1.MirrorTopicResult(name="b", reason=away.reason, message=str(away)),
+        v1.MirrorTopicResult(name="a", reason="UNFINISHED", is_pending=UnfinishedError.is_pending),
+        v1.MirrorTopicResult(name="b", reason=away.reason, message=str(away), is_pending=away.is_pending),
     ]
     request = v1.ChangeMirrorTopicsRequest(action=v1.MIRROR_TOPIC_ACTION_DELETE, link="dr", all=True)
     response = v1.ChangeMirrorTopicsResponse(results=results)

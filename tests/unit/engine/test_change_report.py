@@ -1,10 +1,9 @@
-"""What commands for many mirror topics say, and what they say if the engine changes its mind."""
+"""What commands for many mirror topics say."""
 
-import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from clusterlink_engine.cli.mirror import change_report
-from clusterlink_engine.cli.mirror.change_report import FAILOVER, PROMOTE, REVERSE_AND_START, UNFINISHED, judge
+from clusterlink_engine.cli.mirror.change_report import FAILOVER, UNFINISHED
 from clusterlink_proto import v1
 
 NOON = Timestamp(seconds=1_800_000_000)
@@ -37,44 +36,6 @@ def test_a_preview_adds_up_what_is_missing() -> None:
     assert change_report.preview(FAILOVER, "", ready[:1]).startswith("Failover of the mirror topic a.\n")
 
 
-@pytest.mark.parametrize(
-    ("verb", "now", "reason"),
-    [
-        (FAILOVER, mirror(state="PENDING_STOPPED", stop=v1.MIRROR_TOPIC_STOP_FAILOVER), UNFINISHED),
-        (FAILOVER, mirror(state="STOPPED", stop=v1.MIRROR_TOPIC_STOP_FAILOVER), ""),
-        (PROMOTE, mirror(state="STOPPED", stop=v1.MIRROR_TOPIC_STOP_PROMOTE), ""),
-        (PROMOTE, mirror(state="STOPPED", stop=v1.MIRROR_TOPIC_STOP_FAILOVER), "CANCELLED"),
-        (PROMOTE, mirror(), "CANCELLED"),
-        (PROMOTE, mirror(state="FAILED", error="FOREIGN_WRITE", error_message="x"), "FOREIGN_WRITE"),
-        (PROMOTE, None, "MIRROR_TOPIC_NOT_FOUND"),
-        (REVERSE_AND_START, mirror(state="PENDING_SYNCHRONIZE", stop=v1.MIRROR_TOPIC_STOP_REVERSE), UNFINISHED),
-        (REVERSE_AND_START, mirror(direction=v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE), ""),
-        (REVERSE_AND_START, mirror(), "CANCELLED"),
-        (REVERSE_AND_START, mirror(state="STOPPED", stop=v1.MIRROR_TOPIC_STOP_FAILOVER), "CANCELLED"),
-    ],
-)
-def test_another_command_may_have_changed_what_was_begun(
-    verb: change_report.Verb, now: v1.MirrorTopic | None, reason: str
-) -> None:
-    found = judge(verb, mirror(), now, "orders")
-    assert (found.name, found.reason) == ("orders", reason)
-
-
-def test_a_command_can_be_repeated_for_topics_that_are_stopped_already() -> None:
-    def accepted(verb: change_report.Verb, stop: v1.MirrorTopicStop.ValueType) -> bool:
-        result = failed("orders", "MIRROR_TOPIC_STOPPED")
-        result.mirror_topic.CopyFrom(mirror(state="STOPPED", stop=stop))
-        change_report.accept_what_is_done(verb, [result])
-        return not result.reason
-
-    repeated = [done(mirror(state=state, note="nothing to do")) for state in ("STOPPED", "PENDING_STOPPED")]
-    change_report.accept_what_is_done(PROMOTE, repeated)
-    assert [result.message for result in repeated] == ["nothing to do", ""], "one that is in progress is waited for"
-    assert accepted(FAILOVER, v1.MIRROR_TOPIC_STOP_PROMOTE)
-    assert not accepted(PROMOTE, v1.MIRROR_TOPIC_STOP_FAILOVER), "records may be missing"
-    assert not accepted(change_report.PAUSE, v1.MIRROR_TOPIC_STOP_FAILOVER)
-
-
 def test_a_summary_says_if_more_was_lost_than_the_preview_said() -> None:
     stopped = mirror(state="STOPPED", stop=v1.MIRROR_TOPIC_STOP_FAILOVER, missing_at_failover=lag(7))
     results = [done(stopped), failed("b")]
@@ -89,11 +50,3 @@ def test_what_failed_is_at_the_end_of_the_table() -> None:
     rows = change_report.rows([failed("a"), waiting, done(mirror("d")), done(mirror("b"))])
     assert [row[:2] for row in rows] == [("d", "done"), ("b", "done"), ("c", "waiting"), ("a", "failed")]
     assert rows[-1][2:] == ("ACTIVE", "5 records, 12 s ago", "a is broken.")
-
-
-def test_progress_names_one_reason() -> None:
-    waiting = [
-        v1.MirrorTopicResult(name=name, reason=UNFINISHED, message=text) for name, text in (("a", ""), ("b", "x"))
-    ]
-    assert change_report.progress([*waiting, done(mirror())]) == "waiting for 2 of 3 mirror topics; b: x"
-    assert change_report.progress(waiting[1:]) == "waiting: x"

@@ -8,10 +8,11 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from clusterlink_engine.api import convert_mirrors
 from clusterlink_engine.api.lag_messages import missing_records_of
-from clusterlink_engine.api.status_text import promoting
+from clusterlink_engine.checks.descriptions import Look, MirrorNow, describe
 from clusterlink_engine.cli.shared.lag import short_lag
 from clusterlink_engine.errors import ClusterUnavailableError, Side
 from clusterlink_engine.lifecycle.status.lags import Lags
+from clusterlink_engine.lifecycle.status.state_details import promoting
 from clusterlink_engine.model.lag import PartitionLag
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase, SourceAtFailover, Stop
 from clusterlink_engine.model.states import Entered, MirrorTopicState
@@ -64,7 +65,8 @@ _NOW = 100_000
 def _now(state, mirror, lags):
     account = Lags(parts_of(View(), Mock(source_is_mirror=lambda _: False)), None)
     sums = {"lag": account.total(mirror, lags, _NOW), "at_failover": account.at_failover(mirror)}
-    return convert_mirrors.MirrorNow(Entered(state, datetime.now(UTC)), None, {}, {}, {}, lags, {}, "", **sums)
+    now = MirrorNow(Entered(state, datetime.now(UTC)), None, {}, {}, {}, lags, {}, "", **sums)
+    return Look(describe(mirror, now), now)
 
 
 def test_a_mirror_topic_has_the_sum_of_its_lags(monkeypatch) -> None:

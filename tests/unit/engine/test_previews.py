@@ -4,11 +4,8 @@ import time
 
 import pytest
 
-from clusterlink_engine.api import convert_mirrors, previews
-from clusterlink_engine.model.links import Link, RemoteCluster
 from clusterlink_proto import v1
-
-_LINKS = {"dr": Link(name="dr", link_id="1", producer_id=1, remote=RemoteCluster(bootstrap_servers=("b:1",)))}
+from tests.support.fake_advice import with_texts
 
 
 def _preview(action, *groups, written_ago=600, error="", lag=None, **options):
@@ -17,8 +14,7 @@ def _preview(action, *groups, written_ago=600, error="", lag=None, **options):
     results = [v1.MirrorTopicResult(name="t", mirror_topic=mirror)]
     response = v1.ChangeMirrorTopicsResponse(results=results, groups=groups, groups_error=error)
     request = v1.ChangeMirrorTopicsRequest(action=f"MIRROR_TOPIC_ACTION_{action}", options=v1.StopOptions(**options))
-    previews.add_texts(response, convert_mirrors.change(request), _LINKS)
-    return response
+    return with_texts(response, request, {})
 
 
 @pytest.mark.parametrize(

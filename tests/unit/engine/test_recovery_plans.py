@@ -4,15 +4,21 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from clusterlink_engine.api.recovery.failback import plan_failback
-from clusterlink_engine.api.recovery.failover import plan_failover
 from clusterlink_engine.checks.copy_estimates import Estimated
+from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.errors import FailedPreconditionError
-from clusterlink_engine.model.links import LinkMode
+from clusterlink_engine.lifecycle.commands.outcomes import Outcome
+from clusterlink_engine.model.links import Direction, LinkMode
 from clusterlink_engine.model.mirrors import Phase, SourceAtFailover, Stop, Stopping
-from clusterlink_proto import v1
+from clusterlink_engine.model.operations import Confirmation, Kind, Operation, checksum
+from clusterlink_engine.model.states import MirrorTopicState
+from clusterlink_engine.operations.failback import Failback
+from clusterlink_engine.operations.failover import LinkFailover
+from clusterlink_engine.operations.previews import Preview
 from tests.support.routes import route_now
 from tests.support.stored import LINK, mirror_topic
+
+_BACK = frozenset({checksum("t", Direction.LOCAL_TO_REMOTE)})
 
 
 def _mirror(phase, stop=None):
@@ -26,28 +32,24 @@ def _route(phase="READY", **changes):
     return route_now(phase).route.model_copy(update={"link": "l", **changes})
 
 
-def _leader(mirror, *routes):
-    leader = Mock()
-    leader.state.link.return_value = LINK.model_copy(update={"mode": LinkMode.BIDIRECTIONAL})
-    leader.state.mirrors_of.return_value = [mirror]
-    leader.state.routes = {route.name: route for route in routes}
-    leader.commands.restores.require_stopped = AsyncMock()
-    leader.commands.restores.compare = AsyncMock(return_value=(None, None, []))
-    return leader
+def _means(mirror, *routes, refusal=None, mode=LinkMode.BIDIRECTIONAL):
+    means, outcome = Mock(), Outcome("t", mirror)
+    means.state.link.return_value = LINK.model_copy(update={"mode": mode})
+    means.state.mirrors, means.state.mirrors_of.return_value = {"t": mirror}, [mirror]
+    means.state.routes = {route.name: route for route in routes}
+    means.restores = Mock(require_stopped=AsyncMock(), preview=AsyncMock(return_value=[]))
+    means.restores.truncate_and_restore = AsyncMock(return_value=outcome, side_effect=refusal)
+    means.changes = Mock(names=lambda change: change.names, run=AsyncMock(return_value=[outcome]))
+    means.descriptions.of = AsyncMock(return_value={"t": Described("t", state=MirrorTopicState.ACTIVE)})
+    means.previews.of_change = AsyncMock(return_value=Preview())
+    means.former_sources.of.return_value = None
+    return means
 
 
-def _methods(refusal=None):
-    topic = v1.MirrorTopic(name="t")
-    changed = v1.ChangeMirrorTopicsResponse(results=[v1.MirrorTopicResult(name="t", mirror_topic=topic)])
-    restore = AsyncMock(return_value=v1.TruncateAndRestoreMirrorTopicResponse(), side_effect=refusal)
-    return {
-        "MirrorTopicService": {
-            "ListMirrorTopics": AsyncMock(return_value=v1.ListMirrorTopicsResponse(mirror_topics=[topic])),
-            "ChangeMirrorTopics": AsyncMock(return_value=changed),
-            "TruncateAndRestoreMirrorTopic": restore,
-        },
-        "RouteService": {"FailoverRoute": AsyncMock(side_effect=refusal)},
-    }
+def _failback(means, **confirmed):
+    return Failback(
+        means, Operation(name="", kind=Kind.FAILBACK, link="l", resumes=True, confirmation=Confirmation(**confirmed))
+    )
 
 
 @pytest.mark.parametrize(
@@ -61,30 +63,40 @@ def _methods(refusal=None):
 )
 async def test_a_failback_does_not_wait_to_undo_a_move_that_its_preview_lacks(mirror, routes):
     with pytest.raises(FailedPreconditionError, match="is moving to the local cluster"):
-        await plan_failback(_leader(mirror, *routes), _methods(), v1.PlanFailbackRequest(link="l"))
+        await _failback(_means(mirror, *routes)).preview(uses_latest=False)
 
 
 async def test_a_failback_restores_only_what_was_failed_over_before_its_confirmation():
-    leader, request = _leader(_mirror(Phase.STOPPED, Stop.FAILOVER)), v1.PlanFailbackRequest(link="l")
-    request.confirmed_at.FromMilliseconds(3000)
-    assert (await plan_failback(leader, _methods(), request)).steps[0].truncate_and_restore.name == "t"
-    request.confirmed_at.FromMilliseconds(1000)
+    means = _means(_mirror(Phase.STOPPED, Stop.FAILOVER))
+    assert (await _failback(means, at=3000, topics=_BACK).next({}, is_attended=False)).steps[0].name == "t"
     with pytest.raises(FailedPreconditionError, match="came after it was confirmed"):
-        await plan_failback(leader, _methods(), request)
+        await _failback(means, at=1000, topics=_BACK).next({}, is_attended=True)
+
+
+@pytest.mark.parametrize(
+    ("topics", "mode", "what"),
+    [
+        (frozenset(), LinkMode.BIDIRECTIONAL, 'the mirror topic "t"'),
+        (_BACK, LinkMode.DESTINATION, "the change of the mode"),
+    ],
+)
+async def test_a_failback_does_nothing_that_its_preview_lacks(topics, mode, what):
+    means = _means(_mirror(Phase.STOPPED, Stop.FAILOVER), mode=mode)
+    with pytest.raises(FailedPreconditionError, match=f"its preview did not have {what}"):
+        await _failback(means, at=3000, topics=topics).next({}, is_attended=True)
 
 
 async def test_the_preview_of_a_failback_names_the_consumers_for_which_it_would_wait():
     refusal = FailedPreconditionError("Stop their consumers first.", field="name", reason="CONSUMER_GROUP_IN_USE_ERROR")
-    leader = _leader(_mirror(Phase.STOPPED, Stop.FAILOVER))
-    leader.estimates.of = AsyncMock(return_value=Estimated(None, ["No response."]))
-    plan = await plan_failback(leader, _methods(refusal), v1.PlanFailbackRequest(link="l"))
-    assert "The time of the copy is unknown. No response." in plan.preview
+    means = _means(_mirror(Phase.STOPPED, Stop.FAILOVER), refusal=refusal)
+    means.estimates.of = AsyncMock(return_value=Estimated(None, ["No response."]))
+    plan = await _failback(means).preview(uses_latest=False)
+    assert "The time of the copy is unknown. No response." in plan.notes
     assert plan.warnings == ["Stop their consumers first."]
 
 
 async def test_a_route_without_mirror_topics_does_not_prevent_a_failover():
-    refusal = FailedPreconditionError("It has no mirror topics.", field="name", reason="MIRROR_TOPIC_NOT_READY")
-    leader = _leader(_mirror(Phase.ACTIVE), _route(topics=("deleted",)))
-    plan = await plan_failover(leader, _methods(refusal), v1.PlanFailoverRequest(link="l"))
-    assert [step.change_mirror_topics.names for step in plan.steps] == [["t"]]
+    means = _means(_mirror(Phase.ACTIVE), _route(topics=("deleted",)))
+    plan = await LinkFailover(means, Operation(name="", kind=Kind.LINK_FAILOVER, link="l")).preview(uses_latest=False)
+    assert [step.names for step in plan.steps] == [["t"]]
     assert plan.warnings == ['The route "apps" has no mirror topics, so its clients do not move.']

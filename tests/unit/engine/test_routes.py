@@ -23,7 +23,6 @@ from clusterlink_engine.errors import (
     TooManyCallsError,
 )
 from clusterlink_engine.gateway.process import is_final
-from clusterlink_engine.leader.launch import Launch, SwitchoverOptions
 from clusterlink_engine.lifecycle.commands.links import Links
 from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop, StopCommands
 from clusterlink_engine.model import route_rules
@@ -44,6 +43,7 @@ from clusterlink_engine.model.routes import (
 )
 from clusterlink_engine.model.switchovers import late_write
 from clusterlink_engine.observability.routes import route_metrics
+from clusterlink_engine.operations.launch import Launch, SwitchoverOptions
 from clusterlink_engine.routes.clusters import RouteClusters
 from clusterlink_engine.routes.commands import Routes
 from clusterlink_engine.routes.enrollment import Enrollment

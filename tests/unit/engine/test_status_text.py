@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
-from clusterlink_engine.api.status_text import state_detail
 from clusterlink_engine.core.batch_header import BatchHeader
 from clusterlink_engine.core.events import ProbeResult
 from clusterlink_engine.core.partition import Partition
+from clusterlink_engine.lifecycle.status.state_details import state_detail
 from clusterlink_engine.model.mirrors import Failure, MirrorTopic, Phase
 from clusterlink_engine.model.states import MirrorError, MirrorTopicState
 from clusterlink_engine.replication.cursor import Cursor

@@ -15,7 +15,7 @@ from typing import Any
 import grpc
 import pytest
 
-from clusterlink_proto import v1
+from clusterlink_proto import follow, v1
 from clusterlink_proto.generated import tfplugin6_pb2 as pb
 from clusterlink_provider.framework import convert
 from clusterlink_provider.framework.cty import UNKNOWN, SetValue
@@ -112,7 +112,8 @@ def engine() -> Iterator[FakeEngine]:
 @pytest.fixture
 def client(engine: FakeEngine, monkeypatch: pytest.MonkeyPatch) -> Iterator[Client]:
     monkeypatch.setattr(running, "_LOOK_SECONDS", 0.02)
-    monkeypatch.setattr(running, "_LINE_SECONDS", 0.0)
+    monkeypatch.setattr(follow, "_LOOK_SECONDS", 0.02)
+    monkeypatch.setattr(follow, "LINE_SECONDS", 0.0)
     with ResidentProvider() as provider:
         client = Client(str(provider.socket), engine.endpoint)
         yield client
@@ -137,10 +138,7 @@ ALL = [*CHANGES, VERIFY, CHECK]
 
 # Call of the engine that each action consists of.
 CALLS = {
-    "reverse": "ChangeMirrorTopics",
-    "truncate_and_restore": "TruncateAndRestoreMirrorTopic",
-    "failover": "ChangeMirrorTopics",
-    "promote": "ChangeMirrorTopics",
+    **dict.fromkeys(("reverse", "truncate_and_restore", "failover", "promote"), "StartOperation"),
     "verify": "VerifyMirrorTopics",
     "check_link": "CheckLink",
 }
@@ -193,8 +191,7 @@ def test_a_second_run_changes_nothing(client: Client, engine: FakeEngine, action
         assert client.invoke(action, **config)[1] == ""
         assert _is_done(engine, action)
     assert "has nothing to do" in client.plan(action, **config)
-    changes = ("ChangeMirrorTopics", "TruncateAndRestoreMirrorTopic")
-    assert sum(call in changes for call in engine.calls) == (2 if action == "truncate_and_restore" else 1)
+    assert len(engine.changes) == 1
 
 
 @pytest.mark.parametrize(("action", "config"), CHANGES)
@@ -294,7 +291,7 @@ def test_the_engine_is_gone(
     client: Client, engine: FakeEngine, action: str, config: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("clusterlink_provider.engine_client.READ_SECONDS", 0.3)
-    monkeypatch.setattr(running, "_ABSENT_SECONDS", 0.1)
+    monkeypatch.setattr(follow, "ABSENT_SECONDS", 0.1)
     _prepare(engine, action)
     engine.waits_for = "a broker is restarting"
     stream = client.begin(action, **config)
@@ -315,8 +312,7 @@ def test_a_lost_response_does_not_repeat_the_change(
     """Above all, it does not reverse the direction twice."""
     _prepare(engine, action)
     lost = Fault(grpc.StatusCode.UNAVAILABLE, after=True)
-    engine.inject("ChangeMirrorTopics", lost)
-    engine.inject("TruncateAndRestoreMirrorTopic", lost)
+    engine.inject("StartOperation", lost)
     _, errors = client.invoke(action, **config)
     assert errors == ""
     assert _is_done(engine, action)
@@ -337,13 +333,13 @@ def test_an_operation_that_another_client_cancels_is_not_started_again(client: C
     next(stream)
     with engine.lock:
         engine._cancel_promote_mirror_topic(v1.CancelPromoteMirrorTopicRequest(name="orders"))
-    assert "another client has cancelled the operation" in _end(stream)[1]
+    assert "the operation was cancelled; it is a mirror topic as before" in _end(stream)[1]
 
 
 def test_missing_objects_are_found_before_anything_changes(client: Client, engine: FakeEngine) -> None:
     _, errors = client.invoke("failover", mirror_topics=["orders", "typo"])
-    assert "typo (the link dr does not have it). Nothing was changed." in errors
-    assert "ChangeMirrorTopics" not in engine.calls
+    assert "typo (There is no mirror topic typo). Nothing was changed." in errors
+    assert not engine.changes
     for action, config in ALL:
         values = {**config, "link": "typo"}
         _, errors = client.invoke(action, **values)
@@ -391,7 +387,7 @@ def test_a_failover_works_with_an_engine_that_sends_no_texts(
 
 def test_a_promote_that_waits_gets_new_options_and_its_block_can_be_lifted(client: Client, engine: FakeEngine) -> None:
     engine.waits_for = "a group"
-    for options in ({"quiet_for": "2s"}, {"quiet_for": "2s"}, {"block_producers": True, "together": True}):
+    for options in ({"quiet_for": "2s"}, {"block_producers": True, "together": True}):
         assert "(timeout)" in client.invoke("promote", **options, timeout="300ms")[1]
     assert [request.together for request in engine.changes] == [False, True]
     assert engine.topics["orders"].stop_options == v1.StopOptions(quiet_for_ms=2000, block_producers=True)
@@ -441,7 +437,7 @@ def test_a_restore_needs_names_or_all(client: Client, engine: FakeEngine) -> Non
     _fail_over(engine)
     for selection in ({}, {"all": False}, {"all": True, "mirror_topics": ["orders"]}):
         assert "Set either" in client.invoke("truncate_and_restore", direction="LOCAL_TO_REMOTE", **selection)[1]
-    assert "TruncateAndRestoreMirrorTopic" not in engine.calls
+    assert not engine.calls.count("StartOperation")
 
 
 def test_a_restore_discards_only_what_it_has_saved(client: Client, engine: FakeEngine, tmp_path: Path) -> None:
@@ -459,7 +455,6 @@ def test_a_restore_discards_only_what_it_has_saved(client: Client, engine: FakeE
     engine.inject("ReadDiscardedRecords", Fault(grpc.StatusCode.PERMISSION_DENIED, message="This needs the role admin"))
     assert "needs the role admin" in restore(tmp_path / "saved")[1]
     engine.inject("ReadDiscardedRecords", Fault(change=write_more))
-    assert "There are more records" in restore(tmp_path / "saved")[1]
     assert engine.topics["orders"].state == _STOPPED
     progress, errors = restore(tmp_path / "saved")
     assert (errors, "Saved 3 records of orders" in progress, "1 of 1" in progress) == ("", True, True)
@@ -469,8 +464,12 @@ def test_a_restore_discards_only_what_it_has_saved(client: Client, engine: FakeE
 
 def test_a_repeated_restore_does_not_claim_that_nothing_is_lost(client: Client, engine: FakeEngine) -> None:
     _fail_over(engine)
-    engine.inject("TruncateAndRestoreMirrorTopic", Fault(grpc.StatusCode.UNAVAILABLE, after=True))
-    assert client.invoke(RESTORE[0], **RESTORE[1])[0].endswith("The number of lost records is unknown for 1 partition.")
+    engine.waits_for = "a broker is restarting"
+    assert "(timeout)" in client.invoke(RESTORE[0], **RESTORE[1], timeout="300ms")[1]
+    engine.waits_for = ""
+    assert client.invoke(RESTORE[0], **RESTORE[1])[0].endswith(
+        "The number of lost records is unknown for 2 partitions."
+    )
 
 
 def test_differences_fail_the_run(client: Client, engine: FakeEngine) -> None:

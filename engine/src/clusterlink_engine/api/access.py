@@ -75,6 +75,12 @@ _ROLES: Mapping[str, Mapping[str, Role]] = {
         "ReadRouteEnds": Role.GATEWAY,
         "WatchMirrorEnds": Role.GATEWAY,
     },
+    "OperationService": {
+        "StartOperation": Role.OPERATOR,
+        "WatchOperation": Role.OPERATOR,  # It lets the operation move applications.
+        "GetOperation": Role.VIEWER,
+        "CancelOperation": Role.OPERATOR,
+    },
 }
 
 # Minimum role for each method, by the full name of the method.
@@ -182,7 +188,8 @@ def _caller(token: Token) -> Caller:
 
 def is_command(method: str, request: object) -> bool:
     """Return whether a call changes something. `method` is the full name of the method."""
-    return METHODS.get(method, Role.ADMIN).includes(Role.OPERATOR) and not _only_validates(request)
+    is_look = _only_validates(request) or isinstance(request, v1.WatchOperationRequest)
+    return METHODS.get(method, Role.ADMIN).includes(Role.OPERATOR) and not is_look
 
 
 def is_of_gateway(method: str) -> bool:
@@ -206,6 +213,8 @@ def role_for(method: str, request: object = None) -> Role:
         return Role.VIEWER
     if isinstance(request, v1.ChangeMirrorTopicsRequest) and request.action == v1.MIRROR_TOPIC_ACTION_DELETE:
         return _ROLES["MirrorTopicService"]["DeleteMirrorTopic"]
+    if isinstance(request, v1.StartOperationRequest) and request.confirmation.changes_mode:
+        return _ROLES["LinkService"]["UpdateLink"]
     return METHODS.get(method, Role.ADMIN)
 
 

@@ -8,7 +8,7 @@ caller of all other calls.
 import logging
 import re
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
-from contextvars import ContextVar
+from contextvars import ContextVar, copy_context
 from datetime import UTC, datetime
 from functools import partial
 from typing import Any
@@ -17,20 +17,19 @@ from urllib.parse import unquote
 from clusterlink_engine.api.access import is_command
 from clusterlink_engine.api.plain import short_name
 from clusterlink_engine.errors import (
-    STAYS_IN_EFFECT,
     ClusterlinkError,
     InvalidArgumentError,
     RequestError,
-    UnfinishedError,
 )
 from clusterlink_engine.events.journal import Add
 from clusterlink_engine.leader.wiring import Leader
-from clusterlink_engine.model.events import MAX_NAMES, Event, EventKind
-from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.model.events import DRY_RUN, MAX_NAMES, Event, EventKind
 from clusterlink_engine.model.names import is_topic_name
+from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.printable import some_of
 from clusterlink_proto import v1
 from clusterlink_proto.channel import COMMAND_LINE, PROVIDER
+from clusterlink_proto.rpc import method_for
 
 log = logging.getLogger(__name__)
 
@@ -45,8 +44,6 @@ _CLIENTS = {COMMAND_LINE[1]: "command line", PROVIDER[1]: "Terraform", "clusterl
 # Names in an event that the caller has made up, or that a refused command has not changed. With thousands of them, a
 # few cheap calls would fill the memory for events, and push out the event of an earlier command before it is written.
 _MAX_REFUSED_NAMES = 10
-
-_DRY_RUN = "Dry run; nothing was changed."
 
 _OF_NEW_LINKS = ("CheckNewLink", "EstimateNewLink")
 
@@ -87,6 +84,8 @@ _DONE: Mapping[str, str] = {
     "Switchover": "Started a switchover.",
     "CancelSwitchover": "Cancelled the switchover.",
     "FailoverRoute": "Started the failover of the route.",
+    "StartOperation": "Started the operation.",
+    "CancelOperation": "Cancelled the operation.",
 }
 
 # Method for single mirror topics, by the action for many.
@@ -116,6 +115,7 @@ _OPTIONS = {
     "accepted_codes": "Risks that the checks have shown are accepted.",
     "dead_gateways": "Gateways that were declared dead are removed.",
     "force": "Its gateways may still run.",
+    "unattended": "It also moves applications while no client watches.",
 }
 
 _DISPOSALS = {
@@ -141,12 +141,17 @@ def name_client(user_agent: str) -> None:
 
 def is_check(event: Event) -> bool:
     """Return whether an event only reports a connection test or a dry run."""
-    return event.kind is EventKind.COMMAND and (event.method in _OF_NEW_LINKS or event.message.startswith(_DRY_RUN))
+    return event.kind is EventKind.COMMAND and (event.method in _OF_NEW_LINKS or event.is_dry_run)
 
 
 def current_caller() -> str:
     """Return the name of the caller of the current call. Empty outside of calls."""
     return _caller.get() or ""
+
+
+def current_client() -> str:
+    """Return the program that has sent the current call."""
+    return _client.get()
 
 
 def caller_metadata() -> tuple[tuple[str, bytes], ...]:
@@ -189,7 +194,7 @@ def _add_refusal(add: Add, in_detail: bool, event: Event, _: str = "") -> None:
 
 def audited(service: str, methods: Mapping[str, Method], leader: Leader) -> dict[str, Method]:
     """Return the methods of a service, by name, so that each command is reported after it has ended."""
-    add, mirrors = leader.journal.add, leader.state.mirrors
+    add = leader.journal.add
 
     def wrap(name: str, run: Method) -> Method:
         full_name = f"/{v1.DESCRIPTOR.package}.{service}/{name}"
@@ -197,17 +202,15 @@ def audited(service: str, methods: Mapping[str, Method], leader: Leader) -> dict
         async def call(request: Any) -> Any:
             if not is_command(full_name, request):
                 return await run(request)
-            owners = _owners(request, mirrors) if service == "MirrorTopicService" else {}
-            if service == "RouteService" and (route := leader.state.routes.get(_route_name(name, request))):
-                owners = {route.name: route.link}
+            owners = _owners(leader, service, name, request)
             try:
                 response = await run(request)
             except BaseException as error:
-                links = set(owners.values())
-                _report(add, name, request, None, error, links.pop() if len(links) == 1 else "")
+                _report_call(add, name, request, error, owners)
                 raise
-            for link, part in _by_link(response, owners):
-                _report(add, name, request, part, None, link)
+            # Otherwise the event of its step says the same, or the user has started it before.
+            if not (isinstance(request, v1.StartOperationRequest) and (request.HasField("change") or request.resume)):
+                _report_call(add, name, request, response, owners)
             return response
 
         return call
@@ -215,11 +218,36 @@ def audited(service: str, methods: Mapping[str, Method], leader: Leader) -> dict
     return {name: wrap(name, run) for name, run in methods.items()}
 
 
-def _owners(request: Any, mirrors: Mapping[str, MirrorTopic]) -> dict[str, str]:
-    """Return the links of the mirror topics in a request that does not name a link, before the request changes them."""
-    if getattr(request, "link", ""):
+def report_step(leader: Leader, operation: Operation, request: Any, result: Any) -> None:
+    """Report a step of an operation as a command of its user. `result` is its response or its error."""
+    method = method_for(request.DESCRIPTOR)
+
+    def report() -> None:
+        _caller.set(operation.caller)
+        _client.set(operation.client)
+        owners = _owners(leader, method.containing_service.name, method.name, request)
+        _report_call(leader.journal.add, method.name, request, result, owners)
+
+    copy_context().run(report)
+
+
+def _report_call(add: Add, method: str, request: Any, result: Any, owners: Mapping[str, str]) -> None:
+    if isinstance(result, BaseException):
+        links = set(owners.values())
+        _report(add, method, request, None, result, links.pop() if len(links) == 1 else "")
+    else:
+        for link, part in _by_link(result, owners):
+            _report(add, method, request, part, None, link)
+
+
+def _owners(leader: Leader, service: str, method: str, request: Any) -> dict[str, str]:
+    """Return the links of the objects in a request that does not name a link, before the request changes them."""
+    mirrors = leader.state.mirrors
+    if service == "RouteService" and (route := leader.state.routes.get(_route_name(method, request))):
+        return {route.name: route.link}
+    if service != "MirrorTopicService" or getattr(request, "link", ""):
         return {}
-    names = getattr(request, "names", None) or [getattr(request, "name", "")]
+    names: Sequence[str] = getattr(request, "names", ()) or [request.name if hasattr(request, "name") else ""]
     return {name: mirrors[name].link for name in names if name in mirrors}
 
 
@@ -258,12 +286,15 @@ def _event(method: str, request: Any, response: Any, error: BaseException | None
         text = " ".join([_DONE[_SINGLE[request.action]], *_details(request), *_refusals(response)])
         state = _state_of(response.results[0]) if len(results) == 1 else ""
     elif error is None and getattr(request, "validate_only", False):
-        text = _DRY_RUN
+        text = DRY_RUN
     elif isinstance(response, v1.SwitchoverResponse) and not response.is_started:
         codes = sorted({finding.code for finding in response.findings})
         text = f"Started no switchover: {f'the checks found {some_of(codes)}' if codes else 'none is needed'}."
     elif isinstance(response, v1.FailoverRouteResponse) and not response.is_started:
         text = "Started no failover: none is needed."
+    elif isinstance(response, v1.Operation):
+        found_link, state = response.link, short_name(v1.OperationState.DESCRIPTOR, response.state)
+        text = f"{response.title} ({response.id}): {' '.join([_DONE[method], *_details(request)])}"
     elif error is None:
         note = getattr(getattr(response, "mirror_topic", response), "note", "")
         text = (
@@ -275,7 +306,7 @@ def _event(method: str, request: Any, response: Any, error: BaseException | None
     elif isinstance(error, ClusterlinkError):
         topics = topics[:_MAX_REFUSED_NAMES]
         text = f"{'Refused' if isinstance(error, RequestError) else 'Failed'}: {_cause(request, error)}"
-        text = f"{_DRY_RUN} {text}" if getattr(request, "validate_only", False) else text
+        text = f"{DRY_RUN} {text}" if getattr(request, "validate_only", False) else text
     else:
         text = "Failed with an unexpected error, or was interrupted; the engine's log has details."
     if is_topic_name(route := _route_name(method, request)):
@@ -292,6 +323,7 @@ def _event(method: str, request: Any, response: Any, error: BaseException | None
         state=state,
         message=text,
         records_lost=_discarded(response),
+        is_dry_run=getattr(request, "validate_only", False),
     )
 
 
@@ -319,6 +351,9 @@ def _discarded(response: Any) -> int:
 
 def _objects(method: str, request: Any) -> tuple[str, Sequence[str]]:
     """Return the link and the mirror topics that a request names."""
+    if isinstance(request, v1.StartOperationRequest):
+        wanted = getattr(request, request.WhichOneof("operation") or "change")
+        return wanted.link, list(getattr(wanted, "names", ()))
     fields = request.DESCRIPTOR.fields_by_name
     if "mirror_topic" in fields:
         mirror = request.mirror_topic
@@ -350,9 +385,8 @@ def _refusals(response: v1.ChangeMirrorTopicsResponse) -> Iterable[str]:
     pending: list[str] = []
     for result in response.results:
         if result.reason:
-            is_pending = result.reason == UnfinishedError.reason or result.message.endswith(STAYS_IN_EFFECT)
             name = result.name if is_topic_name(result.name) else "an invalid name"
-            (pending if is_pending else refused).append(f"{name} ({result.reason})")
+            (pending if result.is_pending else refused).append(f"{name} ({result.reason})")
     for names, words in ((refused, "were not changed"), (pending, "are still being changed")):
         if names:
             yield f"{len(names)} of {len(response.results)} {words}: {some_of(names, 10)}."

@@ -6,8 +6,10 @@ from typing import Any, TypeVar, get_args
 
 from pydantic import BaseModel, ValidationError
 
+from clusterlink_engine.checks.facts.link.observed import CLUSTER_ID, TOPIC_SETTINGS
 from clusterlink_engine.checks.finding import Severity
 from clusterlink_engine.checks.link_check import DEFAULT_SECONDS, Results
+from clusterlink_engine.checks.permissions import Feature
 from clusterlink_engine.errors import InvalidArgumentError, Side
 from clusterlink_engine.model.acls import make_acl_filter
 from clusterlink_engine.model.filters import make_filter
@@ -28,6 +30,7 @@ _MODES = {
     v1.LINK_MODE_DESTINATION: LinkMode.DESTINATION,
     v1.LINK_MODE_BIDIRECTIONAL: LinkMode.BIDIRECTIONAL,
 }
+_CHECK_CODES = {TOPIC_SETTINGS.needed_by: "TOPIC_SETTINGS", Feature.MARKERS: "MARKERS"}
 _CHECK_STATUS = {
     Severity.OK: v1.CHECK_STATUS_PRESENT,
     Severity.WARNING: v1.CHECK_STATUS_WARNING,
@@ -123,6 +126,7 @@ def checks(results: Results) -> v1.CheckLinkResponse:
                 detail=finding.text,
                 command=finding.command,
                 required=row.is_required,
+                code="CLUSTER_ID" if row == CLUSTER_ID else _CHECK_CODES.get(row.needed_by, ""),
             )
             for row, finding in results.items()
         ]

@@ -1,26 +1,24 @@
 """Conversions between messages about mirror topics and the engine's model."""
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
-from datetime import UTC, datetime
+from collections.abc import Callable, Iterable, Sequence
 
 from clusterlink_engine.aio import now_ms
+from clusterlink_engine.api import convert_problems
 from clusterlink_engine.api.lag_messages import missing_records_of
-from clusterlink_engine.api.status_text import promoting, state_detail
+from clusterlink_engine.checks.descriptions import Look, MirrorNow
 from clusterlink_engine.core.events import LogState
-from clusterlink_engine.errors import InvalidArgumentError, KafkaError
+from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, Truncation
 from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup
 from clusterlink_engine.lifecycle.status.former_sources import FormerSources
 from clusterlink_engine.model.failovers import check_skip_offsets
-from clusterlink_engine.model.lag import MAX_RECORDS, PartitionLag, TopicLag, silence_ms, total
+from clusterlink_engine.model.lag import MAX_RECORDS, TopicLag, silence_ms
 from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.mirrors import Failure, MirrorTopic, Phase, Stop, StopOptions, TopicDisposal
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop, StopOptions, TopicDisposal
 from clusterlink_engine.model.specs import MirrorTopicSpec
-from clusterlink_engine.model.states import Entered, MirrorTopicState, MirrorWarning
-from clusterlink_engine.model.transition_table import is_incomplete
-from clusterlink_engine.replication.status import Blocker, PartitionStatus, silence_of
+from clusterlink_engine.model.states import MirrorTopicState
+from clusterlink_engine.replication.status import Blocker
 from clusterlink_engine.wire.records.contents import Record
 from clusterlink_proto import v1
 
@@ -33,8 +31,6 @@ _STOPS = {
 }
 _DISPOSALS = {v1.TopicDisposal.Value(f"TOPIC_DISPOSAL_{disposal}"): disposal for disposal in TopicDisposal}
 _ACTIONS = {v1.MirrorTopicAction.Value(f"MIRROR_TOPIC_ACTION_{action}"): action for action in Action}
-
-_UNKNOWN = total((), 0)
 
 _MAX_QUIET_MS = 24 * 3600 * 1000
 
@@ -94,6 +90,31 @@ def change(request: v1.ChangeMirrorTopicsRequest) -> Change:
     )
 
 
+def change_request(wanted: Change) -> v1.ChangeMirrorTopicsRequest:
+    """Return the request for a change of named mirror topics that deletes none."""
+    return v1.ChangeMirrorTopicsRequest(
+        action=v1.MirrorTopicAction.Value(f"MIRROR_TOPIC_ACTION_{wanted.action}"),
+        link=wanted.link,
+        names=wanted.names,
+        direction=v1.MirrorDirection.Value(f"MIRROR_DIRECTION_{wanted.direction or 'UNSPECIFIED'}"),
+        options=_options(wanted.options),
+        together=wanted.is_together,
+        ignore_transactions=wanted.ignores_transactions,
+        force=wanted.is_forced,
+    )
+
+
+def _options(chosen: StopOptions) -> v1.StopOptions | None:
+    if chosen == StopOptions():
+        return None
+    return v1.StopOptions(
+        quiet_for_ms=chosen.quiet_ms,
+        block_producers=chosen.blocks_producers,
+        ignore_groups=chosen.ignores_groups,
+        skip_offsets=chosen.skip_offsets,
+    )
+
+
 def stop_options(options: v1.StopOptions, *, is_failover: bool = False) -> StopOptions:
     """Convert the options of a promote, reverse or failover.
 
@@ -138,9 +159,10 @@ def result(outcome: Outcome, describe: Callable[[MirrorTopic], v1.MirrorTopic]) 
     if outcome.mirror is not None:
         message.mirror_topic.CopyFrom(describe(outcome.mirror))
         message.mirror_topic.note = outcome.note
-    message.truncations.extend(_truncations(outcome.truncations or ()))
+    message.truncations.extend(partition_truncations(outcome.truncations or ()))
     if outcome.error is not None:
         message.reason, message.message = outcome.error.reason, str(outcome.error)
+        message.is_pending = outcome.error.is_pending
     return message
 
 
@@ -171,41 +193,9 @@ def discarded_records(records: Iterable[Record], next_offset: int) -> v1.ReadDis
     return response
 
 
-@dataclass(frozen=True, slots=True)
-class MirrorNow:
-    """Current status of a mirror topic, in addition to its stored settings.
-
-    Attributes:
-        entered: State, and the time at which the mirror topic entered it.
-        error: Reason why the link's remote cluster is unavailable, or None.
-        failures: Permanent failures, by partition.
-        warnings: Reasons why the mirror topic may differ from its source.
-        statuses: Status of each partition that a process mirrors.
-        lags: Lag of each partition, if it is known.
-        lost_offsets: Number of offsets that the source deleted before they were mirrored, by
-            partition.
-        waits_for: What a running operation waits for, or what prevents the topic from being
-            protected. Empty if nothing does.
-        is_moving: Whether its log ends have moved recently.
-        lag: Sum of `lags`.
-        at_failover: What it lacked at its failover, if it had one.
-    """
-
-    entered: Entered[MirrorTopicState]
-    error: KafkaError | None
-    failures: Mapping[int, Failure]
-    warnings: Mapping[MirrorWarning, str]
-    statuses: Mapping[int, PartitionStatus]
-    lags: Mapping[int, PartitionLag]
-    lost_offsets: Mapping[int, int]
-    waits_for: str | None
-    is_moving: bool = True
-    lag: TopicLag = _UNKNOWN
-    at_failover: TopicLag | None = None
-
-
-def mirror_topic(stored: MirrorTopic, now: MirrorNow | None, *, partitions: bool = False) -> v1.MirrorTopic:
-    """Describe a mirror topic. Without `now`, it was only validated and has no state."""
+def mirror_topic(stored: MirrorTopic, look: Look, *, partitions: bool = False) -> v1.MirrorTopic:
+    """Describe a mirror topic."""
+    described, now, problem = look
     message = v1.MirrorTopic(
         link=stored.link,
         source_topic=stored.source_topic,
@@ -222,39 +212,28 @@ def mirror_topic(stored: MirrorTopic, now: MirrorNow | None, *, partitions: bool
         automatic=stored.automatic,
         direction=v1.MirrorDirection.Value(f"MIRROR_DIRECTION_{stored.direction}"),
         producers_blocked=bool(stored.producer_block),
-        incomplete=is_incomplete(stored),
+        incomplete=described.is_incomplete,
         sealed_partitions=stored.seals,
+        stop_options=_options(stored.stopping.options),
     )
-    if (chosen := stored.stopping.options) != StopOptions():
-        message.stop_options.quiet_for_ms = chosen.quiet_ms
-        message.stop_options.block_producers = chosen.blocks_producers
-        message.stop_options.ignore_groups = chosen.ignores_groups
-        message.stop_options.skip_offsets = chosen.skip_offsets
     if now is not None:
         state = now.entered.state
         message.state = v1.MirrorTopicState.Value(f"MIRROR_TOPIC_STATE_{state}")
         message.state_since.FromDatetime(now.entered.since)
-        seconds = (datetime.now(UTC) - now.entered.since).total_seconds()
-        detail = state_detail(state, stored, now.failures.keys(), now.statuses, seconds if now.is_moving else None)
-        message.state_detail = now.waits_for or detail
-        time_ms, lag = now_ms(), now.lag
-        if stored.phase is Phase.PROMOTING:
-            message.state_detail = promoting(now.error, lag.heard_at, time_ms, now.waits_for)
-        is_copied = state in (MirrorTopicState.ACTIVE, MirrorTopicState.DEGRADED)
-        if is_copied and stored.direction is Direction.LOCAL_TO_REMOTE and now.error is not None:
-            message.state_detail = f"the remote cluster, which has the mirror, is unavailable: {now.error}"
-        message.state_detail = "; ".join(filter(None, (message.state_detail, *now.warnings.values())))
+        message.state_detail, message.error = described.state_detail, described.error
+        message.error_message, message.is_managed_by_terraform = described.error_message, stored.is_managed_by_terraform
+        message.allowed_actions.extend(described.allowed_actions)
+        if problem is not None:
+            message.problem.CopyFrom(convert_problems.problem(problem))
         message.warnings.extend(
             v1.MirrorTopicWarning(code=warning, message=text) for warning, text in now.warnings.items()
         )
-        if state is MirrorTopicState.FAILED:
-            failure = now.failures[min(now.failures)]
-            message.error, message.error_message = failure.error, failure.message
-        elif state in (MirrorTopicState.SOURCE_UNAVAILABLE, MirrorTopicState.LINK_FAILED) and now.error is not None:
-            message.error, message.error_message = now.error.reason, str(now.error)
         if state is not MirrorTopicState.STOPPED:
-            message.lag.CopyFrom(mirror_lag(lag, time_ms))
-        _add_silence(message, now.statuses)
+            message.lag.CopyFrom(mirror_lag(now.lag, now_ms()))
+        if described.quiet_since:
+            message.quiet_since.FromMilliseconds(described.quiet_since)
+        if described.last_write_at:
+            message.last_write_at.FromMilliseconds(described.last_write_at)
         source = stored.stopping.source_at_failover
         if source is not None and now.at_failover is not None and stored.phase is Phase.STOPPED:
             message.missing_at_failover.CopyFrom(mirror_lag(now.at_failover, source.failed_over_at))
@@ -287,20 +266,12 @@ def listing(mirrors: Sequence[v1.MirrorTopic]) -> v1.ListMirrorTopicsResponse:
     return v1.ListMirrorTopicsResponse(mirror_topics=mirrors, failover_text=missing_records_of(lost) if lost else None)
 
 
-def _add_silence(message: v1.MirrorTopic, statuses: Mapping[int, PartitionStatus]) -> None:
-    silence = silence_of(statuses.values())
-    if silence.since:
-        message.quiet_since.FromMilliseconds(silence.since)
-    if silence.last_write:
-        message.last_write_at.FromMilliseconds(silence.last_write)
-
-
 def truncations(mirror: v1.MirrorTopic, found: Sequence[Truncation]) -> v1.TruncateAndRestoreMirrorTopicResponse:
     """Describe the discarded records of each partition."""
     return v1.TruncateAndRestoreMirrorTopicResponse(
         mirror_topic=mirror,
         messages_truncated=sum(truncation.size for truncation in found),
-        partitions=_truncations(found),
+        partitions=partition_truncations(found),
     )
 
 
@@ -311,7 +282,8 @@ def given_truncations(cuts: Iterable[v1.PartitionTruncation]) -> list[Truncation
     ]
 
 
-def _truncations(found: Iterable[Truncation]) -> list[v1.PartitionTruncation]:
+def partition_truncations(found: Iterable[Truncation]) -> list[v1.PartitionTruncation]:
+    """Describe discarded records."""
     return [
         v1.PartitionTruncation(
             partition=truncation.partition,

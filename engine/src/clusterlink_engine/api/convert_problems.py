@@ -4,6 +4,7 @@ from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 
 from clusterlink_engine.checks.actions import Action, advice, command_for_all
 from clusterlink_engine.checks.advice import AFTER_THE_OUTAGE, KINDS, NEED_BOTH_CLUSTERS, RUNBOOKS
+from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.checks.facts.status import RouteNow, TopicStatus
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.problems import Problem, of_topic
@@ -11,7 +12,7 @@ from clusterlink_engine.core.failures import without_advice
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_proto import v1
 
-Describe = Callable[[MirrorTopic], v1.MirrorTopic]
+Describe = Callable[[MirrorTopic], Described]
 
 _MAX_NAMES = 100
 
@@ -23,7 +24,7 @@ _SEVERITIES = {
 
 
 def problems(found: Iterable[Problem], describe: Describe | None = None) -> Iterator[v1.Problem]:
-    """Yield the messages of problems, the worst first. `describe` returns the API's description of a mirror topic.
+    """Yield the messages of problems, the worst first. `describe` returns the description of a mirror topic.
 
     Thousands of mirror topics can have a problem. So only those that the caller takes are described, and judged again
     with that description for their texts.

@@ -5,11 +5,11 @@ from math import isfinite
 
 from clusterlink_engine.api import convert, convert_mirrors
 from clusterlink_engine.api.previews import consequences
-from clusterlink_engine.checks.copy_estimates import MAX_SECONDS, PlannedCopy
+from clusterlink_engine.checks.copy_estimates import MAX_SECONDS, Estimated, PlannedCopy
 from clusterlink_engine.checks.facts.preview import Selection
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.model.copy_progress import Progress
-from clusterlink_engine.model.copy_text import estimate_text, progress_text
+from clusterlink_engine.model.copy_text import progress_text
 from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.specs import check_start_offset
 from clusterlink_engine.printable import printable
@@ -59,7 +59,7 @@ async def filter_warnings(leader: Leader, link: Link, seconds: float = MAX_SECON
 
 async def add_estimate(
     leader: Leader,
-    message: v1.MirrorTopic | v1.CheckLinkResponse | v1.RecoveryPlan,
+    message: v1.MirrorTopic | v1.CheckLinkResponse,
     copy: PlannedCopy,
     seconds: float = MAX_SECONDS,
 ) -> None:
@@ -70,13 +70,18 @@ async def add_estimate(
 
 async def estimated(leader: Leader, copy: PlannedCopy, seconds: float = MAX_SECONDS) -> v1.CopyEstimate | None:
     """Describe the cost of a copy. None if it has no topics."""
-    if (found := await leader.estimates.of(copy, seconds)) is None:
+    return copy_estimate(await leader.estimates.of(copy, seconds))
+
+
+def copy_estimate(found: Estimated | None) -> v1.CopyEstimate | None:
+    """Convert an estimate, if there is one."""
+    if found is None:
         return None
     cost, caveats = found.cost, list(map(printable, found.caveats))
     if cost is None:
-        return v1.CopyEstimate(text=" ".join(["The time of the copy is unknown.", *caveats]), caveats=caveats)
+        return v1.CopyEstimate(text=found.text, caveats=caveats)
     return v1.CopyEstimate(
-        text=" ".join([estimate_text(cost, found.topics), *caveats]),
+        text=found.text,
         caveats=caveats,
         topic_count=found.topics,
         record_bytes=_whole(cost.size),

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager
 
 from clusterlink_engine.api import audit
-from clusterlink_engine.api.access import Access, Caller, Slots, Unread, authorize, is_of_gateway, role_for
+from clusterlink_engine.api.access import Access, Caller, Slots, Unread, authorize, is_command, is_of_gateway, role_for
 from clusterlink_engine.errors import PermissionDeniedError, TooManyCallsError
 from clusterlink_engine.events.journal import Add
 from clusterlink_engine.model.route_rules import MAX_GATEWAYS
@@ -100,7 +100,7 @@ class Gate:
         except PermissionDeniedError as error:
             audit.refused(self._add_event, method, request, error, in_detail=self._may_fill_history(caller))
             raise
-        if needed.includes(Role.OPERATOR) and not self.is_open:
+        if is_command(method, request) and not self.is_open:
             log.info("%s by %s", method, caller.name)
 
     def _may_fill_history(self, caller: Caller) -> bool:

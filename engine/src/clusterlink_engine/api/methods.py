@@ -1,55 +1,41 @@
 """Methods of the API: convert the request, call a command of the leader, and convert the result."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from collections.abc import Awaitable, Collection, Mapping
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
-from clusterlink_engine.aio import CallerTurns, now_ms
 from clusterlink_engine.api import convert, convert_mirrors
 from clusterlink_engine.api.calls import Method
-from clusterlink_engine.api.convert_problems import problem
 from clusterlink_engine.api.copies import add_estimate, estimate_copy, estimate_new_link, filter_warnings
 from clusterlink_engine.api.events import list_events
+from clusterlink_engine.api.mirror_messages import in_turns, mirror_message
+from clusterlink_engine.api.operations import operation_methods, plan_failback, plan_failover
 from clusterlink_engine.api.overview import OverviewMethods
-from clusterlink_engine.api.previews import add_routes, add_texts, consequences, source_text
-from clusterlink_engine.api.readiness import get_link_readiness, preview_findings
-from clusterlink_engine.api.recovery.failback import plan_failback
-from clusterlink_engine.api.recovery.failover import plan_failover
+from clusterlink_engine.api.previews import consequences, preview_response
+from clusterlink_engine.api.readiness import get_link_readiness
 from clusterlink_engine.api.request_limits import check_link_update
 from clusterlink_engine.api.routes import route_methods
 from clusterlink_engine.api.verifications import verification_methods
-from clusterlink_engine.checks.actions import allowed
 from clusterlink_engine.checks.copy_estimates import PlannedCopy
 from clusterlink_engine.checks.facts.preview import Rebuild, Removal, Retention
-from clusterlink_engine.checks.facts.status import TopicStatus
 from clusterlink_engine.checks.link_check import Results
-from clusterlink_engine.checks.problems import of_topic
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.lifecycle.commands.acknowledgement import acknowledge_former_source
-from clusterlink_engine.lifecycle.commands.bulk_changes import Action
 from clusterlink_engine.lifecycle.commands.discarded import read_discarded
 from clusterlink_engine.lifecycle.commands.link_removal import delete_with_automatic_topics
-from clusterlink_engine.lifecycle.commands.outcomes import Outcome
+from clusterlink_engine.lifecycle.commands.outcomes import Outcome, ends_of
 from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop
-from clusterlink_engine.lifecycle.status.affected_groups import copied_groups, groups_with_members
 from clusterlink_engine.model.links import EARLIEST, LATEST, Link
-from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Phase, Stop
+from clusterlink_engine.model.mirrors import Phase, Stop
+from clusterlink_engine.operations.previews import Preview
 from clusterlink_proto import v1
-
-_MAX_GROUPS = 1000
-
-# The overview looks every ten seconds.
-_MOVING_MS = 12_000
-
-Stored = TypeVar("Stored", Link, MirrorTopic, Outcome)
-Description = TypeVar("Description", v1.Link, v1.MirrorTopic, v1.MirrorTopicResult)
 
 
 def methods_of(leader: Leader) -> Mapping[str, Mapping[str, Method]]:
     """Return all methods, by service and name."""
-    overview = OverviewMethods(leader, partial(_mirror_topic, leader))
-    methods: dict[str, dict[str, Method]] = {
+    overview = OverviewMethods(leader)
+    return {
         "EngineService": {
             "GetEngine": overview.engine,
             "GetStatus": overview.status,
@@ -61,6 +47,8 @@ def methods_of(leader: Leader) -> Mapping[str, Mapping[str, Method]]:
             **_link_methods(leader),
             "ListConsumerGroups": overview.consumer_groups,
             "ListSourceTopics": overview.source_topics,
+            "PlanFailover": partial(plan_failover, leader),
+            "PlanFailback": partial(plan_failback, leader),
         },
         "MirrorTopicService": {
             **_mirror_methods(leader),
@@ -69,10 +57,8 @@ def methods_of(leader: Leader) -> Mapping[str, Mapping[str, Method]]:
             **verification_methods(leader.commands.verifications),
         },
         "RouteService": route_methods(leader),
+        "OperationService": operation_methods(leader),
     }
-    methods["LinkService"]["PlanFailover"] = partial(plan_failover, leader, methods)
-    methods["LinkService"]["PlanFailback"] = partial(plan_failback, leader, methods)
-    return methods
 
 
 def _link_methods(leader: Leader) -> dict[str, Method]:
@@ -98,17 +84,17 @@ def _link_methods(leader: Leader) -> dict[str, Method]:
 
     async def list_all(_: v1.ListLinksRequest) -> v1.ListLinksResponse:
         found = [link for _, link in sorted(leader.state.links.items())]
-        return v1.ListLinksResponse(links=await _described(leader.turns, found, describe))
+        return v1.ListLinksResponse(links=await in_turns(leader.turns, found, describe))
 
     async def delete(request: v1.DeleteLinkRequest) -> v1.DeleteLinkResponse:
-        left = await _described(
-            leader.turns, leader.commands.mirror_topics.list(request.name), partial(_mirror_topic, leader)
+        left = await leader.means.descriptions.of(
+            mirror.name for mirror in leader.commands.mirror_topics.list(request.name)
         )
         if request.detach_automatic_mirror_topics:
             await delete_with_automatic_topics(links, leader.commands.mirror_topics, leader.state.link(request.name))
         else:
             await links.delete(request.name)
-        return v1.DeleteLinkResponse(consequences=consequences(Removal(left)))
+        return v1.DeleteLinkResponse(consequences=consequences(Removal(list(left.values()))))
 
     async def pause(request: v1.PauseLinkRequest) -> v1.Link:
         return describe(await links.set_paused(request.name, paused=True))
@@ -169,7 +155,7 @@ async def _tried(leader: Leader, request: Any, link: Link, stored: Link | None, 
 
 
 def _mirror_methods(leader: Leader) -> dict[str, Method]:
-    topics, describe, done = leader.commands.mirror_topics, partial(_mirror_topic, leader), partial(_done, leader)
+    topics, describe, done = leader.commands.mirror_topics, partial(mirror_message, leader), partial(_done, leader)
 
     async def create(request: v1.CreateMirrorTopicRequest) -> v1.MirrorTopic:
         spec = convert_mirrors.mirror_spec(request)
@@ -204,7 +190,7 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
     async def list_all(request: v1.ListMirrorTopicsRequest) -> v1.ListMirrorTopicsResponse:
         await leader.status.lags.look(topics.list(request.link, request.names) if request.include_partitions else ())
         found = topics.list(request.link, request.names)
-        described = await _described(leader.turns, found, partial(describe, partitions=request.include_partitions))
+        described = await in_turns(leader.turns, found, partial(describe, partitions=request.include_partitions))
         return convert_mirrors.listing(described)
 
     async def clear_warnings(request: v1.ClearMirrorTopicWarningsRequest) -> v1.MirrorTopic:
@@ -253,7 +239,9 @@ async def _rebuild(leader: Leader, request: v1.RebuildMirrorTopicRequest) -> v1.
         is_same = await flow.source.cluster.unchanged({message.source_topic: message.source_topic_id})
         if start == LATEST and not mirror.origin.start and not (is_same and leader.state.started_late(mirror, link)):
             start = EARLIEST
-        message.consequences.extend(consequences(Rebuild(message, not is_same, start)))
+        message.consequences.extend(
+            consequences(Rebuild(leader.means.descriptions.look(mirror).described, not is_same, start))
+        )
         await add_estimate(leader, message, PlannedCopy(link, [mirror.source_topic], mirror.direction, start))
     return message
 
@@ -301,22 +289,12 @@ def _stop_methods(leader: Leader) -> dict[str, Method]:
     async def change(request: v1.ChangeMirrorTopicsRequest) -> v1.ChangeMirrorTopicsResponse:
         wanted = convert_mirrors.change(request)
         outcomes = await leader.commands.bulk_changes.run(wanted)
-        describe = partial(_mirror_topic, leader, partitions=request.include_partitions)
-        results = await _described(leader.turns, outcomes, partial(convert_mirrors.result, describe=describe))
-        response = v1.ChangeMirrorTopicsResponse(results=results)
-        possible = [outcome.mirror for outcome in outcomes if outcome.mirror and not outcome.error]
-        if wanted.validate_only and wanted.action in Stop.__members__:
-            is_orderly = wanted.action is not Action.FAILOVER
-            response.source_text, _, findings = await asyncio.gather(
-                source_text(leader.status.lags, () if is_orderly else possible),
-                _add_groups(leader, response, possible, wanted.action),
-                preview_findings(leader, possible, is_orderly=is_orderly),
-            )
-            response.readiness.extend(findings)
-        if wanted.validate_only:
-            add_texts(response, wanted, leader.state.links)
-            if request.action == v1.MIRROR_TOPIC_ACTION_FAILOVER:
-                add_routes(response, leader.state)
+        describe = partial(mirror_message, leader, partitions=request.include_partitions)
+        results = await in_turns(leader.turns, outcomes, partial(convert_mirrors.result, describe=describe))
+        response = preview_response(
+            await leader.means.previews.of_change(wanted, outcomes) if wanted.validate_only else Preview()
+        )
+        response.results.extend(results)
         return response
 
     return {
@@ -330,27 +308,6 @@ def _stop_methods(leader: Leader) -> dict[str, Method]:
     }
 
 
-async def _add_groups(
-    leader: Leader, response: v1.ChangeMirrorTopicsResponse, mirrors: Iterable[MirrorTopic], action: Action
-) -> None:
-    """Add the consumer groups to the preview of a promote, reverse or failover."""
-    live = [mirror for mirror in mirrors if mirror.phase in MIRRORED]
-    lags = {}
-    async with leader.turns as turns:
-        for mirror in live:
-            await turns.share()
-            lags[mirror.name] = leader.status.lags.of(mirror, leader.coordinator.statuses(mirror.name))
-    live = [mirror for mirror in live if mirror.name in leader.state.mirrors]
-    if action is Action.FAILOVER:
-        groups = await copied_groups(leader.state, leader.local_worker, live, lags)
-    else:
-        groups, response.groups_error = await groups_with_members(leader.state, leader.local_worker, live, lags)
-    groups.sort(key=lambda group: (not group.may_skip, -group.records, group.name))
-    response.groups.extend(map(convert_mirrors.affected_group, groups[:_MAX_GROUPS]))
-    if len(groups) > _MAX_GROUPS:
-        response.groups_error = f"There are {len(groups):,} groups. Those with the most records are shown."
-
-
 def _restore_methods(leader: Leader) -> dict[str, Method]:
     async def restore(request: v1.TruncateAndRestoreMirrorTopicRequest) -> v1.TruncateAndRestoreMirrorTopicResponse:
         outcome = await leader.commands.restores.truncate_and_restore(
@@ -360,7 +317,7 @@ def _restore_methods(leader: Leader) -> dict[str, Method]:
             ignores_transactions=request.ignore_transactions,
             validate_only=request.validate_only,
             kept_copy=convert_mirrors.given_truncations(request.saved),
-            accepted=convert_mirrors.given_truncations(request.accepted),
+            accepted=ends_of(convert_mirrors.given_truncations(request.accepted)),
         )
         return convert_mirrors.truncations(_done(leader, outcome), outcome.truncations or ())
 
@@ -375,21 +332,9 @@ def _restore_methods(leader: Leader) -> dict[str, Method]:
 
 def _done(leader: Leader, outcome: Outcome, *, partitions: bool = False) -> v1.MirrorTopic:
     """Describe the mirror topic after a command for it alone, or raise the error of the command."""
-    message = _mirror_topic(leader, outcome.record(), partitions=partitions)
+    message = mirror_message(leader, outcome.record(), partitions=partitions)
     message.note = outcome.note
     return message
-
-
-async def _described(
-    turns: CallerTurns, found: Iterable[Stored], describe: Callable[[Stored], Description]
-) -> list[Description]:
-    """Describe many objects."""
-    descriptions = []
-    async with turns:
-        for result in found:
-            await turns.share()
-            descriptions.append(describe(result))
-    return descriptions
 
 
 def _link(leader: Leader, link: Link) -> v1.Link:
@@ -397,40 +342,3 @@ def _link(leader: Leader, link: Link) -> v1.Link:
     return convert.link(
         link, leader.local_worker.find(link.name), leader.status.state_tracker.link(link), count, leader.guard.method
     )
-
-
-def _mirror_topic(leader: Leader, mirror: MirrorTopic, *, partitions: bool = False) -> v1.MirrorTopic:
-    runtime, entered = leader.local_worker.find(mirror.link), leader.status.state_tracker.mirror(mirror)
-    if runtime is None or entered is None:
-        return convert_mirrors.mirror_topic(mirror, None)
-    progress = {
-        index: leader.state.progress(mirror.name, mirror.topic_id, index)
-        for index in range(mirror.partition_count if partitions else 0)
-    }
-    statuses = leader.coordinator.statuses(mirror.name)
-    topic, at = leader.status.overview.topic(mirror, entered), now_ms()
-    lags = leader.status.lags.of(mirror, statuses)
-    now = convert_mirrors.MirrorNow(
-        entered,
-        runtime.error,
-        leader.state.failures(mirror),
-        leader.state.warnings(mirror),
-        statuses,
-        lags,
-        {index: found.lost_offsets for index, found in progress.items()},
-        leader.reconciler.waits_for(mirror.name)
-        or leader.local_worker.doubts(mirror.name)
-        or leader.guard.obstacle(mirror),
-        is_moving=not topic.worked_at or at - topic.worked_at < _MOVING_MS,
-        lag=leader.status.lags.total(mirror, lags, at),
-        at_failover=leader.status.lags.at_failover(mirror),
-    )
-    message = convert_mirrors.mirror_topic(mirror, now, partitions=partitions)
-    message.is_managed_by_terraform = mirror.is_managed_by_terraform
-    link, is_marked = leader.state.links[mirror.link], bool(now.warnings or topic.lost)
-    message.allowed_actions.extend(
-        allowed(mirror, link, entered.state, has_warnings=bool(now.warnings), may_clear=is_marked)
-    )
-    if found := of_topic(TopicStatus(topic, at, runtime.error is not None, message)):
-        message.problem.CopyFrom(problem(found))
-    return convert_mirrors.add_former_source(message, leader.status.former_sources, mirror)

@@ -9,12 +9,12 @@ from weakref import WeakValueDictionary
 
 from clusterlink_engine import __version__
 from clusterlink_engine.aio import CallerTurns, Turns
-from clusterlink_engine.api import convert_problems, convert_routes
+from clusterlink_engine.api import convert_operations, convert_problems, convert_routes
 from clusterlink_engine.api.convert_mirrors import age_ms, mirror_lag
-from clusterlink_engine.api.convert_problems import Describe
 from clusterlink_engine.api.copies import copy_progress
 from clusterlink_engine.api.routes import all_routes
 from clusterlink_engine.build_info import MODULES
+from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.checks.facts.status import EngineStatus, LinkStatus, RouteNow
 from clusterlink_engine.checks.problems import Problem, by_cause, find
 from clusterlink_engine.checks.recovery import idle_reason, recovery
@@ -34,15 +34,15 @@ from clusterlink_proto import v1
 _MAX_GROUPS = 1000
 _MAX_OFFSETS = 20_000
 
+_MAX_OPERATIONS = 100
 _MAX_PROBLEMS = 100  # Further problems are only counted.
 
 
 class OverviewMethods:
-    """Methods of the leader. `describe` returns the API's description of a mirror topic."""
+    """Methods of the leader."""
 
-    def __init__(self, leader: Leader, describe: Describe) -> None:
+    def __init__(self, leader: Leader) -> None:
         self._leader = leader
-        self._describe = describe
         # The last response, and the overview from which it was made.
         self._status: tuple[Snapshot, v1.Status] | None = None
         self._listing = asyncio.Lock()
@@ -87,7 +87,13 @@ class OverviewMethods:
             self._status = snapshot, await self._make_status(snapshot)
         response = v1.Status()
         response.CopyFrom(self._status[1])
+        response.operations.extend(
+            map(convert_operations.summary, self._leader.operations.unfinished()[:_MAX_OPERATIONS])
+        )
         return response
+
+    def _describe(self, mirror: MirrorTopic) -> Described:
+        return self._leader.means.descriptions.look(mirror).described
 
     async def _make_status(self, snapshot: Snapshot) -> v1.Status:
         engine = await self.engine(v1.GetEngineRequest())

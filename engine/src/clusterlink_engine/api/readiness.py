@@ -1,23 +1,16 @@
-"""The method GetLinkReadiness, and its findings in the preview of a promote, reverse or failover."""
-
-import asyncio
-from collections import defaultdict
-from collections.abc import Iterable
+"""The method GetLinkReadiness."""
 
 from clusterlink_engine.aio import now_ms
 from clusterlink_engine.api.convert_mirrors import affected_group, mirror_lag
 from clusterlink_engine.checks.facts.move import MaxLag
 from clusterlink_engine.checks.finding import MAX_TEXT, Finding, Severity
 from clusterlink_engine.checks.selection import GATHERED, RULES
-from clusterlink_engine.errors import InvalidArgumentError, NotFoundError
+from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.model.lag import combined
-from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.operations.previews import WAIT_SECONDS
 from clusterlink_engine.printable import printable
 from clusterlink_proto import v1
-
-# Time for which a caller waits for the clusters. A failover must hardly be delayed by a source that hangs.
-_WAIT_SECONDS, _FAILOVER_SECONDS = 4.0, 0.7
 
 _CODES = sorted({code for rule in RULES if rule.kind in GATHERED["link readiness"] for code in rule.codes})
 
@@ -50,14 +43,16 @@ async def get_link_readiness(leader: Leader, request: v1.GetLinkReadinessRequest
         request.max_lag_ms if request.HasField("max_lag_ms") else MaxLag().milliseconds,
         request.max_lag_records if request.HasField("max_lag_records") else None,
     )
-    facts, findings = await leader.readiness.report(request.link, max_lag, _WAIT_SECONDS)
+    facts, findings = await leader.readiness.report(request.link, max_lag, WAIT_SECONDS)
     groups = sorted(facts.copied_groups, key=lambda group: (not group.may_skip, -group.records, group.name))
     return v1.LinkReadiness(
         link=request.link,
         status=_STATUSES[
             max((found.severity for found in findings if found.code not in request.ignore), default=Severity.OK)
         ],
-        findings=[_finding(request.link, found, is_ignored=found.code in request.ignore) for found in findings],
+        findings=[
+            readiness_finding(request.link, found, is_ignored=found.code in request.ignore) for found in findings
+        ],
         at_risk=mirror_lag(combined(topic.lag for topic in facts.topics), now_ms()),
         groups=map(affected_group, groups[:_MAX_GROUPS]),
         group_count=len(groups),
@@ -65,26 +60,8 @@ async def get_link_readiness(leader: Leader, request: v1.GetLinkReadinessRequest
     )
 
 
-async def preview_findings(
-    leader: Leader, mirrors: Iterable[MirrorTopic], *, is_orderly: bool
-) -> list[v1.ReadinessFinding]:
-    """Return the findings for some mirror topics, by link. `is_orderly` means a promote or reverse instead of a failover."""
-    names: defaultdict[str, set[str]] = defaultdict(set)
-    for mirror in mirrors:
-        names[mirror.link].add(mirror.name)
-
-    async def of(link: str) -> list[v1.ReadinessFinding]:
-        try:
-            seconds = _WAIT_SECONDS if is_orderly else _FAILOVER_SECONDS
-            report = await leader.readiness.report(link, MaxLag(), seconds, names[link], is_orderly=is_orderly)
-        except NotFoundError:
-            return []  # The link was deleted in the meantime.
-        return [_finding(link, found) for found in report.findings if report.facts.topics]
-
-    return [finding for some in await asyncio.gather(*map(of, sorted(names))) for finding in some]
-
-
-def _finding(link: str, finding: Finding, *, is_ignored: bool = False) -> v1.ReadinessFinding:
+def readiness_finding(link: str, finding: Finding, *, is_ignored: bool = False) -> v1.ReadinessFinding:
+    """Describe a finding of the readiness check."""
     return v1.ReadinessFinding(
         link=link,
         code=finding.code,

@@ -3,16 +3,13 @@
 from clusterlink_engine.aio import now_ms
 from clusterlink_engine.api import convert_routes
 from clusterlink_engine.api.calls import Method
-from clusterlink_engine.api.previews import source_text
 from clusterlink_engine.checks.facts.status import RouteNow, look
 from clusterlink_engine.checks.finding import MAX_TEXT
 from clusterlink_engine.checks.selection import refuses
-from clusterlink_engine.leader.launch import SwitchoverOptions
 from clusterlink_engine.leader.wiring import Leader, Routing
-from clusterlink_engine.model.lag import combined
-from clusterlink_engine.model.lag_text import beyond_gateways
 from clusterlink_engine.model.mirrors import MIRRORED
 from clusterlink_engine.model.routes import Route
+from clusterlink_engine.operations.launch import SwitchoverOptions
 from clusterlink_engine.printable import printable
 from clusterlink_engine.routes import source_ends
 from clusterlink_proto import v1
@@ -37,10 +34,8 @@ def _look(leader: Leader, route: Route) -> RouteNow:
 
 def _described(leader: Leader, route: Route) -> v1.Route:
     message = convert_routes.route(_look(leader, route), leader.state.links.get(route.link))
-    if message.switchover.HasField("loss") and route.switchover is not None:
-        loss, mirrors = message.switchover.loss, route.mirrors_among(leader.state.mirrors.values())
-        lag = combined(filter(None, map(leader.status.lags.at_failover, mirrors)))
-        loss.summary += beyond_gateways(lag, loss.records, route.switchover.started_at)
+    if message.switchover.HasField("loss"):
+        message.switchover.loss.summary = leader.means.previews.lost_by(route)
     return message
 
 
@@ -109,22 +104,17 @@ def _switchover_methods(leader: Leader) -> dict[str, Method]:
         return _described(leader, await leader.routing.switchovers.cancel(request.name))
 
     async def fail_over(request: v1.FailoverRouteRequest) -> v1.FailoverRouteResponse:
-        lags = leader.status.lags
-        mirrors = leader.state.route(request.name).mirrors_among(leader.state.mirrors.values())
-        await lags.ask_sources(mirrors if request.validate_only else ())
-        launched = await leader.routing.launch.fail_over(
-            request.name, tuple(request.dead_gateways), request.skip_offsets, validate_only=request.validate_only
-        )
-        response = v1.FailoverRouteResponse(
-            route=_described(leader, launched.route),
-            is_started=launched.is_started,
-            expected_loss=convert_routes.loss(launched.expected_loss, launched.route),
-        )
-        if (loss := launched.expected_loss) is not None:
-            now, live = now_ms(), [mirror for mirror in mirrors if mirror.phase in MIRRORED]
-            lag = combined(lags.now(mirror, now) for mirror in live)
-            response.expected_loss.summary += beyond_gateways(lag, loss.records, now)
-            response.source_text = await source_text(lags, live)
+        previews, wanted = leader.means.previews, (request.name, tuple(request.dead_gateways), request.skip_offsets)
+        if not request.validate_only:
+            launched = await leader.routing.launch.fail_over(*wanted, validate_only=False)
+            return v1.FailoverRouteResponse(route=_described(leader, launched.route), is_started=launched.is_started)
+        launched, text = await previews.of_route(*wanted)
+        route = launched.route
+        loss = convert_routes.loss(launched.expected_loss, route)
+        response = v1.FailoverRouteResponse(route=_described(leader, route), expected_loss=loss)
+        if loss is not None:
+            live = [mirror for mirror in route.mirrors_among(leader.state.mirrors.values()) if mirror.phase in MIRRORED]
+            response.expected_loss.summary, response.source_text = text, await previews.source_text(live)
         return response
 
     return {"Switchover": switch_over, "CancelSwitchover": cancel, "FailoverRoute": fail_over}

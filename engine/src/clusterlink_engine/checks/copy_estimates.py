@@ -18,10 +18,12 @@ from clusterlink_engine.errors import KafkaError, Side
 from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.steps.start_plan import removes_fillers
 from clusterlink_engine.model.copy_cost import CopyPath, Estimate, estimate
+from clusterlink_engine.model.copy_text import estimate_text
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.links import EARLIEST, Direction, Link
 from clusterlink_engine.model.names import is_internal
 from clusterlink_engine.model.properties import MAX_BYTES_PER_SECOND, value_of
+from clusterlink_engine.printable import printable
 from clusterlink_engine.replication.gap_strategy import GapFillingMethod
 from clusterlink_engine.runtime.link import open_remote
 from clusterlink_engine.settings import Settings
@@ -69,6 +71,12 @@ class Estimated(NamedTuple):
     caveats: Sequence[str]
     topics: int = 0
     path: CopyPath = CopyPath()
+
+    @property
+    def text(self) -> str:
+        """Sentences for users."""
+        first = "The time of the copy is unknown." if self.cost is None else estimate_text(self.cost, self.topics)
+        return " ".join([first, *map(printable, self.caveats)])
 
 
 class CopyEstimates:

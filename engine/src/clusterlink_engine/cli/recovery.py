@@ -1,26 +1,25 @@
-"""Commands `clusterlink failover` and `clusterlink failback`: show the engine's plan, ask once, and take its steps."""
+"""Commands `clusterlink failover`, `failback` and `cancel`: show the engine's preview, ask once, and watch the operation."""
 
 import argparse
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import partial
 from pathlib import Path
 
 import grpc
 
 from clusterlink_engine.api.plain import to_plain
-from clusterlink_engine.cli.mirror.restore import save
+from clusterlink_engine.cli.mirror.restore import save, save_all
 from clusterlink_engine.cli.route.progress import add_dead_gateway
 from clusterlink_engine.cli.shared import waiting
 from clusterlink_engine.cli.shared.common import add_question, add_transactions_option, ask, asks_engine, is_confirmed
 from clusterlink_engine.cli.shared.output import for_scripts, is_for_scripts, print_dry_run, print_error, print_warning
 from clusterlink_engine.cli.shared.parser import EXIT_FAILURE, Parser
-from clusterlink_engine.printable import printable
-from clusterlink_proto import recovery, v1
+from clusterlink_engine.printable import command_line, printable
+from clusterlink_proto import v1
+from clusterlink_proto.follow import Save
 
-_Request = v1.PlanFailoverRequest | v1.PlanFailbackRequest
-
-_REPEAT = f"It can be interrupted and repeated at any point. The exit code is {waiting.EXIT_WAITING} if it has to be repeated."
+_REPEAT = f"Repeat it at any time to watch it again. The exit code is {waiting.EXIT_WAITING} if it is not complete yet."
 
 
 def add_failover(parser: Parser) -> None:
@@ -54,111 +53,96 @@ def add_failback(parser: Parser) -> None:
         metavar="DIR",
         help="first save the records that only the remote cluster has, in one file for each topic; also with --dry-run",
     )
+    parser.add_argument(
+        "--unattended", action="store_true", help="let the engine move applications after this command has ended"
+    )
     add_transactions_option(parser)
     asks_engine(parser, _fail_back)
+
+
+def add_cancel(parser: Parser) -> None:
+    """Add the arguments of `cancel`."""
+    parser.description = "Ends an operation, and takes back a move of it that still waits. What is done stays."
+    parser.add_argument("id", metavar="OPERATION", help="id of the operation, as `clusterlink status` shows it")
+    asks_engine(parser, _cancel)
 
 
 def _add_common(parser: Parser, dry_run: str) -> None:
     parser.add_argument("link", metavar="LINK")
     parser.add_argument("--dry-run", action="store_true", help=dry_run)
-    parser.add_argument("--timeout", type=int, metavar="SECONDS", help="longest time to wait")
+    parser.add_argument("--timeout", type=int, metavar="SECONDS", help="longest time to wait; the engine continues")
+    parser.set_defaults(wait=True)
     add_question(parser)
 
 
 def _fail_over(channel: grpc.Channel, options: argparse.Namespace) -> int:
-    request = v1.PlanFailoverRequest(
+    wanted = v1.PlanFailoverRequest(
         link=options.link, dead_gateways=options.dead_gateway, skip_offsets=options.skip_offsets
     )
-    plan: v1.RecoveryPlan = ask(channel, request)
-    if options.dry_run:
-        return _show_preview(options, plan)
-    if plan.preview and not _is_confirmed(options, plan, "This cannot be undone."):
-        return EXIT_FAILURE
-    return _follow(channel, options, request, plan, None)
+    request = v1.StartOperationRequest(failover=wanted, validate_only=True)
+    return _run(channel, options, request, ask(channel, request))
 
 
 def _fail_back(channel: grpc.Channel, options: argparse.Namespace) -> int:
-    request = v1.PlanFailbackRequest(
-        link=options.link, ignore_transactions=options.ignore_transactions, accept_risks=options.yes
-    )
-    plan: v1.RecoveryPlan = ask(channel, request)
+    wanted = v1.Failback(link=options.link, ignore_transactions=options.ignore_transactions, accept_risks=options.yes)
+    request = v1.StartOperationRequest(failback=wanted, unattended=options.unattended, validate_only=True)
+    preview: v1.Operation = ask(channel, request)
     keep = None if options.save_to is None else partial(save, channel, folder=options.save_to)
-    if options.dry_run:
-        for discards in plan.discards if keep else ():
-            save(channel, discards, options.save_to)
-        return _show_preview(options, plan)
+    if options.dry_run and keep:
+        save_all(channel, preview.plan.discards, options.save_to)
     note = "Discarded records are saved first." if keep else "--save-to DIR would keep the discarded records."
-    is_losing = any(discards.messages_truncated for discards in plan.discards)
-    if plan.preview and not _is_confirmed(options, plan, note if is_losing else ""):
-        return EXIT_FAILURE
-    request.confirmed_at.CopyFrom(plan.time)
-    request.accepted_codes.extend(plan.risk_codes)
-    return _follow(channel, options, request, plan, keep)
+    is_losing = any(discards.messages_truncated for discards in preview.plan.discards)
+    return _run(channel, options, request, preview, note if is_losing else "", keep)
 
 
-def _is_confirmed(options: argparse.Namespace, plan: v1.RecoveryPlan, note: str) -> bool:
-    return is_confirmed(options, _text([*plan.preview, *plan.warnings, note]))
+def _cancel(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    found: v1.Operation = ask(channel, v1.CancelOperationRequest(id=options.id))
+    _show(options, found, [f"{found.title}: {found.text}"])
+    return 0 if found.state == v1.OPERATION_STATE_CANCELLED else EXIT_FAILURE
 
 
-def _show_preview(options: argparse.Namespace, plan: v1.RecoveryPlan) -> int:
-    _show(options, plan, plan.preview or [plan.text])
-    for text in plan.warnings:
-        print_warning(text)
-    print_dry_run("")
-    return 0
-
-
-def _follow(
+def _run(
     channel: grpc.Channel,
     options: argparse.Namespace,
-    request: _Request,
-    plan: v1.RecoveryPlan,
-    keep: recovery.Save | None,
+    request: v1.StartOperationRequest,
+    preview: v1.Operation,
+    note: str = "",
+    keep: Save | None = None,
 ) -> int:
-    """Take the steps of one plan after the other, print the last one, and return the exit code."""
-    known, warnings = set(plan.warnings if plan.preview else ()), dict.fromkeys(plan.warnings)
-    failures: list[str] = []
-    confirmed = plan
-
-    def advance() -> v1.RecoveryPlan:
-        while plan.steps:
-            failures.extend(recovery.take(plan.steps.pop(0), partial(ask, channel), keep, confirmed))
-        found: v1.RecoveryPlan = ask(channel, request)
-        return found
-
-    try:
-        with waiting.Wait(options.timeout) as timer:
-            while not (plan.is_done or plan.needs_user or failures):
-                timer.show(plan.text)
-                if (found := timer.ask(advance)) is None:
-                    del plan.steps[:]  # The next leader plans again.
-                else:
-                    plan = found
-                    warnings |= dict.fromkeys(plan.warnings)
-                if not (plan.is_done or plan.needs_user or timer.pause()):
-                    break
-    except KeyboardInterrupt:
-        print_error("interrupted; repeat the command to go on.")
-        return EXIT_FAILURE
-    is_open = not (plan.is_done or plan.needs_user)
-    lines = [
-        f"Not complete: {plan.text}" if is_open else plan.text,
-        "" if plan.is_done else "Repeat the command to go on.",
-    ]
-    plan.warnings[:] = warnings
-    _show(options, plan, lines)
-    for text in warnings:
-        if text not in known:
+    shown = preview.plan
+    if options.dry_run:
+        _show(options, shown, shown.preview or [shown.text])
+        for text in shown.warnings:
             print_warning(text)
-    for text in dict.fromkeys(failures):
-        print_error(text)
-    return EXIT_FAILURE if failures else 0 if plan.is_done else waiting.EXIT_WAITING
+        print_dry_run("")
+        return 0
+    if shown.preview and not is_confirmed(options, _text([*shown.preview, *shown.warnings, note])):
+        return EXIT_FAILURE
+    found = waiting.carry_out(channel, options, request, preview, keep)
+    plan = found.plan
+    has_failed = found.state in (v1.OPERATION_STATE_FAILED, v1.OPERATION_STATE_CANCELLED) and not plan.needs_user
+    plan.warnings[:] = dict.fromkeys([*shown.warnings, *plan.warnings])
+    _show(options, plan, [] if has_failed else [plan.text] if plan.is_done else _unfinished(request, found))
+    for text in plan.warnings:
+        if not (shown.preview and text in shown.warnings):
+            print_warning(text)
+    if has_failed:
+        print_error(found.text)
+    return EXIT_FAILURE if has_failed else 0 if plan.is_done else waiting.EXIT_WAITING
 
 
-def _show(options: argparse.Namespace, plan: v1.RecoveryPlan, texts: Iterable[str]) -> None:
+def _unfinished(request: v1.StartOperationRequest, found: v1.Operation) -> list[str]:
+    cancel = f" `{command_line('cancel', [found.id])}` ends it." if found.can_cancel else ""
+    if found.plan.needs_user:
+        return [found.text, f"Repeat the command to go on.{cancel}"]
+    limit = " until applications have to move" if request.HasField("failback") and not request.unattended else ""
+    return [f"Not complete: {found.text}", f"The engine continues{limit}. Repeat the command to go on.{cancel}"]
+
+
+def _show(options: argparse.Namespace, message: v1.RecoveryPlan | v1.Operation, texts: Sequence[str]) -> None:
     if is_for_scripts(options):
-        for_scripts(options, to_plain(plan))
-    else:
+        for_scripts(options, to_plain(message))
+    elif texts:
         print(_text(texts))
     sys.stdout.flush()  # What goes to standard error comes after it.
 

@@ -18,6 +18,7 @@ from clusterlink_engine.cli.shared.parser import Parser
 from clusterlink_engine.model.properties import CLIENTS_FIRST
 from clusterlink_engine.printable import command_line, counted, describe_build, printable, some_of
 from clusterlink_proto import v1
+from clusterlink_proto.follow import progress
 
 EXIT_HEALTHY, EXIT_ATTENTION, EXIT_UNKNOWN = 0, 1, 2
 
@@ -74,7 +75,12 @@ def _print(options: argparse.Namespace, status: v1.Status) -> int:
     else:
         if status.engine.local_cluster_name:
             print(f"Cluster {printable(status.engine.local_cluster_name)}")
-        for line in (*_problem_lines(status), *_recovery_lines(status.links), *_copy_lines(status.links)):
+        for line in (
+            *_problem_lines(status),
+            *_recovery_lines(status.links),
+            *_operation_lines(status),
+            *_copy_lines(status.links),
+        ):
             print(line)
         rows = [
             (
@@ -160,6 +166,19 @@ def _recovery_lines(links: Iterable[v1.LinkSummary]) -> Iterator[str]:
             yield from [f"    {printable(now.next_step.code)}"] * bool(now.next_step.code)
             yield from ["  In Terraform:"] * bool(now.terraform)
             yield from (f"    {printable(line)}" for line in now.terraform)
+
+
+def _operation_lines(status: v1.Status) -> Iterator[str]:
+    """Yield what the operations do that have not ended."""
+    for found in status.operations[:_MAX_PROBLEMS]:
+        yield ""
+        yield printable(f"{name_of(v1.OperationState, found.state)}  {found.title}, since {time_of(found.started_at)}")
+        for text in progress(found).splitlines():
+            yield from wrapped(printable(text), "  ", "  ", sys.stdout)
+        if found.state == v1.OPERATION_STATE_WAITING:
+            yield "  To go on, repeat its command."
+        if found.can_cancel:
+            yield printable(f"  To end it: {command_line('cancel', [found.id])}")
 
 
 def _copy_lines(links: Iterable[v1.LinkSummary]) -> Iterator[str]:

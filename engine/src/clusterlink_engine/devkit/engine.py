@@ -119,7 +119,7 @@ class EngineProcess(ChildProcess):
 
 
 class EngineApi:
-    """Client for the three services of an engine, on one channel. Use it as a context manager."""
+    """Client for the services of an engine, on one channel. Use it as a context manager."""
 
     def __init__(self, endpoint: str, *, token: str = "", tls: Tls | None = None) -> None:
         """Open the channel. See `open_channel`."""
@@ -127,6 +127,7 @@ class EngineApi:
         self.engine: Any = Stub(self._channel, v1.DESCRIPTOR, "EngineService")
         self.links: Any = Stub(self._channel, v1.DESCRIPTOR, "LinkService")
         self.mirror_topics: Any = Stub(self._channel, v1.DESCRIPTOR, "MirrorTopicService")
+        self.operations: Any = Stub(self._channel, v1.DESCRIPTOR, "OperationService")
 
     def close(self) -> None:
         """Close the channel."""

@@ -10,6 +10,7 @@ from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.aio import CallerTurns, FatalHandler, Tasks
 from clusterlink_engine.checks.certificate_watch import CertificateWatch
 from clusterlink_engine.checks.copy_estimates import CopyEstimates
+from clusterlink_engine.checks.descriptions import Descriptions
 from clusterlink_engine.checks.facts.link.gathering import EngineSettings
 from clusterlink_engine.checks.link_check import LinkCheck
 from clusterlink_engine.checks.permission_watch import PermissionWatch
@@ -23,7 +24,6 @@ from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.events.reader import EventReader, Query
 from clusterlink_engine.events.topic import EventTopic
-from clusterlink_engine.leader.launch import Launch
 from clusterlink_engine.lifecycle import older_sources
 from clusterlink_engine.lifecycle.commands.bulk_changes import BulkChanges
 from clusterlink_engine.lifecycle.commands.links import Links
@@ -47,6 +47,10 @@ from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.protection import Protection
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.shards import ShardAssignment
+from clusterlink_engine.operations.launch import Launch
+from clusterlink_engine.operations.means import Means
+from clusterlink_engine.operations.previews import Previews
+from clusterlink_engine.operations.runner import Operations
 from clusterlink_engine.routes.clusters import RouteClusters
 from clusterlink_engine.routes.commands import Routes
 from clusterlink_engine.routes.enrollment import Enrollment
@@ -217,6 +221,28 @@ class Leader:
             protection=self.routing.protection,
             certificates=self.certificates.facts,
         )
+        self.means = self._means(parts)
+        self.operations = Operations(self.means, tasks)
+
+    def _means(self, parts: Parts) -> Means:
+        status, commands, launch = self.status, self.commands, self.routing.launch
+        descriptions = Descriptions(
+            parts, self.reconciler, self.guard, status.lags, status.state_tracker, status.overview
+        )
+        return Means(
+            self.state,
+            commands.links,
+            commands.bulk_changes,
+            commands.restores,
+            launch,
+            descriptions,
+            Previews(parts, descriptions, status.lags, self.readiness, launch, self.turns),
+            self.estimates,
+            status.lags,
+            status.former_sources,
+            status.overview,
+            self.settings.local_cluster.servers_for_clients,
+        )
 
     def _commands(self, parts: Parts, mirror_topics: MirrorTopics) -> Commands:
         settings, status, tasks = self.settings, self.status, self._tasks
@@ -243,9 +269,11 @@ class Leader:
         self._tasks.start("state topic", self.state.keep())
         self._tasks.start("guarding mirror topics with ACLs", self.guard.run())
         self.routing.start(self._tasks)
+        self.operations.start()
 
     async def close(self) -> None:
         """Stop the loops. The next leader continues the unfinished operations."""
+        self.operations.reconciler.stop()
         self.reconciler.stop()
         self.routing.switchovers.reconciler.stop()
         await self._tasks.cancel()

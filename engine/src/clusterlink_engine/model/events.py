@@ -8,8 +8,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from enum import StrEnum
+from typing import Any
 
-from pydantic import BaseModel, ConfigDict, Field, ValidationError
+from pydantic import BaseModel, ConfigDict, Field, ValidationError, model_validator
 
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.model.lag import MAX_RECORDS
@@ -19,6 +20,8 @@ from clusterlink_proto import stray_secrets
 
 VERSION = 1
 """Version of the format. It increases when the meaning of a field changes, but not when a field is added."""
+
+DRY_RUN = "Dry run; nothing was changed."
 
 MAX_NAMES = 1_000
 """Maximum number of mirror topics in one event."""
@@ -65,6 +68,15 @@ class Event(BaseModel):
     """What happened, as sentences."""
     records_lost: int = 0
     """Number of lost records; 0 if none are known to be lost."""
+    is_dry_run: bool = False
+    """Whether the command only validated."""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _upgraded(cls, stored: Any) -> Any:
+        """Read an event of an earlier version, in which only the message marks a dry run."""
+        is_old = isinstance(stored, dict) and "is_dry_run" not in stored
+        return {**stored, "is_dry_run": True} if is_old and str(stored.get("message")).startswith(DRY_RUN) else stored
 
 
 def limited(event: Event) -> Event:

@@ -1,7 +1,7 @@
 """Base classes of stored records.
 
 Records are immutable. A changed copy is written to the state topic first, and replaces the old
-record afterwards. Only `lifecycle`, `routes`, `coordination` and `sync` write records. The docstring of a
+record afterwards. Only `operations`, `lifecycle`, `routes`, `coordination` and `sync` write records. The docstring of a
 field states its invariant.
 """
 

@@ -31,6 +31,7 @@ from clusterlink_engine.model.mirrors import (
     StopOptions,
     Stopping,
 )
+from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.properties import PROPERTIES
 from clusterlink_engine.model.routes import ProducerSequence, Route
 from clusterlink_engine.model.secret_fields import SECRET_FIELDS, SecretField, place_of, replace_secrets
@@ -75,7 +76,7 @@ _LATER_FIELDS: Mapping[str, tuple[int, object]] = {
     "unmirrored_topics": (12, []),
     "with_link": (13, False),
 }
-_LATER_KINDS: Mapping[type[Stored], int] = {Route: 10, OlderTopics: 11}
+_LATER_KINDS: Mapping[type[Stored], int] = {Route: 10, OlderTopics: 11, Operation: 13}
 
 # Longest topic prefix before version 10, which also added filters of the type REGEX.
 _MAX_PLAIN_PREFIX = 12
@@ -131,6 +132,7 @@ KINDS: dict[str, type[Stored]] = {
     "former": FormerMirror,
     "older": OlderTopics,
     "route": Route,
+    "operation": Operation,
     "claim": Claim,
 }
 

@@ -28,6 +28,7 @@ from clusterlink_engine.errors import (
 )
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic, MirrorTopicChanges, PartitionProgress
+from clusterlink_engine.model.names import is_topic_name
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.model.stored import Named, Stored
@@ -234,7 +235,10 @@ class StateStore(View):
             of = f' of the link "{link}"' if link else ""
             where = f' It belongs to the link "{mirror.link}".' if mirror is not None else ""
             raise NotFoundError(
-                f'There is no mirror topic "{name}"{of}.{where}', field="name", reason="MIRROR_TOPIC_NOT_FOUND"
+                f'There is no mirror topic "{name}"{of}.{where}',
+                field="name",
+                reason="MIRROR_TOPIC_NOT_FOUND",
+                metadata={"name": name, "link": link} if is_topic_name(name) else {},
             )
         return mirror
 

@@ -6,6 +6,7 @@ from typing import Any
 from clusterlink_engine.model.active_side import OlderTopics
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import DetachedMirror, Failure, FormerMirror, MirrorTopic, PartitionProgress
+from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.shards import ShardAssignment
 from clusterlink_engine.model.start_offsets import older_partitions, record_name
@@ -38,6 +39,7 @@ class View:
         self.former: dict[str, FormerMirror] = {}
         self.older: dict[str, OlderTopics] = {}
         self.routes: dict[str, Route] = {}
+        self.operations: dict[str, Operation] = {}
         self.listeners: list[Listener] = []
         # Partitions that have failed, or have warnings or fillers, by mirror topic and partition number.
         self._notable: dict[str, dict[int, PartitionProgress]] = {}
@@ -56,6 +58,7 @@ class View:
             "former": self.former,
             "older": self.older,
             "route": self.routes,
+            "operation": self.operations,
         }
 
     def apply(self, changes: Mapping[str, Stored | None]) -> None:

@@ -4,9 +4,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from clusterlink_engine.cli.mirror import restore as mirror_restore
 from clusterlink_engine.cli.shared import waiting
-from clusterlink_proto import v1
+from clusterlink_proto import follow, v1
 from tests.support.fake_engine import FakeEngine
 
 
@@ -28,7 +27,7 @@ def engine(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeEngine]:
         v1.PartitionTruncation(partition=1, offset_truncated_to=120, messages_truncated=17),
     ]
     monkeypatch.setenv("CLUSTERLINK_ENDPOINT", engine.endpoint)
-    for module in (waiting, mirror_restore):
+    for module in (waiting, follow):
         monkeypatch.setattr(module, "_LOOK_SECONDS", 0.01)
     yield engine
     engine.stop()

@@ -6,11 +6,10 @@ import grpc
 import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from clusterlink_engine.cli.mirror import changes as mirror_changes
 from clusterlink_engine.cli.shared import waiting
 from clusterlink_proto import v1
 from tests.support.commands import no_terminal, on_sleep, run, terminal
-from tests.support.fake_engine import FakeEngine
+from tests.support.fake_engine import FakeEngine, Fault
 
 
 def stopped(engine: FakeEngine) -> None:
@@ -63,15 +62,8 @@ def test_what_is_waited_for_is_said_once_and_can_be_cancelled(
 def test_an_operation_is_not_complete_because_the_engine_ends(
     engine: FakeEngine, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    class Absent(grpc.RpcError):
-        def code(self) -> grpc.StatusCode:
-            return grpc.StatusCode.UNAVAILABLE
-
-    def no_response(*_: object) -> None:
-        raise Absent
-
     engine.waits_for = "something"
-    monkeypatch.setattr(mirror_changes, "_list", no_response)
+    engine.always |= dict.fromkeys(("WatchOperation", "GetOperation"), Fault(grpc.StatusCode.UNAVAILABLE))
     assert run("mirror", "promote", "orders", "--timeout", "0") == waiting.EXIT_WAITING
     assert "0 mirror topics promoted, 1 waiting." in capsys.readouterr().err
 
@@ -123,7 +115,7 @@ def test_nothing_is_discarded_unless_the_operator_agrees(
         terminal(monkeypatch, response)
         assert run("mirror", "truncate-and-restore", "orders") == 1
         assert capsys.readouterr().err.endswith("Continue? [y/N] clusterlink: cancelled; nothing was changed.\n")
-    assert "TruncateAndRestoreMirrorTopic" not in engine.calls
+    assert "StartOperation" not in engine.calls
 
 
 @pytest.mark.parametrize("arguments", [["--yes"], []])
@@ -227,26 +219,6 @@ def test_a_script_fails_named_topics_over_without_a_question(engine, capsys, mon
     assert run("mirror", "failover", "orders") == 0
     assert "Failover of the mirror topic orders" in capsys.readouterr().err
     assert engine.topics["orders"].state == v1.MIRROR_TOPIC_STATE_STOPPED
-
-
-@pytest.mark.parametrize(("count", "seconds"), [(1, 0.05), (1_000, 1.0)])
-def test_many_waiting_topics_are_listed_less_often(
-    engine: FakeEngine, monkeypatch: pytest.MonkeyPatch, count: int, seconds: float
-) -> None:
-    engine.waits_for = "something"
-    for name in (f"topic-{number}" for number in range(count - 1)):
-        engine.topics[name] = v1.MirrorTopic(
-            link="dr", name=name, source_topic=name, state=v1.MIRROR_TOPIC_STATE_ACTIVE
-        )
-    pauses = []
-
-    def interrupted(pause: float) -> None:
-        pauses.append(pause)
-        raise KeyboardInterrupt
-
-    on_sleep(monkeypatch, interrupted)
-    run("mirror", "promote", "--link", "dr", "--all", "--yes")
-    assert pauses == [seconds]
 
 
 @pytest.mark.parametrize(("response", "code"), [("n\n", 1), ("y\n", 0), (None, 0)])

@@ -1,15 +1,16 @@
-"""Facts for the previews of commands. Mirror topics are given as the API describes them."""
+"""Facts for the previews of commands."""
 
 from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 from typing import NamedTuple
 
+from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
+from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup
 from clusterlink_engine.model.links import EARLIEST, Link
 from clusterlink_engine.model.mirrors import MirrorTopic
-from clusterlink_proto import v1
 
-Mirrors = Sequence[v1.MirrorTopic]
+Mirrors = Sequence[Described]
 Links = Mapping[str, Link]
 
 
@@ -46,7 +47,7 @@ class Applications(NamedTuple):
 
     change: Change
     mirrors: Mirrors
-    groups: Sequence[v1.AffectedGroup]
+    groups: Sequence[AffectedGroup]
     groups_error: str
     at: int
 
@@ -62,7 +63,7 @@ class Removal(NamedTuple):
 class Rebuild(NamedTuple):
     """Rebuild of a FAILED or DEGRADED mirror topic, from the start offset `start`."""
 
-    mirror: v1.MirrorTopic
+    mirror: Described
     is_source_replaced: bool = False
     start: str = EARLIEST
 

@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from clusterlink_engine.checks.facts.certificates import of_route
+from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.checks.finding import Finding, Requirement
 from clusterlink_engine.coordination.lost_processes import LostProcess
 from clusterlink_engine.errors import Side
@@ -13,7 +14,6 @@ from clusterlink_engine.model.protection import Protection
 from clusterlink_engine.model.routes import Route, other_side
 from clusterlink_engine.routes.gateways import Gateways
 from clusterlink_engine.security.validity import Expiry
-from clusterlink_proto import v1
 
 
 class EngineStatus(NamedTuple):
@@ -38,7 +38,7 @@ class TopicStatus(NamedTuple):
     topic: TopicNow
     at: int
     is_source_down: bool
-    described: v1.MirrorTopic = v1.MirrorTopic()
+    described: Described = Described()
 
 
 class RouteNow(NamedTuple):

@@ -9,10 +9,10 @@ from clusterlink_engine.checks.facts.preview import Applications, LiveSource, Mi
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action
+from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup
 from clusterlink_engine.model.lag_text import SOURCE_IS_MIRROR
 from clusterlink_engine.model.states import MirrorError
 from clusterlink_engine.printable import counted, duration, printable, shown_name, some_of
-from clusterlink_proto import v1
 
 _MAX_GROUPS = 10
 
@@ -41,7 +41,7 @@ def producers_have_stopped(facts: Applications) -> Iterator[Finding]:
     action, options = facts.change.action, facts.change.options
     if action is not Action.FAILOVER:
         yield Finding("LAST_WRITE", Severity.OK, _last_write(facts.mirrors, facts.at))
-    is_recent = any(facts.at - mirror.last_write_at.ToMilliseconds() <= _RECENT_MS for mirror in facts.mirrors)
+    is_recent = any(facts.at - mirror.last_write_at <= _RECENT_MS for mirror in facts.mirrors)
     if action is Action.PROMOTE and is_recent and not (options.quiet_ms or options.blocks_producers):
         text = (
             "If a producer still runs, its later records stay behind. `--quiet-for` or `--block-producers` prevents that "
@@ -77,9 +77,7 @@ def groups_continue_exactly(facts: Applications) -> Iterator[Finding]:
     if groups and facts.change.action is Action.FAILOVER:
         text = _listing("Consumer groups continue at their copied offsets:", list(map(_repeated, shown)), len(groups))
         severity = Severity.WARNING if any(group.records for group in groups) else Severity.OK
-        yield Finding(
-            "GROUPS_CONTINUE", Severity.ERROR if any(group.may_skip_records for group in groups) else severity, text
-        )
+        yield Finding("GROUPS_CONTINUE", Severity.ERROR if any(group.may_skip for group in groups) else severity, text)
     elif groups:
         lines = [_backlog(group, is_ignored=facts.change.options.ignores_groups) for group in shown]
         yield Finding(
@@ -94,37 +92,37 @@ def groups_continue_exactly(facts: Applications) -> Iterator[Finding]:
 
 
 def _last_write(mirrors: Mirrors, now_ms: int) -> str:
-    written = max(mirrors, key=lambda mirror: mirror.last_write_at.ToMilliseconds())
-    if written.HasField("last_write_at"):
-        age = duration(max(now_ms - written.last_write_at.ToMilliseconds(), 0) / 1000)
+    written = max(mirrors, key=lambda mirror: mirror.last_write_at)
+    if written.last_write_at:
+        age = duration(max(now_ms - written.last_write_at, 0) / 1000)
         return f"The last write to the source was {age} ago{f' ({written.source_topic})' if len(mirrors) > 1 else ''}."
-    if not all(mirror.HasField("quiet_since") for mirror in mirrors):
+    if not all(mirror.quiet_since for mirror in mirrors):
         return "The time of the last write to the source is unknown."
-    quiet = now_ms - max(mirror.quiet_since.ToMilliseconds() for mirror in mirrors)
+    quiet = now_ms - max(mirror.quiet_since for mirror in mirrors)
     return f"The last write to the source was more than {duration(max(quiet, 0) / 1000)} ago, when the engine began to watch."
 
 
-def _backlog(group: v1.AffectedGroup, *, is_ignored: bool) -> str:
+def _backlog(group: AffectedGroup, *, is_ignored: bool) -> str:
     line = (
         f"{shown_name(group.name)} has {_records(group)} left"
         if group.records
         else f"{shown_name(group.name)} has processed everything"
     )
-    if not group.synchronized:
+    if not group.is_synced:
         return f"{line}; the link does not copy its offsets"
     return (
         f"{line}; {'it is not waited for' if is_ignored else 'the operation waits for it'}" if group.records else line
     )
 
 
-def _repeated(group: v1.AffectedGroup) -> str:
-    age = f"{duration(group.offsets_age_ms / 1000)} old" if group.offsets_age_ms >= 0 else "of unknown age"
+def _repeated(group: AffectedGroup) -> str:
+    age = "of unknown age" if group.age is None else f"{duration(group.age)} old"
     amount = f"up to {_records(group)}" if group.records >= 0 else _records(group)
     line = f"{shown_name(group.name)} may process {amount} again; its offsets are {age}"
-    return f"{line}, and it MAY SKIP RECORDS" if group.may_skip_records else line
+    return f"{line}, and it MAY SKIP RECORDS" if group.may_skip else line
 
 
-def _records(group: v1.AffectedGroup) -> str:
+def _records(group: AffectedGroup) -> str:
     return counted(group.records, "record") if group.records >= 0 else "an unknown number of records"
 
 

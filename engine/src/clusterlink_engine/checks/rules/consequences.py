@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.checks.facts.preview import (
     CutoverRequest,
     Links,
@@ -17,11 +18,10 @@ from clusterlink_engine.lifecycle.commands.bulk_changes import Action
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.links import EARLIEST
-from clusterlink_engine.model.states import ONLY_COPY
+from clusterlink_engine.model.states import ONLY_COPY, MirrorTopicState
 from clusterlink_engine.model.topic_settings import shortens_retention
 from clusterlink_engine.model.transition_table import Unchanged
 from clusterlink_engine.printable import command_line, some_of
-from clusterlink_proto import v1
 
 _STOPS = (Action.PROMOTE, Action.FAILOVER)
 
@@ -43,7 +43,7 @@ def cutover_is_harmless(facts: CutoverRequest) -> Iterator[Finding]:
 @rule(CutoverRequest, "DIRECTIONS_DIFFER")
 def reverse_has_one_direction(facts: CutoverRequest) -> Iterator[Finding]:
     """Check that a reverse sends the producers of all its topics to the same cluster."""
-    inbound = [mirror.name for mirror in facts.mirrors if not _is_remote(mirror)]
+    inbound = [mirror.name for mirror in facts.mirrors if not mirror.is_remote]
     if facts.action not in _STOPS and 0 < len(inbound) < len(facts.mirrors):
         text = (
             f"The mirror topics have different directions, and each is swapped: {some_of(inbound)} will be LOCAL_TO_REMOTE, "
@@ -70,14 +70,14 @@ def routes_are_untouched(facts: RoutedFailover) -> Iterator[Finding]:
 def offsets_are_copied(facts: CutoverRequest) -> Iterator[Finding]:
     """Check that the link of a promote or failover copies the offsets of consumer groups."""
     action, mirrors, links = facts
-    inbound = sorted({mirror.link for mirror in mirrors if action in _STOPS and not _is_remote(mirror)})
+    inbound = sorted({mirror.link for mirror in mirrors if action in _STOPS and not mirror.is_remote})
     if unsynced := [name for name in inbound if not links[name].consumer_offset_sync.enable]:
         who = f"link {unsynced[0]} does" if len(unsynced) == 1 else f"links {some_of(unsynced)} do"
         text = (
             f"The {who} not copy the offsets of consumer groups, so consumers will not continue where they stopped at the "
             "source."
         )
-        if all(mirror.state == v1.MIRROR_TOPIC_STATE_ACTIVE for mirror in mirrors):
+        if all(mirror.state is MirrorTopicState.ACTIVE for mirror in mirrors):
             update = command_line("link update", unsynced[:1], include_groups="*")
             text += (
                 f" To copy them first, run `{update}`, and look at `{command_line('link group list', unsynced[:1])}`."
@@ -95,7 +95,7 @@ def no_topic_is_destroyed(facts: Removal) -> Iterator[Finding]:
         text = f"{_topic_of(mirrors[0])} will be deleted with its data."
     else:
         text = f"The topics of {len(mirrors):,} mirror topics will be deleted with their data."
-    if incomplete := [mirror.name for mirror in mirrors if mirror.incomplete]:
+    if incomplete := [mirror.name for mirror in mirrors if mirror.is_incomplete]:
         text += f" The first copy of {some_of(incomplete)} is not complete."
     yield Finding("TOPIC_DELETED", Severity.ERROR, text)
     yield from _only_copies(mirrors)
@@ -115,8 +115,10 @@ def no_topic_is_destroyed(facts: Removal) -> Iterator[Finding]:
 def no_setting_is_left(facts: Removal) -> Iterator[Finding]:
     """Check that a deletion leaves neither an unlimited retention nor blocked producers behind."""
     destroyed = {mirror.name for mirror in facts.destroyed}
-    live = [mirror for mirror in facts.mirrors if mirror.state != v1.MIRROR_TOPIC_STATE_STOPPED]
-    if kept := [mirror for mirror in live if not (mirror.name in destroyed or mirror.incomplete or _retains(mirror))]:
+    live = [mirror for mirror in facts.mirrors if not mirror.is_stopped]
+    if kept := [
+        mirror for mirror in live if not (mirror.name in destroyed or mirror.is_incomplete or _retains(mirror))
+    ]:
         what = f"{_topic_of(kept[0])} keeps its data" if len(kept) == 1 else f"{len(kept):,} topics keep their data"
         normal = "it as a normal topic" if len(kept) == 1 else "them as normal topics"
         text = (
@@ -124,7 +126,7 @@ def no_setting_is_left(facts: Removal) -> Iterator[Finding]:
             f"retention.ms and retention.bytes before you use {normal}."
         )
         yield Finding("UNLIMITED_RETENTION", Severity.WARNING, text)
-    stopped = [mirror for mirror in facts.mirrors if mirror.state == v1.MIRROR_TOPIC_STATE_STOPPED]
+    stopped = [mirror for mirror in facts.mirrors if mirror.is_stopped]
     if blocked := [mirror.source_topic for mirror in stopped if mirror.producers_blocked]:
         text = (
             f"Producers of {some_of(blocked)} stay blocked at the former source. To end that, set max.message.bytes there; "
@@ -162,31 +164,26 @@ def retention_is_not_shorter(facts: Retention) -> Iterator[Finding]:
         yield Finding("RETENTION_SHORTENED", Severity.ERROR, f"{before.name} may delete old records at once.")
 
 
-def _topic_of(mirror: v1.MirrorTopic) -> str:
-    return f"The topic of {mirror.name} on the {'remote' if _is_remote(mirror) else 'local'} cluster"
+def _topic_of(mirror: Described) -> str:
+    return f"The topic of {mirror.name} on the {'remote' if mirror.is_remote else 'local'} cluster"
 
 
-def _is_remote(mirror: v1.MirrorTopic) -> bool:
-    return mirror.direction == v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE
-
-
-def _retains(mirror: v1.MirrorTopic) -> bool:
-    has_own = mirror.kept_retention or (mirror.retention_ms and not _is_remote(mirror))
-    return bool(has_own) and mirror.state != v1.MIRROR_TOPIC_STATE_STOPPED
+def _retains(mirror: Described) -> bool:
+    return mirror.has_own_retention and not mirror.is_stopped
 
 
 def _only_copies(mirrors: Mirrors) -> Iterator[Finding]:
-    if names := [mirror.name for mirror in mirrors if mirror.problem.code == "MAY_BE_ONLY_COPY" or _retains(mirror)]:
+    if names := [mirror.name for mirror in mirrors if mirror.problem == "MAY_BE_ONLY_COPY" or _retains(mirror)]:
         text = ONLY_COPY if len(mirrors) == 1 else f"{some_of(names)}: {ONLY_COPY}"
         yield Finding("MAY_BE_ONLY_COPY", Severity.ERROR, text)
 
 
-def _selected(links: Links, mirrors: Mirrors) -> list[v1.MirrorTopic]:
+def _selected(links: Links, mirrors: Mirrors) -> list[Described]:
     """Return the mirror topics whose source topics their links mirror automatically."""
-    found: list[v1.MirrorTopic] = []
+    found: list[Described] = []
     for name in sorted({mirror.link for mirror in mirrors}):
         automatic = links[name].auto_create_mirror_topics
         if automatic.enable:
-            own = {mirror.source_topic: mirror for mirror in mirrors if mirror.link == name and not _is_remote(mirror)}
+            own = {mirror.source_topic: mirror for mirror in mirrors if mirror.link == name and not mirror.is_remote}
             found += [own[topic] for topic in select(automatic.filters, own)]
     return found

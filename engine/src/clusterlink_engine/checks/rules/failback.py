@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
+from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.checks.facts.known import dated, unchecked
 from clusterlink_engine.checks.facts.move import Failover
 from clusterlink_engine.checks.facts.preview import CutoverRequest
@@ -13,14 +14,13 @@ from clusterlink_engine.model.links import Link, LinkMode
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.protection import Protection, ProtectionState
 from clusterlink_engine.printable import command_line, some_of
-from clusterlink_proto import v1
 
 
 @rule(CutoverRequest, "NO_FAILBACK", "FAILBACK_NEEDS_MODE")
 def failback_is_possible(facts: CutoverRequest) -> Iterator[Finding]:
     """Check that the mode and prefix of the link, and the names of its topics, allow a failback."""
     if facts.action in (Action.PROMOTE, Action.FAILOVER):
-        inbound = [mirror for mirror in facts.mirrors if mirror.direction != v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE]
+        inbound = [mirror for mirror in facts.mirrors if not mirror.is_remote]
         for link in sorted({mirror.link for mirror in inbound}):
             yield from _obstacles(facts.links[link], [mirror for mirror in inbound if mirror.link == link])
 
@@ -71,7 +71,7 @@ def routes_are_in_sync(facts: Failover) -> Iterator[Finding]:
         )
 
 
-def _obstacles(link: Link, mirrors: Sequence[MirrorTopic | v1.MirrorTopic]) -> Iterator[Finding]:
+def _obstacles(link: Link, mirrors: Sequence[MirrorTopic | Described]) -> Iterator[Finding]:
     if link.topic_prefix:
         text = f"There is no failback on the link {link.name}, because it has a topic prefix."
         yield Finding("NO_FAILBACK", Severity.WARNING, text)

@@ -94,7 +94,7 @@ def records_arrive(facts: TopicStatus) -> Iterator[Finding]:
         severity = Severity.ERROR if former.is_growing else Severity.WARNING
         yield _found(topic, "FORMER_SOURCE_WRITTEN", severity, text, former.since.timestamp() * 1000)
     elif topic.has_warnings:
-        yield _found(topic, "MAY_DIFFER", Severity.WARNING, " ".join(warning.message for warning in described.warnings))
+        yield _found(topic, "MAY_DIFFER", Severity.WARNING, " ".join(described.warnings))
     elif topic.lost:
         text = f"In the last {MINUTES} minutes, the source deleted {counted(topic.lost, 'offset')} that had not been mirrored."
         yield _found(topic, "RECORDS_LOST", Severity.WARNING, text)

@@ -80,10 +80,9 @@ def _rows(findings: Iterable[v1.ReadinessFinding]) -> Iterator[tuple[str, str, s
 
 def in_preview(preview: v1.ChangeMirrorTopicsResponse) -> str:
     """Return the findings that the preview of a promote, reverse or failover adds. Empty if everything is ready."""
-    said = {consequence.text for consequence in preview.consequences}
     lines = [
         printable(f"  {name_of(v1.ReadinessStatus, finding.status)} {finding.code}: {finding.text}")
         for finding in preview.readiness
-        if finding.status != v1.READINESS_STATUS_READY and finding.text not in said
+        if finding.status != v1.READINESS_STATUS_READY
     ]
     return "\n".join(["Readiness:", *dict.fromkeys(lines)]) if lines else ""

@@ -1,10 +1,10 @@
-"""What the commands that change mirror topics say: a preview, the progress, and a summary. Pure.
+"""What the commands that change mirror topics say: a preview and a summary. Pure.
 
 They work on the results of the API. A result without a reason succeeded; its message then says why nothing had to be
 changed.
 """
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from clusterlink_engine.api.lag_messages import missing_records_of
@@ -17,11 +17,8 @@ from clusterlink_proto import v1
 
 NOT_FOUND = "MIRROR_TOPIC_NOT_FOUND"
 UNFINISHED = "UNFINISHED"
-_CANCELLED = "CANCELLED"
 
 HEADER = ("NAME", "RESULT", "STATE", "LAG", "WHY")
-
-_REVERSING = (v1.MIRROR_TOPIC_STATE_PENDING_SYNCHRONIZE, v1.MIRROR_TOPIC_STATE_PENDING_MIRROR)
 
 
 class Verb(NamedTuple):
@@ -75,31 +72,34 @@ REVERSE_AND_START = Verb(
 REVERSE_AND_PAUSE = REVERSE_AND_START._replace(action=v1.MIRROR_TOPIC_ACTION_REVERSE_AND_PAUSE)
 
 
-def accept_what_is_done(verb: Verb, results: Iterable[v1.MirrorTopicResult]) -> None:
-    """Give a message to the results of mirror topics that already are what the command would make them.
+def explain_preview(verb: Verb, results: Iterable[v1.MirrorTopicResult]) -> list[str]:
+    """Give a message to the results of mirror topics with nothing to do, and return those that are being changed already.
 
     So a command that failed for some topics can be repeated as it is. One that is in progress is waited for.
     """
+    running = []
     for result in results:
         mirror = result.mirror_topic
-        if verb is FAILOVER and result.reason and mirror.state == v1.MIRROR_TOPIC_STATE_STOPPED:
-            result.reason, result.message = "", "it was a normal topic already"
-        elif mirror.note and not is_in_progress(verb, mirror):
+        is_unblocking = verb is UNBLOCK and not result.reason and mirror.producers_blocked
+        if (result.reason == UNFINISHED and verb.stop) or is_unblocking:
+            result.reason = result.message = ""
+            running += [result.name] * bool(mirror.note)
+        elif mirror.note:
             result.message = mirror.note
+    return running
 
 
-def is_in_progress(verb: Verb, mirror: v1.MirrorTopic) -> bool:
-    """Return whether a command has found that an earlier one is doing the same."""
-    is_unblocking = mirror.state == v1.MIRROR_TOPIC_STATE_STOPPED and mirror.producers_blocked
-    is_pending = mirror.state in (v1.MIRROR_TOPIC_STATE_PENDING_STOPPED, *_REVERSING)
-    return bool(mirror.note) and (is_unblocking if verb is UNBLOCK else is_pending)
-
-
-def direction_after(before: v1.MirrorTopic) -> v1.MirrorDirection.ValueType:
-    """Return the direction that a reverse gives a mirror topic. One that is in progress may have changed it already."""
-    has_turned = before.state == v1.MIRROR_TOPIC_STATE_PENDING_MIRROR
-    is_inbound = (before.direction == v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL) == has_turned
-    return v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL if is_inbound else v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE
+def explained(verb: Verb, result: v1.MirrorTopicResult) -> v1.MirrorTopicResult:
+    """Return the result of a change with a message if it had no effect. A resume has none if the mirror topic has FAILED."""
+    mirror = result.mirror_topic
+    if verb is RESUME and not result.reason and mirror.state == v1.MIRROR_TOPIC_STATE_FAILED:
+        result.reason, result.message = (
+            mirror.error,
+            f"{mirror.error_message} To continue: {advice.ways_out(mirror.problem)}.",
+        )
+    elif mirror.note and not result.reason:
+        result.message = mirror.note
+    return result
 
 
 def explain_kept_topics(results: Iterable[v1.MirrorTopicResult]) -> None:
@@ -130,63 +130,10 @@ def preview(verb: Verb, link: str, ready: Sequence[v1.MirrorTopic]) -> str:
     what = f"the mirror topic {ready[0].name}" if len(ready) == 1 else counted(len(ready), "mirror topic")
     lines = [f"{verb.noun} of {what}{whose}."]
     if verb in (PROMOTE, FAILOVER):
-        # The preview of many topics comes in parts, and the `lag_text` of each part has only its own sum.
         lines.append(missing_records_of(mirror.lag for mirror in ready))
     if verb.effect:
         lines.append(verb.effect)
     return "\n".join(lines)
-
-
-def refusals(results: Iterable[v1.MirrorTopicResult]) -> list[str]:
-    """Return the reasons why a command is not possible for some mirror topics."""
-    return list(dict.fromkeys(result.message for result in results if result.reason))
-
-
-def judge(verb: Verb, before: v1.MirrorTopic, mirror: v1.MirrorTopic | None, name: str) -> v1.MirrorTopicResult:
-    """Return the result of a command in progress for one mirror topic. Its reason is UNFINISHED while that continues.
-
-    Args:
-        verb: Command that was started.
-        before: Mirror topic before the command.
-        mirror: Mirror topic now. None if it does not exist any more.
-        name: Name of the mirror topic.
-    """
-    if mirror is None:
-        return v1.MirrorTopicResult(name=name, reason=NOT_FOUND, message="it was deleted in the meantime")
-    result = v1.MirrorTopicResult(name=name, mirror_topic=mirror)
-    is_stopped = mirror.state == v1.MIRROR_TOPIC_STATE_STOPPED
-    if verb.stop == v1.MIRROR_TOPIC_STOP_REVERSE:
-        is_waiting, is_done = mirror.state in _REVERSING, mirror.direction == direction_after(before) and not is_stopped
-    else:
-        is_waiting, is_done = not is_stopped and bool(mirror.stop), is_stopped and mirror.stop == verb.stop
-    if is_waiting:
-        result.reason, result.message = UNFINISHED, mirror.state_detail
-    elif mirror.error:
-        result.reason, result.message = mirror.error, mirror.error_message
-    elif is_stopped and not is_done:
-        result.reason, result.message = _CANCELLED, "another command has stopped it in the meantime"
-    elif not is_done:
-        result.reason, result.message = _CANCELLED, "the operation was cancelled; it is a mirror topic as before"
-    return result
-
-
-def judge_resumed(result: v1.MirrorTopicResult) -> v1.MirrorTopicResult:
-    """Return the result of a resume. A mirror topic that has FAILED does not continue."""
-    mirror = result.mirror_topic
-    if result.reason or mirror.state != v1.MIRROR_TOPIC_STATE_FAILED:
-        return result
-    text = f"{mirror.error_message} To continue: {advice.ways_out(mirror.problem)}."
-    return v1.MirrorTopicResult(name=result.name, mirror_topic=mirror, reason=mirror.error, message=text)
-
-
-def progress(results: Collection[v1.MirrorTopicResult]) -> str:
-    """Return what a command in progress waits for."""
-    waiting = [result for result in results if result.reason == UNFINISHED]
-    known = next((result for result in waiting if result.message), waiting[0])
-    if len(results) == 1:
-        return f"waiting: {known.message}" if known.message else "waiting"
-    detail = f"; {known.name}: {known.message}" if known.message else ""
-    return f"waiting for {len(waiting):,} of {counted(len(results), 'mirror topic')}{detail}"
 
 
 def rows(results: Iterable[v1.MirrorTopicResult], *, is_preview: bool = False) -> list[tuple[str, ...]]:

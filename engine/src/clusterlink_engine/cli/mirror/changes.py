@@ -6,8 +6,7 @@ waits until the engine has finished, and prints a summary.
 
 import argparse
 import sys
-from collections.abc import Mapping, Sequence
-from functools import partial
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 import grpc
@@ -25,16 +24,13 @@ from clusterlink_engine.cli.shared.common import (
     is_confirmed,
     milliseconds,
     require_names_or_all,
+    suggestion,
     verb,
-    with_suggestion,
 )
 from clusterlink_engine.cli.shared.output import print_error, show
 from clusterlink_engine.cli.shared.parser import EXIT_FAILURE
 from clusterlink_engine.printable import counted, some_of
 from clusterlink_proto import v1
-
-# Each look costs the engine time for each mirror topic that still waits. So with many of them, the pauses are longer.
-_LOOK_SECONDS_EACH, _LONGEST_LOOK_SECONDS = 0.001, 5.0
 
 # Maximum number of names in a request. By default the engine accepts 512 KiB, and a name has up to 249 characters.
 _AT_ONCE = 2_000
@@ -85,7 +81,7 @@ def add(mirror: Any) -> None:
         parser.set_defaults(
             quiet_for=0, block_producers=False, ignore_groups=False, together=False, ignore_transactions=False
         )
-        parser.set_defaults(skip_offsets=0)
+        parser.set_defaults(skip_offsets=0, wait_for_copy=False)
         parser.add_names("names", "MIRROR_TOPIC")
         parser.add_argument("--link", default="", metavar="LINK", help="name of the link")
         parser.add_argument("--all", action="store_true", help="change all mirror topics of the link")
@@ -130,6 +126,9 @@ def _add_conditions(parser: argparse.ArgumentParser, what: Verb) -> None:
         action="store_true",
         help="do not wait for consumer groups that still work at the source; they process records again when they move",
     )
+    parser.add_argument(
+        "--wait-for-copy", action="store_true", help="wait for a first copy that is not complete, instead of refusing"
+    )
     if what is change_report.PROMOTE:
         parser.add_argument(
             "--block-producers",
@@ -145,27 +144,34 @@ def _change(channel: grpc.Channel, options: argparse.Namespace) -> int:
     require_names_or_all(options)
     options.yes |= options.force
     what: Verb = change_report.CANCEL if options.cancel else options.what
-    to = "UNSPECIFIED" if options.cancel or options.direction is None else options.direction
-    direction = v1.MirrorDirection.Value(f"MIRROR_DIRECTION_{to}")
-    preview = _call(channel, options, what, options.names, validate_only=True, direction=direction)
-    found = preview.results
+    request = _request(options, what)
+    start = v1.StartOperationRequest(change=request, wait_for_copy=options.wait_for_copy, validate_only=True)
+    operation: v1.Operation | None = ask(channel, start) if what.stop else None
+    preview = (
+        _call(channel, options, request, options.names, validate_only=True) if operation is None else operation.changes
+    )
+    running = change_report.explain_preview(what, found := preview.results)
     if not found:
         print(f"The link {options.link} has no mirror topics to which this applies.", file=sys.stderr)
-    ready = [result.mirror_topic for result in found if is_ready(result)]
+    before = {result.name: result.mirror_topic for result in found if is_ready(result)}
     if options.dry_run:
-        if ready:
+        if before:
             print(_preview(options, what, preview), file=sys.stderr)
         return _finish(channel, options, preview, is_preview=True)
     unknown = [result for result in found if result.reason == change_report.NOT_FOUND]
     if unknown or (found and all(result.reason for result in found)):
-        return _refuse(channel, unknown or found)
-    if ready and not _may_begin(options, what, preview):
+        return _refuse(channel, options, unknown or found)
+    if before and not _may_begin(options, what, preview):
         return EXIT_FAILURE
-    results = {result.name: result for result in found}
-    before = {mirror.name: mirror for mirror in ready}
-    if running := [mirror.name for mirror in ready if change_report.is_in_progress(what, mirror)]:
+    if running:
         print(f"In progress already: {some_of(running)}.", file=sys.stderr)
-    results.update(_carry_out(channel, options, what, before))
+    changed: Iterable[v1.MirrorTopicResult] = ()
+    if before and operation is not None:
+        changed = waiting.results_of(waiting.carry_out(channel, options, start, operation), before)
+    elif before:  # Mirror topics that were created after the preview are not changed.
+        changed = _call(channel, options, request, list(before), validate_only=False).results
+    results = {result.name: result for result in found}
+    results.update((result.name, change_report.explained(what, result)) for result in changed if result.name in before)
     code = _finish(channel, options, v1.ChangeMirrorTopicsResponse(results=results.values()))
     if found:
         print(change_report.summary(what, list(results.values()), before), file=sys.stderr)
@@ -175,74 +181,45 @@ def _change(channel: grpc.Channel, options: argparse.Namespace) -> int:
     return code
 
 
-def _carry_out(
-    channel: grpc.Channel, options: argparse.Namespace, what: Verb, before: Mapping[str, v1.MirrorTopic]
-) -> dict[str, v1.MirrorTopicResult]:
-    """Change the mirror topics of the preview, wait unless the user does not want that, and return the results.
-
-    Mirror topics that were created after the preview are not changed.
-    """
-    # With the direction, a reverse that has ended since the preview is not reversed again.
-    by_direction: dict[v1.MirrorDirection.ValueType, list[str]] = {}
-    for name, mirror in before.items():
-        is_reverse = what.stop == v1.MIRROR_TOPIC_STOP_REVERSE
-        direction = change_report.direction_after(mirror) if is_reverse else v1.MIRROR_DIRECTION_UNSPECIFIED
-        by_direction.setdefault(direction, []).append(name)
-    results = {
-        result.name: result
-        for direction, names in by_direction.items()
-        for result in _call(channel, options, what, names, validate_only=False, direction=direction).results
-    }
-    if what is change_report.RESUME:
-        return {name: change_report.judge_resumed(result) for name, result in results.items()}
-    started = {name: mirror for name, mirror in before.items() if what.stop and not results[name].reason}
-    results.update(
-        {name: change_report.judge(what, before[name], results[name].mirror_topic, name) for name in started}
-    )
-    # The engine may end before it is asked again, so the first response counts until there is a later one.
-    return {**results, **_wait(channel, options, what, started)} if options.wait else results
+def _request(options: argparse.Namespace, what: Verb) -> v1.ChangeMirrorTopicsRequest:
+    request = v1.ChangeMirrorTopicsRequest(action=what.action, link=options.link, names=options.names, all=options.all)
+    if what is change_report.CANCEL:
+        return request
+    request.force = options.force
+    if what is change_report.DELETE:
+        request.topic_disposal = (
+            v1.TOPIC_DISPOSAL_DELETE_TOPIC if options.delete_topic else v1.TOPIC_DISPOSAL_KEEP_TOPIC
+        )
+    else:
+        request.direction = v1.MirrorDirection.Value(f"MIRROR_DIRECTION_{options.direction or 'UNSPECIFIED'}")
+        request.together, request.ignore_transactions = options.together, options.ignore_transactions
+        request.options.quiet_for_ms, request.options.skip_offsets = options.quiet_for, options.skip_offsets
+        request.options.block_producers, request.options.ignore_groups = options.block_producers, options.ignore_groups
+    return request
 
 
 def _call(
     channel: grpc.Channel,
     options: argparse.Namespace,
-    what: Verb,
+    request: v1.ChangeMirrorTopicsRequest,
     names: Sequence[str],
     *,
     validate_only: bool,
-    direction: v1.MirrorDirection.ValueType = v1.MIRROR_DIRECTION_UNSPECIFIED,
 ) -> v1.ChangeMirrorTopicsResponse:
-    """Ask the engine for a preview, or for the change. Only the preview includes mirror topics that were not named."""
-    request = v1.ChangeMirrorTopicsRequest(
-        action=what.action, link=options.link, validate_only=validate_only, direction=direction
-    )
-    request.force = options.force and what is not change_report.CANCEL
-    if what is change_report.DELETE:
-        request.topic_disposal = (
-            v1.TOPIC_DISPOSAL_DELETE_TOPIC if options.delete_topic else v1.TOPIC_DISPOSAL_KEEP_TOPIC
-        )
-    elif what is not change_report.CANCEL:
-        request.together, request.ignore_transactions = options.together, options.ignore_transactions
-        request.options.quiet_for_ms, request.options.skip_offsets = options.quiet_for, options.skip_offsets
-        request.options.block_producers, request.options.ignore_groups = options.block_producers, options.ignore_groups
-    response = v1.ChangeMirrorTopicsResponse()
-    if options.all and validate_only:
-        request.all = True
+    """Ask for a change that is complete at once, or for its preview. Without names, it is for all mirror topics."""
+    response, request.all, request.validate_only = v1.ChangeMirrorTopicsResponse(), not names, validate_only
+    for start in range(0, len(names) or 1, _AT_ONCE):
+        request.names[:] = names[start : start + _AT_ONCE]
         response.MergeFrom(ask(channel, request))
-    else:
-        size = len(names) if request.together else _AT_ONCE
-        for start in range(0, len(names), size):
-            request.names[:] = names[start : start + size]
-            response.MergeFrom(ask(channel, request))
-    change_report.accept_what_is_done(what, response.results)
     if options.delete_topic:
         change_report.explain_kept_topics(response.results)
     return response
 
 
-def _refuse(channel: grpc.Channel, results: Sequence[v1.MirrorTopicResult]) -> int:
-    for number, message in enumerate(change_report.refusals(results)):
-        print_error(with_suggestion(channel, message) if number < _MAX_REFUSALS else message)
+def _refuse(channel: grpc.Channel, options: argparse.Namespace, results: Sequence[v1.MirrorTopicResult]) -> int:
+    for number, (message, result) in enumerate({result.message: result for result in results}.items()):
+        is_unknown = result.reason == change_report.NOT_FOUND and number < _MAX_REFUSALS
+        print_error(message + (suggestion(channel, result.name, options.link) if is_unknown else ""))
     if len(results) > 1:
         print_error("nothing was changed.")
     return EXIT_FAILURE
@@ -289,35 +266,6 @@ def _asks(options: argparse.Namespace, what: Verb, preview: v1.ChangeMirrorTopic
     if what is change_report.FAILOVER:  # Unless all have begun already.
         return any(is_ready(result) and result.mirror_topic.stop != what.stop for result in preview.results)
     return bool(what.is_final and options.all)
-
-
-def _wait(
-    channel: grpc.Channel, options: argparse.Namespace, what: Verb, before: Mapping[str, v1.MirrorTopic]
-) -> dict[str, v1.MirrorTopicResult]:
-    """Wait until the engine has finished with all mirror topics, or until the time limit, and return the results."""
-    results: dict[str, v1.MirrorTopicResult] = {}
-    unfinished = list(before)
-    with waiting.Wait(options.timeout) as wait:
-        while unfinished:
-            if (listed := wait.ask(partial(_list, channel, options, unfinished))) is not None:
-                found = {mirror.name: mirror for mirror in listed}
-                results.update(
-                    {name: change_report.judge(what, before[name], found.get(name), name) for name in unfinished}
-                )
-                unfinished = [name for name in unfinished if results[name].reason == UNFINISHED]
-                if unfinished:
-                    wait.show(change_report.progress([results[name] for name in before]))
-            if unfinished and not wait.pause(min(len(unfinished) * _LOOK_SECONDS_EACH, _LONGEST_LOOK_SECONDS)):
-                break
-    return results
-
-
-def _list(channel: grpc.Channel, options: argparse.Namespace, names: Sequence[str]) -> list[v1.MirrorTopic]:
-    found: list[v1.MirrorTopic] = []
-    for start in range(0, len(names), _AT_ONCE):
-        request = v1.ListMirrorTopicsRequest(link=options.link, names=names[start : start + _AT_ONCE])
-        found += ask(channel, request).mirror_topics
-    return found
 
 
 def _finish(

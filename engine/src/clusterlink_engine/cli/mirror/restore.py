@@ -2,8 +2,7 @@
 
 import argparse
 import sys
-import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -11,33 +10,22 @@ from typing import Any
 import grpc
 
 from clusterlink_engine.cli.mirror.commands import show_mirror
+from clusterlink_engine.cli.shared import waiting
 from clusterlink_engine.cli.shared.common import (
     UsageError,
     add_question,
     add_transactions_option,
     ask,
     is_confirmed,
-    require_link,
     require_names_or_all,
+    suggestion,
     verb,
 )
-from clusterlink_engine.cli.shared.estimates import show_with_estimate, try_estimate
-from clusterlink_engine.cli.shared.output import name_of, table
+from clusterlink_engine.cli.shared.estimates import show_with_estimate
+from clusterlink_engine.cli.shared.output import name_of, print_error, print_warning, table
 from clusterlink_engine.cli.shared.parser import EXIT_FAILURE
-from clusterlink_engine.printable import counted, printable
+from clusterlink_engine.printable import command_line, counted
 from clusterlink_proto import discarded, v1
-
-_LOOK_SECONDS = 0.5
-# A restore may pass through other states, for example while a cluster is briefly unreachable.
-_RESTORED = (
-    *(v1.MIRROR_TOPIC_STATE_ACTIVE, v1.MIRROR_TOPIC_STATE_DEGRADED, v1.MIRROR_TOPIC_STATE_PAUSED),
-    *(v1.MIRROR_TOPIC_STATE_FAILED, v1.MIRROR_TOPIC_STATE_LINK_FAILED),
-)
-_RESTORABLE = (
-    v1.MIRROR_TOPIC_STATE_STOPPED,
-    v1.MIRROR_TOPIC_STATE_PENDING_SETUP_FOR_RESTORE,
-    v1.MIRROR_TOPIC_STATE_PENDING_RESTORE,
-)
 
 _Restore = v1.TruncateAndRestoreMirrorTopicResponse
 
@@ -61,7 +49,7 @@ def add(mirror: Any) -> None:
         help="first save the records that would be discarded, in one file of JSON lines for each topic; also with --dry-run",
     )
     restore.add_argument("--dry-run", action="store_true", help="only validate, and show what would be discarded")
-    restore.add_argument("--no-wait", action="store_true", help="return as soon as the operation has started")
+    waiting.add_options(restore, started="the operation has started")
     restore.add_argument(
         "--start-offset",
         default="earliest",
@@ -74,78 +62,77 @@ def add(mirror: Any) -> None:
 
 def _truncate_and_restore(channel: grpc.Channel, options: argparse.Namespace) -> int:
     require_names_or_all(options)
-    previews = _previews(channel, options)
-    if not previews:
-        print(f"The link {options.link} has no stopped mirror topics.", file=sys.stderr)
-    stopped = [found for found in previews if not found.mirror_topic.note]
-    for mirror in (found.mirror_topic for found in previews if found.mirror_topic.note):
-        print(f"Nothing to do for {mirror.name}: {mirror.note}.", file=sys.stderr)
-    estimate = _estimate(channel, options, [found.mirror_topic for found in stopped])
-    if stopped and not options.dry_run and not _is_confirmed(options, stopped, estimate):
+    change = v1.ChangeMirrorTopicsRequest(
+        action=v1.MIRROR_TOPIC_ACTION_TRUNCATE_AND_RESTORE,
+        link=options.link,
+        names=options.names,
+        all=options.all,
+        start_offset=options.start_offset,
+        ignore_transactions=options.ignore_transactions,
+    )
+    request = v1.StartOperationRequest(change=change, validate_only=True)
+    preview: v1.Operation = ask(channel, request)
+    results = {result.name: result for result in preview.changes.results}
+    if _has_failures(channel, options, results.values()):
         return EXIT_FAILURE
-    for found in stopped if options.save_to is not None else ():
-        save(channel, found, options.save_to)
+    if not results:
+        print(f"The link {options.link} has no stopped mirror topics.", file=sys.stderr)
+    stopped = [_restore_of(result) for result in results.values() if not result.mirror_topic.note]
+    for mirror in (result.mirror_topic for result in results.values() if result.mirror_topic.note):
+        print(f"Nothing to do for {mirror.name}: {mirror.note}.", file=sys.stderr)
     if options.dry_run:
-        return _show(options, previews, estimate)
-    started = [
-        found if found.mirror_topic.note else _ask(channel, options, found.mirror_topic.name, found)
-        for found in previews
-    ]
-    if options.no_wait:
-        return _show(options, started)
-    for found in started:
-        found.mirror_topic.CopyFrom(_wait(channel, found.mirror_topic))
-    if _is_single(options):
-        show_mirror(options, started[0].mirror_topic)
+        save_all(channel, stopped if options.save_to is not None else (), options.save_to)
+        for text in preview.warnings:
+            print_warning(text)
+        return _show(
+            options, list(results.values()), preview.copy_estimate if preview.HasField("copy_estimate") else None
+        )
+    if stopped and not _is_confirmed(options, stopped, preview):
+        return EXIT_FAILURE
+    if names := [name for name, result in results.items() if result.reason or not result.mirror_topic.note]:
+        keep = None if options.save_to is None else partial(save, channel, folder=options.save_to)
+        found = waiting.carry_out(channel, options, request, preview, keep)
+        results.update((result.name, result) for result in waiting.results_of(found, names))
+        if found.state == v1.OPERATION_STATE_WAITING:
+            print_error(f"{found.text} `{command_line('cancel', [found.id])}` ends that wait.")
+            return waiting.EXIT_WAITING
+    return _finish(channel, options, list(results.values()))
+
+
+def _finish(channel: grpc.Channel, options: argparse.Namespace, results: Sequence[v1.MirrorTopicResult]) -> int:
+    for result in (result for result in results if result.reason not in ("", "UNFINISHED")):
+        result.mirror_topic.error, result.mirror_topic.error_message = result.reason, result.message
+    if _is_single(options) and options.wait:
+        show_mirror(options, results[0].mirror_topic)
     else:
-        _show(options, started)
-    return EXIT_FAILURE if any(found.mirror_topic.error for found in started) else 0
+        _show(options, results)
+    if _has_failures(channel, options, results):
+        return EXIT_FAILURE
+    if options.wait and any(result.reason for result in results):
+        return waiting.EXIT_WAITING
+    return EXIT_FAILURE if options.wait and any(result.mirror_topic.error for result in results) else 0
 
 
 def _is_single(options: argparse.Namespace) -> bool:
     return len(options.names) == 1
 
 
-def _previews(channel: grpc.Channel, options: argparse.Namespace) -> list[_Restore]:
-    """Return what each restore would discard. The first refusal ends the command, before anything is changed."""
-    names = list(dict.fromkeys(options.names))
-    if options.all:
-        require_link(channel, options.link)
-        listed = ask(channel, v1.ListMirrorTopicsRequest(link=options.link))
-        names = [mirror.name for mirror in listed.mirror_topics if mirror.state in _RESTORABLE]
-    return [_ask(channel, options, name) for name in names]
+def _has_failures(channel: grpc.Channel, options: argparse.Namespace, results: Iterable[v1.MirrorTopicResult]) -> bool:
+    """Print why mirror topics are not restored, and return whether there are any."""
+    failed = {result.message: result for result in results if result.reason not in ("", "UNFINISHED")}
+    sys.stdout.flush()
+    for message, result in failed.items():
+        is_unknown = result.reason == "MIRROR_TOPIC_NOT_FOUND" and len(failed) == 1
+        print_error(message + (suggestion(channel, result.name, options.link) if is_unknown else ""))
+    return bool(failed)
 
 
-def _ask(channel: grpc.Channel, options: argparse.Namespace, name: str, preview: _Restore | None = None) -> _Restore:
-    """Ask the engine for a preview, or with one for the restore."""
-    request = v1.TruncateAndRestoreMirrorTopicRequest(
-        name=name,
-        link=options.link,
-        start_offset=options.start_offset,
-        ignore_transactions=options.ignore_transactions,
-        validate_only=preview is None,
-        accepted=preview.partitions if preview is not None else (),
-        saved=preview.partitions if preview is not None and options.save_to is not None else (),
-    )
-    response: _Restore = ask(channel, request)
-    return response
+def _restore_of(result: v1.MirrorTopicResult) -> _Restore:
+    count = sum(partition.messages_truncated for partition in result.truncations)
+    return _Restore(mirror_topic=result.mirror_topic, messages_truncated=count, partitions=result.truncations)
 
 
-def _estimate(
-    channel: grpc.Channel, options: argparse.Namespace, stopped: Sequence[v1.MirrorTopic]
-) -> v1.CopyEstimate | None:
-    """Return the cost of the restores, if they have the same link and direction."""
-    if len({(mirror.link, mirror.direction) for mirror in stopped}) != 1:
-        return None
-    request = v1.EstimateCopyRequest(
-        link=stopped[0].link, source_topics=[mirror.name for mirror in stopped], start_offset=options.start_offset
-    )
-    if stopped[0].direction != v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE:
-        request.direction = v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE
-    return try_estimate(channel, request)
-
-
-def _is_confirmed(options: argparse.Namespace, previews: Sequence[_Restore], estimate: v1.CopyEstimate | None) -> bool:
+def _is_confirmed(options: argparse.Namespace, previews: Sequence[_Restore], preview: v1.Operation) -> bool:
     table([_header(options), *_rows(options, previews)], sys.stderr)
     mirror, count = previews[0].mirror_topic, sum(found.messages_truncated for found in previews)
     offsets = counted(count, "offset")
@@ -164,35 +151,39 @@ def _is_confirmed(options: argparse.Namespace, previews: Sequence[_Restore], est
         lost += (
             " --save-to DIR would keep their records." if options.save_to is None else " Their records are saved first."
         )
-    return is_confirmed(options, f"{lost} {estimate.text}" if estimate else lost)
+    return is_confirmed(options, "\n".join([f"{lost} {preview.copy_estimate.text}".rstrip(), *preview.warnings]))
 
 
-def save(channel: grpc.Channel, found: _Restore, folder: Path) -> None:
-    """Save the records that a restore would discard.
+def save_all(channel: grpc.Channel, restores: Iterable[_Restore], folder: Path) -> None:
+    """Save the records that the restores of a preview would discard. It raises the errors of `save`."""
+    for found in restores:
+        if found.messages_truncated:
+            print(save(channel, found, folder), file=sys.stderr)
+
+
+def save(channel: grpc.Channel, found: _Restore, folder: Path) -> str:
+    """Save the records that a restore would discard, and return a sentence about that.
 
     Raises:
         UsageError: The file cannot be written.
     """
-    if found.messages_truncated:
-        read = partial(ask, channel)
-        try:
-            path, count = discarded.save(read, found.mirror_topic, found.partitions, folder)
-        except OSError as error:
-            raise UsageError(
-                f"{folder}: the records cannot be saved there: {error.strerror}; nothing was changed"
-            ) from error
-        print(f"Saved {counted(count, 'record')} of {found.mirror_topic.name} to {path}.", file=sys.stderr)
+    try:
+        path, count = discarded.save(partial(ask, channel), found.mirror_topic, found.partitions, folder)
+    except OSError as error:
+        raise UsageError(
+            f"{folder}: the records cannot be saved there: {error.strerror}; the topic was kept"
+        ) from error
+    return f"Saved {counted(count, 'record')} of {found.mirror_topic.name} to {path}."
 
 
-def _show(options: argparse.Namespace, restores: Sequence[_Restore], estimate: v1.CopyEstimate | None = None) -> int:
-    results = [
-        v1.MirrorTopicResult(
-            name=found.mirror_topic.name, mirror_topic=found.mirror_topic, truncations=found.partitions
-        )
-        for found in restores
-    ]
-    message = restores[0] if _is_single(options) else v1.ChangeMirrorTopicsResponse(results=results)
-    show_with_estimate(options, message, [_header(options), *_rows(options, restores)], estimate)
+def _show(
+    options: argparse.Namespace, results: Sequence[v1.MirrorTopicResult], estimate: v1.CopyEstimate | None = None
+) -> int:
+    restores, response = [*map(_restore_of, results)], v1.ChangeMirrorTopicsResponse(results=results)
+    for result in (result for result in response.results if result.reason == "UNFINISHED"):
+        result.reason = result.message = ""  # Scripts take a reason for a failure.
+    rows = [_header(options), *_rows(options, restores)]
+    show_with_estimate(options, restores[0] if _is_single(options) else response, rows, estimate)
     return 0
 
 
@@ -215,20 +206,3 @@ def _rows(options: argparse.Namespace, restores: Sequence[_Restore]) -> list[tup
 def _where(partition: v1.PartitionTruncation) -> str:
     end = partition.offset_truncated_to + partition.messages_truncated
     return f"(offsets below {end})" if partition.before_log_start else str(partition.offset_truncated_to)
-
-
-def _wait(channel: grpc.Channel, started: v1.MirrorTopic) -> v1.MirrorTopic:
-    """Wait until the operation has finished, print what it waits for, and return the mirror topic."""
-    request, shown = v1.GetMirrorTopicRequest(name=started.name, link=started.link), ""
-    while True:
-        mirror: v1.MirrorTopic = ask(channel, request)
-        if mirror.state in _RESTORED:
-            return mirror
-        if mirror.state == v1.MIRROR_TOPIC_STATE_STOPPED:
-            mirror.error = "CANCELLED"
-            mirror.error_message = "The restore was refused or failed over; see `clusterlink events`."
-            return mirror
-        if mirror.state_detail not in ("", shown):
-            shown = mirror.state_detail
-            print(f"waiting: {printable(shown)}", file=sys.stderr)
-        time.sleep(_LOOK_SECONDS)

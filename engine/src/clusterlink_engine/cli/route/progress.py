@@ -29,7 +29,7 @@ def wait(channel: grpc.Channel, options: argparse.Namespace, route: v1.Route) ->
             if (found := timer.ask(lambda: ask(channel, v1.GetRouteRequest(name=options.name)))) is not None:
                 route = found
                 if is_running(route):
-                    timer.show(described(route))
+                    timer.show(described(route), str(route.phase))
     return route
 
 

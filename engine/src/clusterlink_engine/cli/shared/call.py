@@ -8,7 +8,7 @@ import grpc
 
 from clusterlink_engine import __version__
 from clusterlink_engine.cli.shared import confluent
-from clusterlink_engine.cli.shared.common import UsageError, with_suggestion
+from clusterlink_engine.cli.shared.common import UsageError, suggestion
 from clusterlink_engine.cli.shared.output import print_error
 from clusterlink_engine.cli.shared.parser import (
     DEFAULT_ENDPOINT,
@@ -40,7 +40,7 @@ def run(options: argparse.Namespace) -> int:
             try:
                 code: int = options.run(channel, options)
             except grpc.RpcError as error:
-                print_error(with_suggestion(channel, explain(error, options)))
+                print_error(explain(error, options) + _suggestion(channel, error))
                 return exit_failure
             return code
     except (UsageError, CredentialsError) as error:
@@ -124,6 +124,19 @@ def explain(error: grpc.RpcError, options: argparse.Namespace) -> str:
     if code in (grpc.StatusCode.UNKNOWN, grpc.StatusCode.INTERNAL):
         return f"the engine at {address} failed unexpectedly ({details}); its log has the details"
     return str(details)
+
+
+def _suggestion(channel: grpc.Channel, error: grpc.RpcError) -> str:
+    if error.code() is not grpc.StatusCode.NOT_FOUND:
+        return ""
+    from google.rpc import error_details_pb2, status_pb2  # Needed only for mistakes.
+
+    info = error_details_pb2.ErrorInfo()
+    for entry in (entry for entry in error.trailing_metadata() or () if entry.key == DETAILS_KEY):
+        for detail in status_pb2.Status.FromString(entry.value).details:
+            detail.Unpack(info)
+    is_topic = info.reason == "MIRROR_TOPIC_NOT_FOUND"
+    return suggestion(channel, info.metadata["name"], info.metadata["link"]) if is_topic else ""
 
 
 def _token(options: argparse.Namespace) -> str:

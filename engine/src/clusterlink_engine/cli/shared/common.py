@@ -27,8 +27,6 @@ _NEXT_PROPERTY = re.compile(r",(?=[a-z][a-z0-9._-]*=)")
 # Anything else before an equals sign may be a part of a secret, so errors must not repeat it.
 _PROPERTY_NAME = re.compile(r"[\w.-]+")
 
-_NO_MIRROR_TOPIC = re.compile(r'There is no mirror topic "([^"]+)"(?: of the link "([^"]+)")?\.')
-
 _UNITS = {"ms": 1, "s": 1000, "m": 60_000, "min": 60_000, "h": 3_600_000, "d": 86_400_000}
 _DURATION = re.compile(rf"([0-9]{{1,9}}(?:\.[0-9]+)?) ?({'|'.join(_UNITS)})?")
 
@@ -173,18 +171,16 @@ def require_link(channel: grpc.Channel, name: str) -> None:
     ask(channel, v1.GetLinkRequest(name=name))
 
 
-def with_suggestion(channel: grpc.Channel, message: str) -> str:
-    """Add the most similar name to the engine's message that a mirror topic does not exist.
+def suggestion(channel: grpc.Channel, name: str, link: str) -> str:
+    """Return a space and a question with the name that is most like that of an unknown mirror topic, or an empty text.
 
     The engine does not do this, because one request can have thousands of wrong names, and the search is slow.
     """
-    if not (missing := _NO_MIRROR_TOPIC.fullmatch(message)):
-        return message
     from difflib import get_close_matches  # Needed only for mistakes.
 
     try:
-        known = ask(channel, v1.ListMirrorTopicsRequest(link=missing[2] or "")).mirror_topics
+        known = ask(channel, v1.ListMirrorTopicsRequest(link=link)).mirror_topics
     except grpc.RpcError:
-        return message
-    close = get_close_matches(missing[1], [mirror.name for mirror in known], 1, 0.7)
-    return f'{message} Did you mean "{close[0]}"?' if close else message
+        return ""
+    close = get_close_matches(name, [mirror.name for mirror in known], 1, 0.7)
+    return f' Did you mean "{close[0]}"?' if close else ""

@@ -88,6 +88,7 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "route failover": ("clusterlink route failover apps --dry-run", "clusterlink route failover apps --yes"),
     "failover": ("clusterlink failover dr --dry-run", "clusterlink failover dr"),
     "failback": ("clusterlink failback dr --dry-run", "clusterlink failback dr --save-to saved"),
+    "cancel": ("clusterlink cancel failback-3fa2c1",),
     "switchover": (
         "clusterlink switchover apps --to local --dry-run",
         "clusterlink switchover apps --to local --max-pause 5s",

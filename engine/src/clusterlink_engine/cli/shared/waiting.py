@@ -5,20 +5,20 @@ import math
 import shutil
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from functools import partial
 from typing import Self, TypeVar
 
 import grpc
 
+from clusterlink_engine.cli.shared.common import ask
 from clusterlink_engine.printable import printable
+from clusterlink_proto import v1
+from clusterlink_proto.follow import ABSENT_SECONDS, Follower, Pace, Save
 
 EXIT_WAITING = 3
 
 _FIRST_LOOK_SECONDS, _LOOK_SECONDS = 0.05, 0.5
-_LINE_SECONDS = 2.0  # Shortest time between two lines about the progress, if they are not shown on a terminal.
-
-# Time for which the engine may be unavailable while a command waits. Another process takes over meanwhile.
-_ABSENT_SECONDS = 60.0
 
 _Response = TypeVar("_Response")
 
@@ -35,7 +35,7 @@ def add_options(parser: argparse.ArgumentParser, *, started: str) -> None:
 
 
 class Wait:
-    """One wait of a command. Its progress is one line that changes on a terminal, otherwise a new line for news.
+    """One wait of a command. Its progress is one line that changes on a terminal, otherwise a line now and then.
 
     Args:
         timeout: Longest time to wait, in seconds. None for no limit.
@@ -47,16 +47,21 @@ class Wait:
         self._pause = _FIRST_LOOK_SECONDS
         self._is_terminal = sys.stderr.isatty()
         self._last = ""
-        self._printed_at = 0.0
+        self._pace = Pace()
 
     def __enter__(self) -> Self:
         """Begin to wait."""
         return self
 
     def __exit__(self, *_: object) -> None:
+        """End the line."""
+        self.clear()
+
+    def clear(self) -> None:
         """End the line, so that other output can follow."""
         if self._is_terminal and self._last:
             print("\r\x1b[K", end="", file=sys.stderr, flush=True)
+        self._last = ""
 
     def ask(self, call: Callable[[], _Response]) -> _Response | None:
         """Return the response to a call, or None if the engine is unavailable and may still come back."""
@@ -64,9 +69,9 @@ class Wait:
             response = call()
         except grpc.RpcError as error:
             is_absent = error.code() is grpc.StatusCode.UNAVAILABLE
-            if not is_absent or time.monotonic() - self._heard_at > _ABSENT_SECONDS:
+            if not is_absent or time.monotonic() - self._heard_at > ABSENT_SECONDS:
                 raise
-            self.show("waiting for the engine, which does not respond")
+            self.show("waiting for the engine, which does not respond", "ABSENT")
             return None
         self._heard_at = time.monotonic()
         return response
@@ -80,16 +85,49 @@ class Wait:
         self._pause = min(self._pause * 1.5, _LOOK_SECONDS)
         return True
 
-    def show(self, text: str) -> None:
+    def show(self, text: str, stage: str) -> None:
         """Show what the command waits for."""
         text = printable(text)
-        if text == self._last:
-            return
-        if self._is_terminal:
+        if not self._is_terminal and self._pace.is_due(stage):
+            print(text, file=sys.stderr, flush=True)
+        elif self._is_terminal and text != self._last:
             width = shutil.get_terminal_size().columns
             print(f"\r\x1b[K{text[: width - 1]}", end="", file=sys.stderr, flush=True)
-        elif self._last and time.monotonic() - self._printed_at < _LINE_SECONDS:
-            return
-        else:
-            print(text, file=sys.stderr, flush=True)
-        self._last, self._printed_at = text, time.monotonic()
+        self._last = text
+
+
+def carry_out(
+    channel: grpc.Channel,
+    options: argparse.Namespace,
+    request: v1.StartOperationRequest,
+    preview: v1.Operation,
+    save: Save | None = None,
+) -> v1.Operation:
+    """Start the operation of a preview, wait for as long as the options say, and return it."""
+    with Wait(options.timeout) as wait:
+
+        def keep(discards: v1.TruncateAndRestoreMirrorTopicResponse) -> str:
+            text = save(discards) if save else ""
+            wait.clear()
+            print(text, file=sys.stderr)
+            return ""
+
+        follower = Follower(request, preview, partial(ask, channel), _code_of, keep if save else None)
+        for line in follower.follow(wait.pause, until_started=not options.wait):
+            wait.show(*line)
+    return follower.operation
+
+
+def _code_of(error: Exception) -> grpc.StatusCode | None:
+    return error.code() if isinstance(error, grpc.RpcError) else None
+
+
+def results_of(operation: v1.Operation, names: Iterable[str]) -> list[v1.MirrorTopicResult]:
+    """Return the result for each of some mirror topics. If the engine has none, that of the operation counts."""
+    found = {result.name: result for result in operation.changes.results}
+    reason = (
+        operation.reason
+        if operation.state in (v1.OPERATION_STATE_FAILED, v1.OPERATION_STATE_CANCELLED)
+        else "UNFINISHED"
+    )
+    return [found.get(name) or v1.MirrorTopicResult(name=name, reason=reason, message=operation.text) for name in names]

@@ -103,7 +103,7 @@ class BulkChanges:
             InvalidArgumentError: The command is incomplete or contradictory. Nothing was changed.
             NotFoundError: The link does not exist. Nothing was changed.
         """
-        names = self._names(change)
+        names = self.names(change)
         outcomes: dict[str, Outcome] = {}
         late: set[str] = set()
 
@@ -140,8 +140,8 @@ class BulkChanges:
             return error
         return None
 
-    def _names(self, change: Change) -> list[str]:
-        """Return the names of the mirror topics to change."""
+    def names(self, change: Change) -> list[str]:
+        """Return the names of the mirror topics to change. It raises the errors of `run`."""
         if (change.disposal is None) == (change.action is Action.DELETE):
             raise InvalidArgumentError(
                 "`topic_disposal` is required for DELETE, and not allowed for other actions.", field="topic_disposal"

@@ -35,7 +35,7 @@ class ForeignWrites:
         async def read(_: TopicInfo) -> Ends:
             return (await self._read(mirror, topic))[0]
 
-        latest = self._writers.take_shown(topic)
+        latest = self._writers.take_shown(topic.name, topic.topic_id)
         shown = accepted or latest
         known = {} if shown is None else {**(await self._read(mirror, topic))[1], **shown}
         return await self._writers.require_stopped(

@@ -1,6 +1,6 @@
 """Store the transitions of commands, and report what happened to each mirror topic."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from clusterlink_engine.errors import ClusterlinkError, RequestError
@@ -23,6 +23,16 @@ class Truncation(NamedTuple):
     offset: int
     size: int
     is_before_log_start: bool = False
+
+
+def ends_of(truncations: Iterable[Truncation]) -> dict[int, int]:
+    """Return the log ends of the topic that loses these records."""
+    return {cut.partition: cut.offset + cut.size for cut in truncations if not cut.is_before_log_start}
+
+
+def unsaved(discarded: Iterable[Truncation], saved: Iterable[Truncation]) -> list[int]:
+    """Return the partitions that would lose records of which the user has no copy."""
+    return sorted({cut.partition for cut in set(discarded) - set(saved) if cut.size})
 
 
 class Outcome(NamedTuple):

@@ -15,9 +15,9 @@ from clusterlink_engine.admin.consumer_groups import groups_with_members
 from clusterlink_engine.admin.group_offsets import UNDECIDED, Committed
 from clusterlink_engine.errors import FailedPreconditionError
 from clusterlink_engine.lifecycle.commands.failback import prepare_failback
-from clusterlink_engine.lifecycle.commands.outcomes import Outcome, Transition, Truncation
+from clusterlink_engine.lifecycle.commands.outcomes import Outcome, Transition, Truncation, ends_of, unsaved
 from clusterlink_engine.lifecycle.parts import Parts
-from clusterlink_engine.lifecycle.status.writers import Writers
+from clusterlink_engine.lifecycle.status.writers import Ends, Writers
 from clusterlink_engine.lifecycle.steps.creation import require_creation
 from clusterlink_engine.lifecycle.steps.group_restore import clamped, committed_offsets
 from clusterlink_engine.lifecycle.steps.late_seals import describe_unsealed
@@ -53,7 +53,8 @@ class Restores:
         ignores_transactions: bool,
         validate_only: bool,
         kept_copy: Collection[Truncation] = (),
-        accepted: Collection[Truncation] = (),
+        accepted: Ends | None = None,
+        is_shown: bool = True,
     ) -> Outcome:
         """Start to make the former source of a mirror topic its mirror.
 
@@ -65,7 +66,9 @@ class Restores:
             ignores_transactions: Whether to go on although open transactions may be invisible.
             validate_only: Only check the request.
             kept_copy: Records of which the caller has a copy. If it is given, no others are discarded.
-            accepted: Preview that a user has accepted. No later records are discarded. By default it is the latest one.
+            accepted: Log ends in the preview that a user has accepted. No later records are discarded. By default it is
+                the latest preview.
+            is_shown: Whether a check counts as a preview.
 
         Raises:
             NotFoundError: The mirror topic does not exist.
@@ -106,25 +109,36 @@ class Restores:
                 await old.topics.known_settings()
             if kept_copy:
                 _check_saved(name, truncations, kept_copy)
-            saved_ends = _ends_of(truncations)
+            saved_ends = ends_of(truncations)
             if validate_only:
-                if discarded is not None:
+                if discarded is not None and is_shown:
                     self._writers.show(discarded, saved_ends)
                 return Outcome(name, mirror, truncations=truncations)
             if discarded is not None:
-                latest = self._writers.take_shown(discarded)
-                known = _ends_of(accepted) or latest or saved_ends
+                latest = self._writers.take_shown(discarded.name, discarded.topic_id)
+                known = accepted or latest or saved_ends
                 await self._writers.require_stopped(old.cluster, discarded, old.topics.log_ends, known)
             turned = await self._turned(mirror, kept, discarded, old, start=start or EARLIEST, saved_ends=saved_ends)
             await self._state.transact(lambda: _changes(turned(self._state.mirror(name)), saved))
             log.info("the former source of mirror topic %s is being deleted and re-created as its mirror", name)
             return Outcome(name, self._state.mirror(name), truncations=truncations)
 
-    async def require_stopped(self, mirror: MirrorTopic) -> None:
+    async def preview(self, mirror: MirrorTopic) -> list[Truncation]:
+        """Return the records that only the former source has, for a user who is asked. It raises the errors of `compare`."""
+        _, discarded, truncations = await self.compare(mirror)
+        if discarded is not None:
+            self._writers.show(discarded, ends_of(truncations))
+        return truncations
+
+    def take_shown(self, mirror: MirrorTopic) -> Ends | None:
+        """Return the log ends of the former source in the latest preview, and forget them."""
+        return self._writers.take_shown(mirror.source_topic, mirror.source_topic_id)
+
+    async def require_stopped(self, mirror: MirrorTopic, accepted: Ends) -> None:
         """Check that no client writes to the former source of a STOPPED mirror topic. See `Writers.require_stopped`."""
         old = self._local_worker.flow(mirror).source
         if (topic := await old.topics.find(mirror.source_topic)) is not None:
-            await self._writers.require_stopped(old.cluster, topic, old.topics.log_ends, {})
+            await self._writers.require_stopped(old.cluster, topic, old.topics.log_ends, accepted)
 
     async def compare(self, mirror: MirrorTopic) -> tuple[TopicInfo, TopicInfo | None, list[Truncation]]:
         """Return the topic of a STOPPED mirror topic, its former source, and the records that only the latter has.
@@ -205,14 +219,10 @@ def _changes(turned: MirrorTopic | Unchanged, saved: SavedOffsets) -> dict[str, 
     return {key_of("mirror", turned.name): turned, key_of("offsets", saved.name): saved}
 
 
-def _ends_of(truncations: Collection[Truncation]) -> dict[int, int]:
-    return {cut.partition: cut.offset + cut.size for cut in truncations if not cut.is_before_log_start}
-
-
 def _check_saved(name: str, discarded: Collection[Truncation], saved: Collection[Truncation]) -> None:
-    if unsaved := sorted({cut.partition for cut in set(discarded) - set(saved) if cut.size}):
+    if partitions := unsaved(discarded, saved):
         raise FailedPreconditionError(
-            f'The former source of "{name}" has received more records since they were saved (partition {some_of(unsaved)}), '
+            f'The former source of "{name}" has received more records since they were saved (partition {some_of(partitions)}), '
             "so it was not changed. Stop its producers, and try again.",
             field="saved",
             reason="RECORDS_NOT_SAVED",

@@ -58,9 +58,9 @@ class Writers:
         while now - self._shown[oldest := next(iter(self._shown))][1] > _SHOWN_SECONDS:
             del self._shown[oldest]
 
-    def take_shown(self, topic: TopicInfo) -> Ends | None:
+    def take_shown(self, name: str, topic_id: str) -> Ends | None:
         """Return the log ends in the latest preview, and forget them. So a refused command can be repeated."""
-        ends, at = self._shown.pop((topic.name, topic.topic_id), (None, -inf))
+        ends, at = self._shown.pop((name, topic_id), (None, -inf))
         return ends if monotonic() - at < _SHOWN_SECONDS else None
 
     def seen(self, name: str, topic_id: str, ends: Ends) -> float:

@@ -3,6 +3,7 @@
 import { call } from "./api.js";
 import { change } from "./commands/changes.js";
 import { checkLink, pauseLink } from "./commands/link.js";
+import { failOver } from "./commands/recovery.js";
 import { restore } from "./commands/restore.js";
 import { may } from "./commands/roles.js";
 import { cancelSwitchover } from "./commands/switchover.js";
@@ -22,7 +23,7 @@ const ACTIONS = {
   LIST_TASKS: { page: ({ link }) => ["links", link] },
   CHECK_LINK: { role: "viewer", isForMany: true, asksNothing: true, run: ([{ link }]) => checkLink(link) },
   PAUSE_LINK: { role: "operator", run: reading("LinkService/GetLink", pauseLink) },
-  FAILOVER_ALL: { role: "operator", run: ([{ link }], done) => change("FAILOVER", { link, all: true }, done) },
+  FAILOVER_ALL: { role: "operator", run: ([{ link }], done) => failOver(link, done) },
   FAILOVER: changing("FAILOVER"),
   ACKNOWLEDGE: changing("ACKNOWLEDGE"),
   CANCEL: { role: "operator", run: ([problem], done) => cancelTopic(problem, done) },

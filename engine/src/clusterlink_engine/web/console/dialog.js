@@ -74,7 +74,8 @@ class CommandDialog {
     this._command.loading?.then(() => this._isClosed || this._draw());
     if (!this._command.isForm) this._startPreview();
     this._draw();
-    this._element.querySelector("form [autofocus], form input, form select, form .cancel")?.focus();
+    const controls = this._element.querySelectorAll("form [autofocus], form input, form select, form .cancel");
+    [...controls].find((control) => !control.closest("details"))?.focus();
   }
 
   _startPreview() {
@@ -204,7 +205,7 @@ class CommandDialog {
     if (!preview?.confirm) return [close(preview ? "Close" : "Cancel"), step];
     const kind = preview.isDangerous ? "main dangerous" : "main";
     return [
-      close(this._progress ? "Interrupt" : "Cancel"),
+      close(this._progress ? "Stop watching" : "Cancel"),
       step,
       h(
         "button",

@@ -1,11 +1,9 @@
 """The action `clusterlink_failback`."""
 
 from collections.abc import Iterator
-from functools import partial
-from pathlib import Path
 from typing import Final
 
-from clusterlink_proto import recovery, v1
+from clusterlink_proto import v1
 from clusterlink_provider.engine_errors import EngineError
 from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.diagnostics import DiagnosticError, sentence
@@ -15,11 +13,10 @@ from clusterlink_provider.framework.schema import Schema, optional
 from clusterlink_provider.resources import validators
 from clusterlink_provider.resources.actions.mirror_changes import IGNORE_TRANSACTIONS
 from clusterlink_provider.resources.actions.running import LINK, Run, WithoutRules, timeout_attribute
-from clusterlink_provider.resources.actions.saving import NotSavedError, save
+from clusterlink_provider.resources.actions.saving import saver
 from clusterlink_provider.resources.session import Session
 
 _DEFAULT_TIMEOUT: Final = "1h"
-_CALL_SECONDS: Final = 60.0
 _REPEAT: Final = "Invoke the action again to go on."
 
 
@@ -41,6 +38,11 @@ class FailbackAction(WithoutRules):
             "accept_risks": optional(
                 "Whether routes move although their checks find risks. Default `false`.", cty.BOOL
             ),
+            "unattended": optional(
+                "Whether the engine also moves applications after the action has ended or was interrupted. Default `false`: "
+                "it goes on until then, and waits for the next invocation.",
+                cty.BOOL,
+            ),
             "ignore_transactions": IGNORE_TRANSACTIONS,
             "timeout": timeout_attribute(_DEFAULT_TIMEOUT, "Longest time to wait."),
         },
@@ -51,7 +53,7 @@ class FailbackAction(WithoutRules):
         if context.session is None or not cty.is_wholly_known(config):
             return
         try:
-            plan = context.session.client.plan_failback(_request(config), seconds=_CALL_SECONDS)
+            plan = context.session.client.preview_operation(_request(config)).plan
         except EngineError as error:
             context.diagnostics.warning("Failback would fail", sentence(error.message))
             return
@@ -62,51 +64,30 @@ class FailbackAction(WithoutRules):
         context.diagnostics.warning(f"Failback of the link {config['link']}", "\n".join(texts))
 
     def invoke(self, context: ActionContext[Session], config: Object) -> Iterator[str]:
-        """Take the steps of one plan after the other."""
+        """Start the failback, and wait until it has ended or needs help."""
         run, request = Run(context, config, _DEFAULT_TIMEOUT), _request(config)
-        client, warnings = run.session.client, dict[str, None]()
-        plan = first = client.plan_failback(request, seconds=_CALL_SECONDS)
-        request.confirmed_at.CopyFrom(
-            plan.time
-        )  # Only `accept_risks` accepts risks: the user has seen an earlier plan.
-        while not plan.is_done:
-            if plan.needs_user:
-                raise DiagnosticError.of("Failback needs your help", f"{plan.text}\n\n{_REPEAT}")
-            if why := run.why_ended():
-                raise DiagnosticError.of("Failback is not complete", f"It did not end {why}: {plan.text}. {_REPEAT}")
-            yield from run.progress(sentence(plan.text))
-            try:
-                while plan.steps and not run.is_interrupted:
-                    yield from _take(run, plan.steps.pop(0), config["save_to"], first)
-                run.pause()
-                plan = client.plan_failback(request, seconds=_CALL_SECONDS)
-            except EngineError as error:
-                del plan.steps[:]
-                yield from run.missed(error, _REPEAT)
-            else:
-                run.heard()
-                warnings |= dict.fromkeys(plan.warnings)
-        if warnings:
-            context.diagnostics.warning(
-                "Failback has completed with warnings", "\n".join(f"- {text}" for text in warnings)
+        request.use_latest_preview = True
+        preview = run.session.client.preview_operation(request)
+        del preview.confirmation.risk_codes[:]  # Only `accept_risks` accepts risks: the user has seen an earlier plan.
+        follower = run.follower(request, preview, saver(run, config))
+        yield from run.follow(follower, lambda: _REPEAT)
+        found = follower.operation
+        if found.state == v1.OPERATION_STATE_RUNNING:
+            raise DiagnosticError.of(
+                "Failback is not complete", f"It did not end {run.why_ended()}: {found.text}. {_REPEAT}"
             )
-        yield from plan.text.splitlines()
+        if found.state != v1.OPERATION_STATE_DONE:
+            title = "Failback needs your help" if found.state == v1.OPERATION_STATE_WAITING else "Failback has failed"
+            raise DiagnosticError.of(title, f"{found.text}\n\n{_REPEAT}")
+        if found.warnings:
+            context.diagnostics.warning(
+                "Failback has completed with warnings", "\n".join(f"- {text}" for text in found.warnings)
+            )
+        yield from found.text.splitlines()
 
 
-def _take(run: Run, step: v1.RecoveryStep, folder: str | None, first: v1.RecoveryPlan) -> list[str]:
-    """Take a step, and return the sentences about the records that it has saved."""
-    reports: list[str] = []
-    keep = (lambda discards: reports.append(save(run, discards, Path(folder)))) if folder else None
-    try:
-        failures = recovery.take(step, partial(run.session.client.send_step, seconds=_CALL_SECONDS), keep, first)
-    except NotSavedError as error:
-        failures = [f"{step.truncate_and_restore.name} was not restored: {error}."]
-    if failures:
-        raise DiagnosticError.of("Failback has failed", f"{failures[0]} {_REPEAT}")
-    return [text for text in reports if text]
-
-
-def _request(config: Object) -> v1.PlanFailbackRequest:
-    return v1.PlanFailbackRequest(
+def _request(config: Object) -> v1.StartOperationRequest:
+    wanted = v1.Failback(
         link=config["link"], ignore_transactions=config["ignore_transactions"], accept_risks=config["accept_risks"]
     )
+    return v1.StartOperationRequest(failback=wanted, unattended=config["unattended"], validate_only=True)

@@ -1,19 +1,23 @@
 """The action `clusterlink_promote`."""
 
-from collections.abc import Sequence
-
 from clusterlink_proto import v1
+from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.planning import Object
-from clusterlink_provider.framework.schema import Schema
+from clusterlink_provider.framework.schema import Schema, optional
 from clusterlink_provider.resources import stop_options
-from clusterlink_provider.resources.actions.bulk_change import TOGETHER, TOPICS_TO_STOP, OrderlyAction, caution_of_stop
-from clusterlink_provider.resources.actions.mirror_changes import Progress
-from clusterlink_provider.resources.actions.running import LINK, timeout_attribute
+from clusterlink_provider.resources.actions.mirror_changes import (
+    TOGETHER,
+    MirrorTopicAction,
+    caution_of_stop,
+    change,
+    possible,
+)
+from clusterlink_provider.resources.actions.running import LINK, timeout_attribute, topics_attribute
 from clusterlink_provider.resources.mirror_topic.schema import PROMOTE_TIMEOUT
 from clusterlink_provider.resources.session import Session
 
 
-class PromoteAction(OrderlyAction):
+class PromoteAction(MirrorTopicAction):
     """Promote of the mirror topics of a link."""
 
     type_name = "clusterlink_promote"
@@ -34,13 +38,19 @@ class PromoteAction(OrderlyAction):
         "wants to undo the promote.",
         attributes={
             "link": LINK,
-            "mirror_topics": TOPICS_TO_STOP,
+            "mirror_topics": topics_attribute(
+                "Names of mirror topics of the link. Default: all mirror topics of the link, including those that the link "
+                "created automatically."
+            ),
             "together": TOGETHER,
             "quiet_for": stop_options.QUIET_FOR,
             "block_producers": stop_options.block_producers_attribute(
                 "`clusterlink_unblock_producers` lifts the block."
             ),
             "ignore_groups": stop_options.IGNORE_GROUPS,
+            "force": optional(
+                "Whether to go on although gateways of a route use the topics. Default `false`.", cty.BOOL
+            ),
             "timeout": timeout_attribute(
                 default_timeout,
                 "Longest time to wait until all topics are normal topics. The engine continues afterwards.",
@@ -49,18 +59,16 @@ class PromoteAction(OrderlyAction):
         },
     )
 
-    def progress(self, topic: v1.MirrorTopic, config: Object) -> Progress:  # noqa: ARG002
-        """Return how far the promote is. A topic that was failed over may lack records, so it does not count as done."""
-        if topic.stop != v1.MIRROR_TOPIC_STOP_PROMOTE:
-            return Progress.TO_DO
-        return Progress.DONE if topic.state == v1.MIRROR_TOPIC_STATE_STOPPED else Progress.RUNNING
-
-    def request(self, config: Object) -> v1.ChangeMirrorTopicsRequest:
+    def request(self, config: Object) -> v1.StartOperationRequest:
         """Return the request of a promote."""
-        return v1.ChangeMirrorTopicsRequest(
-            action=v1.MIRROR_TOPIC_ACTION_PROMOTE, options=stop_options.to_message(config), together=config["together"]
+        request = v1.ChangeMirrorTopicsRequest(
+            action=v1.MIRROR_TOPIC_ACTION_PROMOTE,
+            options=stop_options.to_message(config),
+            together=config["together"],
+            force=config["force"],
         )
+        return change(config, request, wait_for_copy=True)
 
-    def caution(self, session: Session, names: Sequence[str], config: Object) -> str:  # noqa: ARG002
+    def caution(self, session: Session, preview: v1.Operation, config: Object) -> str:  # noqa: ARG002
         """Return which mirror topics are resources."""
-        return caution_of_stop(session, names, "PROMOTED")
+        return caution_of_stop(session, possible(preview), "PROMOTED")

@@ -5,13 +5,17 @@ from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.schema import Schema, optional
 from clusterlink_provider.resources import stop_options
-from clusterlink_provider.resources.actions.bulk_change import TOGETHER, OrderlyAction
-from clusterlink_provider.resources.actions.mirror_changes import DIRECTION, IGNORE_TRANSACTIONS, Progress
+from clusterlink_provider.resources.actions.mirror_changes import (
+    DIRECTION,
+    IGNORE_TRANSACTIONS,
+    TOGETHER,
+    MirrorTopicAction,
+    change,
+)
 from clusterlink_provider.resources.actions.running import LINK, timeout_attribute, topics_attribute
-from clusterlink_provider.resources.mirror_topic import convert
 
 
-class ReverseAction(OrderlyAction):
+class ReverseAction(MirrorTopicAction):
     """Reversal of mirror topics: the source becomes the mirror."""
 
     type_name = "clusterlink_reverse"
@@ -46,24 +50,14 @@ class ReverseAction(OrderlyAction):
         },
     )
 
-    def progress(self, topic: v1.MirrorTopic, config: Object) -> Progress:
-        """Return how far the reverse is. One to the other direction, which the engine refuses to change, is still to do."""
-        has_direction = convert.direction(topic) == config["direction"]
-        if topic.state == v1.MIRROR_TOPIC_STATE_PENDING_MIRROR:
-            return Progress.RUNNING
-        if topic.stop == v1.MIRROR_TOPIC_STOP_REVERSE:
-            return Progress.TO_DO if has_direction else Progress.RUNNING
-        is_live = topic.state != v1.MIRROR_TOPIC_STATE_STOPPED
-        return Progress.DONE if has_direction and is_live else Progress.TO_DO
-
-    def request(self, config: Object) -> v1.ChangeMirrorTopicsRequest:
+    def request(self, config: Object) -> v1.StartOperationRequest:
         """Return the request of a reverse."""
-        return v1.ChangeMirrorTopicsRequest(
-            action=v1.MIRROR_TOPIC_ACTION_REVERSE_AND_PAUSE
-            if config["paused"]
-            else v1.MIRROR_TOPIC_ACTION_REVERSE_AND_START,
-            direction=v1.MirrorDirection.Value(f"MIRROR_DIRECTION_{config['direction']}"),
+        request = v1.ChangeMirrorTopicsRequest(
+            action=v1.MirrorTopicAction.Value(
+                f"MIRROR_TOPIC_ACTION_REVERSE_AND_{'PAUSE' if config['paused'] else 'START'}"
+            ),
             options=stop_options.to_message(config),
             together=config["together"],
             ignore_transactions=config["ignore_transactions"],
         )
+        return change(config, request, wait_for_copy=True)

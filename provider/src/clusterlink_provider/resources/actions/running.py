@@ -1,9 +1,12 @@
 """Parts that all actions share: their attributes, and the time for which they may run."""
 
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Final
 
+import grpc
+
+from clusterlink_proto import follow, v1
 from clusterlink_provider.engine_errors import EngineError
 from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics, sentence
@@ -14,10 +17,6 @@ from clusterlink_provider.resources import durations, stop_options, validators
 from clusterlink_provider.resources.session import Session, require
 
 _LOOK_SECONDS: Final = 0.5
-# Terraform prints a line for each message.
-_LINE_SECONDS: Final = 5.0
-# Time for which the engine may be unavailable. Another process takes over meanwhile.
-_ABSENT_SECONDS: Final = 60.0
 
 LINK: Final = required("Name of the link.", cty.STRING, validators.legal_name)
 
@@ -63,8 +62,8 @@ class Run:
             self.seconds += stop_options.to_message(config).quiet_for_ms / 1000
         self._cancelled = context.cancelled
         now = time.monotonic()
-        self._end, self._heard, self._reported_at = now + self.seconds, now, -_LINE_SECONDS
-        self._text = ""
+        self._end, self._heard = now + self.seconds, now
+        self._pace = follow.Pace(follow.LINE_SECONDS)  # Terraform prints a line for each message.
 
     @property
     def seconds_left(self) -> float:
@@ -86,12 +85,35 @@ class Run:
         """Wait until the next look at the engine."""
         self.session.client.wait(min(_LOOK_SECONDS, self.seconds_left))
 
-    def progress(self, text: str) -> Iterator[str]:
-        """Yield a message if it is new, but not too many of them."""
-        now = time.monotonic()
-        if text != self._text and now - self._reported_at >= _LINE_SECONDS:
-            self._text, self._reported_at = text, now
+    def progress(self, text: str, stage: str = "") -> Iterator[str]:
+        """Yield a message for each stage, and one now and then."""
+        if self._pace.is_due(stage):
             yield text
+
+    def follower(
+        self, request: v1.StartOperationRequest, preview: v1.Operation, save: follow.Save | None
+    ) -> follow.Follower:
+        """Return the client of an operation that has not started yet."""
+        return follow.Follower(request, preview, self.session.client.call_operation, _code_of, save)
+
+    def follow(
+        self, follower: follow.Follower, known: Callable[[], str], count: Callable[[], str] = str
+    ) -> Iterator[str]:
+        """Start an operation, and yield its progress, after `count`, until it or the run ends. For `known`, see `missed`."""
+
+        def pause(seconds: float) -> bool:
+            self.session.client.wait(min(seconds, self.seconds_left))
+            return not self.why_ended()
+
+        try:
+            for text, stage in follower.follow(pause, absent_seconds=follow.ABSENT_SECONDS):
+                if stage != "ABSENT":
+                    self.heard()
+                yield from self.progress(f"{count()} {sentence(text[:1].upper() + text[1:])}".lstrip(), stage)
+        except EngineError as error:
+            if error.is_engine_away:
+                raise self._lost(error, known()) from error
+            raise
 
     def heard(self) -> None:
         """Record that the engine has responded."""
@@ -109,12 +131,20 @@ class Run:
         """
         if not error.is_engine_away:
             raise error
-        away = time.monotonic() - self._heard
-        if away > _ABSENT_SECONDS or self.why_ended():
-            endpoint = self.session.client.endpoint
-            raise DiagnosticError.of(
-                "Lost the connection to the engine",
-                f"The engine at {endpoint} has not responded for {away:.0f} s: {sentence(error.message)} {known}",
-            ) from error
-        yield from self.progress("The engine does not respond. Waiting for it.")
+        if time.monotonic() - self._heard > follow.ABSENT_SECONDS or self.why_ended():
+            raise self._lost(error, known) from error
+        yield from self.progress("The engine does not respond. Waiting for it.", "ABSENT")
         self.pause()
+
+    def _lost(self, error: EngineError, known: str) -> DiagnosticError:
+        endpoint, away = self.session.client.endpoint, time.monotonic() - self._heard
+        return DiagnosticError.of(
+            "Lost the connection to the engine",
+            f"The engine at {endpoint} has not responded for {away:.0f} s: {sentence(error.message)} {known}",
+        )
+
+
+def _code_of(error: Exception) -> grpc.StatusCode | None:
+    if not isinstance(error, EngineError):
+        return None
+    return grpc.StatusCode.UNAVAILABLE if error.is_engine_away else None if error.is_unreachable else error.code

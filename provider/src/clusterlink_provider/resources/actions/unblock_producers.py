@@ -3,12 +3,11 @@
 from clusterlink_proto import v1
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.schema import Schema
-from clusterlink_provider.resources.actions.bulk_change import BulkAction
-from clusterlink_provider.resources.actions.mirror_changes import Progress
+from clusterlink_provider.resources.actions.mirror_changes import MirrorTopicAction, change
 from clusterlink_provider.resources.actions.running import LINK, timeout_attribute, topics_attribute
 
 
-class UnblockProducersAction(BulkAction):
+class UnblockProducersAction(MirrorTopicAction):
     """End of the producer blocks that a promote has left."""
 
     type_name = "clusterlink_unblock_producers"
@@ -31,19 +30,6 @@ class UnblockProducersAction(BulkAction):
         },
     )
 
-    def is_for(self, topic: v1.MirrorTopic) -> bool:
-        """Return whether a promote has left a block."""
-        return topic.state == v1.MIRROR_TOPIC_STATE_STOPPED and topic.producers_blocked
-
-    def progress(self, topic: v1.MirrorTopic, config: Object) -> Progress:  # noqa: ARG002
-        """Return how far the unblocking is. The block of an operation that waits, which the engine keeps, is still to do."""
-        is_wanted = topic.stop_options.block_producers
-        if topic.state != v1.MIRROR_TOPIC_STATE_STOPPED:
-            return Progress.TO_DO if topic.stop and (is_wanted or topic.producers_blocked) else Progress.DONE
-        if not topic.producers_blocked:
-            return Progress.DONE
-        return Progress.TO_DO if is_wanted else Progress.RUNNING
-
-    def request(self, config: Object) -> v1.ChangeMirrorTopicsRequest:  # noqa: ARG002
+    def request(self, config: Object) -> v1.StartOperationRequest:
         """Return the request that lifts blocks."""
-        return v1.ChangeMirrorTopicsRequest(action=v1.MIRROR_TOPIC_ACTION_UNBLOCK_PRODUCERS)
+        return change(config, v1.ChangeMirrorTopicsRequest(action=v1.MIRROR_TOPIC_ACTION_UNBLOCK_PRODUCERS))

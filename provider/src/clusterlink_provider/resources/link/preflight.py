@@ -23,11 +23,11 @@ _RESPONSE_SECONDS = 2.0
 
 _BROKERS = ("remote_cluster", "bootstrap_servers")
 # The only check whose failure no other resource can solve.
-_IDENTITY = "cluster id"
-# Summaries of the warnings that a plan shows, by the purpose of their checks.
+_IDENTITY = "CLUSTER_ID"
+# Summaries of the warnings that a plan shows, by the code of their checks.
 _LIMITS = {
-    "settings of mirror topics": "The local cluster restricts topic settings",
-    "gaps filled by markers": "Restarts of local brokers can fail partitions",
+    "TOPIC_SETTINGS": "The local cluster restricts topic settings",
+    "MARKERS": "Restarts of local brokers can fail partitions",
 }
 _NOT_CHECKED = "Link not checked"
 # The engine's error code if a link cannot get another remote cluster yet.
@@ -48,10 +48,8 @@ def check_new_link(context: PlanContext[Session], session: Session, link: v1.Lin
         return
     missing = [check for check in checks if check.status == v1.CHECK_STATUS_MISSING]
     report_missing(context.diagnostics, link.name, missing)
-    for purpose, summary in _LIMITS.items():
-        if limits := [
-            check for check in checks if (check.needed_by, check.status) == (purpose, v1.CHECK_STATUS_WARNING)
-        ]:
+    for code, summary in _LIMITS.items():
+        if limits := [check for check in checks if (check.code, check.status) == (code, v1.CHECK_STATUS_WARNING)]:
             context.diagnostics.warning(
                 summary, f"The mirror topics of the link {link.name} will have these limits:\n\n{rows(limits)}"
             )
@@ -123,9 +121,9 @@ def _report_wrong_cluster(diagnostics: Diagnostics, name: str, detail: str) -> N
 def report_missing(diagnostics: Diagnostics, name: str, missing: Sequence[v1.LinkCheck]) -> None:
     """Report what is missing: first a wrong cluster, then what prevents the creation, then the rest."""
     for check in missing:
-        if check.check == _IDENTITY:
+        if check.code == _IDENTITY:
             _report_wrong_cluster(diagnostics, name, check.detail)
-    required = [check for check in missing if check.required and check.check != _IDENTITY]
+    required = [check for check in missing if check.required and check.code != _IDENTITY]
     others = [check for check in missing if not check.required]
     if required:
         diagnostics.warning(

@@ -12,7 +12,15 @@ from clusterlink_engine.checks.facts.certificates import Certificates, of_link
 from clusterlink_engine.checks.facts.link import observed
 from clusterlink_engine.checks.facts.link.access import authorizer, default_access, try_permission
 from clusterlink_engine.checks.facts.link.cluster import STEP, ProbedCluster
-from clusterlink_engine.checks.facts.link.observed import BrokerSetting, Clock, Identity, LinkFact, Unchecked, Writing
+from clusterlink_engine.checks.facts.link.observed import (
+    CLUSTER_ID,
+    BrokerSetting,
+    Clock,
+    Identity,
+    LinkFact,
+    Unchecked,
+    Writing,
+)
 from clusterlink_engine.checks.facts.link.resources import Routed, Subjects, subjects_of
 from clusterlink_engine.checks.facts.link.topic_limits import try_topic_settings
 from clusterlink_engine.checks.finding import Requirement
@@ -146,7 +154,7 @@ async def _setting(name: str, local: ProbedCluster, remote: ProbedCluster, sourc
 
 
 async def _identity(link: Link, local: ProbedCluster, remote: ProbedCluster, state_topic: str) -> LinkFact:
-    need = Requirement("cluster id", Side.REMOTE, Feature.RECORDS, is_required=True)
+    need = CLUSTER_ID
     if remote.metadata is None:
         return Unchecked(need, "the remote cluster is unreachable")
     identity, here = Identity(need, remote.metadata.cluster_id, link.remote.cluster_id), local.cluster

@@ -6,7 +6,7 @@ from typing import NamedTuple
 from clusterlink_engine.checks.facts.certificates import Certificates
 from clusterlink_engine.checks.finding import Requirement
 from clusterlink_engine.checks.grants import Grantee
-from clusterlink_engine.checks.permissions import Permission
+from clusterlink_engine.checks.permissions import Feature, Permission
 from clusterlink_engine.errors import KafkaError, Side
 from clusterlink_engine.model.states import WriteGuardMethod
 
@@ -15,6 +15,7 @@ DELETE_TOPICS = "delete.topic.enable"
 REQUEST_BYTES = "socket.request.max.bytes"
 BROKER_SETTINGS = (AUTO_CREATE, DELETE_TOPICS, REQUEST_BYTES)
 
+CLUSTER_ID = Requirement("cluster id", Side.REMOTE, Feature.RECORDS, is_required=True)
 TOPIC_SETTINGS = Requirement("topic settings", Side.LOCAL, "settings of mirror topics")
 """The provider recognizes limits of topics by this purpose, and shows their warnings in a plan."""
 

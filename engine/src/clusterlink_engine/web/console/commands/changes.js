@@ -1,7 +1,7 @@
 /**
  * Commands for one or many mirror topics: pause, resume, promote, fail over, reverse, unblock, acknowledge, delete.
  *
- * All use the same call of the engine, which first only reports the effect on each mirror topic.
+ * The engine first only reports the effect on each mirror topic. Those that take time are operations.
  */
 
 import { call } from "../api.js";
@@ -10,6 +10,7 @@ import { h } from "../dom.js";
 import { applications, consequences, readinessFindings } from "../findings.js";
 import { counted, number, shortLag, totalLag } from "../format.js";
 import { caution, problem, someOf } from "../parts.js";
+import { openOperation } from "./operation.js";
 import { OPTIONS, stopRequest } from "./stop_options.js";
 
 // Names in one call. By default the engine accepts 512 KiB, and a name has up to 249 characters.
@@ -20,18 +21,16 @@ const NAMED = 12;
 
 const REVERSE = {
   done: "being reversed",
-  fields: [OPTIONS.together, OPTIONS.quiet_for, OPTIONS.ignore_groups, OPTIONS.ignore_transactions],
-  request: stopRequest,
+  fields: ["together", "quiet_for", "ignore_groups", "wait_for_copy", "ignore_transactions"].map((name) => OPTIONS[name]),
+  isOperation: true,
   details: orderlyStop,
-  direction: ({ direction }) => (direction === "REMOTE_TO_LOCAL" ? "LOCAL_TO_REMOTE" : "REMOTE_TO_LOCAL"),
 };
 
 /**
  * Commands by the name of their action in the API.
  *
- * `purpose` says what the command is for. What it costs comes from the engine, as consequences. `request` converts the
- * values of the `fields`, `lead` and `details` describe the numbers of a preview before and after the consequences, and
- * `direction` returns the direction that a mirror topic gets.
+ * `purpose` says what the command is for. What it costs comes from the engine, as consequences. `lead` and
+ * `details` describe the numbers of a preview before and after the consequences.
  */
 export const CHANGES = {
   PAUSE: { label: "Pause", done: "paused", purpose: "Copying stops until you resume it." },
@@ -40,13 +39,17 @@ export const CHANGES = {
     label: "Promote",
     done: "being promoted",
     purpose: "The topics become normal topics as soon as everything has arrived. The source must respond.",
-    fields: [OPTIONS.together, OPTIONS.block_producers, OPTIONS.quiet_for, OPTIONS.ignore_groups],
-    request: stopRequest,
+    fields: ["together", "block_producers", "quiet_for", "ignore_groups", "wait_for_copy", "force"].map(
+      (name) => OPTIONS[name],
+    ),
+    isOperation: true,
     details: orderlyStop,
   },
   FAILOVER: {
     label: "Fail over",
     done: "being failed over",
+    fields: [OPTIONS.skip_offsets],
+    isOperation: true,
     lead: loss,
     details: ({ topics, response }) => [
       h("h3", null, "Topics that become normal topics"),
@@ -111,30 +114,35 @@ export function allows({ allowed_actions: allowed, former_source: former }, acti
  */
 export function change(action, { link, names = [], all = false }, done) {
   const command = CHANGES[action];
-  const ask = (values, fields, signal) => {
-    const request = { action, link, ...(command.request?.(values) ?? values), ...fields };
-    return call("MirrorTopicService/ChangeMirrorTopics", request, signal);
-  };
-  // Only these are changed, and not those that appear after the user has decided.
-  let previewed = [];
-  openDialog({
+  const dialog = {
     title: `${command.label} ${all ? `all mirror topics of ${link}` : of(names)}`,
     fields: command.fields?.filter((entry) => entry !== OPTIONS.together || all || names.length > 1),
     values: command.values,
+  };
+  if (command.isOperation) {
+    const request = ({ wait_for_copy, ...values }) => ({
+      change: { action, link, names, all, ...stopRequest(values) },
+      wait_for_copy,
+    });
+    const describe = ({ changes }) => describeChange(command, changes);
+    const started = ({ changes }) => summary(changes?.results ?? [], command.done);
+    openOperation({ ...dialog, request, describe, started }, done);
+    return;
+  }
+  const ask = (fields, signal) => call("MirrorTopicService/ChangeMirrorTopics", { action, link, ...fields }, signal);
+  // Only these are changed, and not those that appear after the user has decided.
+  let previewed = [];
+  openDialog({
+    ...dialog,
     preview: async (values, signal) => {
-      const response = await ask(values, { names, all, validate_only: true }, signal);
-      previewed = outcomes(response.results).changed;
-      return preview(command, response);
+      const response = await ask({ ...values, names, all, validate_only: true }, signal);
+      previewed = outcomes(response.results).changed.map(({ name }) => name);
+      return describeChange(command, response);
     },
     run: async (values) => {
       const results = [];
-      // With the direction, a reverse that has ended since the preview is not reversed again.
-      for (const [direction, wanted] of Map.groupBy(previewed, (one) => command.direction?.(one.mirror_topic))) {
-        const size = values.together ? wanted.length : AT_ONCE;
-        for (let start = 0; start < wanted.length; start += size) {
-          const some = wanted.slice(start, start + size).map((result) => result.name);
-          results.push(...(await ask(values, { names: some, direction })).results);
-        }
+      for (let start = 0; start < previewed.length; start += AT_ONCE) {
+        results.push(...(await ask({ ...values, names: previewed.slice(start, start + AT_ONCE) })).results);
       }
       done();
       return summary(results, command.done);
@@ -144,9 +152,9 @@ export function change(action, { link, names = [], all = false }, done) {
 
 /** Sort results into those that a command changes, those for which it has nothing to do, and those that it refuses. */
 export function outcomes(results) {
-  const outcome = ({ message, reason, mirror_topic: topic }) => {
+  const outcome = ({ reason, mirror_topic: topic }) => {
     // An action that takes long continues without its caller.
-    if (message && reason !== "UNFINISHED") return "refused";
+    if (reason && reason !== "UNFINISHED") return "refused";
     return topic?.note ? "unchanged" : "changed";
   };
   return { changed: [], unchanged: [], refused: [], ...Object.groupBy(results, outcome) };
@@ -175,7 +183,8 @@ export function leftOut(results) {
   ];
 }
 
-function preview(command, response) {
+/** Convert the engine's preview of a command of `CHANGES` to that of a dialog. */
+export function describeChange(command, response) {
   const possible = outcomes(response.results).changed;
   const topics = possible.map((result) => result.mirror_topic).filter(Boolean);
   return {
@@ -211,10 +220,8 @@ function loss(topics, response) {
   ];
 }
 
-/** Describe the readiness in a preview, without repeating what a consequence says. */
-function readiness({ readiness: findings, consequences: said }) {
-  const shown = findings.filter((finding) => !said.some(({ text }) => text === finding.text));
-  return shown.length > 0 && [h("h3", null, "Readiness"), readinessFindings(shown)];
+function readiness({ readiness: findings }) {
+  return findings.length > 0 && [h("h3", null, "Readiness"), readinessFindings(findings)];
 }
 
 /** Describe the names of mirror topics, each with a note. Those that lack most are first. */

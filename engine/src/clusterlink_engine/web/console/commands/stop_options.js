@@ -1,4 +1,4 @@
-/** Options of a promote or reverse. */
+/** Options of operations. */
 
 import { ApiError } from "../api.js";
 
@@ -33,11 +33,41 @@ export const OPTIONS = {
     help: "The engine can wait for them only if it may describe all transactional ids.",
     isRare: true,
   },
+  wait_for_copy: { name: "wait_for_copy", label: "Wait for the first copy", kind: "checkbox", isRare: true },
+  force: { name: "force", label: "Go on although gateways use the topics", kind: "checkbox", isRare: true },
+  skip_offsets: {
+    name: "skip_offsets",
+    label: "Offsets to skip",
+    help: "Each partition goes on this many offsets after the last one known of its source, so that none is used twice.",
+    path: "skip_offsets",
+    isRare: true,
+  },
+  dead_gateways: {
+    name: "dead_gateways",
+    label: "Dead gateways",
+    help: "Names of silent gateways whose processes have ended, separated by commas.",
+    path: "dead_gateways",
+    isRare: true,
+  },
+  unattended: {
+    name: "unattended",
+    label: "Also move applications when this dialog is closed",
+    kind: "checkbox",
+    help: "Otherwise the engine goes on until they have to move, and waits for you.",
+  },
+  accept_risks: { name: "accept_risks", label: "Accept risks that are found later", kind: "checkbox", isRare: true },
 };
 
 /** Return the fields of a request for the values of these options. */
-export function stopRequest({ quiet_for, block_producers, ignore_groups, ...others }) {
-  return { ...others, options: { quiet_for_ms: milliseconds(quiet_for), block_producers, ignore_groups } };
+export function stopRequest({ quiet_for, block_producers, ignore_groups, skip_offsets, ...others }) {
+  const waits = { quiet_for_ms: milliseconds(quiet_for), block_producers, ignore_groups };
+  return { ...others, options: { ...waits, skip_offsets: count(skip_offsets) } };
+}
+
+/** Return the number of offsets that the user has typed, or 0 for none. */
+export function count(text = "") {
+  if (/^\d*$/.test(text.trim())) return Number(text);
+  throw new ApiError(`"${text}" is not a whole number.`, { field: OPTIONS.skip_offsets.path });
 }
 
 /** Return a duration that the user has typed, or 0 for none. `path` names its field in an error. */

@@ -1,6 +1,6 @@
 /** Where a link stands between a failover and its failback, as the engine says it. */
 
-import { failBack } from "../commands/failback.js";
+import { failBack } from "../commands/recovery.js";
 import { may } from "../commands/roles.js";
 import { h } from "../dom.js";
 import { SOURCE_IS_MIRROR, ago, counted, timeOfDay } from "../format.js";

@@ -4,6 +4,7 @@ import { call } from "../api.js";
 import { CHANGES, allows, change } from "../commands/changes.js";
 import { allowFailback, checkLink, deleteLink, pauseLink, resumeLink } from "../commands/link.js";
 import { changeLink } from "../commands/link_form.js";
+import { failOver } from "../commands/recovery.js";
 import { restore } from "../commands/restore.js";
 import { may, missingRole } from "../commands/roles.js";
 import { createTopics } from "../commands/new_topics.js";
@@ -17,6 +18,7 @@ import { Selection } from "../table.js";
 import { nextSteps } from "./failover.js";
 import { consumerGroups, groupsFeed } from "./groups.js";
 import { charts, historyFeed } from "./history.js";
+import { operationSection } from "./operations.js";
 import { problemCards } from "./problems.js";
 import { routeSection } from "./routes.js";
 import { linkSettings } from "./settings.js";
@@ -45,6 +47,7 @@ export const link = {
     const routes = status.value?.routes.filter((entry) => entry.link === name);
     return [
       about(summary, problems, context),
+      operationSection(context, name),
       nextSteps(summary, context),
       problemCards(problems, context),
       readiness(summary, context),
@@ -65,7 +68,7 @@ function about(summary, problems, { feeds, role, refresh }) {
     h("button", { type: "button", class: buttonClass(action), onclick: run }, label);
   const isAllowed = (action) => topics.some((topic) => allows(topic, action));
   const own = problems.find(({ kind, state: shown }) => kind === "link" && shown === summary?.shown_state);
-  const failOverAll = () => change("FAILOVER", { link: found.name, all: true }, refresh);
+  const failOverAll = () => failOver(found.name, refresh);
   const left = () => {
     refresh();
     open([]);

@@ -9,6 +9,7 @@ import { open } from "../router.js";
 import { eventsFeed, recentEvents } from "./events.js";
 import { nextSteps } from "./failover.js";
 import { charts, historyFeed } from "./history.js";
+import { operationSection } from "./operations.js";
 import { problemList } from "./problems.js";
 import { routeSection } from "./routes.js";
 import { byState, topology } from "./topology.js";
@@ -33,6 +34,7 @@ export const overview = {
       isSettled && steps,
       verdict,
       !isSettled && steps,
+      operationSection(context),
       copySection(links),
       linkSection(context),
       routeSection(routes, query),

@@ -647,6 +647,31 @@ SWITCHOVER_RESULT_COMPLETED: SwitchoverResult.ValueType  # 2
 SWITCHOVER_RESULT_ROLLED_BACK: SwitchoverResult.ValueType  # 3
 global___SwitchoverResult = SwitchoverResult
 
+class _OperationState:
+    ValueType = typing.NewType("ValueType", builtins.int)
+    V: typing_extensions.TypeAlias = ValueType
+
+class _OperationStateEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._EnumTypeWrapper[_OperationState.ValueType], builtins.type):
+    DESCRIPTOR: google.protobuf.descriptor.EnumDescriptor
+    OPERATION_STATE_UNSPECIFIED: _OperationState.ValueType  # 0
+    OPERATION_STATE_RUNNING: _OperationState.ValueType  # 1
+    OPERATION_STATE_WAITING: _OperationState.ValueType  # 2
+    """It cannot go on before the user has done what `text` says."""
+    OPERATION_STATE_DONE: _OperationState.ValueType  # 3
+    OPERATION_STATE_FAILED: _OperationState.ValueType  # 4
+    OPERATION_STATE_CANCELLED: _OperationState.ValueType  # 5
+
+class OperationState(_OperationState, metaclass=_OperationStateEnumTypeWrapper): ...
+
+OPERATION_STATE_UNSPECIFIED: OperationState.ValueType  # 0
+OPERATION_STATE_RUNNING: OperationState.ValueType  # 1
+OPERATION_STATE_WAITING: OperationState.ValueType  # 2
+"""It cannot go on before the user has done what `text` says."""
+OPERATION_STATE_DONE: OperationState.ValueType  # 3
+OPERATION_STATE_FAILED: OperationState.ValueType  # 4
+OPERATION_STATE_CANCELLED: OperationState.ValueType  # 5
+global___OperationState = OperationState
+
 @typing.final
 class ListSourceTopicsRequest(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
@@ -1872,6 +1897,7 @@ class LinkCheck(google.protobuf.message.Message):
     DETAIL_FIELD_NUMBER: builtins.int
     COMMAND_FIELD_NUMBER: builtins.int
     REQUIRED_FIELD_NUMBER: builtins.int
+    CODE_FIELD_NUMBER: builtins.int
     check: builtins.str
     """Name of the check, such as "advertised brokers" or "READ on source topics"."""
     side: global___LinkSide.ValueType
@@ -1883,6 +1909,10 @@ class LinkCheck(google.protobuf.message.Message):
     """Command that solves the problem; empty if there is none."""
     required: builtins.bool
     """Whether the engine refuses to create the link while the status is MISSING."""
+    code: builtins.str
+    """Stable name for programs: CLUSTER_ID, TOPIC_SETTINGS (limits of the local cluster), MARKERS (gaps cannot be filled by
+    markers), or empty for other checks.
+    """
     def __init__(
         self,
         *,
@@ -1893,8 +1923,9 @@ class LinkCheck(google.protobuf.message.Message):
         detail: builtins.str = ...,
         command: builtins.str = ...,
         required: builtins.bool = ...,
+        code: builtins.str = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["check", b"check", "command", b"command", "detail", b"detail", "needed_by", b"needed_by", "required", b"required", "side", b"side", "status", b"status"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["check", b"check", "code", b"code", "command", b"command", "detail", b"detail", "needed_by", b"needed_by", "required", b"required", "side", b"side", "status", b"status"]) -> None: ...
 
 global___LinkCheck = LinkCheck
 
@@ -2133,7 +2164,7 @@ class MirrorTopic(google.protobuf.message.Message):
 
     @property
     def idle_log_ends(self) -> google.protobuf.internal.containers.ScalarMap[builtins.int, builtins.int]:
-        """Only in the response to a rebuild with `validate_only`: log ends of the partitions that are failed or paused."""
+        """Only in the response to a rebuild with `validate_only`: log ends of the partitions that only other clients can write."""
 
     def __init__(
         self,
@@ -2922,8 +2953,8 @@ class TruncateAndRestoreMirrorTopicRequest(google.protobuf.message.Message):
 
     @property
     def accepted(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___PartitionTruncation]:
-        """`partitions` of the preview that a user has accepted. If any are given, the call fails with TOPIC_STILL_WRITTEN
-        if the topic has received records since. It always does while another client writes there.
+        """`partitions` of the preview that a user has accepted. The default is the latest preview of any caller. The call fails
+        with TOPIC_STILL_WRITTEN if the topic has received records since, or while another client writes there.
         """
 
     def __init__(
@@ -3221,7 +3252,8 @@ class ChangeMirrorTopicsResponse(google.protobuf.message.Message):
     def applications(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Consequence]:
         """Only for a promote, reverse or failover with `validate_only`: sentences about the last write and about
         `groups`, in the order in which to show them. Each further line of a text is an indented entry of a list.
-        The codes are LAST_WRITE, PRODUCERS_MAY_RUN, SOURCE_IS_MIRROR, GROUPS_AT_SOURCE, GROUPS_CONTINUE and GROUPS_UNKNOWN.
+        The codes are LAST_WRITE, PRODUCERS_MAY_RUN, SOURCE_IS_MIRROR, SOURCE_REPLACED, GROUPS_AT_SOURCE, GROUPS_CONTINUE
+        and GROUPS_UNKNOWN.
         """
 
     def __init__(
@@ -3288,6 +3320,7 @@ class MirrorTopicResult(google.protobuf.message.Message):
     REASON_FIELD_NUMBER: builtins.int
     MESSAGE_FIELD_NUMBER: builtins.int
     TRUNCATIONS_FIELD_NUMBER: builtins.int
+    IS_PENDING_FIELD_NUMBER: builtins.int
     name: builtins.str
     reason: builtins.str
     """Stable reason of the error, such as MIRROR_TOPIC_STOPPED. Empty if the action succeeded.
@@ -3295,6 +3328,8 @@ class MirrorTopicResult(google.protobuf.message.Message):
     """
     message: builtins.str
     """Error message. Empty if the action succeeded. If it had nothing to do, `mirror_topic.note` says why."""
+    is_pending: builtins.bool
+    """Whether the engine carries the change out in spite of `reason`, as soon as it can."""
     @property
     def mirror_topic(self) -> global___MirrorTopic:
         """The mirror topic as it is now, also if the action failed. Not set if it was deleted."""
@@ -3311,9 +3346,10 @@ class MirrorTopicResult(google.protobuf.message.Message):
         reason: builtins.str = ...,
         message: builtins.str = ...,
         truncations: collections.abc.Iterable[global___PartitionTruncation] | None = ...,
+        is_pending: builtins.bool = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["mirror_topic", b"mirror_topic"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["message", b"message", "mirror_topic", b"mirror_topic", "name", b"name", "reason", b"reason", "truncations", b"truncations"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["is_pending", b"is_pending", "message", b"message", "mirror_topic", b"mirror_topic", "name", b"name", "reason", b"reason", "truncations", b"truncations"]) -> None: ...
 
 global___MirrorTopicResult = MirrorTopicResult
 
@@ -3339,6 +3375,7 @@ class Status(google.protobuf.message.Message):
     ROUTES_FIELD_NUMBER: builtins.int
     CAUSES_FIELD_NUMBER: builtins.int
     CAUSE_COUNT_FIELD_NUMBER: builtins.int
+    OPERATIONS_FIELD_NUMBER: builtins.int
     problem_count: builtins.int
     """Number of all problems. 0 if everything is healthy."""
     role: builtins.str
@@ -3363,6 +3400,10 @@ class Status(google.protobuf.message.Message):
     def causes(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Problem]:
         """Like `problems`, but the mirror topics of a link that have the same kind of problem share one entry."""
 
+    @property
+    def operations(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Operation]:
+        """At most 100 operations that have not ended, the oldest first. They have no `changes` and no `plan`."""
+
     def __init__(
         self,
         *,
@@ -3374,9 +3415,10 @@ class Status(google.protobuf.message.Message):
         routes: collections.abc.Iterable[global___Route] | None = ...,
         causes: collections.abc.Iterable[global___Problem] | None = ...,
         cause_count: builtins.int = ...,
+        operations: collections.abc.Iterable[global___Operation] | None = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["engine", b"engine"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["cause_count", b"cause_count", "causes", b"causes", "engine", b"engine", "links", b"links", "problem_count", b"problem_count", "problems", b"problems", "role", b"role", "routes", b"routes"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["cause_count", b"cause_count", "causes", b"causes", "engine", b"engine", "links", b"links", "operations", b"operations", "problem_count", b"problem_count", "problems", b"problems", "role", b"role", "routes", b"routes"]) -> None: ...
 
 global___Status = Status
 
@@ -6013,3 +6055,348 @@ class GroupHandover(google.protobuf.message.Message):
     def ClearField(self, field_name: typing.Literal["group", b"group", "guests", b"guests", "instances", b"instances", "is_complete", b"is_complete", "seat_generation", b"seat_generation", "seat_member_id", b"seat_member_id", "uses_consumer_protocol", b"uses_consumer_protocol"]) -> None: ...
 
 global___GroupHandover = GroupHandover
+
+@typing.final
+class StartOperationRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    FAILOVER_FIELD_NUMBER: builtins.int
+    FAILBACK_FIELD_NUMBER: builtins.int
+    CHANGE_FIELD_NUMBER: builtins.int
+    VALIDATE_ONLY_FIELD_NUMBER: builtins.int
+    CONFIRMATION_FIELD_NUMBER: builtins.int
+    UNATTENDED_FIELD_NUMBER: builtins.int
+    SAVE_RECORDS_FIELD_NUMBER: builtins.int
+    WAIT_FOR_COPY_FIELD_NUMBER: builtins.int
+    USE_LATEST_PREVIEW_FIELD_NUMBER: builtins.int
+    RESUME_FIELD_NUMBER: builtins.int
+    validate_only: builtins.bool
+    """Only returns the preview."""
+    unattended: builtins.bool
+    """Whether applications are blocked or moved also while no client watches."""
+    save_records: builtins.bool
+    """Whether it waits with the reason SAVE_RECORDS before it discards records."""
+    wait_for_copy: builtins.bool
+    """Whether a promote or reverse waits for the first copy of a mirror topic. Otherwise it refuses that topic."""
+    use_latest_preview: builtins.bool
+    """With `validate_only`: whether the user sees no more than the latest earlier preview, as with a plan of Terraform. Then
+    records that came after that one are not confirmed.
+    """
+    resume: builtins.bool
+    """Whether the caller repeats the request because a new engine leader does not know the operation. Then it only reports
+    the result, so work that was cancelled meanwhile does not begin again.
+    """
+    @property
+    def failover(self) -> global___PlanFailoverRequest:
+        """Fails all routes and mirror topics of a link over to the local cluster. Mirrors on the remote cluster stay."""
+
+    @property
+    def failback(self) -> global___Failback:
+        """Returns a link to its remote cluster. It needs the role admin if it makes the link BIDIRECTIONAL."""
+
+    @property
+    def change(self) -> global___ChangeMirrorTopicsRequest:
+        """Promotes, fails over, reverses or restores mirror topics, or unblocks their producers. A restore may have the
+        `direction` that it must lead to.
+        """
+
+    @property
+    def confirmation(self) -> global___Confirmation:
+        """`confirmation` of the preview that the user has accepted. Required without `validate_only`."""
+
+    def __init__(
+        self,
+        *,
+        failover: global___PlanFailoverRequest | None = ...,
+        failback: global___Failback | None = ...,
+        change: global___ChangeMirrorTopicsRequest | None = ...,
+        validate_only: builtins.bool = ...,
+        confirmation: global___Confirmation | None = ...,
+        unattended: builtins.bool = ...,
+        save_records: builtins.bool = ...,
+        wait_for_copy: builtins.bool = ...,
+        use_latest_preview: builtins.bool = ...,
+        resume: builtins.bool = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["change", b"change", "confirmation", b"confirmation", "failback", b"failback", "failover", b"failover", "operation", b"operation"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["change", b"change", "confirmation", b"confirmation", "failback", b"failback", "failover", b"failover", "operation", b"operation", "resume", b"resume", "save_records", b"save_records", "unattended", b"unattended", "use_latest_preview", b"use_latest_preview", "validate_only", b"validate_only", "wait_for_copy", b"wait_for_copy"]) -> None: ...
+    def WhichOneof(self, oneof_group: typing.Literal["operation", b"operation"]) -> typing.Literal["failover", "failback", "change"] | None: ...
+
+global___StartOperationRequest = StartOperationRequest
+
+@typing.final
+class Failback(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    LINK_FIELD_NUMBER: builtins.int
+    IGNORE_TRANSACTIONS_FIELD_NUMBER: builtins.int
+    ACCEPT_RISKS_FIELD_NUMBER: builtins.int
+    link: builtins.str
+    ignore_transactions: builtins.bool
+    """As in ReverseMirrorTopicRequest."""
+    accept_risks: builtins.bool
+    """As in SwitchoverRequest. Otherwise only the risks in the preview are accepted."""
+    def __init__(
+        self,
+        *,
+        link: builtins.str = ...,
+        ignore_transactions: builtins.bool = ...,
+        accept_risks: builtins.bool = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["accept_risks", b"accept_risks", "ignore_transactions", b"ignore_transactions", "link", b"link"]) -> None: ...
+
+global___Failback = Failback
+
+@typing.final
+class Confirmation(google.protobuf.message.Message):
+    """What a preview has shown. An operation does nothing beyond it. Clients send it back as it is."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    TIME_FIELD_NUMBER: builtins.int
+    MIRROR_TOPICS_FIELD_NUMBER: builtins.int
+    ROUTES_FIELD_NUMBER: builtins.int
+    LOSSES_FIELD_NUMBER: builtins.int
+    RISK_CODES_FIELD_NUMBER: builtins.int
+    CHANGES_MODE_FIELD_NUMBER: builtins.int
+    changes_mode: builtins.bool
+    """Whether the link becomes BIDIRECTIONAL."""
+    @property
+    def time(self) -> google.protobuf.timestamp_pb2.Timestamp: ...
+    @property
+    def mirror_topics(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.int]:
+        """A checksum of each mirror topic with the direction that it is to have. Names would not fit into a request."""
+
+    @property
+    def routes(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]: ...
+    @property
+    def losses(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___ConfirmedLoss]: ...
+    @property
+    def risk_codes(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        time: google.protobuf.timestamp_pb2.Timestamp | None = ...,
+        mirror_topics: collections.abc.Iterable[builtins.int] | None = ...,
+        routes: collections.abc.Iterable[builtins.str] | None = ...,
+        losses: collections.abc.Iterable[global___ConfirmedLoss] | None = ...,
+        risk_codes: collections.abc.Iterable[builtins.str] | None = ...,
+        changes_mode: builtins.bool = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["time", b"time"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["changes_mode", b"changes_mode", "losses", b"losses", "mirror_topics", b"mirror_topics", "risk_codes", b"risk_codes", "routes", b"routes", "time", b"time"]) -> None: ...
+
+global___Confirmation = Confirmation
+
+@typing.final
+class ConfirmedLoss(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    MIRROR_TOPIC_FIELD_NUMBER: builtins.int
+    OFFSETS_FIELD_NUMBER: builtins.int
+    mirror_topic: builtins.int
+    """Checksum of the mirror topic."""
+    @property
+    def offsets(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.int]:
+        """For each partition, by how much the former source is longer than what both topics have."""
+
+    def __init__(
+        self,
+        *,
+        mirror_topic: builtins.int = ...,
+        offsets: collections.abc.Iterable[builtins.int] | None = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["mirror_topic", b"mirror_topic", "offsets", b"offsets"]) -> None: ...
+
+global___ConfirmedLoss = ConfirmedLoss
+
+@typing.final
+class WatchOperationRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    ID_FIELD_NUMBER: builtins.int
+    SAVED_FIELD_NUMBER: builtins.int
+    id: builtins.str
+    @property
+    def saved(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___SavedRecords]:
+        """Entries of `records_to_save` that the caller has saved."""
+
+    def __init__(
+        self,
+        *,
+        id: builtins.str = ...,
+        saved: collections.abc.Iterable[global___SavedRecords] | None = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["id", b"id", "saved", b"saved"]) -> None: ...
+
+global___WatchOperationRequest = WatchOperationRequest
+
+@typing.final
+class SavedRecords(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    MIRROR_TOPIC_FIELD_NUMBER: builtins.int
+    PARTITIONS_FIELD_NUMBER: builtins.int
+    mirror_topic: builtins.str
+    @property
+    def partitions(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___PartitionTruncation]: ...
+    def __init__(
+        self,
+        *,
+        mirror_topic: builtins.str = ...,
+        partitions: collections.abc.Iterable[global___PartitionTruncation] | None = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["mirror_topic", b"mirror_topic", "partitions", b"partitions"]) -> None: ...
+
+global___SavedRecords = SavedRecords
+
+@typing.final
+class GetOperationRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    ID_FIELD_NUMBER: builtins.int
+    id: builtins.str
+    def __init__(
+        self,
+        *,
+        id: builtins.str = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["id", b"id"]) -> None: ...
+
+global___GetOperationRequest = GetOperationRequest
+
+@typing.final
+class CancelOperationRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    ID_FIELD_NUMBER: builtins.int
+    id: builtins.str
+    def __init__(
+        self,
+        *,
+        id: builtins.str = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["id", b"id"]) -> None: ...
+
+global___CancelOperationRequest = CancelOperationRequest
+
+@typing.final
+class Operation(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    ID_FIELD_NUMBER: builtins.int
+    KIND_FIELD_NUMBER: builtins.int
+    LINK_FIELD_NUMBER: builtins.int
+    TITLE_FIELD_NUMBER: builtins.int
+    STATE_FIELD_NUMBER: builtins.int
+    REASON_FIELD_NUMBER: builtins.int
+    STAGE_FIELD_NUMBER: builtins.int
+    TEXT_FIELD_NUMBER: builtins.int
+    WARNINGS_FIELD_NUMBER: builtins.int
+    MIRROR_TOPIC_COUNT_FIELD_NUMBER: builtins.int
+    DONE_COUNT_FIELD_NUMBER: builtins.int
+    SECONDS_LEFT_FIELD_NUMBER: builtins.int
+    HAS_STARTED_FIELD_NUMBER: builtins.int
+    CAN_CANCEL_FIELD_NUMBER: builtins.int
+    CALLER_FIELD_NUMBER: builtins.int
+    STARTED_AT_FIELD_NUMBER: builtins.int
+    CHANGES_FIELD_NUMBER: builtins.int
+    PLAN_FIELD_NUMBER: builtins.int
+    RECORDS_TO_SAVE_FIELD_NUMBER: builtins.int
+    PREVIEW_FIELD_NUMBER: builtins.int
+    COPY_ESTIMATE_FIELD_NUMBER: builtins.int
+    CONFIRMATION_FIELD_NUMBER: builtins.int
+    id: builtins.str
+    """Empty in a preview."""
+    kind: builtins.str
+    """LINK_FAILOVER, FAILBACK, or the short name of a MirrorTopicAction."""
+    link: builtins.str
+    """Empty if the request names only mirror topics."""
+    title: builtins.str
+    """Such as "Failback of the link dr"."""
+    state: global___OperationState.ValueType
+    reason: builtins.str
+    """Stable name of the reason why it is WAITING, FAILED or CANCELLED. It waits with UNATTENDED, SAVE_RECORDS, PAUSED,
+    CLIENTS_RUNNING, RISKS_NOT_ACCEPTED, SWITCHOVER_REFUSED, SWITCHOVER_ABORTED, REVERSE_REFUSED or MIRROR_TOPIC_FAILED.
+    It fails with NOT_CONFIRMED, NOT_FAILED_OVER, or the reason of an error.
+    """
+    stage: builtins.str
+    """PREPARING, SETTLING, RESTORING, COPYING, SWITCHING_OVER, REVERSING, PROMOTING, FAILING_OVER or UNBLOCKING. Empty when it
+    is done.
+    """
+    text: builtins.str
+    """What it does now, what the user has to do, or the result."""
+    mirror_topic_count: builtins.int
+    """Number of its mirror topics, and of those that have completed this stage."""
+    done_count: builtins.int
+    seconds_left: builtins.float
+    """Time until the copy that it waits for is complete. Not set if that is unknown."""
+    has_started: builtins.bool
+    """Whether all its changes have begun, so that they need no client."""
+    can_cancel: builtins.bool
+    caller: builtins.str
+    """Who has started it, as in Event."""
+    @property
+    def warnings(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """What the user should know besides."""
+
+    @property
+    def started_at(self) -> google.protobuf.timestamp_pb2.Timestamp: ...
+    @property
+    def changes(self) -> global___ChangeMirrorTopicsResponse:
+        """The result for each mirror topic, with the reason UNFINISHED while it is being changed. A preview also has the texts,
+        and a failover afterwards `lag_text`.
+        A failback has none, and the failover of a link only those of mirror topics without a route.
+        """
+
+    @property
+    def plan(self) -> global___RecoveryPlan:
+        """For the failover or failback of a link: the same, as PlanFailover or PlanFailback would return it."""
+
+    @property
+    def records_to_save(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___TruncateAndRestoreMirrorTopicResponse]:
+        """With the reason SAVE_RECORDS: what to read with ReadDiscardedRecords."""
+
+    @property
+    def preview(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """Only in a preview: sentences about all that `changes` does not describe."""
+
+    @property
+    def copy_estimate(self) -> global___CopyEstimate:
+        """Only in the preview of a restore or failback. The text of that of a failback is also in `preview` or `warnings`."""
+
+    @property
+    def confirmation(self) -> global___Confirmation:
+        """Only in a preview."""
+
+    def __init__(
+        self,
+        *,
+        id: builtins.str = ...,
+        kind: builtins.str = ...,
+        link: builtins.str = ...,
+        title: builtins.str = ...,
+        state: global___OperationState.ValueType = ...,
+        reason: builtins.str = ...,
+        stage: builtins.str = ...,
+        text: builtins.str = ...,
+        warnings: collections.abc.Iterable[builtins.str] | None = ...,
+        mirror_topic_count: builtins.int = ...,
+        done_count: builtins.int = ...,
+        seconds_left: builtins.float | None = ...,
+        has_started: builtins.bool = ...,
+        can_cancel: builtins.bool = ...,
+        caller: builtins.str = ...,
+        started_at: google.protobuf.timestamp_pb2.Timestamp | None = ...,
+        changes: global___ChangeMirrorTopicsResponse | None = ...,
+        plan: global___RecoveryPlan | None = ...,
+        records_to_save: collections.abc.Iterable[global___TruncateAndRestoreMirrorTopicResponse] | None = ...,
+        preview: collections.abc.Iterable[builtins.str] | None = ...,
+        copy_estimate: global___CopyEstimate | None = ...,
+        confirmation: global___Confirmation | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["_seconds_left", b"_seconds_left", "changes", b"changes", "confirmation", b"confirmation", "copy_estimate", b"copy_estimate", "plan", b"plan", "seconds_left", b"seconds_left", "started_at", b"started_at"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_seconds_left", b"_seconds_left", "caller", b"caller", "can_cancel", b"can_cancel", "changes", b"changes", "confirmation", b"confirmation", "copy_estimate", b"copy_estimate", "done_count", b"done_count", "has_started", b"has_started", "id", b"id", "kind", b"kind", "link", b"link", "mirror_topic_count", b"mirror_topic_count", "plan", b"plan", "preview", b"preview", "reason", b"reason", "records_to_save", b"records_to_save", "seconds_left", b"seconds_left", "stage", b"stage", "started_at", b"started_at", "state", b"state", "text", b"text", "title", b"title", "warnings", b"warnings"]) -> None: ...
+    def WhichOneof(self, oneof_group: typing.Literal["_seconds_left", b"_seconds_left"]) -> typing.Literal["seconds_left"] | None: ...
+
+global___Operation = Operation

@@ -1,0 +1,223 @@
+"""Conversions between the messages about operations and the engine's model."""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from google.protobuf.field_mask_pb2 import FieldMask
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from clusterlink_engine.api import convert_mirrors
+from clusterlink_engine.api.copies import copy_estimate
+from clusterlink_engine.api.previews import preview_response
+from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.lifecycle.commands.bulk_changes import Change
+from clusterlink_engine.lifecycle.commands.outcomes import Truncation
+from clusterlink_engine.model.mirrors import StopOptions
+from clusterlink_engine.model.operations import Confirmation, Kind, Operation
+from clusterlink_engine.operations import steps
+from clusterlink_engine.operations.plan import NOT_FAILED_OVER, Plan, Result, State, listed
+from clusterlink_engine.operations.previews import Preview
+from clusterlink_engine.operations.runner import Run
+from clusterlink_engine.printable import counted
+from clusterlink_proto import v1
+
+Describe = Callable[[str], v1.MirrorTopic | None]
+"""Return the mirror topic with a name, if there is one."""
+
+_NOUNS = {
+    Kind.LINK_FAILOVER: "Failover",
+    Kind.FAILBACK: "Failback",
+    Kind.PROMOTE: "Promote",
+    Kind.FAILOVER: "Failover",
+    Kind.REVERSE_AND_START: "Reverse",
+    Kind.REVERSE_AND_PAUSE: "Reverse",
+    Kind.TRUNCATE_AND_RESTORE: "Restore",
+    Kind.UNBLOCK_PRODUCERS: "Unblocking",
+}
+
+# Names in one step of a RecoveryPlan, so that it fits into a request.
+_AT_ONCE = 500
+
+
+def operation(request: v1.StartOperationRequest) -> Operation:
+    """Convert a request. The result has no id yet.
+
+    Raises:
+        InvalidArgumentError: It names no operation, or lacks its confirmation.
+    """
+    given = request.confirmation
+    if not (request.validate_only or given.HasField("time")):
+        text = "`confirmation` is required; ask for a preview with `validate_only`, and send its confirmation."
+        raise InvalidArgumentError(text, field="confirmation")
+    confirmation = Confirmation(
+        at=milliseconds(given.time),
+        topics=frozenset(given.mirror_topics),
+        routes=tuple(given.routes),
+        losses={loss.mirror_topic: tuple(loss.offsets) for loss in given.losses},
+        risk_codes=tuple(given.risk_codes),
+        changes_mode=given.changes_mode,
+    )
+    return Operation(
+        name="",
+        confirmation=confirmation,
+        is_unattended=request.unattended,
+        resumes=request.HasField("failback"),
+        saves_records=request.save_records and not request.validate_only,
+        waits_for_copy=request.wait_for_copy,
+        **_options(request),
+    )
+
+
+def _options(request: v1.StartOperationRequest) -> dict[str, Any]:
+    if request.HasField("failover"):
+        link, dead, skip = request.failover.link, request.failover.dead_gateways, request.failover.skip_offsets
+        return {
+            "kind": Kind.LINK_FAILOVER,
+            "link": link,
+            "dead_gateways": dead,
+            "options": StopOptions(skip_offsets=skip),
+        }
+    if request.HasField("failback"):
+        link, ignores, accepts = (
+            request.failback.link,
+            request.failback.ignore_transactions,
+            request.failback.accept_risks,
+        )
+        return {"kind": Kind.FAILBACK, "link": link, "ignores_transactions": ignores, "accepts_risks": accepts}
+    change = convert_mirrors.change(request.change) if request.HasField("change") else None
+    if change is None or change.action not in Kind.__members__ or change.validate_only or change.disposal:
+        kinds = ", ".join(kind for kind in Kind if not kind.is_for_link)
+        text = f"Set `failover`, `failback`, or a `change` without `validate_only` whose action is one of {kinds}."
+        raise InvalidArgumentError(text, field="change")
+    fields = ("link", "names", "is_for_all", "direction", "options", "is_together", "is_forced", "start")
+    return {"kind": Kind[change.action], **{name: getattr(change, name) for name in (*fields, "ignores_transactions")}}
+
+
+def milliseconds(time: Timestamp) -> int:
+    """Convert a time of a caller. `ToMilliseconds` raises for an absurd one."""
+    return time.seconds * 1000 + time.nanos // 1_000_000
+
+
+def summary(run: Run) -> v1.Operation:
+    """Describe an operation, without the details of its mirror topics."""
+    message = _operation(run.operation, replace(run.plan, warnings=list(run.warnings)))
+    message.can_cancel, message.caller = run.can_cancel, run.operation.caller
+    message.started_at.FromMilliseconds(run.operation.started_at)
+    return message
+
+
+def preview(wanted: Operation, plan: Plan) -> v1.Operation:
+    """Describe a preview, without the details of its mirror topics."""
+    message, confirmed = _operation(wanted, plan), plan.confirmation or Confirmation()
+    message.preview.extend(plan.notes)
+    if estimate := copy_estimate(plan.estimate):
+        message.copy_estimate.CopyFrom(estimate)
+    message.changes.CopyFrom(preview_response(plan.topics or Preview()))
+    losses = [v1.ConfirmedLoss(mirror_topic=topic, offsets=offsets) for topic, offsets in confirmed.losses.items()]
+    message.confirmation.CopyFrom(
+        v1.Confirmation(
+            mirror_topics=sorted(confirmed.topics),
+            routes=confirmed.routes,
+            losses=losses,
+            risk_codes=confirmed.risk_codes,
+            changes_mode=confirmed.changes_mode,
+        )
+    )
+    message.confirmation.time.FromMilliseconds(confirmed.at)
+    return message
+
+
+def _operation(wanted: Operation, plan: Plan) -> v1.Operation:
+    topics = f"the mirror topic {wanted.names[0]}" if len(wanted.names) == 1 else counted(plan.total, "mirror topic")
+    subjects = [topics] * (not wanted.kind.is_for_link) + [f"the link {wanted.link}"] * bool(wanted.link)
+    return v1.Operation(
+        id=wanted.name,
+        kind=wanted.kind,
+        link=wanted.link,
+        title=" of ".join([_NOUNS[wanted.kind], *subjects]),
+        state=v1.OperationState.Value(f"OPERATION_STATE_{plan.state}"),
+        reason=plan.reason,
+        stage=plan.stage or "",
+        text=plan.text,
+        warnings=dict.fromkeys(plan.warnings),
+        mirror_topic_count=plan.total,
+        done_count=plan.done,
+        seconds_left=plan.seconds_left,
+        has_started=plan.has_started,
+    )
+
+
+def result(name: str, found: Result, describe: Describe) -> v1.MirrorTopicResult:
+    """Describe what has become of a mirror topic."""
+    message = v1.MirrorTopicResult(
+        name=name,
+        mirror_topic=describe(name),
+        reason=found.reason,
+        message=found.message,
+        truncations=convert_mirrors.partition_truncations(found.truncations),
+        is_pending=found.is_pending or found.is_unfinished,
+    )
+    if found.note and message.HasField("mirror_topic"):
+        message.mirror_topic.note = found.note
+    return message
+
+
+def discards(name: str, cuts: Sequence[Truncation], describe: Describe) -> v1.TruncateAndRestoreMirrorTopicResponse:
+    """Describe the records that the restore of a mirror topic discards."""
+    return convert_mirrors.truncations(describe(name) or v1.MirrorTopic(name=name), cuts)
+
+
+def recovery_plan(plan: Plan, warnings: Mapping[str, None], now: int) -> v1.RecoveryPlan:
+    """Describe the plan of the failover or failback of a link, without its steps and discards."""
+    sentences = list(plan.notes)
+    possible = [name for name, found in plan.results.items() if not found.has_failed]
+    if plan.topics is not None and possible:
+        ending = f"Mirroring ends for {listed(possible)}, and producers can write to them. {plan.topics.lag_text}"
+        sentences = [plan.topics.source_text, *sentences, ending, *plan.topics.sentences()]
+    message = v1.RecoveryPlan(
+        is_done=plan.state is State.DONE,
+        needs_user=plan.state is State.WAITING or plan.reason == NOT_FAILED_OVER,
+        text=plan.text,
+        preview=filter(None, sentences),
+        warnings=[*(dict(warnings) | dict.fromkeys(plan.warnings))],
+        risk_codes=plan.confirmation.risk_codes if plan.confirmation else (),
+        copy_estimate=copy_estimate(plan.estimate),
+    )
+    message.time.FromMilliseconds(plan.confirmation.at if plan.confirmation else now)
+    return message
+
+
+def recovery_steps(step: steps.Step, describe: Describe) -> Iterator[v1.RecoveryStep]:
+    """Yield the requests with which a client takes a step itself."""
+    parts: list[steps.Step] = [step]
+    if isinstance(step, Change) and not step.is_together:
+        parts = [replace(step, names=step.names[at : at + _AT_ONCE]) for at in range(0, len(step.names), _AT_ONCE)]
+    for request in map(request_of, parts):
+        field = next(one for one in v1.RecoveryStep.DESCRIPTOR.fields if one.message_type is request.DESCRIPTOR)
+        lost = discards(step.name, step.discards, describe) if isinstance(step, steps.Restore) else None
+        yield v1.RecoveryStep(**{field.name: request}, discards=lost)
+
+
+def request_of(step: steps.Step) -> Any:
+    """Return the request that does the same as a step."""
+    match step:
+        case Change():
+            return convert_mirrors.change_request(step)
+        case steps.Restore(name, link, start, ignores):
+            return v1.TruncateAndRestoreMirrorTopicRequest(
+                name=name, link=link, start_offset=start, ignore_transactions=ignores
+            )
+        case steps.ResumeLink(link):
+            return v1.ResumeLinkRequest(name=link)
+        case steps.ChangeMode(link):
+            return v1.UpdateLinkRequest(
+                link=v1.Link(name=link, mode=v1.LINK_MODE_BIDIRECTIONAL), update_mask=FieldMask(paths=["mode"])
+            )
+        case steps.SwitchOver(route, options):
+            accepts, codes = options.accepts_risks, options.accepted_codes
+            return v1.SwitchoverRequest(name=route, to=v1.ROUTE_SIDE_REMOTE, accept_risks=accepts, accepted_codes=codes)
+        case steps.CancelSwitchover(route):
+            return v1.CancelSwitchoverRequest(name=route)
+        case steps.FailRouteOver(route, dead, skip_offsets):
+            return v1.FailoverRouteRequest(name=route, dead_gateways=dead, skip_offsets=skip_offsets)

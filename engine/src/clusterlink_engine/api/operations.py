@@ -1,0 +1,130 @@
+"""Methods of OperationService, and PlanFailover and PlanFailback for clients that take the steps themselves."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from clusterlink_engine.aio import now_ms
+from clusterlink_engine.api import audit, convert_mirrors
+from clusterlink_engine.api import convert_operations as convert
+from clusterlink_engine.api.calls import Method
+from clusterlink_engine.api.lag_messages import missing_records_of
+from clusterlink_engine.api.mirror_messages import in_turns, mirror_message
+from clusterlink_engine.errors import ClusterlinkError
+from clusterlink_engine.leader.wiring import Leader
+from clusterlink_engine.model.operations import Confirmation, Kind, Operation
+from clusterlink_engine.operations import steps
+from clusterlink_engine.operations.failback import Failback
+from clusterlink_engine.operations.launch import Launched
+from clusterlink_engine.operations.plan import SAVE_RECORDS, Plan, State
+from clusterlink_engine.operations.runner import Run
+from clusterlink_proto import v1
+
+
+def operation_methods(leader: Leader) -> dict[str, Method]:
+    """Return the methods of OperationService by name, and let the history have the steps of operations."""
+    operations = leader.operations
+    operations.report = partial(_report, leader)
+
+    async def start(request: v1.StartOperationRequest) -> v1.Operation:
+        wanted = convert.operation(request)
+        if request.validate_only:
+            plan = await operations.preview(wanted, uses_latest=request.use_latest_preview)
+            return await _with_details(leader, convert.preview(wanted, plan), wanted, plan, {})
+        wanted = wanted.model_copy(update={"caller": audit.current_caller(), "client": audit.current_client()})
+        return await _described(leader, await operations.begin(wanted, only_reports=request.resume))
+
+    async def watch(request: v1.WatchOperationRequest) -> v1.Operation:
+        saved = {one.mirror_topic: convert_mirrors.given_truncations(one.partitions) for one in request.saved}
+        run = await operations.watch(request.id, saved)
+        return await _described(leader, run, has_results=run.phase is not State.RUNNING)
+
+    async def get(request: v1.GetOperationRequest) -> v1.Operation:
+        return await _described(leader, operations.get(request.id))
+
+    async def cancel(request: v1.CancelOperationRequest) -> v1.Operation:
+        return await _described(leader, await operations.cancel(request.id))
+
+    return {"StartOperation": start, "WatchOperation": watch, "GetOperation": get, "CancelOperation": cancel}
+
+
+async def plan_failover(leader: Leader, request: v1.PlanFailoverRequest) -> v1.RecoveryPlan:
+    """Return what is left of the failover of a link."""
+    wanted = convert.operation(v1.StartOperationRequest(failover=request, validate_only=True))
+    return await _recovery_plan(leader, await leader.operations.planner(wanted).preview(uses_latest=False), {})
+
+
+async def plan_failback(leader: Leader, request: v1.PlanFailbackRequest) -> v1.RecoveryPlan:
+    """Return what is left of the failback of a link."""
+    options = v1.Failback(
+        link=request.link, ignore_transactions=request.ignore_transactions, accept_risks=request.accept_risks
+    )
+    confirmed = Confirmation(at=convert.milliseconds(request.confirmed_at), risk_codes=tuple(request.accepted_codes))
+    wanted = convert.operation(v1.StartOperationRequest(failback=options, validate_only=True))
+    planner = Failback(leader.means, wanted.model_copy(update={"confirmation": confirmed}))
+    plan = await (planner.next_for_client() if request.HasField("confirmed_at") else planner.preview(uses_latest=False))
+    return await _recovery_plan(leader, plan, {})
+
+
+async def _described(leader: Leader, run: Run, *, has_results: bool = True) -> v1.Operation:
+    message, plan = convert.summary(run), replace(run.plan, steps=())
+    return await _with_details(
+        leader, message, run.operation, plan if has_results else replace(plan, results={}), run.warnings
+    )
+
+
+async def _with_details(
+    leader: Leader, message: v1.Operation, wanted: Operation, plan: Plan, warnings: Mapping[str, None]
+) -> v1.Operation:
+    describe = partial(_named, leader)
+    if plan.results:
+        message.changes.results.extend(
+            await in_turns(leader.turns, plan.results.items(), lambda one: convert.result(*one, describe))
+        )
+    if lost := [one.mirror_topic.missing_at_failover for one in message.changes.results if _is_lost(wanted, one)]:
+        message.changes.lag_text = message.changes.lag_text or missing_records_of(lost)
+    if plan.reason == SAVE_RECORDS:
+        message.records_to_save.extend(convert.discards(*entry, describe) for entry in plan.discards.items())
+    if wanted.kind.is_for_link:
+        message.plan.CopyFrom(await _recovery_plan(leader, plan, warnings))
+    return message
+
+
+def _is_lost(wanted: Operation, result: v1.MirrorTopicResult) -> bool:
+    return wanted.kind is Kind.FAILOVER and result.mirror_topic.HasField("missing_at_failover")
+
+
+async def _recovery_plan(leader: Leader, plan: Plan, warnings: Mapping[str, None]) -> v1.RecoveryPlan:
+    message, describe = convert.recovery_plan(plan, warnings, now_ms()), partial(_named, leader)
+    message.steps.extend(part for step in plan.steps for part in convert.recovery_steps(step, describe))
+    if plan.discards:
+        message.discards.extend(
+            await in_turns(leader.turns, plan.discards.items(), lambda one: convert.discards(*one, describe))
+        )
+    return message
+
+
+def _named(leader: Leader, name: str) -> v1.MirrorTopic | None:
+    mirror = leader.state.mirrors.get(name)
+    return None if mirror is None else mirror_message(leader, mirror)
+
+
+def _report(leader: Leader, operation: Operation, step: steps.Step, taken: steps.Taken | ClusterlinkError) -> None:
+    """Report a step as if the user of the operation had sent its request."""
+    response: Any = taken
+    if isinstance(taken, Launched):
+        findings = [v1.SwitchoverFinding(code=found.code) for found in taken.findings]
+        if isinstance(step, steps.SwitchOver):
+            response = v1.SwitchoverResponse(is_started=taken.is_started, findings=findings)
+        elif isinstance(step, steps.FailRouteOver):
+            response = v1.FailoverRouteResponse(is_started=taken.is_started)
+    elif isinstance(taken, list) and taken:
+        # An event has the state only if it is about one mirror topic.
+        describe = partial(mirror_message, leader) if len(taken) == 1 else lambda _: v1.MirrorTopic()
+        response = v1.ChangeMirrorTopicsResponse(results=[convert_mirrors.result(one, describe) for one in taken])
+        if isinstance(step, steps.Restore):
+            response = taken[0].error or convert_mirrors.truncations(
+                response.results[0].mirror_topic, taken[0].truncations or ()
+            )
+    audit.report_step(leader, operation, convert.request_of(step), response)

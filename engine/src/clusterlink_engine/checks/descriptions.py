@@ -1,0 +1,166 @@
+"""Describe mirror topics from what the engine leader knows, without asking a cluster."""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import NamedTuple
+
+from clusterlink_engine.aio import Turns, now_ms
+from clusterlink_engine.checks.actions import allowed
+from clusterlink_engine.checks.facts.described import Described
+from clusterlink_engine.checks.facts.status import TopicStatus
+from clusterlink_engine.checks.problems import Problem, of_topic
+from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
+from clusterlink_engine.lifecycle.status.lags import Lags
+from clusterlink_engine.lifecycle.status.overview import Overview
+from clusterlink_engine.lifecycle.status.state_details import promoting, state_detail
+from clusterlink_engine.lifecycle.status.state_tracker import StateTracker
+from clusterlink_engine.lifecycle.write_guard import WriteGuard
+from clusterlink_engine.model.lag import PartitionLag, TopicLag, total
+from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.mirrors import Failure, MirrorTopic, Phase
+from clusterlink_engine.model.states import Entered, MirrorTopicState, MirrorWarning
+from clusterlink_engine.model.transition_table import is_incomplete, is_remote
+from clusterlink_engine.replication.status import PartitionStatus, silence_of
+
+# The overview looks every ten seconds.
+_MOVING_MS = 12_000
+
+_UNKNOWN = total((), 0)
+
+
+@dataclass(frozen=True, slots=True)
+class MirrorNow:
+    """Current status of a mirror topic, in addition to its stored settings.
+
+    Attributes:
+        entered: State, and the time at which the mirror topic entered it.
+        error: Reason why the link's remote cluster is unavailable, or None.
+        failures: Permanent failures, by partition.
+        warnings: Reasons why the mirror topic may differ from its source.
+        statuses: Status of each partition that a process mirrors.
+        lags: Lag of each partition, if it is known.
+        lost_offsets: Number of offsets that the source deleted before they were mirrored, by
+            partition.
+        waits_for: What a running operation waits for, or what prevents the topic from being
+            protected. Empty if nothing does.
+        is_moving: Whether its log ends have moved recently.
+        lag: Sum of `lags`.
+        at_failover: What it lacked at its failover, if it had one.
+    """
+
+    entered: Entered[MirrorTopicState]
+    error: KafkaError | None
+    failures: Mapping[int, Failure]
+    warnings: Mapping[MirrorWarning, str]
+    statuses: Mapping[int, PartitionStatus]
+    lags: Mapping[int, PartitionLag]
+    lost_offsets: Mapping[int, int]
+    waits_for: str | None
+    is_moving: bool = True
+    lag: TopicLag = _UNKNOWN
+    at_failover: TopicLag | None = None
+
+
+class Look(NamedTuple):
+    """All that is known of a mirror topic. Without `now`, it was only validated and has no state."""
+
+    described: Described
+    now: MirrorNow | None = None
+    problem: Problem | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Descriptions:
+    """Source of the descriptions of mirror topics."""
+
+    parts: Parts
+    reconciler: MirrorTopicReconciler
+    guard: WriteGuard
+    lags: Lags
+    state_tracker: StateTracker
+    overview: Overview
+
+    async def of(self, names: Iterable[str]) -> dict[str, Described]:
+        """Describe the mirror topics with these names that exist, and let other tasks run meanwhile."""
+        found, turns = {}, Turns()
+        for name in names:
+            await turns.share()
+            if (mirror := self.parts.state.mirrors.get(name)) is not None:
+                found[name] = self.look(mirror).described
+        return found
+
+    def look(self, mirror: MirrorTopic, *, partitions: bool = False) -> Look:
+        """Look at a mirror topic, and with `partitions` also at the stored progress of each partition."""
+        state, local_worker, coordinator = self.parts
+        runtime, entered = local_worker.find(mirror.link), self.state_tracker.mirror(mirror)
+        if runtime is None or entered is None:
+            return Look(describe(mirror, None))
+        statuses, topic, at = coordinator.statuses(mirror.name), self.overview.topic(mirror, entered), now_ms()
+        lags, indexes = self.lags.of(mirror, statuses), range(mirror.partition_count if partitions else 0)
+        now = MirrorNow(
+            entered,
+            runtime.error,
+            state.failures(mirror),
+            state.warnings(mirror),
+            statuses,
+            lags,
+            {index: state.progress(mirror.name, mirror.topic_id, index).lost_offsets for index in indexes},
+            self.reconciler.waits_for(mirror.name) or local_worker.doubts(mirror.name) or self.guard.obstacle(mirror),
+            is_moving=not topic.worked_at or at - topic.worked_at < _MOVING_MS,
+            lag=self.lags.total(mirror, lags, at),
+            at_failover=self.lags.at_failover(mirror),
+        )
+        link, is_marked = state.links[mirror.link], bool(now.warnings or topic.lost)
+        actions = allowed(mirror, link, entered.state, has_warnings=bool(now.warnings), may_clear=is_marked)
+        described = describe(mirror, now)._replace(allowed_actions=actions)
+        problem = of_topic(TopicStatus(topic, at, runtime.error is not None, described))
+        return Look(described._replace(problem=problem.finding.code) if problem else described, now, problem)
+
+
+def describe(stored: MirrorTopic, now: MirrorNow | None) -> Described:
+    """Describe a mirror topic, without its problem and the actions that it allows."""
+    source = stored.stopping.source_at_failover
+    found = Described(
+        stored.name,
+        stored.link,
+        stored.source_topic,
+        stored.direction,
+        stop=stored.stop,
+        failed_over_at=source.failed_over_at if source else 0,
+        is_incomplete=is_incomplete(stored),
+        has_own_retention=bool(stored.origin.kept_retention or (stored.retention_ms and not is_remote(stored))),
+        producers_blocked=bool(stored.producer_block),
+        wants_block=stored.stopping.options.blocks_producers,
+    )
+    if now is None:
+        return found
+    state, silence, error, message = now.entered.state, silence_of(now.statuses.values()), "", ""
+    if state is MirrorTopicState.FAILED:
+        failure = now.failures[min(now.failures)]
+        error, message = failure.error, failure.message
+    elif state in (MirrorTopicState.SOURCE_UNAVAILABLE, MirrorTopicState.LINK_FAILED) and now.error is not None:
+        error, message = now.error.reason, str(now.error)
+    return found._replace(
+        state=state,
+        state_detail="; ".join(filter(None, (_waits_for(stored, now), *now.warnings.values()))),
+        error=error,
+        error_message=message,
+        warnings=list(now.warnings.values()),
+        lag=now.lag,
+        last_write_at=silence.last_write or 0,
+        quiet_since=silence.since or 0,
+    )
+
+
+def _waits_for(stored: MirrorTopic, now: MirrorNow) -> str:
+    state = now.entered.state
+    is_copied = state in (MirrorTopicState.ACTIVE, MirrorTopicState.DEGRADED)
+    if is_copied and stored.direction is Direction.LOCAL_TO_REMOTE and now.error is not None:
+        return f"the remote cluster, which has the mirror, is unavailable: {now.error}"
+    if stored.phase is Phase.PROMOTING:
+        return promoting(now.error, now.lag.heard_at, now_ms(), now.waits_for)
+    seconds = (datetime.now(UTC) - now.entered.since).total_seconds() if now.is_moving else None
+    return now.waits_for or state_detail(state, stored, now.failures.keys(), now.statuses, seconds)

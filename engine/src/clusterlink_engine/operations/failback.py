@@ -1,0 +1,386 @@
+"""Plan the way of a link back to its remote cluster: restore, catch up, switch routes over, and reverse the rest."""
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import chain
+
+from clusterlink_engine.aio import now_ms
+from clusterlink_engine.checks.copy_estimates import PlannedCopy
+from clusterlink_engine.checks.finding import MAX_TEXT, Finding, Severity
+from clusterlink_engine.checks.selection import refuses
+from clusterlink_engine.errors import ClusterlinkError, FailedPreconditionError, KafkaError, RequestError, Side
+from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
+from clusterlink_engine.lifecycle.commands.outcomes import Outcome, Truncation
+from clusterlink_engine.model import failovers, switchovers
+from clusterlink_engine.model.links import Direction, LinkMode
+from clusterlink_engine.model.mirrors import Phase, Stop
+from clusterlink_engine.model.operations import Confirmation, Operation, checksum
+from clusterlink_engine.model.routes import Route, SwitchoverResult
+from clusterlink_engine.model.states import MirrorTopicState
+from clusterlink_engine.operations import restores
+from clusterlink_engine.operations.launch import SwitchoverOptions
+from clusterlink_engine.operations.means import Means
+from clusterlink_engine.operations.plan import NOT_CONFIRMED, Plan, Saved, Stage, State, listed
+from clusterlink_engine.operations.scope import Scope, names_of, route_text, waiting_text, without_route
+from clusterlink_engine.operations.steps import CancelSwitchover, ChangeMode, ResumeLink, Step, SwitchOver, change_mode
+from clusterlink_engine.printable import command_line, counted, printable
+
+# Producers without a gateway count as stopped after this time without a write.
+_QUIET_MS = 5000
+# The same if no user says that they are stopped.
+_UNATTENDED_QUIET_MS = 60_000
+
+# Obstacles that end by themselves on a cluster that has just returned.
+_PASSING_REASONS = ("CONSUMER_GROUP_IN_USE_ERROR", "MIRROR_TOPIC_NOT_READY")
+_PASSING_FINDINGS = ("TOPIC_NOT_ACTIVE", "TOPIC_LAGS", "TARGET_UNAVAILABLE", "GROUP_ON_TARGET", "TRANSACTION_ON_TARGET")
+
+
+class Failback:
+    """Planner of the failback of a link. See `Planner`."""
+
+    def __init__(self, means: Means, operation: Operation) -> None:
+        self._means, self._operation = means, operation
+
+    async def preview(self, *, uses_latest: bool) -> Plan:
+        """Return all that is left to do, and what it discards. The remote cluster must respond."""
+        return await _Look(self._means, self._operation, is_preview=True).preview(uses_latest=uses_latest)
+
+    async def next(self, saved: Saved, *, is_attended: bool) -> Plan:
+        """Return the plan of the first stage that is not complete."""
+        look = _Look(self._means, self._operation)
+        look.require_confirmed()
+        plan = await look.next(saved, is_attended=is_attended)
+        if plan.stage is not Stage.PREPARING:
+            self._operation = self._operation.model_copy(update={"resumes": False})
+        return plan
+
+    async def next_for_client(self) -> Plan:
+        """Return the plan for a client that takes the steps itself, and knows only when its user has confirmed."""
+        return await _Look(self._means, self._operation, is_open=True).next({}, is_attended=True)
+
+    def took(self, outcomes: Sequence[Outcome]) -> None:
+        """Raise the error of a mirror topic, unless it passes. That of a cluster is retried."""
+        for error in (outcome.error for outcome in outcomes if outcome.error):
+            if not (error.is_pending or error.reason in ("NOT_TOGETHER", *_PASSING_REASONS)):
+                raise error.again()
+
+    def undo(self) -> Sequence[Step] | None:
+        """Return the cancellation of a move that still waits. None while one is past its point of no return."""
+        state = self._means.state
+        if self._operation.link not in state.links:
+            return []
+        scope = Scope.of(state, self._operation.link)
+        moving = [
+            one for one in scope.routes if one.is_switching and one.switchover and one.switchover.to is Side.REMOTE
+        ]
+        if any(switchovers.has_passed(route, state.mirrors) for route in moving):
+            return None
+        names = scope.reversing_back()
+        cancel = [Change(Action.CANCEL, scope.link.name, names)] * bool(names)
+        return [*(CancelSwitchover(route.name) for route in moving), *cancel]
+
+
+class _Look:
+    """One look at a link. `is_open` means that the confirmation has nothing but its time and the accepted risks."""
+
+    def __init__(self, means: Means, operation: Operation, *, is_preview: bool = False, is_open: bool = False) -> None:
+        self._means, self._operation, self._is_preview, self._is_open = means, operation, is_preview, is_open
+        self._link, self._mirrors, self._routes, _ = Scope.of(means.state, operation.link)
+        self._began_at = now_ms() if is_preview else operation.confirmation.at
+        self._inbound = inbound = [
+            mirror
+            for mirror in self._mirrors
+            if mirror.direction is Direction.REMOTE_TO_LOCAL and mirror.phase not in (Phase.DETACHING, Phase.DELETING)
+        ]
+        failed_over = [mirror for mirror in inbound if mirror.stop is Stop.FAILOVER and not mirror.renamed]
+        self._away = [mirror for mirror in self._mirrors if mirror.has_left_remote]
+        self._moving = [
+            route
+            for route in self._routes
+            if route.active is Side.LOCAL and any(map(route.covers, chain(failed_over, self._away)))
+        ]
+        # A promote was meant to last, but a route cannot move without all its topics.
+        promoted = [mirror for mirror in inbound if mirror.stop is Stop.PROMOTE and mirror.phase is Phase.STOPPED]
+        self._stopped = failed_over + [mirror for mirror in promoted if not without_route([mirror], self._moving)]
+        self._risks: list[Finding] = []
+        self._require_possible()
+
+    def _require_possible(self) -> None:
+        """Raise FailedPreconditionError rather than undo a move to the local cluster that the preview cannot have shown."""
+        if self._link.topic_prefix:
+            raise FailedPreconditionError(
+                f'The link "{self._link.name}" has a topic prefix, so it cannot fail back. Create a link in the other '
+                "direction, with an engine at the remote cluster.",
+                field="link",
+                reason="LINK_NOT_BIDIRECTIONAL",
+            )
+        leaving = [
+            f'the route "{route.name}"'
+            for route in self._routes
+            if route.is_switching and route.switchover and route.switchover.to is Side.LOCAL
+        ] + [
+            f'the mirror topic "{mirror.name}"'
+            for mirror in self._inbound
+            if mirror.is_being_reversed or (mirror.stop is Stop.FAILOVER and mirror.phase is not Phase.STOPPED)
+        ]
+        later = [
+            mirror.name
+            for mirror in self._stopped
+            if (source := mirror.stopping.source_at_failover) and source.failed_over_at > self._began_at
+        ]
+        if leaving:
+            raise self._refusal(f"{leaving[0]} is moving to the local cluster. Repeat it when that is complete")
+        if later and not self._is_preview:
+            why = f"a failover of {listed(later)} came after it was confirmed. Repeat it to see what it discards now"
+            raise self._refusal(why)
+
+    def require_confirmed(self) -> None:
+        """Raise FailedPreconditionError if it would do more than the user has confirmed."""
+        confirmed, back = self._operation.confirmation, Direction.LOCAL_TO_REMOTE
+        # The link mirrors topics that applications create meanwhile, and they return with the others.
+        mirrors = chain(self._stopped, (mirror for mirror in self._away if not mirror.automatic))
+        new = [f'the mirror topic "{one.name}"' for one in mirrors if checksum(one.name, back) not in confirmed.topics]
+        for route in self._moving:
+            last = route.switchover
+            has_moved = last is not None and last.to is Side.LOCAL and last.started_at > self._began_at
+            if has_moved or route.name not in confirmed.routes:
+                new.append(f'the route "{route.name}"')
+        if self._changes_mode and not confirmed.changes_mode:
+            new.append("the change of the mode")
+        if new:
+            raise self._refusal(f"its preview did not have {new[0]}. Repeat it to see what it does now", NOT_CONFIRMED)
+
+    def _refusal(self, why: str, reason: str = "MIRROR_TOPIC_NOT_READY") -> FailedPreconditionError:
+        text = f'The failback of the link "{self._link.name}" cannot go on, because {why}.'
+        return FailedPreconditionError(text, field="link", reason=reason)
+
+    @property
+    def _changes_mode(self) -> bool:
+        return bool(self._stopped or self._away) and self._link.mode is not LinkMode.BIDIRECTIONAL
+
+    async def preview(self, *, uses_latest: bool) -> Plan:
+        """Return the plan of the current stage without its steps, and with sentences about all that is left."""
+        means, stopped, notes = self._means, self._stopped, []
+        shown = restores.latest_shown(means, stopped) if uses_latest else {}
+        discards = await self._discards()
+        plan = await self.next({}, is_attended=True)
+        plan.warnings += [plan.text] * (plan.state is State.WAITING) + restores.growing(means, stopped)
+        if plan.state is State.DONE:
+            return replace(plan, confirmation=Confirmation(at=self._began_at))
+        if self._link.paused:
+            notes.append("The link is resumed.")
+        if self._changes_mode:
+            notes.append("The link becomes BIDIRECTIONAL.")
+        if paused := [mirror.name for mirror in self._away if mirror.paused]:
+            notes.append(f"Mirroring is resumed for {listed(paused)}.")
+        if stopped:
+            count = sum(cut.size for cuts in discards for cut in cuts)
+            notes.append(
+                f"The former sources of {listed(names_of(stopped))} are deleted on the remote cluster, and re-created as "
+                f"mirrors. This discards {counted(count, 'offset')} that only they have."
+            )
+            plan.estimate = await means.estimates.of(
+                PlannedCopy(self._link, names_of(stopped), Direction.LOCAL_TO_REMOTE)
+            )
+        if (estimate := plan.estimate) is not None:
+            (plan.warnings if estimate.cost and estimate.cost.is_long else notes).append(estimate.text)
+        notes += [
+            f'The route "{route.name}" moves its running clients to the remote cluster.' for route in self._moving
+        ]
+        if direct := without_route([*stopped, *self._away], self._moving):
+            notes.append(
+                f"The applications of {listed(names_of(direct))} have no gateway. As soon as they are stopped, the remote "
+                "cluster becomes the source, and the local one refuses their writes."
+            )
+        plan.confirmation = Confirmation(
+            at=self._began_at,
+            topics=frozenset(checksum(one.name, Direction.LOCAL_TO_REMOTE) for one in chain(stopped, self._away)),
+            routes=tuple(route.name for route in self._moving),
+            losses=restores.losses(zip(stopped, discards, strict=True), shown),
+            risk_codes=tuple(sorted({found.code for found in self._risks})),
+            changes_mode=self._changes_mode,
+        )
+        plan.notes = [*notes, *(f"Risk: {_text(found)}" for found in self._risks)]
+        plan.discards = dict(zip(names_of(stopped), discards, strict=True))
+        return replace(plan, state=State.RUNNING, reason="", steps=())
+
+    async def _discards(self) -> list[list[Truncation]]:
+        found: list[list[Truncation]] = []
+        for mirror in self._stopped:
+            failovers.check_not_active(mirror, self._routes)
+        for start in range(0, len(self._stopped), restores.AT_ONCE):
+            try:
+                found += await asyncio.gather(
+                    *map(self._means.restores.preview, self._stopped[start : start + restores.AT_ONCE])
+                )
+            except KafkaError as error:
+                raise FailedPreconditionError(
+                    f'The failback of the link "{self._link.name}" needs both clusters, so nothing was changed. Try again '
+                    f"when they respond. {error}",
+                    field="link",
+                    reason="CLUSTER_UNAVAILABLE",
+                ) from error
+        return found
+
+    async def next(self, saved: Saved, *, is_attended: bool) -> Plan:
+        """Return the plan of the first stage that is not complete."""
+        plan = (
+            await self._prepare()
+            or await self._settle()
+            or await self._restore(saved)
+            or await self._catch_up()
+            or await self._switch_over(is_attended=is_attended)
+            or await self._reverse(is_attended=is_attended)
+            or self._finish()
+        )
+        plan.total = len(self._stopped) + len(self._away)
+        return plan
+
+    async def _prepare(self) -> Plan | None:
+        name, paused = self._link.name, [mirror.name for mirror in self._away if mirror.paused]
+        steps: list[Step] = [ResumeLink(name)] if self._link.paused and (self._stopped or self._away) else []
+        if self._changes_mode:
+            await change_mode(self._means, name, validate_only=True)
+            steps.append(ChangeMode(name))
+        steps += [Change(Action.RESUME, name, paused)] * bool(paused)
+        if steps and not self._operation.resumes:
+            text = f"Paused after the failback began: {listed(paused) if paused else 'the link'}. It goes on after a resume."
+            return Plan.waiting(Stage.PREPARING, "PAUSED", text)
+        return Plan(stage=Stage.PREPARING, text="preparing the link", steps=steps) if steps else None
+
+    async def _settle(self) -> Plan | None:
+        """Wait for what is in progress, also if another command has started it."""
+        if switching := [route for route in self._routes if route.is_switching]:
+            return Plan(stage=Stage.SWITCHING_OVER, text=route_text(switching[0]))
+        if reversing := [one for one in self._mirrors if one.is_being_reversed or one.phase is Phase.REVERSING]:
+            return Plan(stage=Stage.REVERSING, text=await waiting_text(self._means, reversing, "reversing"))
+        if self._stopped and any(map(failovers.has_open_old_cluster, self._moving)):
+            text = "blocking the former sources, and ending their group members and transactions"
+            return Plan(stage=Stage.SETTLING, text=text)
+        return None
+
+    async def _restore(self, saved: Saved) -> Plan | None:
+        if not self._stopped:
+            return None
+        means, operation = self._means, self._operation
+        plan, refused = await restores.plan_restores(means, operation, self._stopped, saved)
+        errors = [outcome.error for outcome in refused if outcome.error]
+        if lasting := [error for error in errors if not _passes(error)]:
+            raise lasting[0]
+        plan.done, is_first = len(self._away), not any(mirror.origin.is_restored for mirror in self._away)
+        if self._is_preview:
+            plan.warnings += dict.fromkeys(map(str, errors))
+        elif is_first and (plan.steps or plan.discards):
+            await restores.require_unused(means, None if self._is_open else operation.confirmation, self._stopped)
+        if plan.steps:
+            plan.text = f"restoring {counted(len(self._stopped), 'mirror topic')}"
+        elif not plan.discards:
+            plan.text = f"waiting: {errors[0]}"
+        return plan
+
+    async def _catch_up(self) -> Plan | None:
+        topics = (await self._means.descriptions.of(names_of(self._away))).values()
+        if failed := [topic for topic in topics if topic.state is MirrorTopicState.FAILED]:
+            names, command = [topic.name for topic in failed], command_line("mirror describe", [failed[0].name])
+            text = f"Failed: {listed(names)}. {failed[0].error_message} `{command}` shows what helps."
+            return Plan.waiting(Stage.COPYING, "MIRROR_TOPIC_FAILED", text)
+        if behind := [mirror for mirror in self._away if mirror.is_restoring or mirror.phase is not Phase.ACTIVE]:
+            what = f"copying {counted(sum(topic.lag.records for topic in topics), 'record')} to the remote cluster for"
+            text = await waiting_text(self._means, behind, what)
+            return Plan(stage=Stage.COPYING, text=text, done=len(self._away) - len(behind))
+        return None
+
+    async def _switch_over(self, *, is_attended: bool) -> Plan | None:
+        if not self._moving:
+            return None
+        route, stage = self._moving[0], Stage.SWITCHING_OVER
+        last = route.switchover
+        if last and last.result is SwitchoverResult.ROLLED_BACK and last.started_at >= self._began_at:
+            text = f'The switchover of the route "{route.name}" was aborted: {last.message}'
+            return Plan.waiting(stage, "SWITCHOVER_ABORTED", text)
+        return await self._checked_switchover(route) if is_attended else Plan.unattended(stage)
+
+    async def _checked_switchover(self, route: Route) -> Plan:
+        operation, stage = self._operation, Stage.SWITCHING_OVER
+        wanted = SwitchoverOptions(Side.REMOTE, 0, operation.accepts_risks, (), operation.confirmation.risk_codes)
+        findings = (await self._means.launch.run(route.name, wanted, validate_only=True)).findings
+        refusals, self._risks = [*filter(refuses, findings)], [found for found in findings if not refuses(found)]
+        unseen = [] if self._is_preview else [found for found in self._risks if found.code not in wanted.accepted_codes]
+        if lasting := [_text(found) for found in refusals if found.code not in _PASSING_FINDINGS]:
+            return Plan.waiting(
+                stage, "SWITCHOVER_REFUSED", _with_list(f'The route "{route.name}" cannot move:', lasting)
+            )
+        if refusals:
+            return Plan(stage=stage, text=f"waiting: {_text(refusals[0])}")
+        if unseen and not operation.accepts_risks:
+            headline = f'The switchover of the route "{route.name}" has risks that you have to accept:'
+            return Plan.waiting(stage, "RISKS_NOT_ACCEPTED", _with_list(headline, [*map(_text, unseen)]))
+        text, steps = f"switching the route {route.name} over", [SwitchOver(route.name, wanted)]
+        return Plan(stage=stage, text=text, steps=steps, warnings=[*map(_text, unseen)])
+
+    async def _reverse(self, *, is_attended: bool) -> Plan | None:
+        means, operation, stage = self._means, self._operation, Stage.REVERSING
+        if not (self._away and is_attended):
+            return Plan.unattended(stage) if self._away else None
+        wanted = Change(
+            Action.REVERSE_AND_START,
+            self._link.name,
+            names_of(self._away),
+            direction=Direction.REMOTE_TO_LOCAL,
+            is_together=True,
+            ignores_transactions=operation.ignores_transactions,
+        )
+        outcomes = await means.changes.run(replace(wanted, validate_only=True))
+        preview = await means.previews.of_change(wanted, outcomes)
+        topics, now = (await means.descriptions.of(wanted.names)).values(), now_ms()
+        since = max(self._began_at, now - _UNATTENDED_QUIET_MS) if operation.is_unattended else self._began_at
+        running = [f'the consumers of the group "{group.name}"' for group in preview.groups]
+        running += [f'the producers of the topic "{topic.name}"' for topic in topics if topic.last_write_at > since]
+        if refusals := [str(one.error) for one in outcomes if one.error and one.error.reason != "NOT_TOGETHER"]:
+            return Plan.waiting(stage, "REVERSE_REFUSED", _with_list("The mirror topics cannot be reversed:", refusals))
+        if running:
+            headline = "The remote cluster has its mirrors again. Stop these clients of the local cluster:"
+            return Plan.waiting(stage, "CLIENTS_RUNNING", _with_list(headline, running))
+        if now - max((topic.quiet_since or now for topic in topics), default=now) < _QUIET_MS:
+            return Plan(stage=stage, text="checking that no producer writes")
+        warnings = [_text(found) for _, found in preview.readiness if found.severity is not Severity.OK]
+        text = f"reversing {counted(len(topics), 'mirror topic')}"
+        return Plan(stage=stage, text=text, steps=[wanted], warnings=warnings)
+
+    def _finish(self) -> Plan:
+        link, mirrors, plan = self._link, self._mirrors, Plan(State.DONE, has_started=True)
+        lines = [f'The link "{link.name}" has nothing to fail back.']
+        if not self._is_preview:
+            lines = [f'The link "{link.name}" has failed back: it copies from the remote cluster to the local one.']
+            lines += [f'The route "{route.name}" leads to the {route.active} cluster.' for route in self._routes]
+            for last in (route.switchover for route in self._routes):
+                plan.warnings += last.warnings if last and last.started_at >= self._began_at else ()
+            if without_route(mirrors, self._routes):
+                lines.append(f"Start applications without a gateway at {','.join(link.remote.bootstrap_servers)}.")
+            if link.is_managed_by_terraform or any(mirror.is_managed_by_terraform for mirror in mirrors):
+                lines.append(
+                    'In Terraform, keep mode = "BIDIRECTIONAL", and undo what you have changed in `status`, `direction`, '
+                    "`active` and `paused`."
+                )
+        if left := [
+            one.name for one in mirrors if one.phase is Phase.STOPPED or one.direction is Direction.LOCAL_TO_REMOTE
+        ]:
+            lines.append(
+                f"Left as they are: {listed(left)}. They were promoted or renamed, or began on the local cluster."
+            )
+        plan.text = "\n".join(lines)
+        return plan
+
+
+def _passes(error: ClusterlinkError) -> bool:
+    return not isinstance(error, RequestError) or error.reason in _PASSING_REASONS
+
+
+def _text(finding: Finding) -> str:
+    return printable(finding.text, MAX_TEXT)
+
+
+def _with_list(headline: str, entries: Sequence[str], most: int = 20) -> str:
+    more = [f"and {len(entries) - most:,} more"] * (len(entries) > most)
+    return "\n  ".join([headline, *entries[:most], *more])

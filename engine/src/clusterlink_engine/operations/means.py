@@ -1,0 +1,34 @@
+"""What operations work with."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from clusterlink_engine.checks.copy_estimates import CopyEstimates
+from clusterlink_engine.checks.descriptions import Descriptions
+from clusterlink_engine.lifecycle.commands.bulk_changes import BulkChanges
+from clusterlink_engine.lifecycle.commands.links import Links
+from clusterlink_engine.lifecycle.commands.restore import Restores
+from clusterlink_engine.lifecycle.status.former_sources import FormerSources
+from clusterlink_engine.lifecycle.status.lags import Lags
+from clusterlink_engine.lifecycle.status.overview import Overview
+from clusterlink_engine.operations.launch import Launch
+from clusterlink_engine.operations.previews import Previews
+from clusterlink_engine.state.store import StateStore
+
+
+@dataclass(frozen=True, slots=True)
+class Means:
+    """Commands and observers of the engine leader. `local_servers` are the addresses of the local cluster for clients."""
+
+    state: StateStore
+    links: Links
+    changes: BulkChanges
+    restores: Restores
+    launch: Launch
+    descriptions: Descriptions
+    previews: Previews
+    estimates: CopyEstimates
+    lags: Lags
+    former_sources: FormerSources
+    overview: Overview
+    local_servers: Sequence[str]

@@ -1,0 +1,195 @@
+"""Gather the facts for the preview of a change of mirror topics, or of the failover of a route, and judge them."""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from clusterlink_engine.aio import CallerTurns, now_ms
+from clusterlink_engine.checks.descriptions import Descriptions
+from clusterlink_engine.checks.facts.described import Described
+from clusterlink_engine.checks.facts.move import MaxLag
+from clusterlink_engine.checks.facts.preview import (
+    Applications,
+    CutoverRequest,
+    Links,
+    LiveSource,
+    Removal,
+    RoutedFailover,
+)
+from clusterlink_engine.checks.finding import MAX_TEXT, Finding, Severity
+from clusterlink_engine.checks.readiness import Readiness
+from clusterlink_engine.checks.selection import judge
+from clusterlink_engine.errors import NotFoundError
+from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
+from clusterlink_engine.lifecycle.commands.outcomes import Outcome
+from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup, copied_groups, groups_with_members
+from clusterlink_engine.lifecycle.status.lags import Lags
+from clusterlink_engine.model import failovers
+from clusterlink_engine.model.lag import combined
+from clusterlink_engine.model.lag_text import beyond_gateways, missing_records
+from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Stop, TopicDisposal
+from clusterlink_engine.model.routes import Route
+from clusterlink_engine.operations.launch import Launch, Launched
+from clusterlink_engine.printable import printable
+
+WAIT_SECONDS = 4.0
+"""Time for which a check of the readiness waits for the clusters."""
+
+# A failover must hardly be delayed by a source that hangs.
+_FAILOVER_SECONDS = 0.7
+
+_MAX_GROUPS = 1000
+
+# Findings of the readiness check, by the code of the consequence that says the same.
+_REPEATED = {"NO_FAILBACK": "FAILBACK", "FAILBACK_NEEDS_MODE": "FAILBACK", "GROUPS_NOT_COPIED": "GROUP_OFFSETS"}
+
+
+class Preview(NamedTuple):
+    """See ChangeMirrorTopicsResponse in the API. `readiness` has each finding with the name of its link."""
+
+    groups: Sequence[AffectedGroup] = ()
+    groups_error: str = ""
+    readiness: Sequence[tuple[str, Finding]] = ()
+    source_text: str = ""
+    consequences: Sequence[Finding] = ()
+    applications: Sequence[Finding] = ()
+    lag_text: str = ""
+
+    def without_repetitions(self) -> "Preview":
+        """Leave out the findings of the readiness check that a consequence says too."""
+        said = {_REPEATED.get(found.code) for found in self.consequences}
+        return self._replace(readiness=[(link, found) for link, found in self.readiness if found.code not in said])
+
+    def sentences(self) -> list[str]:
+        """Return what it says about applications, its consequences, and what is not ready."""
+        unready = (found for _, found in self.readiness if found.severity is not Severity.OK)
+        texts = [found.text for found in (*self.applications, *self.consequences)]
+        return [*texts, *(printable(found.text, MAX_TEXT) for found in unready)]
+
+
+def with_texts(
+    preview: Preview, change: Change, possible: Sequence[Described], unchanged: Collection[str], links: Links
+) -> Preview:
+    """Add the sentences to a preview that has its groups. `unchanged` are the possible topics with nothing to do. Pure."""
+    changed = [mirror for mirror in possible if mirror.name not in unchanged and mirror.link in links]
+    if change.action is Action.DELETE:
+        destroys = change.disposal is not TopicDisposal.KEEP_TOPIC
+        destroyed = [mirror for mirror in changed if destroys or mirror.is_incomplete]
+        return preview._replace(consequences=severe_first(Removal(changed, destroyed, links)))
+    if change.action not in Stop.__members__:
+        return preview
+    if changed:
+        preview = preview._replace(consequences=severe_first(CutoverRequest(change.action, changed, links)))
+    if live := [mirror for mirror in possible if not mirror.is_stopped]:
+        facts = Applications(change, live, preview.groups, preview.groups_error, now_ms())
+        text = missing_records(combined(mirror.lag for mirror in live), facts.at)
+        preview = preview._replace(applications=judge(facts), lag_text=text)
+    return preview
+
+
+def severe_first(facts: object) -> list[Finding]:
+    """Return what a command would cause, the most severe first."""
+    return sorted(judge(facts), key=lambda finding: finding.severity is not Severity.ERROR)
+
+
+@dataclass(frozen=True, slots=True)
+class Previews:
+    """Previews of the engine leader. They change nothing."""
+
+    parts: Parts
+    descriptions: Descriptions
+    lags: Lags
+    readiness: Readiness
+    launch: Launch
+    turns: CallerTurns
+
+    async def of_change(self, change: Change, outcomes: Sequence[Outcome]) -> Preview:
+        """Return what a change would cause, from the outcomes of its validation."""
+        mirrors, preview = [outcome.mirror for outcome in outcomes if outcome.mirror and not outcome.error], Preview()
+        if change.action not in Stop.__members__ and change.action is not Action.DELETE:
+            return preview
+        if change.action is not Action.DELETE:
+            is_orderly = change.action is not Action.FAILOVER
+            source, (groups, error), findings = await asyncio.gather(
+                self.source_text(() if is_orderly else mirrors),
+                self._groups(mirrors, change.action),
+                self._readiness(mirrors, is_orderly=is_orderly),
+            )
+            preview = Preview(groups, error, findings, source)
+        possible = await self.descriptions.of(mirror.name for mirror in mirrors)
+        unchanged = {outcome.name for outcome in outcomes if outcome.note}
+        preview = with_texts(preview, change, list(possible.values()), unchanged, self.parts.state.links)
+        if change.action is Action.FAILOVER:
+            preview = preview._replace(consequences=[*preview.consequences, *self._routes(possible.keys() - unchanged)])
+        return preview
+
+    async def of_route(self, name: str, dead: Collection[str], skip_offsets: int) -> tuple[Launched, str]:
+        """Check the failover of a route, and also return what it would lose. It raises the errors of `Launch.fail_over`."""
+        state = self.parts.state
+        mirrors = state.route(name).mirrors_among(state.mirrors.values())
+        await self.lags.ask_sources(mirrors)
+        launched = await self.launch.fail_over(name, dead, skip_offsets, validate_only=True)
+        if (loss := launched.expected_loss) is None:
+            return launched, ""
+        now = now_ms()
+        lag = combined(self.lags.now(mirror, now) for mirror in mirrors if mirror.phase in MIRRORED)
+        seen = failovers.describe_loss(loss, is_synchronous=launched.route.is_synchronous)
+        return launched, seen + beyond_gateways(lag, loss.records, now)
+
+    def lost_by(self, route: Route) -> str:
+        """Return what the last failover of a route has lost. Empty while that is not known."""
+        if not (route.is_failover and route.switchover and (loss := failovers.failover_of(route).loss)):
+            return ""
+        lag = combined(filter(None, map(self.lags.at_failover, route.mirrors_among(self.parts.state.mirrors.values()))))
+        seen = failovers.describe_loss(loss, is_synchronous=route.is_synchronous)
+        return seen + beyond_gateways(lag, loss.records, route.switchover.started_at)
+
+    async def source_text(self, mirrors: Collection[MirrorTopic]) -> str:
+        """Return what the preview of a failover says first. Empty unless a source has responded to `Lags.ask_sources`."""
+        rate = await self.lags.write_rate(mirrors)
+        return "" if rate is None else " ".join(finding.text for finding in judge(LiveSource(rate)))
+
+    async def _groups(self, mirrors: Sequence[MirrorTopic], action: Action) -> tuple[list[AffectedGroup], str]:
+        state, local_worker, coordinator = self.parts
+        live, lags, error = [mirror for mirror in mirrors if mirror.phase in MIRRORED], {}, ""
+        async with self.turns as turns:
+            for mirror in live:
+                await turns.share()
+                lags[mirror.name] = self.lags.of(mirror, coordinator.statuses(mirror.name))
+        live = [mirror for mirror in live if mirror.name in state.mirrors]
+        if action is Action.FAILOVER:
+            groups = await copied_groups(state, local_worker, live, lags)
+        else:
+            groups, error = await groups_with_members(state, local_worker, live, lags)
+        groups.sort(key=lambda group: (not group.may_skip, -group.records, group.name))
+        if len(groups) > _MAX_GROUPS:
+            error = f"There are {len(groups):,} groups. Those with the most records are shown."
+        return groups[:_MAX_GROUPS], error
+
+    async def _readiness(self, mirrors: Sequence[MirrorTopic], *, is_orderly: bool) -> list[tuple[str, Finding]]:
+        names: defaultdict[str, set[str]] = defaultdict(set)
+        for mirror in mirrors:
+            names[mirror.link].add(mirror.name)
+
+        async def of(link: str) -> list[tuple[str, Finding]]:
+            try:
+                seconds = WAIT_SECONDS if is_orderly else _FAILOVER_SECONDS
+                report = await self.readiness.report(link, MaxLag(), seconds, names[link], is_orderly=is_orderly)
+            except NotFoundError:
+                return []  # The link was deleted in the meantime.
+            return [(link, found) for found in report.findings if report.facts.topics]
+
+        return [finding for some in await asyncio.gather(*map(of, sorted(names))) for finding in some]
+
+    def _routes(self, changed: Collection[str]) -> Iterator[Finding]:
+        """Yield what the failover of mirror topics does to routes."""
+        state = self.parts.state
+        for _, route in sorted(state.routes.items()):
+            mirrors = route.mirrors_among(state.mirrors.values())
+            leaving = (mirror for mirror in mirrors if failovers.is_abandoning(route, mirror, state.mirrors))
+            if names := [mirror.name for mirror in leaving if mirror.name in changed]:
+                remaining = sorted({mirror.name for mirror in mirrors}.difference(names, route.abandoned_topics))
+                yield from judge(RoutedFailover(route.name, names, remaining))

@@ -1,0 +1,220 @@
+"""Judge how far the promote, failover, reverse or restore of mirror topics is, from their states alone. Pure."""
+
+from collections.abc import Iterable, Mapping
+from enum import Enum, auto
+
+from clusterlink_engine.checks.facts.described import Described
+from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
+from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.mirrors import Stop
+from clusterlink_engine.model.operations import Kind, Operation, checksum
+from clusterlink_engine.model.states import MirrorTopicState as Is
+from clusterlink_engine.operations.plan import NOT_CONFIRMED, UNFINISHED, Plan, Result, Stage, State
+from clusterlink_engine.printable import counted
+
+_RESTORE = Kind.TRUNCATE_AND_RESTORE
+
+_STARTING = (Is.CREATING, Is.SEEDING)
+_RESTORING = (Is.PENDING_SETUP_FOR_RESTORE, Is.PENDING_RESTORE)
+_FAILED = (Is.FAILED, Is.LINK_FAILED)
+# A restore is complete in these states. It can pass through others, for example while a cluster does not respond.
+_RESTORED = (Is.ACTIVE, Is.DEGRADED, Is.PAUSED, *_FAILED)
+
+_STAGES = {
+    Kind.PROMOTE: Stage.PROMOTING,
+    Kind.FAILOVER: Stage.FAILING_OVER,
+    Kind.REVERSE_AND_START: Stage.REVERSING,
+    Kind.REVERSE_AND_PAUSE: Stage.REVERSING,
+    Kind.UNBLOCK_PRODUCERS: Stage.UNBLOCKING,
+    _RESTORE: Stage.RESTORING,
+}
+
+CHANGED_SINCE = Result(NOT_CONFIRMED, "it has changed since the preview; repeat the command")
+
+
+class Progress(Enum):
+    """Progress of one mirror topic, also if another command has started its change."""
+
+    TO_DO = auto()
+    RUNNING = auto()
+    DONE = auto()
+
+
+def change_of(operation: Operation, names: Iterable[str] = (), direction: Direction | None = None) -> Change:
+    """Return the command of an operation for some mirror topics. Only a reverse gets the direction."""
+    return Change(
+        Action[operation.kind],
+        operation.link,
+        tuple(names),
+        direction=None if operation.kind is _RESTORE else direction,
+        options=operation.options,
+        is_together=operation.is_together,
+        ignores_transactions=operation.ignores_transactions,
+        start=operation.start,
+        is_forced=operation.is_forced,
+    )
+
+
+def target_of(operation: Operation, topic: Described) -> Direction:
+    """Return the direction that a mirror topic is to have. A change in progress may have given it that already."""
+    turns = topic.is_stopped if operation.kind is _RESTORE else operation.kind.is_reverse
+    turns &= topic.state is not Is.PENDING_MIRROR
+    return operation.direction or (topic.direction.reversed if turns else topic.direction)
+
+
+def confirmed(operation: Operation, names: Iterable[str]) -> dict[str, Direction]:
+    """Return those of some mirror topics that the user has confirmed, with the directions that they are to have."""
+    return {name: way for name in names for way in Direction if checksum(name, way) in operation.confirmation.topics}
+
+
+def awaits_copy(operation: Operation, topic: Described) -> bool:
+    """Return whether the change of a mirror topic has to wait for its first copy."""
+    return operation.waits_for_copy and topic.state in _STARTING
+
+
+def progress(kind: Kind, topic: Described, target: Direction) -> Progress:
+    """Return how far a mirror topic is. One that is being changed in another way is still to do."""
+    has_turned = topic.direction is target and not topic.is_stopped
+    if kind is _RESTORE:
+        is_running = topic.state in _RESTORING or (has_turned and topic.state not in _RESTORED)
+        is_done = has_turned
+    elif kind.is_reverse:
+        is_reversed = topic.stop is not None and topic.stop.is_reverse
+        is_running = topic.state is Is.PENDING_MIRROR or (is_reversed and not has_turned)
+        is_done = has_turned and not is_reversed
+    elif kind is Kind.UNBLOCK_PRODUCERS:
+        is_running = topic.is_stopped and topic.producers_blocked and not topic.wants_block
+        is_done = not (topic.producers_blocked or (topic.wants_block and not topic.is_stopped))
+    else:
+        is_running = topic.stop is Stop[kind] and not topic.is_stopped
+        # After a failover, records may be missing. So it does not count as a promote.
+        is_done = topic.is_stopped and (kind is Kind.FAILOVER or topic.stop is Stop.PROMOTE)
+    return Progress.RUNNING if is_running else Progress.DONE if is_done else Progress.TO_DO
+
+
+def foreseen(operation: Operation, topic: Described | None, found: Result) -> Result:
+    """Return the result in a preview, from that of the validation. It is UNFINISHED if the change has begun already."""
+    if topic is None:
+        return found
+    kind, wanted = operation.kind, operation.direction
+    now = progress(kind, topic, target_of(operation, topic))
+    if now is Progress.DONE and (kind is Kind.FAILOVER or wanted or not found.reason):
+        otherwise = f"its direction is {wanted} already" if wanted else "it was a normal topic already"
+        return Result(note=found.note or otherwise)
+    if now is Progress.TO_DO and kind is _RESTORE and wanted:
+        if not topic.is_stopped:
+            return Result("MIRROR_TOPIC_NOT_STOPPED", f"it is {topic.state}; promote it or fail over first")
+        if topic.direction is wanted:
+            return Result("WRONG_DIRECTION", f"its direction is {wanted}, and a restore would reverse it")
+    if found.reason == UNFINISHED:  # Only the validation is.
+        return found._replace(reason="TIMEOUT_ERROR")
+    if now is Progress.RUNNING and not found.reason:
+        return found._replace(reason=UNFINISHED, message=topic.state_detail)
+    return found
+
+
+class Tracker:
+    """Results of the mirror topics of one operation.
+
+    Attributes:
+        targets: Direction that each confirmed mirror topic is to have.
+        results: Result of each mirror topic so far, also of those that were not confirmed.
+    """
+
+    def __init__(
+        self,
+        operation: Operation,
+        targets: Mapping[str, Direction],
+        results: Mapping[str, Result],
+        *,
+        has_started: bool,
+    ) -> None:
+        self.targets, self.results = targets, {**results, **dict.fromkeys(targets, Result(UNFINISHED))}
+        self._operation = operation
+        self._unstarted = set(() if has_started else targets)
+        self._awaits_copy = False
+
+    @property
+    def has_started(self) -> bool:
+        """Whether no mirror topic waits for its command."""
+        return not self._unstarted
+
+    def unfinished(self) -> list[str]:
+        """Return the names of the mirror topics that are neither done nor have failed."""
+        return [name for name, result in self.results.items() if result.is_unfinished]
+
+    def look(self, topics: Mapping[str, Described]) -> list[str]:
+        """Update the results from the unfinished mirror topics that exist, and return those to start now."""
+        for name in self.unfinished():
+            self._set(name, self._judge(name, topics.get(name)))
+        due = [name for name in self.targets if name in self._unstarted]
+        ready = [name for name in due if not awaits_copy(self._operation, topics[name])]
+        self._awaits_copy = ready != due
+        return [] if self._operation.is_together and self._awaits_copy else ready
+
+    def started(self, name: str, found: Result) -> None:
+        """Take the result of the command for a mirror topic."""
+        self._unstarted.discard(name)
+        self.results[name] = found if found.has_failed else Result(UNFINISHED, truncations=found.truncations)
+
+    def plan(self) -> Plan:
+        """Return where the operation stands, without steps."""
+        results, waiting = dict(self.results), self.unfinished()
+        failed = [name for name, result in results.items() if result.has_failed]
+        done, total = len(results) - len(waiting) - len(failed), len(results)
+        plan = Plan(results=results, done=done, total=total, has_started=self.has_started)
+        if waiting:
+            kind = self._operation.kind
+            is_copying = self.has_started if kind is _RESTORE else self._awaits_copy
+            plan.stage = Stage.COPYING if is_copying else _STAGES[kind]
+            name = next((name for name in waiting if results[name].message), "")
+            detail = results[name].message if name else ""
+            if total == 1:
+                plan.text = ": ".join(filter(None, ["waiting", detail]))
+            else:
+                plan.text = f"waiting for {len(waiting):,} of {counted(total, 'mirror topic')}"
+                plan.text += f"; {name}: {detail}" if detail else ""
+        elif failed:
+            first = results[failed[0]]
+            is_cancelled = all(results[name].reason == "CANCELLED" for name in failed)
+            plan.state, plan.reason = State.CANCELLED if is_cancelled else State.FAILED, first.reason
+            plan.text = f"{len(failed):,} of {counted(total, 'mirror topic')} not changed. {failed[0]}: {first.message}"
+        else:
+            plan.state, plan.text = State.DONE, f"It is complete for {counted(total, 'mirror topic')}."
+        return plan
+
+    def _set(self, name: str, result: Result) -> None:
+        self.results[name] = result._replace(truncations=self.results[name].truncations)
+        if result.reason != UNFINISHED:
+            self._unstarted.discard(name)
+
+    def _judge(self, name: str, topic: Described | None) -> Result:
+        if topic is None:
+            return Result("MIRROR_TOPIC_NOT_FOUND", "it was deleted in the meantime")
+        operation, target = self._operation, self.targets[name]
+        now = progress(operation.kind, topic, target)
+        if now is Progress.DONE:
+            return Result(topic.error, topic.error_message) if topic.state in _FAILED else Result()
+        if now is Progress.TO_DO and name in self._unstarted and not self._is_as_confirmed(topic, target):
+            return CHANGED_SINCE
+        if now is Progress.RUNNING and operation.kind is _RESTORE:
+            self._unstarted.discard(name)  # Other commands are sent again, because they may add options.
+        if now is Progress.RUNNING or name in self._unstarted:
+            return Result(UNFINISHED, topic.state_detail)
+        return self._undone(topic)
+
+    def _is_as_confirmed(self, topic: Described, target: Direction) -> bool:
+        operation = self._operation
+        if operation.kind is _RESTORE:
+            return topic.direction is not target and topic.failed_over_at <= operation.confirmation.at
+        return operation.kind.is_reverse or topic.direction is target
+
+    def _undone(self, topic: Described) -> Result:
+        """Return why a change that has begun is not in progress any more."""
+        if topic.error:
+            return Result(topic.error, topic.error_message)
+        if self._operation.kind is _RESTORE:
+            return Result("CANCELLED", "The restore was refused, cancelled or failed over; see `clusterlink events`.")
+        if topic.is_stopped:
+            return Result("CANCELLED", "another command has stopped it in the meantime")
+        return Result("CANCELLED", "the operation was cancelled; it is a mirror topic as before")

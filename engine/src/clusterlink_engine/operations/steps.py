@@ -1,0 +1,116 @@
+"""Steps of operations. Each is a command that users can also give alone, and that changes nothing if it is repeated."""
+
+from collections.abc import Collection, Mapping, Sequence
+from typing import NamedTuple
+
+from clusterlink_engine.errors import ClusterlinkError
+from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
+from clusterlink_engine.lifecycle.commands.outcomes import Outcome, Truncation
+from clusterlink_engine.model.links import LinkMode
+from clusterlink_engine.model.mirrors import Stop
+from clusterlink_engine.operations.launch import Launched, SwitchoverOptions
+from clusterlink_engine.operations.means import Means
+
+
+class ResumeLink(NamedTuple):
+    """Resume a link."""
+
+    link: str
+
+
+class ChangeMode(NamedTuple):
+    """Make a link BIDIRECTIONAL."""
+
+    link: str
+
+
+class Restore(NamedTuple):
+    """See `Restores.truncate_and_restore`. `discards` is what it would discard now, if that was looked up."""
+
+    name: str
+    link: str
+    start: str
+    ignores_transactions: bool
+    accepted: Mapping[int, int]
+    saved: Sequence[Truncation] = ()
+    discards: Sequence[Truncation] = ()
+
+
+class SwitchOver(NamedTuple):
+    """Start the switchover of a route."""
+
+    route: str
+    options: SwitchoverOptions
+
+
+class CancelSwitchover(NamedTuple):
+    """Abort the switchover of a route."""
+
+    route: str
+
+
+class FailRouteOver(NamedTuple):
+    """Start the failover of a route."""
+
+    route: str
+    dead_gateways: Collection[str]
+    skip_offsets: int
+
+
+Step = Change | Restore | ResumeLink | ChangeMode | SwitchOver | CancelSwitchover | FailRouteOver
+
+Taken = list[Outcome] | Launched
+
+
+def moves_applications(step: Step) -> bool:
+    """Return whether a step blocks applications, or lets them write to another cluster."""
+    if isinstance(step, Change):
+        return step.action in Stop.__members__ or step.action is Action.UNBLOCK_PRODUCERS
+    return isinstance(step, SwitchOver | FailRouteOver)
+
+
+async def take(means: Means, step: Step) -> Taken:
+    """Take a step.
+
+    Raises:
+        ClusterlinkError: The step of a link or route has failed. Errors of mirror topics are in their outcomes.
+    """
+    match step:
+        case Change():
+            return await means.changes.run(step)
+        case Restore():
+            return [await restore(means, step, validate_only=False)]
+        case SwitchOver(route, options):
+            return await means.launch.run(route, options, validate_only=False)
+        case FailRouteOver(route, dead, skip_offsets):
+            return await means.launch.fail_over(route, dead, skip_offsets, validate_only=False)
+        case CancelSwitchover(route):
+            return Launched(await means.launch.switchovers.cancel(route))
+        case ResumeLink(link):
+            await means.links.set_paused(link, paused=False)
+        case ChangeMode(link):
+            await change_mode(means, link, validate_only=False)
+    return []
+
+
+async def change_mode(means: Means, link: str, *, validate_only: bool) -> None:
+    """Make a link BIDIRECTIONAL. It raises the errors of `Links.update`."""
+    spec = means.state.link(link).model_copy(update={"mode": LinkMode.BIDIRECTIONAL})
+    await means.links.update(spec, ["mode"], validate_only=validate_only)
+
+
+async def restore(means: Means, step: Restore, *, validate_only: bool) -> Outcome:
+    """Start or check a restore."""
+    try:
+        return await means.restores.truncate_and_restore(
+            step.name,
+            step.link,
+            step.start,
+            ignores_transactions=step.ignores_transactions,
+            validate_only=validate_only,
+            kept_copy=step.saved,
+            accepted=step.accepted,
+            is_shown=False,
+        )
+    except ClusterlinkError as error:
+        return Outcome(step.name, means.state.mirrors.get(step.name), error)

@@ -1,0 +1,153 @@
+"""Plan the promote, failover, reverse or restore of mirror topics, or the release of their producers."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from clusterlink_engine.aio import now_ms
+from clusterlink_engine.checks.copy_estimates import Estimated, PlannedCopy
+from clusterlink_engine.errors import FailedPreconditionError, NotFoundError
+from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
+from clusterlink_engine.lifecycle.commands.outcomes import Outcome
+from clusterlink_engine.model.links import EARLIEST
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase, by_flow
+from clusterlink_engine.model.operations import Confirmation, Kind, Operation, checksum
+from clusterlink_engine.operations import restores
+from clusterlink_engine.operations.means import Means
+from clusterlink_engine.operations.plan import Plan, Result, Saved
+from clusterlink_engine.operations.progress import (
+    CHANGED_SINCE,
+    Tracker,
+    awaits_copy,
+    change_of,
+    confirmed,
+    foreseen,
+    target_of,
+)
+from clusterlink_engine.operations.steps import Step
+
+
+class TopicChanges:
+    """Planner of an operation for mirror topics. One that fails does not affect the others. See `Planner`."""
+
+    def __init__(self, means: Means, operation: Operation, *, has_started: bool = False) -> None:
+        self._means, self._operation, self._has_started = means, operation, has_started
+        self._is_restore = operation.kind is Kind.TRUNCATE_AND_RESTORE
+        self._tracker: Tracker | None = None
+        self._are_unused = False
+
+    async def preview(self, *, uses_latest: bool) -> Plan:
+        """Return the result that each mirror topic would have."""
+        means, operation, at, names = self._means, self._operation, now_ms(), self._names()
+        shown = restores.latest_shown(means, self._stored(names)) if self._is_restore and uses_latest else {}
+        outcomes, results = await self._validate(names)
+        topics = await means.previews.of_change(change_of(operation, direction=operation.direction), outcomes)
+        changing = await means.descriptions.of(
+            name for name, result in results.items() if result.is_unfinished or not (result.reason or result.note)
+        )
+        plan = Plan(results=results, total=len(results), topics=topics.without_repetitions())
+        stopped = [mirror for mirror in self._stored([*changing]) if self._is_restore and mirror.phase is Phase.STOPPED]
+        plan.confirmation = Confirmation(
+            at=at,
+            topics=frozenset(checksum(name, target_of(operation, topic)) for name, topic in changing.items()),
+            losses=restores.losses(((mirror, results[mirror.name].truncations) for mirror in stopped), shown),
+        )
+        plan.estimate, plan.warnings = await self._estimate(stopped), restores.growing(means, stopped)
+        return plan
+
+    async def next(self, saved: Saved, *, is_attended: bool) -> Plan:  # noqa: ARG002 - the runner holds the steps back
+        """Look at the mirror topics that are not done, and start those that can start."""
+        tracker = self._tracker = self._tracker or await self._begin()
+        names = tracker.look(await self._means.descriptions.of(tracker.unfinished()))
+        if self._is_restore and names:
+            return await self._restore(tracker, self._stored(names), saved)
+        plan = tracker.plan()
+        # With the direction, a reverse that has ended since the preview is not reversed again.
+        ways = {name: tracker.targets[name] if self._operation.kind.is_reverse else None for name in names}
+        plan.steps = [
+            change_of(self._operation, (name for name in names if ways[name] is way), way)
+            for way in dict.fromkeys(ways.values())
+        ]
+        return plan
+
+    def took(self, outcomes: Sequence[Outcome]) -> None:
+        """Learn which mirror topics have started."""
+        for outcome in outcomes:
+            if self._tracker is not None and outcome.name in self._tracker.targets:
+                self._tracker.started(outcome.name, Result.of(outcome))
+
+    def undo(self) -> Sequence[Step] | None:
+        """Return the cancellation of promotes and reverses that wait. A restore can only spare the topics that are left."""
+        operation, tracker = self._operation, self._tracker
+        if self._is_restore:
+            return None if tracker is not None and tracker.has_started else []
+        if operation.kind in (Kind.FAILOVER, Kind.UNBLOCK_PRODUCERS):
+            return None
+        unfinished = self._stored(tracker.unfinished() if tracker else [])
+        waiting = [one.name for one in unfinished if one.phase is Phase.PROMOTING and one.stop == operation.kind.value]
+        if waiting:
+            return [Change(Action.CANCEL, operation.link, waiting)]
+        return None if tracker is not None and tracker.has_started else []
+
+    def _names(self) -> list[str]:
+        operation = self._operation
+        change = change_of(operation, operation.names, operation.direction)
+        return self._means.changes.names(replace(change, is_for_all=operation.is_for_all))
+
+    def _stored(self, names: Sequence[str]) -> list[MirrorTopic]:
+        mirrors = self._means.state.mirrors
+        return [mirrors[name] for name in names if name in mirrors]
+
+    async def _validate(self, names: Sequence[str]) -> tuple[list[Outcome], dict[str, Result]]:
+        operation, describe = self._operation, self._means.descriptions.of
+        topics = await describe(names) if operation.waits_for_copy else {}
+        due = [name for name in names if name not in topics or not awaits_copy(operation, topics[name])]
+        change = replace(change_of(operation, due, operation.direction), validate_only=True)
+        outcomes = await self._means.changes.run(change) if due else []
+        topics = await describe(outcome.name for outcome in outcomes if outcome.mirror and not _is_missing(outcome))
+        found = {one.name: foreseen(operation, topics.get(one.name), Result.of(one)) for one in outcomes}
+        return outcomes, {name: found.get(name, Result()) for name in names}
+
+    async def _begin(self) -> Tracker:
+        """Find the confirmed mirror topics, and why the others that the request means do not change."""
+        operation = self._operation
+        targets = confirmed(operation, operation.names or sorted(self._means.state.mirrors))
+        # A stored operation has no names.
+        names = self._names() if operation.names or operation.is_for_all else []
+        _, others = await self._validate([name for name in names if name not in targets])
+        results = {name: Result() for name in names if name in targets or operation.names}
+        for name, result in others.items():
+            if result.has_failed or (result.note and not result.reason):
+                results[name] = result
+            elif operation.names:
+                results[name] = CHANGED_SINCE
+        return Tracker(operation, targets, results, has_started=self._has_started)
+
+    async def _restore(self, tracker: Tracker, mirrors: Sequence[MirrorTopic], saved: Saved) -> Plan:
+        means, operation = self._means, self._operation
+        if not self._are_unused:
+            try:
+                await restores.require_unused(means, operation.confirmation, mirrors)
+            except FailedPreconditionError as error:
+                self.took([Outcome(mirror.name, mirror, error) for mirror in mirrors])
+                return tracker.plan()
+            self._are_unused = True
+        batch, refused = await restores.plan_restores(means, operation, mirrors, saved)
+        self.took(refused)
+        plan = tracker.plan()
+        if batch.reason:
+            plan.state, plan.reason, plan.text, plan.discards = batch.state, batch.reason, batch.text, batch.discards
+        plan.steps = batch.steps
+        return plan
+
+    async def _estimate(self, stopped: Sequence[MirrorTopic]) -> Estimated | None:
+        """Return the cost of restores, if they have the same link and direction."""
+        if len(by_flow(stopped)) != 1:
+            return None
+        link, way = self._means.state.link(stopped[0].link), stopped[0].direction.reversed
+        names = [mirror.name for mirror in stopped]
+        return await self._means.estimates.of(PlannedCopy(link, names, way, self._operation.start or EARLIEST))
+
+
+def _is_missing(outcome: Outcome) -> bool:
+    """Return whether the link of the request does not have a mirror topic. Another link may."""
+    return isinstance(outcome.error, NotFoundError)

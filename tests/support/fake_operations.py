@@ -1,0 +1,135 @@
+"""OperationService of the engine in memory. The real engine's rules judge the progress, and each call is one look."""
+
+# mypy: ignore-errors
+
+from dataclasses import dataclass, field, replace
+from types import SimpleNamespace
+
+import grpc
+
+from clusterlink_engine.api import convert_mirrors
+from clusterlink_engine.api import convert_operations as convert
+from clusterlink_engine.api.lag_messages import missing_records_of
+from clusterlink_engine.lifecycle.commands.outcomes import unsaved
+from clusterlink_engine.model.operations import Confirmation, Kind, Operation, checksum
+from clusterlink_engine.operations import progress
+from clusterlink_engine.operations.plan import SAVE_RECORDS, Plan, Result, State
+from tests.support.fake_advice import described
+from tests.support.fake_links import RefusedError
+
+_RESTORE = Kind.TRUNCATE_AND_RESTORE
+
+
+@dataclass
+class _Run:
+    operation: Operation
+    tracker: progress.Tracker
+    saved: dict = field(default_factory=dict)
+
+
+class FakeOperations:
+    """Operations for mirror topics, and the failover of a link without routes."""
+
+    def __init__(self, engine):
+        self._engine = engine
+        self.runs = {}
+
+    def start(self, request):
+        wanted = convert.operation(request)
+        if wanted.kind is Kind.LINK_FAILOVER:
+            wanted = wanted.model_copy(update={"kind": Kind.FAILOVER, "is_for_all": True})
+        names = self._names(wanted)
+        response, results = self._validate(wanted, names)
+        if request.validate_only:
+            changing = [name for name, one in results.items() if one.is_unfinished or not (one.reason or one.note)]
+            topics = frozenset(checksum(name, progress.target_of(wanted, self._facts(name))) for name in changing)
+            message = convert.preview(wanted, Plan(total=len(results), confirmation=Confirmation(at=1, topics=topics)))
+            del response.results[:]
+            message.changes.CopyFrom(response)
+            message.changes.results.extend(convert.result(*entry, self._message) for entry in results.items())
+            if wanted.kind is _RESTORE and self._engine.estimate.text:
+                message.copy_estimate.CopyFrom(self._engine.estimate)
+            return message
+        operation = wanted.model_copy(update={"name": f"operation-{len(self._engine.calls)}"})
+        targets = progress.confirmed(operation, wanted.names or sorted(self._engine.topics))
+        tracker = progress.Tracker(operation, targets, results, has_started=request.resume)
+        self.runs[operation.name] = run = _Run(operation, tracker)
+        return self._look(run)
+
+    def watch(self, request):
+        run = self._run(request.id)
+        run.saved |= {one.mirror_topic: convert_mirrors.given_truncations(one.partitions) for one in request.saved}
+        for name in run.tracker.unfinished():
+            if name in self._engine.topics:
+                self._engine._step(self._engine.topics[name])
+        return self._look(run)
+
+    def get(self, request):
+        run = self._run(request.id)
+        return self._described(run, run.tracker.plan())
+
+    def cancel(self, request):
+        return self._described(self.runs.pop(request.id), Plan(State.CANCELLED))
+
+    def _run(self, name):
+        if name not in self.runs:
+            raise RefusedError(grpc.StatusCode.NOT_FOUND, "OPERATION_NOT_FOUND", f"There is no operation {name}.")
+        return self.runs[name]
+
+    def _names(self, wanted):
+        if wanted.link:
+            self._engine._link(wanted.link)
+        if wanted.names:
+            return list(dict.fromkeys(wanted.names))
+        topics = [self._facts(name) for name, topic in sorted(self._engine.topics.items()) if topic.link == wanted.link]
+        if wanted.kind is _RESTORE:
+            return [topic.name for topic in topics if topic.is_stopped or "RESTORE" in topic.state]
+        if wanted.kind is Kind.UNBLOCK_PRODUCERS:
+            return [topic.name for topic in topics if topic.is_stopped and topic.producers_blocked]
+        return [topic.name for topic in topics if not topic.is_stopped]
+
+    def _validate(self, wanted, names):
+        response = self._send(wanted, names, wanted.direction, validate_only=True)
+        return response, {
+            one.name: progress.foreseen(wanted, self._facts(one.name), _result(one)) for one in response.results
+        }
+
+    def _send(self, wanted, names, direction, *, validate_only=False):
+        request = convert_mirrors.change_request(progress.change_of(wanted, names, direction))
+        request.validate_only = validate_only
+        return self._engine._change_mirror_topics(request)
+
+    def _look(self, run):
+        operation, tracker = run.operation, run.tracker
+        names = tracker.look({name: self._facts(name) for name in tracker.unfinished() if name in self._engine.topics})
+        cuts = convert_mirrors.given_truncations(self._engine.truncations)
+        if missing := [name for name in names if operation.saves_records and unsaved(cuts, run.saved.get(name, ()))]:
+            message = self._described(run, replace(tracker.plan(), state=State.WAITING, reason=SAVE_RECORDS))
+            message.records_to_save.extend(convert.discards(name, cuts, self._message) for name in missing)
+            return message
+        ways = {name: tracker.targets[name] if operation.kind.is_reverse else None for name in names}
+        for way in dict.fromkeys(ways.values()):
+            for one in self._send(operation, [name for name in names if ways[name] is way], way).results:
+                tracker.started(one.name, _result(one))
+        if names:
+            tracker.look({name: self._facts(name) for name in tracker.unfinished()})
+        return self._described(run, tracker.plan())
+
+    def _described(self, run, plan):
+        message = convert.summary(SimpleNamespace(operation=run.operation, plan=plan, warnings={}, can_cancel=False))
+        message.changes.results.extend(convert.result(*entry, self._message) for entry in plan.results.items())
+        topics = [one.mirror_topic for one in message.changes.results]
+        if lost := [topic.missing_at_failover for topic in topics if topic.HasField("missing_at_failover")]:
+            message.changes.lag_text = missing_records_of(lost)
+        return message
+
+    def _facts(self, name):
+        return described(self._engine.topics[name]) if name in self._engine.topics else None
+
+    def _message(self, name):
+        return self._engine.shown_topic(name) if name in self._engine.topics else None
+
+
+def _result(found):
+    cuts = convert_mirrors.given_truncations(found.truncations)
+    return Result(found.reason, found.message, found.mirror_topic.note, cuts)

@@ -1,0 +1,83 @@
+"""How the engine judges the mirror topics of an operation, also if another command changes them."""
+
+import pytest
+
+from clusterlink_engine.checks.facts.described import Described
+from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.mirrors import Stop
+from clusterlink_engine.model.operations import Confirmation, Kind, Operation
+from clusterlink_engine.model.states import MirrorTopicState
+from clusterlink_engine.operations.plan import Result, State
+from clusterlink_engine.operations.progress import Tracker, foreseen, target_of
+from clusterlink_proto.follow import Pace
+
+_REMOTE = Direction.LOCAL_TO_REMOTE
+
+
+def _topic(state="ACTIVE", name="t", **fields):
+    return Described(name, state=MirrorTopicState[state], **fields)
+
+
+def _tracker(kind, *before, has_started=True, **options):
+    operation = Operation(name="", kind=kind, confirmation=Confirmation(at=5), **options)
+    return Tracker(operation, {one.name: target_of(operation, one) for one in before}, {}, has_started=has_started)
+
+
+@pytest.mark.parametrize(
+    ("kind", "now", "reason"),
+    [
+        (Kind.FAILOVER, _topic("PENDING_STOPPED", stop=Stop.FAILOVER), "UNFINISHED"),
+        (Kind.FAILOVER, _topic("STOPPED", stop=Stop.FAILOVER), ""),
+        (Kind.PROMOTE, _topic("STOPPED", stop=Stop.PROMOTE), ""),
+        (Kind.PROMOTE, _topic("STOPPED", stop=Stop.FAILOVER), "CANCELLED"),
+        (Kind.PROMOTE, _topic(), "CANCELLED"),
+        (Kind.PROMOTE, _topic("FAILED", error="FOREIGN_WRITE", error_message="x"), "FOREIGN_WRITE"),
+        (Kind.PROMOTE, None, "MIRROR_TOPIC_NOT_FOUND"),
+        (Kind.REVERSE_AND_START, _topic("PENDING_SYNCHRONIZE", stop=Stop.REVERSE_AND_START), "UNFINISHED"),
+        (Kind.REVERSE_AND_START, _topic("PENDING_MIRROR", direction=_REMOTE), "UNFINISHED"),
+        (Kind.REVERSE_AND_START, _topic(direction=_REMOTE), ""),
+        (Kind.REVERSE_AND_START, _topic(), "CANCELLED"),
+        (Kind.REVERSE_AND_START, _topic("STOPPED", stop=Stop.FAILOVER), "CANCELLED"),
+    ],
+)
+def test_another_command_may_have_changed_what_was_begun(kind, now, reason):
+    tracker = _tracker(kind, _topic())
+    assert tracker.look({"t": now} if now else {}) == []
+    assert tracker.results["t"].reason == reason
+
+
+@pytest.mark.parametrize(
+    ("kind", "before", "now"),
+    [
+        (Kind.FAILOVER, _topic(), _topic(direction=_REMOTE)),
+        (Kind.TRUNCATE_AND_RESTORE, _topic("STOPPED"), _topic("STOPPED", direction=_REMOTE)),
+        (Kind.TRUNCATE_AND_RESTORE, _topic("STOPPED"), _topic("STOPPED", failed_over_at=6)),
+    ],
+)
+def test_a_topic_that_has_changed_since_the_preview_is_left_alone(kind, before, now):
+    tracker = _tracker(kind, before, has_started=False)
+    assert tracker.look({"t": now}) == []
+    assert (tracker.plan().state, tracker.plan().reason) == (State.FAILED, "NOT_CONFIRMED")
+
+
+@pytest.mark.parametrize(("is_together", "ready"), [(False, ["a"]), (True, [])])
+def test_a_promote_can_wait_for_the_first_copy(is_together, ready):
+    topics = {"a": _topic(name="a"), "b": _topic("SEEDING", "b", state_detail="seeding")}
+    tracker = _tracker(Kind.PROMOTE, *topics.values(), has_started=False, waits_for_copy=True, is_together=is_together)
+    assert tracker.look(topics) == ready
+    assert (tracker.plan().stage, tracker.plan().text) == ("COPYING", "waiting for 2 of 2 mirror topics; b: seeding")
+
+
+def test_a_command_can_be_repeated_for_topics_that_are_stopped_already():
+    def reason(kind, topic, found):
+        return foreseen(Operation(name="", kind=kind), topic, found).reason
+
+    refused = Result("MIRROR_TOPIC_STOPPED", "It is stopped.")
+    assert reason(Kind.FAILOVER, _topic("STOPPED", stop=Stop.PROMOTE), refused) == ""
+    assert reason(Kind.PROMOTE, _topic("STOPPED", stop=Stop.FAILOVER), refused), "records may be missing"
+    assert reason(Kind.PROMOTE, _topic("PENDING_STOPPED", stop=Stop.PROMOTE), Result(note="x")) == "UNFINISHED"
+
+
+def test_progress_is_a_line_for_each_stage_and_one_in_each_interval():
+    assert [*map(Pace().is_due, "aabb")] == [True, False, True, False]
+    assert [*map(Pace(0).is_due, "aa")] == [True, True]
