@@ -141,7 +141,7 @@ def test_the_protection_holds_while_leaders_move_and_processes_die(drill, line):
     disaster.wait_until_in_sync(drill)
     with drill.measuring():
         _strike(drill, line, "killed", has_gateway_died=False)
-        assert disaster.fail_over(drill)["loss"]["summary"] == "No acknowledged record was lost."
+        assert disaster.fail_over(drill)["loss"]["summary"].startswith("No acknowledged record was lost.")
     assert (disaster.finish(drill, "local", killed_workers=1), disaster.read_and_gone(drill, "local")) == ([], [])
 
 

@@ -56,7 +56,7 @@ def test_a_disaster_loses_nothing_although_the_gateway_dies_too(new_synchronous,
             drill.gateways[0].kill()
         drill.gateways[0].start()
         result = disaster.fail_over(drill)
-    assert result["loss"]["summary"] == "No acknowledged record was lost."
+    assert result["loss"]["summary"].startswith("No acknowledged record was lost.")  # Held ones may follow.
     assert disaster.finish(drill, "local") == []
     assert disaster.read_and_gone(drill, "local") == []
 

@@ -9,6 +9,7 @@ import pytest
 
 from clusterlink_engine.api.convert_problems import problems
 from clusterlink_engine.checks.actions import allowed
+from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.checks.facts.status import EngineStatus
 from clusterlink_engine.checks.finding import Requirement, Severity
 from clusterlink_engine.checks.permissions import AUTHENTICATION
@@ -72,17 +73,17 @@ def link(
     return LinkNow(stored, entered, error, tasks or {}, topics, combined(lags) if lags else None, 0.0)
 
 
-def described(mirror: MirrorTopic) -> v1.MirrorTopic:
+def described(mirror: MirrorTopic) -> Described:
     """Return the API's description, as far as the texts need it."""
     actions = allowed(mirror, link().link, MirrorTopicState.ACTIVE, has_warnings=True, may_clear=True)
-    return v1.MirrorTopic(
+    return Described(
         allowed_actions=actions,
         name=mirror.name,
         link=mirror.link,
         error="FOREIGN_WRITE",
         error_message="Another client wrote.",
         state_detail="3 offsets are missing",
-        warnings=[v1.MirrorTopicWarning(code="W", message="Records may be missing.")],
+        warnings=["Records may be missing."],
     )
 
 

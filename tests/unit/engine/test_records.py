@@ -23,6 +23,7 @@ from clusterlink_engine.model.mirrors import (
     PartitionProgress,
     Phase,
 )
+from clusterlink_engine.model.operations import Confirmation, Kind, Operation
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.shards import Grant, ShardAssignment, Worker
 from clusterlink_engine.model.states import MirrorError
@@ -99,6 +100,9 @@ DENIAL = GuardAcl(name="eu.orders")
 FORMER = FormerMirror(name="orders", link="eu")
 OLDER = OlderTopics.of(LINK, ["payroll"])
 ROUTE = Route(name="apps", link="eu", advertise="kafka:9192", active=Side.REMOTE, cluster_id="c")
+OPERATION = Operation(
+    name="x", kind=Kind.FAILBACK, link="eu", confirmation=Confirmation(at=1, topics={2**47}, losses={2**47: (3, -1)})
+)
 CLAIM = records.Claim(instance_id="i", host="h", pid=1, version="0.1.0")
 
 
@@ -117,6 +121,7 @@ CLAIM = records.Claim(instance_id="i", host="h", pid=1, version="0.1.0")
         ("former", FORMER),
         ("older", OLDER),
         ("route", ROUTE),
+        ("operation", OPERATION),
         ("claim", CLAIM),
     ],
 )
@@ -147,6 +152,7 @@ def test_every_kind_is_covered() -> None:
             FORMER,
             OLDER,
             ROUTE,
+            OPERATION,
             CLAIM,
         )
     ] == list(records.KINDS.values())

@@ -235,7 +235,7 @@ def _exceed(request: Any, path: tuple[FieldDescriptor, ...]) -> bool:
     if not field.is_repeated:
         setattr(request, field.name, value + "a")
     elif field.message_type is None:
-        value.append("a")
+        value.append("a" if field.type == field.TYPE_STRING else 1)
     elif field.message_type.GetOptions().map_entry:
         value.update({"one more": "a"} if isinstance(next(iter(value)), str) else {-1: 0})
     else:

@@ -90,6 +90,7 @@ class _Scene:
                 lambda _: "a broker is slow",
                 self.newcomers,
                 lambda _: SourceAtFailover(),
+                Mock(exact_ends=lambda *_: {}, foreign_from=lambda _: {}),
             ),
             self.tasks,
         )

@@ -269,6 +269,8 @@ def _by_link(response: Any, owners: Mapping[str, str]) -> Iterator[tuple[str, An
 
 def _report(add: Add, method: str, request: Any, response: Any, error: BaseException | None, link: str = "") -> None:
     """Add the event of a command. A fault in this module must not fail the command."""
+    if isinstance(request, v1.StartOperationRequest) and request.HasField("change"):
+        method, request = "ChangeMirrorTopics", request.change  # As its steps are named.
     try:
         add(_event(method, request, response, error, link), "")
     except Exception:

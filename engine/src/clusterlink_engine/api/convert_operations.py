@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from itertools import islice
 from typing import Any
 
 from google.protobuf.field_mask_pb2 import FieldMask
@@ -46,7 +47,7 @@ def operation(request: v1.StartOperationRequest) -> Operation:
     Raises:
         InvalidArgumentError: It names no operation, or lacks its confirmation.
     """
-    given = request.confirmation
+    given = v1.Confirmation() if request.validate_only else request.confirmation
     if not (request.validate_only or given.HasField("time")):
         text = "`confirmation` is required; ask for a preview with `validate_only`, and send its confirmation."
         raise InvalidArgumentError(text, field="confirmation")
@@ -54,7 +55,7 @@ def operation(request: v1.StartOperationRequest) -> Operation:
         at=milliseconds(given.time),
         topics=frozenset(given.mirror_topics),
         routes=tuple(given.routes),
-        losses={loss.mirror_topic: tuple(loss.offsets) for loss in given.losses},
+        losses=dict(_losses(given.losses)),
         risk_codes=tuple(given.risk_codes),
         changes_mode=given.changes_mode,
     )
@@ -67,6 +68,13 @@ def operation(request: v1.StartOperationRequest) -> Operation:
         waits_for_copy=request.wait_for_copy,
         **_options(request),
     )
+
+
+def _losses(numbers: Sequence[int]) -> Iterator[tuple[int, tuple[int, ...]]]:
+    rest = iter(numbers)
+    for topic in rest:
+        if offsets := tuple(islice(rest, max(next(rest, 0), 0))):
+            yield topic, offsets
 
 
 def _options(request: v1.StartOperationRequest) -> dict[str, Any]:
@@ -114,7 +122,7 @@ def preview(wanted: Operation, plan: Plan) -> v1.Operation:
     if estimate := copy_estimate(plan.estimate):
         message.copy_estimate.CopyFrom(estimate)
     message.changes.CopyFrom(preview_response(plan.topics or Preview()))
-    losses = [v1.ConfirmedLoss(mirror_topic=topic, offsets=offsets) for topic, offsets in confirmed.losses.items()]
+    losses = [number for topic, offsets in confirmed.losses.items() for number in (topic, len(offsets), *offsets)]
     message.confirmation.CopyFrom(
         v1.Confirmation(
             mirror_topics=sorted(confirmed.topics),
@@ -194,7 +202,9 @@ def recovery_steps(step: steps.Step, describe: Describe) -> Iterator[v1.Recovery
     if isinstance(step, Change) and not step.is_together:
         parts = [replace(step, names=step.names[at : at + _AT_ONCE]) for at in range(0, len(step.names), _AT_ONCE)]
     for request in map(request_of, parts):
-        field = next(one for one in v1.RecoveryStep.DESCRIPTOR.fields if one.message_type is request.DESCRIPTOR)
+        field = next(
+            candidate for candidate in v1.RecoveryStep.DESCRIPTOR.fields if candidate.message_type is request.DESCRIPTOR
+        )
         lost = discards(step.name, step.discards, describe) if isinstance(step, steps.Restore) else None
         yield v1.RecoveryStep(**{field.name: request}, discards=lost)
 

@@ -36,7 +36,7 @@ def operation_methods(leader: Leader) -> dict[str, Method]:
         return await _described(leader, await operations.begin(wanted, only_reports=request.resume))
 
     async def watch(request: v1.WatchOperationRequest) -> v1.Operation:
-        saved = {one.mirror_topic: convert_mirrors.given_truncations(one.partitions) for one in request.saved}
+        saved = {entry.mirror_topic: convert_mirrors.given_truncations(entry.partitions) for entry in request.saved}
         run = await operations.watch(request.id, saved)
         return await _described(leader, run, has_results=run.phase is not State.RUNNING)
 
@@ -80,9 +80,11 @@ async def _with_details(
     describe = partial(_named, leader)
     if plan.results:
         message.changes.results.extend(
-            await in_turns(leader.turns, plan.results.items(), lambda one: convert.result(*one, describe))
+            await in_turns(leader.turns, plan.results.items(), lambda entry: convert.result(*entry, describe))
         )
-    if lost := [one.mirror_topic.missing_at_failover for one in message.changes.results if _is_lost(wanted, one)]:
+    if lost := [
+        result.mirror_topic.missing_at_failover for result in message.changes.results if _is_lost(wanted, result)
+    ]:
         message.changes.lag_text = message.changes.lag_text or missing_records_of(lost)
     if plan.reason == SAVE_RECORDS:
         message.records_to_save.extend(convert.discards(*entry, describe) for entry in plan.discards.items())
@@ -100,7 +102,7 @@ async def _recovery_plan(leader: Leader, plan: Plan, warnings: Mapping[str, None
     message.steps.extend(part for step in plan.steps for part in convert.recovery_steps(step, describe))
     if plan.discards:
         message.discards.extend(
-            await in_turns(leader.turns, plan.discards.items(), lambda one: convert.discards(*one, describe))
+            await in_turns(leader.turns, plan.discards.items(), lambda entry: convert.discards(*entry, describe))
         )
     return message
 
@@ -122,7 +124,9 @@ def _report(leader: Leader, operation: Operation, step: steps.Step, taken: steps
     elif isinstance(taken, list) and taken:
         # An event has the state only if it is about one mirror topic.
         describe = partial(mirror_message, leader) if len(taken) == 1 else lambda _: v1.MirrorTopic()
-        response = v1.ChangeMirrorTopicsResponse(results=[convert_mirrors.result(one, describe) for one in taken])
+        response = v1.ChangeMirrorTopicsResponse(
+            results=[convert_mirrors.result(outcome, describe) for outcome in taken]
+        )
         if isinstance(step, steps.Restore):
             response = taken[0].error or convert_mirrors.truncations(
                 response.results[0].mirror_topic, taken[0].truncations or ()

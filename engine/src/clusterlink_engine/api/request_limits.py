@@ -59,9 +59,8 @@ _LISTS: Mapping[str, int] = {
     "TruncateAndRestoreMirrorTopicRequest.saved": MAX_PARTITIONS,
     "TruncateAndRestoreMirrorTopicRequest.accepted": 2 * MAX_PARTITIONS,
     "RebuildMirrorTopicRequest.accepted_log_ends": MAX_PARTITIONS,
-    "Confirmation.mirror_topics": 100_000,
-    "Confirmation.losses": 100_000,
-    "ConfirmedLoss.offsets": MAX_PARTITIONS,
+    "Confirmation.mirror_topics": 50_000,
+    "Confirmation.losses": 150_000,
     "SavedRecords.partitions": 2 * MAX_PARTITIONS,
     "ListMirrorTopicsRequest.names": 10_000,
     "VerifyMirrorTopicsRequest.names": 10_000,
@@ -178,7 +177,7 @@ def _content(value: object) -> object:
             field.name: _content(part) for field, part in value.ListFields() if _name(field) not in _FILLED_BY_ENGINE
         }
     if isinstance(value, MutableSequence):
-        return [entry if isinstance(entry, str) else _content(entry) for entry in value]
+        return [entry if isinstance(entry, str) else _content(entry) for entry in value if not isinstance(entry, int)]
     return value
 
 

@@ -72,7 +72,9 @@ class Failback:
             return []
         scope = Scope.of(state, self._operation.link)
         moving = [
-            one for one in scope.routes if one.is_switching and one.switchover and one.switchover.to is Side.REMOTE
+            route
+            for route in scope.routes
+            if route.is_switching and route.switchover and route.switchover.to is Side.REMOTE
         ]
         if any(switchovers.has_passed(route, state.mirrors) for route in moving):
             return None
@@ -140,7 +142,11 @@ class _Look:
         confirmed, back = self._operation.confirmation, Direction.LOCAL_TO_REMOTE
         # The link mirrors topics that applications create meanwhile, and they return with the others.
         mirrors = chain(self._stopped, (mirror for mirror in self._away if not mirror.automatic))
-        new = [f'the mirror topic "{one.name}"' for one in mirrors if checksum(one.name, back) not in confirmed.topics]
+        new = [
+            f'the mirror topic "{mirror.name}"'
+            for mirror in mirrors
+            if checksum(mirror.name, back) not in confirmed.topics
+        ]
         for route in self._moving:
             last = route.switchover
             has_moved = last is not None and last.to is Side.LOCAL and last.started_at > self._began_at
@@ -195,7 +201,7 @@ class _Look:
             )
         plan.confirmation = Confirmation(
             at=self._began_at,
-            topics=frozenset(checksum(one.name, Direction.LOCAL_TO_REMOTE) for one in chain(stopped, self._away)),
+            topics=frozenset(checksum(mirror.name, Direction.LOCAL_TO_REMOTE) for mirror in chain(stopped, self._away)),
             routes=tuple(route.name for route in self._moving),
             losses=restores.losses(zip(stopped, discards, strict=True), shown),
             risk_codes=tuple(sorted({found.code for found in self._risks})),
@@ -253,7 +259,9 @@ class _Look:
         """Wait for what is in progress, also if another command has started it."""
         if switching := [route for route in self._routes if route.is_switching]:
             return Plan(stage=Stage.SWITCHING_OVER, text=route_text(switching[0]))
-        if reversing := [one for one in self._mirrors if one.is_being_reversed or one.phase is Phase.REVERSING]:
+        if reversing := [
+            mirror for mirror in self._mirrors if mirror.is_being_reversed or mirror.phase is Phase.REVERSING
+        ]:
             return Plan(stage=Stage.REVERSING, text=await waiting_text(self._means, reversing, "reversing"))
         if self._stopped and any(map(failovers.has_open_old_cluster, self._moving)):
             text = "blocking the former sources, and ending their group members and transactions"
@@ -337,7 +345,9 @@ class _Look:
         since = max(self._began_at, now - _UNATTENDED_QUIET_MS) if operation.is_unattended else self._began_at
         running = [f'the consumers of the group "{group.name}"' for group in preview.groups]
         running += [f'the producers of the topic "{topic.name}"' for topic in topics if topic.last_write_at > since]
-        if refusals := [str(one.error) for one in outcomes if one.error and one.error.reason != "NOT_TOGETHER"]:
+        if refusals := [
+            str(outcome.error) for outcome in outcomes if outcome.error and outcome.error.reason != "NOT_TOGETHER"
+        ]:
             return Plan.waiting(stage, "REVERSE_REFUSED", _with_list("The mirror topics cannot be reversed:", refusals))
         if running:
             headline = "The remote cluster has its mirrors again. Stop these clients of the local cluster:"
@@ -364,7 +374,9 @@ class _Look:
                     "`active` and `paused`."
                 )
         if left := [
-            one.name for one in mirrors if one.phase is Phase.STOPPED or one.direction is Direction.LOCAL_TO_REMOTE
+            mirror.name
+            for mirror in mirrors
+            if mirror.phase is Phase.STOPPED or mirror.direction is Direction.LOCAL_TO_REMOTE
         ]:
             lines.append(
                 f"Left as they are: {listed(left)}. They were promoted or renamed, or began on the local cluster."

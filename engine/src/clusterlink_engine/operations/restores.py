@@ -62,7 +62,9 @@ async def plan_restores(
 ) -> tuple[Plan, list[Outcome]]:
     """Return the plan for the first of some STOPPED mirror topics, and the outcomes of those that are refused now."""
     start, ignores, accepted = operation.start, operation.ignores_transactions, operation.confirmation.accepted_ends
-    wanted = {one.name: Restore(one.name, one.link, start, ignores, accepted(one)) for one in mirrors[:AT_ONCE]}
+    wanted = {
+        mirror.name: Restore(mirror.name, mirror.link, start, ignores, accepted(mirror)) for mirror in mirrors[:AT_ONCE]
+    }
     outcomes = await asyncio.gather(*(restore(means, step, validate_only=True) for step in wanted.values()))
     refused = [outcome for outcome in outcomes if outcome.error]
     discards = {outcome.name: outcome.truncations or () for outcome in outcomes if not outcome.error}

@@ -224,7 +224,7 @@ class Operations:
 
     def _end(self, run: Run, text: str) -> None:
         cancelled = Result("CANCELLED", "the operation was cancelled")
-        results = {name: cancelled if one.is_unfinished else one for name, one in run.plan.results.items()}
+        results = {name: cancelled if result.is_unfinished else result for name, result in run.plan.results.items()}
         run.plan = replace(run.plan, state=State.CANCELLED, reason="CANCELLED", text=text, results=results, discards={})
         run.looked_at = monotonic()
         run.looked.set()
@@ -282,7 +282,7 @@ class Operations:
         stored = self._state.operations.get(run.name)
         if stored is not None and stored.resumes and plan.stage is not Stage.PREPARING and run.operation is operation:
             await self._state.change(
-                self._state.operations, run.name, lambda one: one.model_copy(update={"resumes": False})
+                self._state.operations, run.name, lambda record: record.model_copy(update={"resumes": False})
             )
         if not is_attended and any(map(moves_applications, plan.steps)):
             plan = replace(Plan.unattended(plan.stage), results=plan.results, done=plan.done, total=plan.total)

@@ -25,12 +25,16 @@ class Scope(NamedTuple):
         """Look at a link, or raise NotFoundError."""
         mirrors = state.mirrors_of(link)
         routes = [route for _, route in sorted(state.routes.items()) if route.link == link]
-        return cls(state.link(link, "link"), mirrors, routes, [one for one in routes if one.mirrors_among(mirrors)])
+        return cls(
+            state.link(link, "link"), mirrors, routes, [route for route in routes if route.mirrors_among(mirrors)]
+        )
 
     def reversing_back(self) -> list[str]:
         """Return the mirror topics without a route whose reverse to the remote cluster still waits."""
         waiting = [
-            one for one in self.mirrors if is_remote(one) and one.phase is Phase.PROMOTING and one.is_being_reversed
+            mirror
+            for mirror in self.mirrors
+            if is_remote(mirror) and mirror.phase is Phase.PROMOTING and mirror.is_being_reversed
         ]
         return names_of(without_route(waiting, self.routes))
 

@@ -83,7 +83,11 @@ class TopicChanges:
         if operation.kind in (Kind.FAILOVER, Kind.UNBLOCK_PRODUCERS):
             return None
         unfinished = self._stored(tracker.unfinished() if tracker else [])
-        waiting = [one.name for one in unfinished if one.phase is Phase.PROMOTING and one.stop == operation.kind.value]
+        waiting = [
+            mirror.name
+            for mirror in unfinished
+            if mirror.phase is Phase.PROMOTING and mirror.stop == operation.kind.value
+        ]
         if waiting:
             return [Change(Action.CANCEL, operation.link, waiting)]
         return None if tracker is not None and tracker.has_started else []
@@ -104,7 +108,9 @@ class TopicChanges:
         change = replace(change_of(operation, due, operation.direction), validate_only=True)
         outcomes = await self._means.changes.run(change) if due else []
         topics = await describe(outcome.name for outcome in outcomes if outcome.mirror and not _is_missing(outcome))
-        found = {one.name: foreseen(operation, topics.get(one.name), Result.of(one)) for one in outcomes}
+        found = {
+            outcome.name: foreseen(operation, topics.get(outcome.name), Result.of(outcome)) for outcome in outcomes
+        }
         return outcomes, {name: found.get(name, Result()) for name in names}
 
     async def _begin(self) -> Tracker:

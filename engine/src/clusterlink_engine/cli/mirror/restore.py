@@ -170,9 +170,8 @@ def save(channel: grpc.Channel, found: _Restore, folder: Path) -> str:
     try:
         path, count = discarded.save(partial(ask, channel), found.mirror_topic, found.partitions, folder)
     except OSError as error:
-        raise UsageError(
-            f"{folder}: the records cannot be saved there: {error.strerror}; the topic was kept"
-        ) from error
+        text = f"the records cannot be saved there: {error.strerror}; nothing was changed for {found.mirror_topic.name}"
+        raise UsageError(f"{folder}: {text}") from error
     return f"Saved {counted(count, 'record')} of {found.mirror_topic.name} to {path}."
 
 

@@ -134,7 +134,7 @@ class MirrorTopicAction(WithoutRules, ABC):
             follower, lambda: self._known(follower.operation), lambda: self._count(follower.operation)
         )
         found = follower.operation
-        done = [one.mirror_topic for one in found.changes.results if not one.reason and self.shows_warnings]
+        done = [result.mirror_topic for result in found.changes.results if not result.reason and self.shows_warnings]
         cutover_texts.report_warnings(context.diagnostics, done)
         if sealed := [topic for topic in done if topic.sealed_partitions]:
             yield cutover_texts.seals(sealed)
@@ -204,5 +204,7 @@ def _failed(found: v1.Operation) -> list[v1.MirrorTopicResult]:
 
 def _reasons(results: Iterable[v1.MirrorTopicResult]) -> str:
     return sentence(
-        some_of([f"{one.name} ({one.message.rstrip('.')})" if one.message else one.name for one in results])
+        some_of(
+            [f"{result.name} ({result.message.rstrip('.')})" if result.message else result.name for result in results]
+        )
     )

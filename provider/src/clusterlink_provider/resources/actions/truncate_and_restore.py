@@ -101,7 +101,7 @@ class TruncateAndRestoreAction(MirrorTopicAction):
 def _loss(preview: v1.Operation) -> str:
     """Return how many records only the former source topics have. That is unknown for a restore in progress."""
     results, texts = preview.changes.results, []
-    lost = [(one.name, cut) for one in results for cut in one.truncations if cut.messages_truncated]
+    lost = [(result.name, cut) for result in results for cut in result.truncations if cut.messages_truncated]
     if lost:
         records, partitions = (
             sum(cut.messages_truncated for _, cut in lost),
@@ -110,6 +110,6 @@ def _loss(preview: v1.Operation) -> str:
         texts.append(
             f"Lost records, which only the former source topics have: {records:,} in {counted(partitions, 'partition')}."
         )
-    if unknown := sum(one.mirror_topic.partition_count for one in results if one.reason == "UNFINISHED"):
+    if unknown := sum(result.mirror_topic.partition_count for result in results if result.reason == "UNFINISHED"):
         texts.append(f"The number of lost records is unknown for {counted(unknown, 'partition')}.")
     return " ".join(texts) or ("No records are lost." if possible(preview) else "")

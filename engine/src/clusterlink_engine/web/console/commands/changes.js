@@ -21,7 +21,9 @@ const NAMED = 12;
 
 const REVERSE = {
   done: "being reversed",
-  fields: ["together", "quiet_for", "ignore_groups", "wait_for_copy", "ignore_transactions"].map((name) => OPTIONS[name]),
+  fields: ["together", "quiet_for", "ignore_groups", "wait_for_copy", "ignore_transactions"].map(
+    (name) => OPTIONS[name],
+  ),
   isOperation: true,
   details: orderlyStop,
 };

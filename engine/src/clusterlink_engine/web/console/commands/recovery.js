@@ -18,7 +18,7 @@ export function failOver(link, done) {
     };
   };
   const started = ({ changes }) =>
-    changes?.results.length ? summary(changes.results, CHANGES.FAILOVER.done) : `The link ${link} is being failed over.`;
+    changes?.results.length ? summary(changes.results, CHANGES.FAILOVER.done) : `${link} is being failed over.`;
   const fields = [OPTIONS.dead_gateways, OPTIONS.skip_offsets];
   openOperation({ title: `Fail over the link ${link}`, fields, request, describe, started }, done);
 }

@@ -38,7 +38,7 @@ export const OPTIONS = {
   skip_offsets: {
     name: "skip_offsets",
     label: "Offsets to skip",
-    help: "Each partition goes on this many offsets after the last one known of its source, so that none is used twice.",
+    help: "Each partition goes on this many offsets after the last one known of its source, so none is used twice.",
     path: "skip_offsets",
     isRare: true,
   },

@@ -6170,7 +6170,11 @@ class Confirmation(google.protobuf.message.Message):
     @property
     def routes(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]: ...
     @property
-    def losses(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___ConfirmedLoss]: ...
+    def losses(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.int]:
+        """For each former source that loses records: the checksum, the number of partitions, and for each partition by how much
+        it is longer than what both topics have.
+        """
+
     @property
     def risk_codes(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]: ...
     def __init__(
@@ -6179,7 +6183,7 @@ class Confirmation(google.protobuf.message.Message):
         time: google.protobuf.timestamp_pb2.Timestamp | None = ...,
         mirror_topics: collections.abc.Iterable[builtins.int] | None = ...,
         routes: collections.abc.Iterable[builtins.str] | None = ...,
-        losses: collections.abc.Iterable[global___ConfirmedLoss] | None = ...,
+        losses: collections.abc.Iterable[builtins.int] | None = ...,
         risk_codes: collections.abc.Iterable[builtins.str] | None = ...,
         changes_mode: builtins.bool = ...,
     ) -> None: ...
@@ -6187,28 +6191,6 @@ class Confirmation(google.protobuf.message.Message):
     def ClearField(self, field_name: typing.Literal["changes_mode", b"changes_mode", "losses", b"losses", "mirror_topics", b"mirror_topics", "risk_codes", b"risk_codes", "routes", b"routes", "time", b"time"]) -> None: ...
 
 global___Confirmation = Confirmation
-
-@typing.final
-class ConfirmedLoss(google.protobuf.message.Message):
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
-
-    MIRROR_TOPIC_FIELD_NUMBER: builtins.int
-    OFFSETS_FIELD_NUMBER: builtins.int
-    mirror_topic: builtins.int
-    """Checksum of the mirror topic."""
-    @property
-    def offsets(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.int]:
-        """For each partition, by how much the former source is longer than what both topics have."""
-
-    def __init__(
-        self,
-        *,
-        mirror_topic: builtins.int = ...,
-        offsets: collections.abc.Iterable[builtins.int] | None = ...,
-    ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["mirror_topic", b"mirror_topic", "offsets", b"offsets"]) -> None: ...
-
-global___ConfirmedLoss = ConfirmedLoss
 
 @typing.final
 class WatchOperationRequest(google.protobuf.message.Message):
