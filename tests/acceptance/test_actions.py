@@ -214,13 +214,10 @@ def own_engine(
 
 # Each action, the call of the engine that it consists of, and its configuration.
 _ACTIONS: dict[str, tuple[str, dict[str, Any]]] = {
-    "reverse": ("ChangeMirrorTopics", {"direction": "LOCAL_TO_REMOTE"}),
-    "truncate_and_restore": (
-        "TruncateAndRestoreMirrorTopic",
-        {"direction": "LOCAL_TO_REMOTE", "mirror_topics": _TOPICS},
-    ),
-    "failover": ("ChangeMirrorTopics", {}),
-    "promote": ("ChangeMirrorTopics", {"together": True}),
+    "reverse": ("StartOperation", {"direction": "LOCAL_TO_REMOTE"}),
+    "truncate_and_restore": ("StartOperation", {"direction": "LOCAL_TO_REMOTE", "mirror_topics": _TOPICS}),
+    "failover": ("StartOperation", {}),
+    "promote": ("StartOperation", {"together": True}),
     "verify": ("VerifyMirrorTopics", {}),
     "check_link": ("CheckLink", {}),
 }
