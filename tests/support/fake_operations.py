@@ -30,7 +30,7 @@ class _Run:
 class FakeOperations:
     """Operations for mirror topics, and the failover of a link without routes."""
 
-    def __init__(self, engine):
+    def __init__(self, engine: object) -> None:
         self._engine = engine
         self.runs = {}
 

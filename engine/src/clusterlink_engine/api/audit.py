@@ -245,9 +245,10 @@ def _owners(leader: Leader, service: str, method: str, request: Any) -> dict[str
     mirrors = leader.state.mirrors
     if service == "RouteService" and (route := leader.state.routes.get(_route_name(method, request))):
         return {route.name: route.link}
-    if service != "MirrorTopicService" or getattr(request, "link", ""):
+    link: object = getattr(request, "link", "")
+    if service != "MirrorTopicService" or link:
         return {}
-    names: Sequence[str] = getattr(request, "names", ()) or [request.name if hasattr(request, "name") else ""]
+    names = getattr(request, "names", None) or [getattr(request, "name", "")]
     return {name: mirrors[name].link for name in names if name in mirrors}
 
 

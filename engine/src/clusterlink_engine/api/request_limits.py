@@ -173,12 +173,18 @@ def check_secrets(request: Message, stored: v1.Link | None = None) -> None:
 def _content(value: object) -> object:
     """Return what a caller has set in a message, as mappings and lists."""
     if isinstance(value, Message):
-        return {
-            field.name: _content(part) for field, part in value.ListFields() if _name(field) not in _FILLED_BY_ENGINE
-        }
+        given = ((field, part) for field, part in value.ListFields() if not _has_only_numbers(field))
+        return {field.name: _content(part) for field, part in given if _name(field) not in _FILLED_BY_ENGINE}
     if isinstance(value, MutableSequence):
-        return [entry if isinstance(entry, str) else _content(entry) for entry in value if not isinstance(entry, int)]
+        return [entry if isinstance(entry, str) else _content(entry) for entry in value]
     return value
+
+
+def _has_only_numbers(field: FieldDescriptor) -> bool:
+    """Return whether no value of a field has a text or a list. Then its thousands of entries need no look."""
+    if field.message_type is None:
+        return bool(field.cpp_type != field.CPPTYPE_STRING)
+    return all(not part.is_repeated and _has_only_numbers(part) for part in field.message_type.fields)
 
 
 def limit_of(field: FieldDescriptor) -> int:
@@ -205,7 +211,8 @@ def _sizes(message: Message, above: str) -> Iterator[_Size]:
             message.ClearField(field.name)
         elif field.is_repeated:
             yield _Size(field, at, "{:,} entries", len(value), limit_of(field))
-            yield from _sizes_of_entries(field, value, at)
+            if not _has_only_numbers(field):
+                yield from _sizes_of_entries(field, value, at)
         elif field.message_type is not None:
             yield from _sizes(value, f"{at}.")
         elif isinstance(value, str):
