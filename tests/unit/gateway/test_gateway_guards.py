@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+from unittest.mock import patch
 
 import pytest
 from kafka.protocol.consumer import fetch, group
@@ -197,6 +198,9 @@ async def test_a_broker_that_dies_resets_a_client_that_has_only_logged_in():
 
 
 @runs
+@patch(
+    "clusterlink_engine.gateway.pool._REMEMBER_SECONDS", 600.0
+)  # A busy machine needs longer than they are remembered.
 async def test_the_names_of_closed_connections_count_against_the_limit():
     async with gateway_scene() as scene:
         request = _reading(scene, [str(number) for number in range(9_999)])
