@@ -222,7 +222,7 @@ def test_only_committed_records_behind_a_transaction_delay_groups(
     exact.produce(held, b"next")
     exact.flush()
     groups.commit(source_cluster.bootstrap_servers, topic_name, other, {0: 60})
-    time.sleep(5)
+    time.sleep(5)  # Several rounds of the offset sync. No event shows that a round has held an offset back.
     assert copied() == 50
     slow.commit_transaction()
     wait_until(lambda: copied() == 60, "the offset to follow its result", deadline=40)
@@ -264,7 +264,7 @@ def test_a_quota_is_named_and_delays_no_failover(start_cluster, start_engine, to
     wait_for_detail(engine, topic_name, f"a quota of the {side} cluster")
     wait_until(lambda: _codes(engine) == ["QUOTA_EXCEEDED"], "the status to name the quota")
     for _ in range(seconds):
-        time.sleep(1)
+        time.sleep(1)  # The cause must stay the same for longer than the timeout of a request.
         assert _codes(engine) == ["QUOTA_EXCEEDED"]
     assert quota in engine.status().causes[0].reason
 
@@ -274,7 +274,8 @@ def test_a_quota_is_named_and_delays_no_failover(start_cluster, start_engine, to
     mirror = engine.mirror(topic_name)
     assert not mirror.state_detail
     assert "did not respond in time" not in engine.log()
-    time.sleep(0 if seconds or side == "remote" else 60)  # The broker reads the batches that were given up.
+    # A throttled broker may read batches that the engine has given up much later, and nothing shows when it has.
+    time.sleep(0 if seconds or side == "remote" else 60)
     cut = {index: end + (index in mirror.sealed_partitions) for index, end in mirror.cut_offsets.items()}
     assert topics.log_ends(destination.bootstrap_servers, topic_name) == cut
     assert mirror.missing_at_failover.records == 160_000 - sum(mirror.cut_offsets.values())

@@ -153,12 +153,9 @@ class EngineClient:
 
     def list_mirror_topics(self, link: str = "", names: Sequence[str] = ()) -> Sequence[v1.MirrorTopic]:
         """Return the mirror topics of a link, or of all links. If there are names, return only those."""
-        return self._list_mirror_topics(link, names).mirror_topics
-
-    def _list_mirror_topics(self, link: str, names: Sequence[str]) -> v1.ListMirrorTopicsResponse:
         request = v1.ListMirrorTopicsRequest(link=link, names=names)
         action = f"list the mirror topics of the link {link}" if link else "list the mirror topics"
-        return self._call(request, v1.ListMirrorTopicsResponse, action, READ_SECONDS)
+        return self._call(request, v1.ListMirrorTopicsResponse, action, READ_SECONDS).mirror_topics
 
     def create_mirror_topic(
         self, topic: v1.MirrorTopic, *, token: str, seconds: float, validate_only: bool = False

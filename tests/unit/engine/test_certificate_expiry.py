@@ -1,7 +1,6 @@
 """Which certificates count for the warning, and which files count as renewed."""
 
 import asyncio
-import time
 from pathlib import Path
 
 import certifi
@@ -15,7 +14,7 @@ from clusterlink_engine.security.sasl import OAuth
 from tests.support.certificates import Authority
 from tests.support.slips import SECRET
 from tests.support.token_server import TokenServer
-from tests.support.waiting import MAX_WAIT
+from tests.support.waiting import MAX_WAIT, wait_until
 
 
 def _due(found):
@@ -38,8 +37,8 @@ def test_a_server_counts_with_its_latest_certificate_until_it_is_gone():
         servers.note("scope", root.issue(address, days=days).certificate, address)
     assert _due(servers.of("scope", "use")) == {("server", "CN=b:1")}
     assert not _due(servers.of("scope", "use", ["a:1"]))
-    time.sleep(0.002)
-    assert servers.of("scope", "use", max_age=0.001) == servers.of("other", "use") == []
+    wait_until(lambda: servers.of("scope", "use", max_age=0.001) == [], "the certificates to be too old")
+    assert servers.of("other", "use") == []
 
 
 @pytest.mark.parametrize("last", range(3))

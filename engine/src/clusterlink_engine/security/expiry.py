@@ -92,7 +92,10 @@ def _of_chain(ends: _Ends, kind: str, use: str, address: str = "") -> list[Expir
 
 @lru_cache(maxsize=256)
 def _ends(text: str) -> _Ends:
-    """Return end and subject of each certificate. OpenSSL is less strict, so one that cannot be parsed is no error."""
+    """Return the expiry time and the subject of each certificate.
+
+    Skip those that cannot be parsed, because OpenSSL may still accept them.
+    """
     found = []
     for block in pem.certificates(text.encode()):
         with suppress(ValueError, TypeError, KeyError, x509.InvalidVersion), warnings.catch_warnings(action="ignore"):
