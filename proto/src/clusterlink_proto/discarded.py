@@ -60,6 +60,7 @@ def lines(read: Read, mirror: v1.MirrorTopic, partitions: Iterable[v1.PartitionT
             name=mirror.name,
             link=mirror.link,
             partition=partition.partition,
+            of_mirror=partition.of_mirror,
             offset=partition.offset_truncated_to,
             end_offset=partition.offset_truncated_to + partition.messages_truncated,
         )

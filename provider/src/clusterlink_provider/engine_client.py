@@ -158,11 +158,11 @@ class EngineClient:
         return self._call(request, v1.ListMirrorTopicsResponse, action, READ_SECONDS).mirror_topics
 
     def create_mirror_topic(
-        self, topic: v1.MirrorTopic, *, token: str, seconds: float, validate_only: bool = False
+        self, topic: v1.MirrorTopic, *, token: str, seconds: float, validate_only: bool = False, adopt: bool = False
     ) -> v1.MirrorTopic:
         """Create a mirror topic. The token makes it safe to repeat the call."""
         request = v1.CreateMirrorTopicRequest(
-            mirror_topic=topic, client_token=token, validate_only=validate_only, direction=topic.direction
+            mirror_topic=topic, client_token=token, validate_only=validate_only, direction=topic.direction, adopt=adopt
         )
         action = f"create the mirror topic of {topic.source_topic} on the link {topic.link}"
         # A check during plan must be quick, so it is not retried.

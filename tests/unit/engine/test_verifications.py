@@ -21,8 +21,8 @@ from clusterlink_engine.errors import (
     NotFoundError,
     TooManyCallsError,
 )
-from clusterlink_engine.lifecycle.commands import verifications
-from clusterlink_engine.lifecycle.commands.verifications import Result, Verifications, Wanted
+from clusterlink_engine.lifecycle import verifications
+from clusterlink_engine.lifecycle.verifications import Result, Verifications, Wanted
 from clusterlink_engine.model.events import Event
 from clusterlink_engine.model.links import Link, RemoteCluster
 from clusterlink_engine.model.mirrors import Phase

@@ -65,7 +65,7 @@ NO_REASON = Reason()
 
 @dataclass(frozen=True)
 class Fillers(Reason):
-    """The engine's fillers end at this offset. The source has deleted all records before them."""
+    """The engine's fillers end at this offset, and the source has deleted all before them. Or a user has trimmed up to it."""
 
     end: int
 
@@ -176,7 +176,8 @@ def _refusal(cluster: Cluster, what: str) -> BrokerRefusedError:
 def written_since_preview(topic: str, cluster: Cluster) -> FailedPreconditionError:
     """Return the error for a topic with records that no user has given up."""
     return FailedPreconditionError(
-        f'The topic "{topic}" of the {cluster.side} cluster was not deleted, because it has received records since the '
+        f'The topic "{topic}" of the {cluster.side} cluster was not deleted or changed, because it has received records '
+        "since the "
         "preview. Stop its producers, and repeat the command to see what it discards now.",
         field="name",
         reason=STILL_WRITTEN,

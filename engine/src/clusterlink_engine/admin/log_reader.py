@@ -57,7 +57,7 @@ async def committed_batches(
                 raise broker_error(code, f"Fetch of {at.topic}-{at.partition} at offset {at.offset}", connection.side)
             if entry is not None and batch.is_old(entry.records):
                 entry = entry._replace(records=await asyncio.to_thread(old_formats.converted, entry.records))
-            portions = _portions(entry)
+            portions = committed_in(entry, at.offset)
             first = next(portions, None)
             if first is None:
                 empty += entry is not None and not response.throttle_ms and entry.last_stable_offset >= end
@@ -70,15 +70,28 @@ async def committed_batches(
                 await asyncio.sleep(_EMPTY_SECONDS)
                 continue
             empty, moved_at = 0, loop.time()
-            for batches, aborted in chain([first], portions):
-                reading = read([batch.without_owner(fetched) for fetched in batches], aborted, at.offset)
-                if reading.refusal is not None or reading.end <= at.offset:
-                    raise connection.violated(f"sent an impossible Fetch response for offset {at.offset}")
-                visible = {piece.batch.base_offset for piece in reading.pieces if isinstance(piece, Copy | Recode)}
-                yield [fetched for fetched in batches if fetched.header.base_offset in visible]
-                at = at._replace(offset=reading.end)
+            for batches, offset in chain([first], portions):
+                yield batches
+                at = at._replace(offset=offset)
     finally:
         connection.close()
+
+
+def committed_in(entry: fetch.FetchedPartition | None, offset: int) -> Iterator[tuple[list[batch.Batch], int]]:
+    """Yield the committed batches of a fetch at an offset in portions, each with the offset of the next fetch.
+
+    Raises:
+        TornBatchError: A batch is damaged.
+    """
+    for batches, aborted in _portions(entry):
+        reading = read([batch.without_owner(fetched) for fetched in batches], aborted, offset)
+        if reading.refusal is not None or reading.end <= offset:
+            raise batch.TornBatchError(f"the response to a fetch at offset {offset} is impossible")
+        visible, offset = (
+            {piece.batch.base_offset for piece in reading.pieces if isinstance(piece, Copy | Recode)},
+            reading.end,
+        )
+        yield [fetched for fetched in batches if fetched.header.base_offset in visible], offset
 
 
 def _portions(entry: fetch.FetchedPartition | None) -> Iterator[tuple[list[batch.Batch], Sequence[tuple[int, int]]]]:

@@ -88,22 +88,26 @@ def fetch_version(connection: Connection, *, by_id: bool) -> int:
     return choose_version(connection, fetch.API_KEY, fetch.LOWEST, fetch.HIGHEST if by_id else fetch.BY_ID - 1)
 
 
-async def _fetch_at(connection: Connection, at: LogOffset, size: int) -> tuple[int, fetch.FetchedPartition | None]:
+async def _fetch_at(
+    connection: Connection, at: LogOffset, size: int, isolation: int = fetch.READ_UNCOMMITTED
+) -> tuple[int, fetch.FetchedPartition | None]:
     """Fetch one partition, and return the error code too."""
-    response = await fetch_one(connection, at, size)
+    response = await fetch_one(connection, at, size, isolation)
     for _ in range(_THROTTLED_RETRIES):
         if response.partitions or response.throttle_ms <= 0:
             break
         # A broker leaves out all partitions if a quota is exceeded.
         await asyncio.sleep(min(response.throttle_ms / 1000, _MAX_PAUSE_SECONDS))
-        response = await fetch_one(connection, at, size)
+        response = await fetch_one(connection, at, size, isolation)
     entry = next(iter(response.partitions), None)
     return response.error or (entry.error if entry is not None else _UNKNOWN_SERVER_ERROR), entry
 
 
-async def records_at(connection: Connection, at: LogOffset, size: int) -> fetch.FetchedPartition:
+async def records_at(
+    connection: Connection, at: LogOffset, size: int, isolation: int = fetch.READ_UNCOMMITTED
+) -> fetch.FetchedPartition:
     """Fetch one partition, and raise BrokerRefusedError for an error code."""
-    code, entry = await _fetch_at(connection, at, size)
+    code, entry = await _fetch_at(connection, at, size, isolation)
     if code or entry is None:
         raise broker_error(code, f"Fetch of {at.topic}-{at.partition} at offset {at.offset}", connection.side)
     return entry

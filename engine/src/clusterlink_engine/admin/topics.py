@@ -11,6 +11,8 @@ from weakref import WeakValueDictionary
 from clusterlink_engine.admin import destruction, topic_creation
 from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.joint_requests import JointRequests
+from clusterlink_engine.admin.loading import when_loaded
+from clusterlink_engine.admin.open_transactions import open_transactions
 from clusterlink_engine.admin.reassignments import after_moves
 from clusterlink_engine.admin.size_limits import refuses_size
 from clusterlink_engine.admin.topic_admin import TopicAdmin, apply_allowed
@@ -44,6 +46,9 @@ _DELETED_SECONDS = 10.0
 # Time for which a broker is asked again that does not know yet that it is the leader. Callers of
 # the API wait for this.
 _LEADER_SECONDS = 5.0
+
+# Time to wait for the transaction coordinators of a cluster that has just returned.
+_LOADING_SECONDS = 15.0
 
 # Replication factor of the engine's own topics, if there are enough brokers.
 _REPLICAS = 3
@@ -85,6 +90,7 @@ class Topics:
         self._second_descriptions = JointRequests(self._describe_again)
         self._creations = JointRequests(self._create_all)
         self._checks = JointRequests(partial(self._create_all, validate_only=True))
+        self._transactions = JointRequests(self._in_transactions)
         self._size_tests = JointRequests(partial(refuses_size, cluster))
         # Only those in use, by the kind of offset and the node id of the broker that is asked.
         self._offsets: WeakValueDictionary[tuple[OffsetReader, int], JointRequests[_Partitions, _LogEnds]]
@@ -331,6 +337,26 @@ class Topics:
             KafkaError: A request failed.
         """
         return await self._read_jointly(topic, logs.log_starts)
+
+    async def stable_ends(self, topic: TopicInfo) -> dict[int, int]:
+        """Return the last stable offset of each partition.
+
+        Raises:
+            KafkaError: A request failed.
+        """
+        return await self._read_jointly(topic, logs.last_stable_offsets)
+
+    async def has_open_transaction(self, name: str) -> bool:
+        """Return whether an unfinished transaction includes a topic. See `open_transactions`.
+
+        Raises:
+            KafkaError: A request failed.
+        """
+        return await self._transactions.ask(name, None)
+
+    async def _in_transactions(self, names: Mapping[str, None]) -> dict[str, bool]:
+        found = await when_loaded(partial(open_transactions, self.cluster), _LOADING_SECONDS)
+        return {name: name in found for name in names}
 
     async def refuses_size(self, topic: TopicInfo, size: int) -> Mapping[int, bool]:
         """Return for each partition whether its leader rejects batches of a size. See `size_limits`.

@@ -88,6 +88,9 @@ METHODS: Mapping[str, Role] = {
     f"/clusterlink.v1.{service}/{name}": role for service, names in _ROLES.items() for name, role in names.items()
 }
 
+# As for the methods that create, rebuild and delete a mirror topic.
+_OF_ADMINS = (v1.MIRROR_TOPIC_ACTION_ADOPT, v1.MIRROR_TOPIC_ACTION_DELETE)
+
 HEALTH_WATCH = "/grpc.health.v1.Health/Watch"
 
 # These methods need no authentication. Reflection is offered only if all callers are on this
@@ -211,8 +214,9 @@ def role_for(method: str, request: object = None) -> Role:
     """
     if _only_validates(request):
         return Role.VIEWER
-    if isinstance(request, v1.ChangeMirrorTopicsRequest) and request.action == v1.MIRROR_TOPIC_ACTION_DELETE:
-        return _ROLES["MirrorTopicService"]["DeleteMirrorTopic"]
+    change = request.change if isinstance(request, v1.StartOperationRequest) else request
+    if isinstance(change, v1.ChangeMirrorTopicsRequest) and (change.action in _OF_ADMINS or change.trim):
+        return Role.ADMIN
     if isinstance(request, v1.StartOperationRequest) and request.confirmation.changes_mode:
         return _ROLES["LinkService"]["UpdateLink"]
     return METHODS.get(method, Role.ADMIN)

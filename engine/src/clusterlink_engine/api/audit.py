@@ -103,6 +103,13 @@ _SINGLE = {
     v1.MIRROR_TOPIC_ACTION_TRUNCATE_AND_RESTORE: "TruncateAndRestoreMirrorTopic",
 }
 
+# What the other actions have done.
+_CHANGED = {
+    v1.MIRROR_TOPIC_ACTION_UNDO_FAILOVER: "Started to undo the failover.",
+    v1.MIRROR_TOPIC_ACTION_REPAIR: "Repaired the mirror topic.",
+    v1.MIRROR_TOPIC_ACTION_ADOPT: "Started to adopt the topic.",
+}
+
 # Sentences about options that are set, by their fields in a request or in its `options`.
 _OPTIONS = {
     "together": "All mirror topics stop together, or none.",
@@ -114,6 +121,9 @@ _OPTIONS = {
     "accept_risks": "Risks that the checks find are accepted.",
     "accepted_codes": "Risks that the checks have shown are accepted.",
     "dead_gateways": "Gateways that were declared dead are removed.",
+    "keep_diverged": "Records that the source lacks are kept in diverged ranges.",
+    "trim": "Partitions that differ from their source lose their records up to there.",
+    "adopt": "An existing topic is adopted.",
     "force": "Its gateways may still run.",
     "unattended": "It also moves applications while no client watches.",
 }
@@ -286,7 +296,9 @@ def _event(method: str, request: Any, response: Any, error: BaseException | None
         results = sorted(response.results, key=lambda result: bool(result.reason))
         missing = [result.name for result in results if result.reason in _MISSING]
         topics = [result.name for result in results if result.reason not in _MISSING] + missing[:_MAX_REFUSED_NAMES]
-        text = " ".join([_DONE[_SINGLE[request.action]], *_details(request), *_refusals(response)])
+        text = " ".join(
+            [_CHANGED.get(request.action) or _DONE[_SINGLE[request.action]], *_details(request), *_refusals(response)]
+        )
         state = _state_of(response.results[0]) if len(results) == 1 else ""
     elif error is None and getattr(request, "validate_only", False):
         text = DRY_RUN

@@ -9,9 +9,10 @@ from clusterlink_engine.checks.descriptions import Look, MirrorNow
 from clusterlink_engine.core.events import LogState
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
-from clusterlink_engine.lifecycle.commands.outcomes import Outcome, Truncation
+from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup
 from clusterlink_engine.lifecycle.status.former_sources import FormerSources
+from clusterlink_engine.model.continuation import Tails, Truncation
 from clusterlink_engine.model.failovers import check_skip_offsets
 from clusterlink_engine.model.lag import MAX_RECORDS, TopicLag, silence_ms
 from clusterlink_engine.model.links import Direction
@@ -50,6 +51,8 @@ def mirror_spec(request: v1.CreateMirrorTopicRequest) -> MirrorTopicSpec:
         paused=message.paused,
         retention_ms=message.retention_ms,
         direction=direction(request.direction) or Direction.REMOTE_TO_LOCAL,
+        adopts=request.adopt,
+        repairs_itself=message.auto_repair,
     )
 
 
@@ -86,12 +89,24 @@ def change(request: v1.ChangeMirrorTopicsRequest) -> Change:
         is_together=request.together,
         ignores_transactions=request.ignore_transactions,
         start=request.start_offset,
+        tails=tails(keeps=request.keep_diverged, trims=request.trim),
         is_forced=request.force,
     )
 
 
+def tails(*, keeps: bool, trims: bool = False) -> Tails:
+    """Convert the choice for records that only the topic has which becomes the mirror.
+
+    Raises:
+        InvalidArgumentError: Both are chosen.
+    """
+    if keeps and trims:
+        raise InvalidArgumentError("`keep_diverged` and `trim` exclude each other; choose one.", field="trim")
+    return Tails.KEEP if keeps else Tails.TRIM if trims else Tails.DELETE
+
+
 def change_request(wanted: Change) -> v1.ChangeMirrorTopicsRequest:
-    """Return the request for a change of named mirror topics that deletes none."""
+    """Return the request for a change of named mirror topics that deletes no topic."""
     return v1.ChangeMirrorTopicsRequest(
         action=v1.MirrorTopicAction.Value(f"MIRROR_TOPIC_ACTION_{wanted.action}"),
         link=wanted.link,
@@ -101,6 +116,8 @@ def change_request(wanted: Change) -> v1.ChangeMirrorTopicsRequest:
         together=wanted.is_together,
         ignore_transactions=wanted.ignores_transactions,
         force=wanted.is_forced,
+        keep_diverged=wanted.tails is Tails.KEEP,
+        trim=wanted.tails is Tails.TRIM,
     )
 
 
@@ -215,7 +232,15 @@ def mirror_topic(stored: MirrorTopic, look: Look, *, partitions: bool = False) -
         incomplete=described.is_incomplete,
         sealed_partitions=stored.seals,
         stop_options=_options(stored.stopping.options),
+        auto_repair=stored.repairs_itself,
     )
+    if stored.restored_at:
+        message.restored_at.FromMilliseconds(stored.restored_at)
+    for index, ranges in sorted(stored.visible_ranges.items()) if stored.diverged else ():
+        for first, end, _, ends_at in ranges:
+            described_range = message.diverged_ranges.add(partition=index, first_offset=first, end_offset=end)
+            if ends_at:
+                described_range.expected_end.FromMilliseconds(ends_at)
     if now is not None:
         state = now.entered.state
         message.state = v1.MirrorTopicState.Value(f"MIRROR_TOPIC_STATE_{state}")
@@ -278,7 +303,8 @@ def truncations(mirror: v1.MirrorTopic, found: Sequence[Truncation]) -> v1.Trunc
 def given_truncations(cuts: Iterable[v1.PartitionTruncation]) -> list[Truncation]:
     """Convert the discarded records that a request names."""
     return [
-        Truncation(cut.partition, cut.offset_truncated_to, cut.messages_truncated, cut.before_log_start) for cut in cuts
+        Truncation(cut.partition, cut.offset_truncated_to, cut.messages_truncated, cut.before_log_start, cut.of_mirror)
+        for cut in cuts
     ]
 
 
@@ -290,6 +316,7 @@ def partition_truncations(found: Iterable[Truncation]) -> list[v1.PartitionTrunc
             offset_truncated_to=truncation.offset,
             messages_truncated=truncation.size,
             before_log_start=truncation.is_before_log_start,
+            of_mirror=truncation.is_of_mirror,
         )
         for truncation in found
     ]
@@ -305,6 +332,7 @@ def mirror_lag(found: TopicLag, time_ms: int) -> v1.MirrorLag:
         source_is_mirror=found.source_is_mirror,
         fillers=found.fillers,
         left_out=found.left_out,
+        diverged=found.diverged,
         has_failed=found.has_failed,
         failed_topics=found.failed_topics,
         failed_records=found.failed_records,

@@ -12,8 +12,9 @@ from clusterlink_engine.api import convert_mirrors
 from clusterlink_engine.api.copies import copy_estimate
 from clusterlink_engine.api.previews import preview_response
 from clusterlink_engine.errors import InvalidArgumentError
-from clusterlink_engine.lifecycle.commands.bulk_changes import Change
-from clusterlink_engine.lifecycle.commands.outcomes import Truncation
+from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
+from clusterlink_engine.lifecycle.commands.restore import Restore
+from clusterlink_engine.model.continuation import Tails, Truncation, Use
 from clusterlink_engine.model.mirrors import StopOptions
 from clusterlink_engine.model.operations import Confirmation, Kind, Operation
 from clusterlink_engine.operations import steps
@@ -35,6 +36,9 @@ _NOUNS = {
     Kind.REVERSE_AND_PAUSE: "Reverse",
     Kind.TRUNCATE_AND_RESTORE: "Restore",
     Kind.UNBLOCK_PRODUCERS: "Unblocking",
+    Kind.UNDO_FAILOVER: "Undo of the failover",
+    Kind.REPAIR: "Repair",
+    Kind.ADOPT: "Adoption",
 }
 
 # Names in one step of a RecoveryPlan, so that it fits into a request.
@@ -56,6 +60,7 @@ def operation(request: v1.StartOperationRequest) -> Operation:
         topics=frozenset(given.mirror_topics),
         routes=tuple(given.routes),
         losses=dict(_losses(given.losses)),
+        deleted=frozenset(given.deleted_topics),
         risk_codes=tuple(given.risk_codes),
         changes_mode=given.changes_mode,
     )
@@ -92,13 +97,19 @@ def _options(request: v1.StartOperationRequest) -> dict[str, Any]:
             request.failback.ignore_transactions,
             request.failback.accept_risks,
         )
-        return {"kind": Kind.FAILBACK, "link": link, "ignores_transactions": ignores, "accepts_risks": accepts}
+        return {
+            "kind": Kind.FAILBACK,
+            "link": link,
+            "ignores_transactions": ignores,
+            "accepts_risks": accepts,
+            "tails": convert_mirrors.tails(keeps=request.failback.keep_diverged),
+        }
     change = convert_mirrors.change(request.change) if request.HasField("change") else None
     if change is None or change.action not in Kind.__members__ or change.validate_only or change.disposal:
         kinds = ", ".join(kind for kind in Kind if not kind.is_for_link)
         text = f"Set `failover`, `failback`, or a `change` without `validate_only` whose action is one of {kinds}."
         raise InvalidArgumentError(text, field="change")
-    fields = ("link", "names", "is_for_all", "direction", "options", "is_together", "is_forced", "start")
+    fields = ("link", "names", "is_for_all", "direction", "options", "is_together", "is_forced", "start", "tails")
     return {"kind": Kind[change.action], **{name: getattr(change, name) for name in (*fields, "ignores_transactions")}}
 
 
@@ -128,6 +139,7 @@ def preview(wanted: Operation, plan: Plan) -> v1.Operation:
             mirror_topics=sorted(confirmed.topics),
             routes=confirmed.routes,
             losses=losses,
+            deleted_topics=sorted(confirmed.deleted),
             risk_codes=confirmed.risk_codes,
             changes_mode=confirmed.changes_mode,
         )
@@ -205,7 +217,7 @@ def recovery_steps(step: steps.Step, describe: Describe) -> Iterator[v1.Recovery
         field = next(
             candidate for candidate in v1.RecoveryStep.DESCRIPTOR.fields if candidate.message_type is request.DESCRIPTOR
         )
-        lost = discards(step.name, step.discards, describe) if isinstance(step, steps.Restore) else None
+        lost = discards(step.name, list(step.discards), describe) if isinstance(step, Restore) else None
         yield v1.RecoveryStep(**{field.name: request}, discards=lost)
 
 
@@ -214,10 +226,12 @@ def request_of(step: steps.Step) -> Any:
     match step:
         case Change():
             return convert_mirrors.change_request(step)
-        case steps.Restore(name, link, start, ignores):
+        case Restore(name, link, Use.RESTORE, tails, start, ignores):
             return v1.TruncateAndRestoreMirrorTopicRequest(
-                name=name, link=link, start_offset=start, ignore_transactions=ignores
+                name=name, link=link, start_offset=start, ignore_transactions=ignores, keep_diverged=tails is Tails.KEEP
             )
+        case Restore(name, link, use, tails):
+            return convert_mirrors.change_request(Change(Action(use), link, [name], tails=tails))
         case steps.ResumeLink(link):
             return v1.ResumeLinkRequest(name=link)
         case steps.ChangeMode(link):

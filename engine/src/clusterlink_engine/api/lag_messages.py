@@ -20,6 +20,7 @@ def missing_records_of(lags: Iterable[v1.MirrorLag]) -> str:
             lag.source_is_mirror,
             left_out=lag.left_out,
             has_failed=lag.has_failed,
+            diverged=lag.diverged,
         )
         for lag in found
     )

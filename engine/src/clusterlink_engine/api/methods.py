@@ -25,6 +25,7 @@ from clusterlink_engine.lifecycle.commands.acknowledgement import acknowledge_fo
 from clusterlink_engine.lifecycle.commands.discarded import read_discarded
 from clusterlink_engine.lifecycle.commands.link_removal import delete_with_automatic_topics
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, ends_of
+from clusterlink_engine.lifecycle.commands.restore import Restore
 from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop
 from clusterlink_engine.model.links import EARLIEST, LATEST, Link
 from clusterlink_engine.model.mirrors import Phase, Stop
@@ -175,6 +176,7 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
             list(request.update_mask.paths),
             replication_factor=wanted.replication_factor,
             retention_ms=wanted.retention_ms,
+            repairs_itself=wanted.auto_repair,
             validate_only=request.validate_only,
         )
         message = done(outcome)
@@ -226,7 +228,7 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
 
 
 async def _rebuild(leader: Leader, request: v1.RebuildMirrorTopicRequest) -> v1.MirrorTopic:
-    outcome = await leader.commands.mirror_topics.rebuild(
+    outcome = await leader.commands.rebuilds.rebuild(
         request.name, request.link, dict(request.accepted_log_ends), validate_only=request.validate_only
     )
     message = _done(leader, outcome)
@@ -310,21 +312,22 @@ def _stop_methods(leader: Leader) -> dict[str, Method]:
 
 def _restore_methods(leader: Leader) -> dict[str, Method]:
     async def restore(request: v1.TruncateAndRestoreMirrorTopicRequest) -> v1.TruncateAndRestoreMirrorTopicResponse:
-        outcome = await leader.commands.restores.truncate_and_restore(
+        wanted = Restore(
             request.name,
             request.link,
-            request.start_offset,
+            tails=convert_mirrors.tails(keeps=request.keep_diverged),
+            start=request.start_offset,
             ignores_transactions=request.ignore_transactions,
-            validate_only=request.validate_only,
-            kept_copy=convert_mirrors.given_truncations(request.saved),
             accepted=ends_of(convert_mirrors.given_truncations(request.accepted)),
+            saved=convert_mirrors.given_truncations(request.saved),
         )
+        outcome = await leader.commands.restores.run(wanted, validate_only=request.validate_only)
         return convert_mirrors.truncations(_done(leader, outcome), outcome.truncations or ())
 
     async def read(request: v1.ReadDiscardedRecordsRequest) -> v1.ReadDiscardedRecordsResponse:
         mirror = leader.state.mirror(request.name, request.link)
-        flow = leader.local_worker.flow(mirror)
-        page = await read_discarded(flow, mirror, request.partition, request.offset, request.end_offset)
+        place = request.partition, request.offset, request.end_offset
+        page = await read_discarded(leader.status.continuations, mirror, *place, is_of_mirror=request.of_mirror)
         return await asyncio.to_thread(convert_mirrors.discarded_records, *page)
 
     return {"TruncateAndRestoreMirrorTopic": restore, "ReadDiscardedRecords": read}

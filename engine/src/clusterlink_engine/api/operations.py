@@ -13,6 +13,8 @@ from clusterlink_engine.api.lag_messages import missing_records_of
 from clusterlink_engine.api.mirror_messages import in_turns, mirror_message
 from clusterlink_engine.errors import ClusterlinkError
 from clusterlink_engine.leader.wiring import Leader
+from clusterlink_engine.lifecycle.commands.restore import Restore
+from clusterlink_engine.model.continuation import Use
 from clusterlink_engine.model.operations import Confirmation, Kind, Operation
 from clusterlink_engine.operations import steps
 from clusterlink_engine.operations.failback import Failback
@@ -127,7 +129,7 @@ def _report(leader: Leader, operation: Operation, step: steps.Step, taken: steps
         response = v1.ChangeMirrorTopicsResponse(
             results=[convert_mirrors.result(outcome, describe) for outcome in taken]
         )
-        if isinstance(step, steps.Restore):
+        if isinstance(step, Restore) and step.use is Use.RESTORE:
             response = taken[0].error or convert_mirrors.truncations(
                 response.results[0].mirror_topic, taken[0].truncations or ()
             )

@@ -17,7 +17,7 @@ from clusterlink_engine.build_info import MODULES
 from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.checks.facts.status import EngineStatus, LinkStatus, RouteNow
 from clusterlink_engine.checks.problems import Problem, by_cause, find
-from clusterlink_engine.checks.recovery import idle_reason, recovery
+from clusterlink_engine.checks.recovery import AFTER_A_DRILL, idle_reason, recovery
 from clusterlink_engine.checks.rules.status_links import remote_responds
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.lifecycle.status.overview import ALL, LinkNow, Snapshot, link_series, mirror_series
@@ -246,6 +246,8 @@ def _summary(link: LinkNow, routes: Sequence[Route], now: int, local_servers: Se
         summary.recovery.CopyFrom(
             v1.Recovery(stage=found.stage, text=found.text, next_step=step, terraform=found.terraform)
         )
+        undo = [v1.NextStep(text=AFTER_A_DRILL, code=found.undo)] * bool(found.undo)
+        summary.recovery.other_steps.extend(undo)
         if summary.HasField("failover"):
             lines = [v1.NextStep(text="Change this in Terraform.", code=line) for line in found.terraform]
             summary.failover.next_steps.extend([v1.NextStep(text=found.text), *lines, step])

@@ -5,7 +5,7 @@ from itertools import islice
 
 from clusterlink_engine.api.calls import Method
 from clusterlink_engine.errors import InvalidArgumentError
-from clusterlink_engine.lifecycle.commands.verifications import MAX_DETAILS, Verification, Verifications, Wanted
+from clusterlink_engine.lifecycle.verifications import MAX_DETAILS, Verification, Verifications, Wanted
 from clusterlink_proto import v1
 
 _DAY_MS = 86_400_000

@@ -8,6 +8,7 @@ from clusterlink_engine.model import transition_table
 from clusterlink_engine.model.links import Link, LinkMode
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop
 from clusterlink_engine.model.states import MirrorTopicState
+from clusterlink_engine.model.topic_settings import has_policy
 from clusterlink_engine.model.transition_table import Command
 from clusterlink_engine.printable import command_line
 
@@ -36,6 +37,9 @@ class Action(StrEnum):
     CLEAR_WARNINGS = auto()
     UNBLOCK_PRODUCERS = auto()
     RESTORE = auto()
+    UNDO_FAILOVER = auto()
+    REPAIR = auto()
+    TRIM = auto()
     ACKNOWLEDGE = auto()
     DELETE = auto()
     DESCRIBE_ROUTE = auto()
@@ -68,6 +72,15 @@ _OF_TOPICS: Mapping[Action, Advice] = {
     Action.REBUILD: Advice(
         "Rebuild", "deletes the topic with its data, and copies it again", "mirror rebuild", 'on_failed = "REBUILD"'
     ),
+    Action.REPAIR: Advice(
+        "Repair",
+        "continues the failed partitions, and deletes nothing",
+        "mirror repair --keep-diverged",
+        'on_failed = "REPAIR"',
+    ),
+    Action.TRIM: Advice(
+        "Trim", "deletes the records of these partitions up to the end of the range", "mirror repair --trim"
+    ),
     Action.CLEAR_WARNINGS: Advice("Clear warnings", "removes the warnings, and nothing else", "mirror clear-warnings"),
     Action.ACKNOWLEDGE: Advice("Acknowledge", "accepts that these records stay behind", "mirror acknowledge"),
     Action.RESTORE: Advice(
@@ -83,6 +96,9 @@ def advice(action: Action, link: str, name: str = "") -> Advice:
     if action is Action.FAILOVER_ALL:
         command = command_line("failover", [link], dry_run=True)
         return Advice("Fail over all", "shows what a failover would lose", command, _FAILED_OVER)
+    if action is Action.UNDO_FAILOVER:
+        command = command_line("failover", [link], undo=True, dry_run=True)
+        return Advice("Undo the failover", "shows what it takes to mirror again after a drill", command)
     if action is Action.LIST_MIRROR_TOPICS:
         return Advice(
             "Show the mirror topics", "shows which of them are affected", command_line("mirror list", link=link)
@@ -105,6 +121,8 @@ def command_for_all(action: Action, link: str) -> str:
     """Return the command of an action for all mirror topics of a link. Empty if it could reach those without the problem."""
     if action is Action.DESCRIBE:
         return advice(Action.LIST_MIRROR_TOPICS, link).command
+    if action is Action.UNDO_FAILOVER:
+        return advice(action, link).command
     is_harmless = action in (Action.RESTORE, Action.ACKNOWLEDGE)
     return command_line(_OF_TOPICS[action].command, link=link, all=True) if is_harmless else ""
 
@@ -125,6 +143,9 @@ def allowed(
         (Action.FAILOVER, Command.FAILOVER, mirror.stop is not Stop.FAILOVER),
         (Action.REVERSE, Command.REVERSE_AND_START, may_turn and not has_failed and mirror.stop is None),
         (Action.CANCEL, Command.CANCEL, True),
+        (Action.REPAIR, Command.REPAIR, has_failed and not has_policy(mirror.desired, "compact")),
+        (Action.TRIM, Command.REPAIR, bool(mirror.diverged and mirror.visible_ranges)),
+        (Action.UNDO_FAILOVER, Command.UNDO, mirror.stop is Stop.FAILOVER),
         (Action.REBUILD, Command.REBUILD, has_failed or has_warnings),
         (Action.UNBLOCK_PRODUCERS, Command.UNBLOCK, True),
         (Action.RESTORE, Command.RESTORE, may_turn),

@@ -13,7 +13,9 @@ from clusterlink_engine.retries import RETRYING
 # These are possible in every state.
 _ALWAYS = frozenset({Action.DESCRIBE, Action.DESCRIBE_ROUTE, Action.CHECK_LINK})
 
-NEED_BOTH_CLUSTERS = frozenset({Action.REBUILD, Action.VERIFY, Action.RESTORE})
+NEED_BOTH_CLUSTERS = frozenset(
+    {Action.REBUILD, Action.REPAIR, Action.TRIM, Action.VERIFY, Action.RESTORE, Action.UNDO_FAILOVER}
+)
 """Actions that are not advised while the remote cluster is unavailable."""
 
 AFTER_THE_OUTAGE = "Deal with the unavailable remote cluster first. A repair needs it."
@@ -117,7 +119,7 @@ KINDS: Mapping[str, Kind] = {
     ),
     "FOREIGN_WRITE": _failed(
         "Stop the other client first, or the mirror topic fails again. A rebuild deletes what that client has written.",
-        (Action.REBUILD, Action.FAILOVER),
+        (Action.REPAIR, Action.REBUILD, Action.FAILOVER),
     ),
     "MIRROR_CHANGED": _failed(
         "Find out who has changed the topic. If it was re-created, delete it before the rebuild.",
@@ -148,6 +150,12 @@ KINDS: Mapping[str, Kind] = {
         (Action.VERIFY, Action.CLEAR_WARNINGS),
         "mirror topics may differ from their sources",
     ),
+    "DIVERGED": Kind(
+        "Mirror topic {} has a diverged range",
+        "All other records are exact, and copying continues. Retention ends this by itself.",
+        (Action.VERIFY, Action.TRIM),
+        "mirror topics have diverged ranges",
+    ),
     EXTRA_PARTITIONS: Kind(
         "Mirror topic {} has more partitions than its source",
         "After a cutover, producers would send keys to other partitions than before. Add the partitions to the source, too. "
@@ -166,8 +174,9 @@ KINDS: Mapping[str, Kind] = {
     ),
     "FORMER_SOURCE_WRITTEN": Kind(
         "The former source of {} has records that are not here",
-        "Stop the producers there, and then save or accept these records. If the failover was a drill, leave them running.",
-        (Action.DESCRIBE, Action.RESTORE, Action.ACKNOWLEDGE),
+        "If the failover was a drill, leave the producers there running, and undo it. Otherwise stop them, and then save or "
+        "accept these records.",
+        (Action.DESCRIBE, Action.UNDO_FAILOVER, Action.RESTORE, Action.ACKNOWLEDGE),
         "former sources have records that are not here",
     ),
     # Routes.
@@ -243,7 +252,7 @@ _RUNBOOKS: Mapping[str, tuple[str, ...]] = {
     "sync-has-errors": ("TASK_FAILING", "PERMISSION_MISSING", "LINK_RETRYING", "TOPICS_NOT_COPIED"),
     "mirror-has-failed": (
         *("MAY_BE_ONLY_COPY", "FOREIGN_WRITE", "MIRROR_CHANGED", "RECORDS_NOT_COPYABLE", "MAY_DIFFER"),
-        EXTRA_PARTITIONS,
+        *("DIVERGED", EXTRA_PARTITIONS),
     ),
     "lag-grows": ("WAITING", RETRYING, "STALLED", "LATE", "RECORDS_LOST", "QUOTA_EXCEEDED"),
     "route-needs-attention": (

@@ -5,7 +5,7 @@ An estimate has connections of its own. So it delays no request of a link, and n
 
 import asyncio
 import logging
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import closing, suppress
 from typing import NamedTuple
 from weakref import WeakValueDictionary
@@ -55,6 +55,7 @@ class PlannedCopy(NamedTuple):
         direction: Direction in which they are copied.
         start: Start offset. Empty for that of a new mirror topic.
         with_automatic: Whether to add the topics that the link would begin to mirror by itself.
+        copied: Log ends at which topics continue, by the id of their source.
     """
 
     link: Link
@@ -62,6 +63,7 @@ class PlannedCopy(NamedTuple):
     direction: Direction = Direction.REMOTE_TO_LOCAL
     start: str = ""
     with_automatic: bool = False
+    copied: Mapping[str, Mapping[int, int]] = {}
 
 
 class Estimated(NamedTuple):
@@ -118,7 +120,7 @@ class CopyEstimates:
         if not names:
             return None
         detached = (self._state.detached.get(link.topic_prefix + name) for name in names if is_inbound)
-        copied = {found.source_topic_id: found.log_ends for found in detached if found}
+        copied = {found.source_topic_id: found.log_ends for found in detached if found} | dict(copy.copied)
         start = copy.start or (link.mirror_start_offset if is_inbound else EARLIEST)
         facts = SourceFacts(source, names, start, copied, None if copy.start else self._state.older_sources(link))
         await facts.read(deadline)

@@ -18,6 +18,7 @@ from clusterlink_engine.lifecycle.status.overview import Overview
 from clusterlink_engine.lifecycle.status.state_details import promoting, state_detail
 from clusterlink_engine.lifecycle.status.state_tracker import StateTracker
 from clusterlink_engine.lifecycle.write_guard import WriteGuard
+from clusterlink_engine.model import diverged
 from clusterlink_engine.model.lag import PartitionLag, TopicLag, total
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import Failure, MirrorTopic, Phase
@@ -113,7 +114,7 @@ class Descriptions:
             lag=self.lags.total(mirror, lags, at),
             at_failover=self.lags.at_failover(mirror),
         )
-        link, is_marked = state.links[mirror.link], bool(now.warnings or topic.lost)
+        link, is_marked = state.links[mirror.link], bool(now.warnings.keys() - {MirrorWarning.DIVERGED} or topic.lost)
         actions = allowed(mirror, link, entered.state, has_warnings=bool(now.warnings), may_clear=is_marked)
         described = describe(mirror, now)._replace(allowed_actions=actions)
         problem = of_topic(TopicStatus(topic, at, runtime.error is not None, described))
@@ -132,6 +133,7 @@ def describe(stored: MirrorTopic, now: MirrorNow | None) -> Described:
         failed_over_at=source.failed_over_at if source else 0,
         is_incomplete=is_incomplete(stored),
         has_own_retention=bool(stored.origin.kept_retention or (stored.retention_ms and not is_remote(stored))),
+        range_warning=diverged.warning(ranges) if stored.diverged and (ranges := stored.visible_ranges) else "",
         producers_blocked=bool(stored.producer_block),
         wants_block=stored.stopping.options.blocks_producers,
     )

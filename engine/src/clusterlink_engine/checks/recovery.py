@@ -9,15 +9,20 @@ from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.printable import command_line, counted, some_of
 
+AFTER_A_DRILL = (
+    "If it was a drill and applications have never left the remote cluster, mirror again. That only reads its topics."
+)
+
 
 class Recovery(NamedTuple):
-    """See the message of this name in the API. `next_step` and `command` belong together."""
+    """See the message of this name in the API. `next_step` and `command` belong together. `undo` is a command too."""
 
     stage: str
     text: str
     next_step: str
     command: str
     terraform: list[str]
+    undo: str = ""
 
     def lines(self) -> list[str]:
         """Return all of it as text."""
@@ -25,6 +30,7 @@ class Recovery(NamedTuple):
             self.text,
             f"Next: {self.next_step}",
             *[f"  {self.command}"] * bool(self.command),
+            *[f"Or: {AFTER_A_DRILL}", f"  {self.undo}"] * bool(self.undo),
             *["In Terraform:"] * bool(self.terraform),
             *(f"  {line}" for line in self.terraform),
         ]
@@ -48,7 +54,9 @@ def recovery(
                 f" Without a gateway, start consumers and then producers at {','.join(servers)}, and keep them away from "
                 "the former source."
             )
-        return Recovery("FAILED_OVER", text, *_after_failover(link, topics, side), terraform)
+        may_undo = inbound and all(route.active is Side.REMOTE for route in routes)
+        undo = command_line("failover", [link.name], undo=True) if may_undo else ""
+        return Recovery("FAILED_OVER", text, *_after_failover(link, topics, side), terraform, undo)
     if not restored:
         return None
     text = f"Applications write to {counted(len(restored), 'topic')} on the local cluster. The link copies from local to remote"
@@ -68,10 +76,7 @@ def _after_failover(link: Link, topics: Sequence[MirrorTopic], side: Side) -> tu
     if side is Side.REMOTE:
         command = command_line("mirror truncate-and-restore", link=link.name, all=True, dry_run=True)
         return "Make the topics of the local cluster mirrors again.", command
-    text = (
-        "Fail back when the remote cluster has returned. That deletes its topics, so after a drill see "
-        "docs/how-to/fail-over.md instead."
-    )
+    text = "Fail back when the remote cluster has returned. Its topics become mirrors, and lose what only they have."
     return text, command_line("failback", [link.name], save_to="saved")
 
 

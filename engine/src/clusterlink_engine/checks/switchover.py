@@ -33,6 +33,7 @@ from clusterlink_engine.checks.finding import Finding
 from clusterlink_engine.checks.newcomers import Newcomers
 from clusterlink_engine.checks.selection import for_switchover, judge
 from clusterlink_engine.errors import ClusterTimeoutError, KafkaError, Side, StateUnavailableError
+from clusterlink_engine.lifecycle.diverged_ranges import all_before_ranges
 from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.status.affected_groups import copied_groups
 from clusterlink_engine.lifecycle.status.lags import Lags
@@ -44,6 +45,7 @@ from clusterlink_engine.model.lag import total
 from clusterlink_engine.model.mirrors import MIRRORED
 from clusterlink_engine.model.route_tables import PartitionProducer
 from clusterlink_engine.model.routes import Route, other_side, source_side
+from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.printable import some_of
 from clusterlink_engine.routes import groups, producers
 from clusterlink_engine.routes.gateways import Gateways
@@ -70,6 +72,7 @@ class RouteChecks:
     def __init__(
         self, parts: Parts, gateways: Gateways, lags: Lags, state_tracker: StateTracker, local_security: Security
     ) -> None:
+        self._parts = parts
         self._state, self._local_worker, self._coordinator = parts
         self._gateways = gateways
         self._lags = lags
@@ -110,6 +113,13 @@ class RouteChecks:
         )
         facts: list[object] = [setup]
         try:
+            moving = [
+                mirror
+                for mirror in route.mirrors_among(self._state.mirrors.values())
+                if mirror.direction is flow.direction
+            ]
+            behind = await _in_time(clusters[0], all_before_ranges(self._parts, moving, has_gateways=True))
+            facts[0] = replace(setup, before_ranges=behind)
             facts.append(await _in_time(clusters[0], self._coverage(route, flow)))
             if setup.has_all_clients:
                 facts += await _in_time(
@@ -163,7 +173,9 @@ class RouteChecks:
                 # Records behind an open transaction are no backlog, and the transaction has a finding of its own.
                 waiting = {index for index, status in statuses.items() if status.waits_for_transaction}
                 lags = [lag for index, lag in self._lags.of(mirror, statuses).items() if index not in waiting]
-                found[mirror.name] = TopicFacts(entered.state, total(lags, now_ms()))
+                found[mirror.name] = TopicFacts(
+                    entered.state, total(lags, now_ms()), self._state.warnings(mirror).get(MirrorWarning.DIVERGED, "")
+                )
         return found
 
     async def _usage(self, route: Route, active: Cluster, listed: Sequence[ListedGroup]) -> Usage:

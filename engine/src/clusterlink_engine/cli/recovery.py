@@ -4,15 +4,22 @@ import argparse
 import sys
 from collections.abc import Iterable, Sequence
 from functools import partial
-from pathlib import Path
 
 import grpc
 
 from clusterlink_engine.api.plain import to_plain
-from clusterlink_engine.cli.mirror.restore import save, save_all
+from clusterlink_engine.cli.mirror import restore
+from clusterlink_engine.cli.mirror.restore import add_tail_options, save, save_all
 from clusterlink_engine.cli.route.progress import add_dead_gateway
 from clusterlink_engine.cli.shared import waiting
-from clusterlink_engine.cli.shared.common import add_question, add_transactions_option, ask, asks_engine, is_confirmed
+from clusterlink_engine.cli.shared.common import (
+    UsageError,
+    add_question,
+    add_transactions_option,
+    ask,
+    asks_engine,
+    is_confirmed,
+)
 from clusterlink_engine.cli.shared.output import for_scripts, is_for_scripts, print_dry_run, print_error, print_warning
 from clusterlink_engine.cli.shared.parser import EXIT_FAILURE, Parser
 from clusterlink_engine.printable import command_line, printable
@@ -37,6 +44,13 @@ def add_failover(parser: Parser) -> None:
         metavar="COUNT",
         help="unless gateways know the loss, let each partition skip this many further offsets, so that none is used twice",
     )
+    parser.add_argument(
+        "--undo",
+        action="store_true",
+        help="after a drill, make the topics mirrors again and discard what was written to them; the remote topics are "
+        "only read",
+    )
+    add_tail_options(parser)
     asks_engine(parser, _fail_over)
 
 
@@ -47,12 +61,7 @@ def add_failback(parser: Parser) -> None:
         f"the remote cluster. It stops while clients without a gateway run, and names them. {_REPEAT}"
     )
     _add_common(parser, "only show what is left to do, and what would be discarded")
-    parser.add_argument(
-        "--save-to",
-        type=Path,
-        metavar="DIR",
-        help="first save the records that only the remote cluster has, in one file for each topic; also with --dry-run",
-    )
+    add_tail_options(parser, may_trim=False)
     parser.add_argument(
         "--unattended", action="store_true", help="let the engine move applications after this command has ended"
     )
@@ -76,6 +85,13 @@ def _add_common(parser: Parser, dry_run: str) -> None:
 
 
 def _fail_over(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    if options.undo:
+        if options.dead_gateway or options.skip_offsets:
+            raise UsageError("--dead-gateway and --skip-offsets are for a failover, not for --undo; remove them")
+        fixed = {"action": v1.MIRROR_TOPIC_ACTION_UNDO_FAILOVER, "names": [], "all": True, "start_offset": ""}
+        return restore.run(channel, argparse.Namespace(**vars(options) | fixed, ignore_transactions=False))
+    if options.keep_diverged or options.trim or options.save_to:
+        raise UsageError("--keep-diverged, --trim and --save-to are for --undo; add it, or remove them")
     wanted = v1.PlanFailoverRequest(
         link=options.link, dead_gateways=options.dead_gateway, skip_offsets=options.skip_offsets
     )
@@ -84,7 +100,12 @@ def _fail_over(channel: grpc.Channel, options: argparse.Namespace) -> int:
 
 
 def _fail_back(channel: grpc.Channel, options: argparse.Namespace) -> int:
-    wanted = v1.Failback(link=options.link, ignore_transactions=options.ignore_transactions, accept_risks=options.yes)
+    wanted = v1.Failback(
+        link=options.link,
+        ignore_transactions=options.ignore_transactions,
+        accept_risks=options.yes,
+        keep_diverged=options.keep_diverged,
+    )
     request = v1.StartOperationRequest(failback=wanted, unattended=options.unattended, validate_only=True)
     preview: v1.Operation = ask(channel, request)
     keep = None if options.save_to is None else partial(save, channel, folder=options.save_to)

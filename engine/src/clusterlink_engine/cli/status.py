@@ -164,6 +164,9 @@ def _recovery_lines(links: Iterable[v1.LinkSummary]) -> Iterator[str]:
             yield from wrapped(printable(now.text), "  ", "  ", sys.stdout)
             yield from wrapped(printable(now.next_step.text), "  Next: ", "  ", sys.stdout)
             yield from [f"    {printable(now.next_step.code)}"] * bool(now.next_step.code)
+            for other in now.other_steps:
+                yield from wrapped(printable(other.text), "  Or: ", "  ", sys.stdout)
+                yield f"    {printable(other.code)}"
             yield from ["  In Terraform:"] * bool(now.terraform)
             yield from (f"    {printable(line)}" for line in now.terraform)
 

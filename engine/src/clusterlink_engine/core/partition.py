@@ -69,6 +69,7 @@ class Partition:
         write_limit: No batch or gap that ends above this offset is written. None means no limit. Set by
             the cursor. Fillers for records that the source has deleted raise it, because they never wait.
         is_sealing: Whether fetching has ended permanently.
+        diverged_until: Offset below which the mirror may have other records than its source.
         gaps: Decision what each gap is filled with.
         lost_tombstones: Tombstones that the source removed before they were mirrored, and the holes
             that wait for them.
@@ -86,6 +87,7 @@ class Partition:
         complete_at: int = 0,
         lacks_records: bool = False,
         trim_delay_ms: int = 0,
+        diverged: tuple[int, int] = (0, 0),
     ) -> None:
         """Start in the state PROBING.
 
@@ -100,8 +102,10 @@ class Partition:
             complete_at: Value that an earlier owner stored. See LostTombstones.
             lacks_records: Value that an earlier owner stored. See LogStart.
             trim_delay_ms: Time for which the mirror keeps records that the source has deleted.
+            diverged: First offset and end of the last range in which the mirror has its own records.
         """
         self.name = name
+        self.diverged_until = diverged[1]
         self.log_state = LogState.PROBING
         self.log_end = -1
         self.began_at = -1
@@ -119,7 +123,7 @@ class Partition:
         self._start_offset = start_offset
         self._first_offset = first_offset
         self._store_request = StoreRequest()
-        self._source = SourcePosition(memory.source_epochs, self._store_request)
+        self._source = SourcePosition(memory.source_epochs, self._store_request, diverged)
         self._window = SendWindow()
         self._late = LateBatches(is_settled=settled)
         self._fill: Fill | None = None  # In flight.
@@ -154,7 +158,7 @@ class Partition:
         """Offset at which the next fetch starts.
 
         It is never below `next_offset`, except when the last markers of the mirror have to be compared with
-        the source.
+        the source, or the source has not reached the end of a diverged range.
         """
         return self._source.offset
 
@@ -320,7 +324,8 @@ class Partition:
         before = self._source_seen(response)
         failed = self._diverged(response.diverging) if response.diverging is not None else None
         self.lost_tombstones.update_time(response.now, is_empty=self.is_empty)
-        plan = self._plan(response.batches, response.aborted)
+        is_passed = self.may_fetch and self._source.pass_range(response.last_stable)
+        plan = [] if is_passed else self._plan(response.batches, response.aborted)
         failed = failed or self._settle_refusal()
         if before is None and failed is None and not self.unstored:
             return PartitionStep(plan) if plan else None
@@ -349,7 +354,7 @@ class Partition:
         if not self._follows_source:
             return None
         self._source.skip_comparisons(log_start, self.log_end)
-        if self.fetch_offset > log_end:
+        if self.fetch_offset > log_end and not self._source.wait_at(log_end):
             return self._fail_with_name(failures.source_ends_early(log_end, self.fetch_offset))
         if self.fetch_offset < log_start:
             return self._overtaken(log_start)

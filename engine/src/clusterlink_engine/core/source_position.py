@@ -22,8 +22,9 @@ class SourcePosition:
         newest_timestamp: Newest timestamp in the last batch before `offset`, in milliseconds. -1 if unknown.
     """
 
-    def __init__(self, epochs: Epochs, store_request: StoreRequest) -> None:
-        """Start with the leader epochs that an earlier owner stored."""
+    def __init__(self, epochs: Epochs, store_request: StoreRequest, diverged: tuple[int, int] = (0, 0)) -> None:
+        """Start with the leader epochs that an earlier owner stored. See `Partition` for `diverged`."""
+        self._diverged = diverged
         self.offset = -1
         self.refusal: FailureReason | None = None
         self.newest_timestamp = -1
@@ -61,6 +62,20 @@ class SourcePosition:
             self.offset = self._history.skip_below(log_start, self.offset)
             self._store_unless_disputed()
         self.offset = max(self.offset, min(log_start, log_end))
+
+    def wait_at(self, source_end: int) -> bool:
+        """Fetch at the end of a source that has not reached the end of a diverged range, and return whether it is such."""
+        first, end = self._diverged
+        if is_in_range := first <= source_end < self.offset <= end:
+            self.offset = source_end
+        return is_in_range
+
+    def pass_range(self, last_stable: int) -> bool:
+        """Follow the source through a diverged range, and return whether the last fetch was in it. Nothing there is copied."""
+        first, end = self._diverged
+        if is_in_range := first <= self.offset < end:
+            self.offset = max(self.offset, min(last_stable, end))
+        return is_in_range
 
     def diverged(self, epoch: int, end_offset: int) -> FailureReason | None:
         """Process a response that says that the source's log differs from the fetched records (KIP-595).

@@ -24,15 +24,18 @@ from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.events.reader import EventReader, Query
 from clusterlink_engine.events.topic import EventTopic
-from clusterlink_engine.lifecycle import older_sources
+from clusterlink_engine.lifecycle import diverged_ranges, older_sources
+from clusterlink_engine.lifecycle.commands.attachment import Attachment
 from clusterlink_engine.lifecycle.commands.bulk_changes import BulkChanges
 from clusterlink_engine.lifecycle.commands.links import Links
 from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
+from clusterlink_engine.lifecycle.commands.rebuild import Rebuilds
+from clusterlink_engine.lifecycle.commands.repair import Repairs
 from clusterlink_engine.lifecycle.commands.restore import Restores
 from clusterlink_engine.lifecycle.commands.stopping import StopCommands
-from clusterlink_engine.lifecycle.commands.verifications import Verifications
 from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
+from clusterlink_engine.lifecycle.status.continuations import Continuations
 from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
 from clusterlink_engine.lifecycle.status.event_recorder import EventRecorder
 from clusterlink_engine.lifecycle.status.former_sources import FormerSources
@@ -40,8 +43,10 @@ from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.overview import Overview
 from clusterlink_engine.lifecycle.status.state_tracker import StateTracker
 from clusterlink_engine.lifecycle.status.writers import Writers
+from clusterlink_engine.lifecycle.steps.adoption import Adoption
 from clusterlink_engine.lifecycle.steps.creation import Creation
 from clusterlink_engine.lifecycle.steps.table import all_steps
+from clusterlink_engine.lifecycle.verifications import Verifications
 from clusterlink_engine.lifecycle.write_guard import WriteGuard
 from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.protection import Protection
@@ -75,6 +80,7 @@ class Commands:
 
     links: Links
     mirror_topics: MirrorTopics
+    rebuilds: Rebuilds
     stops: StopCommands
     restores: Restores
     bulk_changes: BulkChanges
@@ -82,10 +88,12 @@ class Commands:
 
 
 class Status:
-    """Observers of links and mirror topics. They change nothing."""
+    """Observers of links and mirror topics. They change no cluster."""
 
     def __init__(self, parts: Parts, journal: Journal) -> None:
+        self._parts = parts
         self.writers = Writers()
+        self.continuations = Continuations(parts)
         self.lags = Lags(parts, self.writers)
         self.former_sources = FormerSources(parts.state, parts.local_worker, journal.add, self.writers)
         self.recorder = EventRecorder(parts.state, parts.local_worker, journal.add)
@@ -97,6 +105,7 @@ class Status:
         tasks.start("states", self.state_tracker.run())
         tasks.start("lags", self.lags.run())
         tasks.start("watching former sources", self.former_sources.run())
+        tasks.start("watching diverged ranges", diverged_ranges.forget_deleted(self._parts))
         tasks.start("overview", self.overview.run())
 
 
@@ -190,11 +199,17 @@ class Leader:
         )
         parts, destroyed = Parts(state, local_worker, self.coordinator), DestructionHistory(journal)
         creation = Creation(parts, tasks, destroyed)
-        self.reconciler = MirrorTopicReconciler(state, all_steps(parts, self.guard, creation, destroyed), tasks)
-        self.status = Status(parts, journal)
-        self.commands = self._commands(
-            parts, MirrorTopics(parts, topics, self.reconciler, creation, destroyed, self.status.writers)
+        verifications = Verifications(state, self.coordinator, settings, journal.add, tasks)
+        adoption = Adoption(parts, verifications)
+        self.reconciler = MirrorTopicReconciler(
+            state, all_steps(parts, self.guard, creation, adoption, destroyed), tasks
         )
+        self.status = Status(parts, journal)
+        attachment = Attachment(parts, self.status.continuations, adoption)
+        mirror_topics = MirrorTopics(
+            parts, topics, self.reconciler, creation, destroyed, self.status.writers, attachment
+        )
+        self.commands = self._commands(parts, mirror_topics, verifications)
         self.routing = Routing(self, parts, tasks)
 
         self.certificates = CertificateWatch(parts, settings, self.local, self.routing.gateways)
@@ -244,16 +259,21 @@ class Leader:
             self.settings.local_cluster.servers_for_clients,
         )
 
-    def _commands(self, parts: Parts, mirror_topics: MirrorTopics) -> Commands:
+    def _commands(self, parts: Parts, mirror_topics: MirrorTopics, verifications: Verifications) -> Commands:
         settings, status, tasks = self.settings, self.status, self._tasks
-        stops, restores = StopCommands(parts, self.reconciler, status.lags), Restores(parts, status.writers)
+        stops, restores = (
+            StopCommands(parts, self.reconciler, status.lags),
+            Restores(parts, status.writers, status.continuations),
+        )
+        repairs = Repairs(parts, status.writers, status.continuations, self.journal)
         return Commands(
             Links(parts, self.local, settings.limits, settings.state.topic),
             mirror_topics,
+            Rebuilds(parts, mirror_topics, status.writers),
             stops,
             restores,
-            BulkChanges(self.state, mirror_topics, stops, restores, status.former_sources, self.turns, tasks),
-            Verifications(self.state, self.coordinator, settings, self.journal.add, tasks),
+            BulkChanges(self.state, mirror_topics, stops, restores, repairs, status.former_sources, self.turns, tasks),
+            verifications,
         )
 
     def start(self) -> None:
@@ -265,6 +285,7 @@ class Leader:
         self.status.start(self._tasks)
         self._tasks.start("comparing the clusters of links", self.readiness.run())
         self._tasks.start("listing older source topics", older_sources.add_missing(self.state))
+        self._tasks.start("repairing mirror topics", self.commands.bulk_changes.repairs.keep())
         self._tasks.start("permissions", self.permissions.run())
         self._tasks.start("state topic", self.state.keep())
         self._tasks.start("guarding mirror topics with ACLs", self.guard.run())

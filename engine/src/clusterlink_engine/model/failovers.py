@@ -8,6 +8,7 @@ from itertools import zip_longest
 
 from clusterlink_engine.errors import FailedPreconditionError, InvalidArgumentError, Side
 from clusterlink_engine.model import switchovers
+from clusterlink_engine.model.continuation import Use
 from clusterlink_engine.model.gateway_reports import Witness
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop, StopOptions
@@ -175,14 +176,22 @@ def has_open_old_cluster(route: Route) -> bool:
     return route.is_failover and not route.is_switching and not failover_of(route).has_fenced_old_cluster
 
 
-def check_not_active(mirror: MirrorTopic, routes: Iterable[Route]) -> None:
-    """Raise FailedPreconditionError if a restore would replace the topic to which a route leads."""
+def check_not_active(mirror: MirrorTopic, routes: Iterable[Route], use: Use = Use.RESTORE) -> None:
+    """Raise FailedPreconditionError if a restore or undo would make the topic a mirror to which a route leads."""
     for route in routes:
-        if route.covers(mirror) and source_side(mirror.direction) is route.active:
+        is_here = source_side(mirror.direction) is not route.active or route.is_switching
+        if use is Use.UNDO and route.covers(mirror) and is_here:
+            raise FailedPreconditionError(
+                f'The route "{route.name}" has moved its clients to the topic "{mirror.name}", so the failover cannot be '
+                f"undone. Move them back with `{command_line('failback', [mirror.link])}`.",
+                field="name",
+                reason="ROUTE_HAS_CLIENTS",
+            )
+        if use is Use.RESTORE and route.covers(mirror) and source_side(mirror.direction) is route.active:
             move = f"Move them with `{command_line('route failover', [route.name])}` first, or take"
             raise FailedPreconditionError(
                 f'The route "{route.name}" leads its clients to the topic "{mirror.name}" of the {route.active} cluster, '
-                f"which would be deleted and become a mirror. {move if route.active is Side.REMOTE else 'Take'} the "
+                f"which would become a mirror. {move if route.active is Side.REMOTE else 'Take'} the "
                 "topic out of the route, or delete the route.",
                 field="name",
                 reason="ROUTE_HAS_CLIENTS",

@@ -69,6 +69,7 @@ class TopicLag(NamedTuple):
         failed_topics: Number of failed mirror topics among working ones. They have no part in the times.
         failed_records: Their part of `records`.
         failed_heard_at: Their `heard_at`.
+        diverged: Number of offsets in diverged ranges. They are not in `records`.
     """
 
     records: int
@@ -83,6 +84,7 @@ class TopicLag(NamedTuple):
     failed_topics: int = 0
     failed_records: int = 0
     failed_heard_at: int = 0
+    diverged: int = 0
 
 
 class AskedEnds(NamedTuple):
@@ -189,6 +191,7 @@ def combined(lags: Iterable[TopicLag]) -> TopicLag:
         failed_topics=len(failed),
         failed_records=_sum(lag.records for lag in failed),
         failed_heard_at=_oldest(failed),
+        diverged=_sum(lag.diverged for lag in every),
     )
 
 

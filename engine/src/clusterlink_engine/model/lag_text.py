@@ -21,6 +21,8 @@ def missing_records(lag: TopicLag, now: int) -> str:
     found = "No records of the source are missing" if chain else "No records are missing"
     if lag.failed_topics or lag.left_out:
         found = f"No records {'of the working mirror topics' if lag.failed_topics else 'after the start offset'} are missing"
+    if lag.diverged:
+        found = "No records outside diverged ranges are missing"
     if lag.records:
         verb = "is" if lag.records == 1 else "are"
         found = f"{counted(lag.records, 'record')} of {counted(lag.partitions, 'partition')} {verb} missing"
@@ -35,13 +37,13 @@ def missing_records(lag: TopicLag, now: int) -> str:
 
 def beyond_gateways(lag: TopicLag, seen: int, now: int) -> str:
     """Return what the topics of a route lack, after a space. Empty if that is only what its gateways have `seen`."""
-    if lag.records > seen or lag.left_out or lag.source_is_mirror:
+    if lag.records > seen or lag.left_out or lag.diverged or lag.source_is_mirror:
         return f" If records that no gateway has acknowledged count too: {missing_records(lag, now)}"
     return ""
 
 
 def counted_apart(lag: TopicLag, now: int) -> str:
-    """Return the sentences about failed mirror topics and about records that were left out, each after a space."""
+    """Return the sentences about failed mirror topics, records that were left out and diverged ranges, each after a space."""
     text, failed = "", counted(lag.failed_topics, "failed mirror topic")
     if lag.failed_heard_at:
         amount = f"{counted(lag.failed_records, 'record')} of {failed}, {_as_of(lag.failed_heard_at, now)}"
@@ -50,6 +52,8 @@ def counted_apart(lag: TopicLag, now: int) -> str:
         text = f" The loss of {failed} is unknown."
     if lag.left_out:
         text += f" The start offset has left out up to {counted(lag.left_out, 'older record')} on purpose."
+    if lag.diverged:
+        text += f" In diverged ranges, up to {counted(lag.diverged, 'record')} of the source are replaced by others."
     return text
 
 

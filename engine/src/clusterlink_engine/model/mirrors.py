@@ -6,6 +6,7 @@ from typing import Any, TypedDict, Unpack
 
 from pydantic import Field, SerializerFunctionWrapHandler, model_serializer
 
+from clusterlink_engine.model.diverged import Diverged, Ranges, above
 from clusterlink_engine.model.doubts import LastBatches
 from clusterlink_engine.model.lag import TopicLag, missing
 from clusterlink_engine.model.links import EARLIEST, Direction, Link
@@ -21,6 +22,10 @@ class Phase(StrEnum):
     """The topic that the mirror replaces is being deleted by its id (`replaces`). It may already be gone."""
     CREATING = "CREATING"
     """The topic may already exist. Nothing was written to it."""
+    COMPARING = "COMPARING"
+    """An existing topic of unknown origin is being compared with the source. Nothing of it has changed."""
+    CONTINUING = "CONTINUING"
+    """An existing topic gets the settings of a mirror topic, and copying will continue at its end. Nothing is written yet."""
     SEEDING = "SEEDING"
     """The topic contains fillers that consumers must not see, and has temporary settings."""
     ACTIVE = "ACTIVE"
@@ -44,6 +49,9 @@ class Phase(StrEnum):
 
 # Phases in which records are copied from the source, unless the mirror topic or its link is paused.
 MIRRORED = frozenset({Phase.SEEDING, Phase.ACTIVE, Phase.PROMOTING})
+
+# Phases of a new or rebuilt mirror topic before anything is written to it.
+STARTING = (Phase.CLEARING, Phase.CREATING, Phase.COMPARING, Phase.CONTINUING)
 
 
 class TopicDisposal(StrEnum):
@@ -114,11 +122,11 @@ class Origin(Stored):
     start: str = ""
     """Start of the mirror topic if it differs from `Link.mirror_start_offset`, in the same format."""
     first_offsets: dict[int, int] = Field(default_factory=dict)
-    """First offset of each partition of the mirror, 0 if missing."""
+    """First offset of each partition of the mirror, 0 if missing. The engine deletes all before it."""
     start_offsets: dict[int, int] = Field(default_factory=dict)
     """Log end of each partition when this record started to write to it, 0 if missing. Other values
-    occur only for a reversed topic, and for a detached topic that was attached again. Batches below
-    these offsets can have the producer ids of other clients."""
+    occur only for a topic that has continued in place.
+    Batches below these offsets can have the producer ids of other clients."""
     own_until: dict[int, int] = Field(default_factory=dict)
     """Offsets by partition below which the mirror has its own records, because it was the source
     when they were written. Aborted records exist there, too."""
@@ -129,10 +137,15 @@ class Origin(Stored):
     the cluster's defaults. They are not added to `config`, which Terraform may declare."""
     is_restored: bool = False
     """Whether a truncate-and-restore has made it the mirror."""
+    has_stale_groups: bool = False
+    """Whether groups have worked on the topic before it continued. Their offsets up to `start_offsets` are replaced."""
+    repairs: dict[int, int] = Field(default_factory=dict)
+    """Number of repairs by partition. A change makes its owner start the partition again."""
 
     def recreated(self, first_offsets: Mapping[int, int]) -> "Origin":
         """Return the origin of a topic that is created again."""
-        return self.model_copy(update={"first_offsets": dict(first_offsets), "start_offsets": {}, "own_until": {}})
+        emptied = {"start_offsets": {}, "own_until": {}, "repairs": {}, "has_stale_groups": False}
+        return self.model_copy(update={"first_offsets": dict(first_offsets), **emptied})
 
 
 class Seed(Stored):
@@ -202,9 +215,11 @@ class Replacement(Stored):
     replaces: str = ""
     """UUID of that topic. Set in the phases CLEARING and CREATING, and during `restoring`."""
     restoring: bool = False
-    """Whether truncate-and-restore created the topic, and the offsets of consumer groups are not restored yet."""
+    """Whether a restore or undo is in progress: the mirror lacks records below `end_offsets`, or the offsets of its groups."""
     saved_ends: dict[int, int] = Field(default_factory=dict)
     """Log ends of that topic up to which a user has saved or given up its records. It is not deleted if it has more."""
+    fills_source: bool = False
+    """Whether the topic continues instead, and its source gets markers up to that offset. An undo only reads its source."""
 
 
 class MirrorTopicChanges(TypedDict, total=False):
@@ -215,6 +230,8 @@ class MirrorTopicChanges(TypedDict, total=False):
     config: dict[str, str]
     remote_config: dict[str, str]
     retention_ms: int
+    repairs_itself: bool
+    diverged: dict[int, tuple[Diverged, ...]]
     desired: dict[str, str]
     warnings: dict[MirrorWarning, str]
     end_offsets: dict[int, int]
@@ -270,11 +287,17 @@ class MirrorTopic(Named):
     desired: dict[str, str] = Field(default_factory=dict)
     """Values that the topic gets when it is STOPPED, for settings that mirroring overrides.
     Overridden settings without a value here get the default of the cluster."""
+    repairs_itself: bool = False
+    """Whether the engine repairs partitions that have parted from their source, and keeps their tails."""
+    restored_at: int = 0
+    """Time of the last restore or undo in milliseconds since 1970. Only Terraform needs it, so it is 0 for others."""
+    diverged: dict[int, tuple[Diverged, ...]] = Field(default_factory=dict)
+    """Ranges in which both topics differ, by partition. Trimmed ones stay while the source has their offsets."""
     origin: Origin = Origin()
     replacement: Replacement = Replacement()
     end_offsets: dict[int, int] = Field(default_factory=dict)
     """End of the records that came from the source, by partition: the offset of a seal. Set when
-    the partitions are sealed. During a restore, the end of the records that both topics had."""
+    the partitions are sealed. During a restore, the offsets that complete it."""
     producer_block: dict[str, str] = Field(default_factory=dict, alias="held_off")  # words: stored name
     """Settings of the source that block its producers, with their original values. Stored before
     they are changed, and emptied after they are restored."""
@@ -305,6 +328,11 @@ class MirrorTopic(Named):
     def is_managed_by_terraform(self) -> bool:
         """Whether Terraform has created it. None of our other clients sends a token."""
         return bool(self.client_token)
+
+    @property
+    def visible_ranges(self) -> Ranges:
+        """Diverged ranges that were not trimmed."""
+        return above(self.diverged, self.origin.first_offsets)
 
     @property
     def overrides(self) -> dict[str, str]:
@@ -341,7 +369,7 @@ class MirrorTopic(Named):
 
     @property
     def is_restoring(self) -> bool:
-        """Whether a truncate-and-restore is in progress."""
+        """Whether a restore or undo is in progress."""
         return self.replacement.restoring
 
     @property
@@ -462,12 +490,12 @@ class DetachedMirror(Named):
     """Log end by partition after the last acknowledged write. If it differs later, another client
     has written to the topic."""
     unread: dict[int, int] = Field(default_factory=dict)
-    """Partitions that had no leader, so they are missing in `log_ends`. The value is the log end when this
-    link started to write to the partition."""
+    """Partitions that had no leader, so they are missing in `log_ends`. Only earlier engines use the values."""
     producer_ids: tuple[int, ...] = ()
-    """Producer ids of the engine. If the last batch of an unread partition has another one, another client
-    has written to it."""
+    """Producer ids of the engine, by which earlier engines recognize the last batch of an unread partition."""
     failure: str = ""
     """Failure of the mirror topic when it was detached. A failed topic is not attached again."""
     with_link: bool = False
     """Whether it was detached only because its link was deleted. Then the next link that selects it continues it."""
+    diverged: dict[int, tuple[Diverged, ...]] = Field(default_factory=dict)
+    """See `MirrorTopic.visible_ranges`."""

@@ -6,6 +6,7 @@ from hashlib import blake2b
 
 from pydantic import Field
 
+from clusterlink_engine.model.continuation import Tails, Use
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, StopOptions
 from clusterlink_engine.model.stored import Named, Stored
@@ -22,6 +23,9 @@ class Kind(StrEnum):
     REVERSE_AND_PAUSE = "REVERSE_AND_PAUSE"
     TRUNCATE_AND_RESTORE = "TRUNCATE_AND_RESTORE"
     UNBLOCK_PRODUCERS = "UNBLOCK_PRODUCERS"
+    UNDO_FAILOVER = "UNDO_FAILOVER"
+    REPAIR = "REPAIR"
+    ADOPT = "ADOPT"
 
     @property
     def is_for_link(self) -> bool:
@@ -34,9 +38,14 @@ class Kind(StrEnum):
         return self in (Kind.REVERSE_AND_START, Kind.REVERSE_AND_PAUSE)
 
     @property
+    def use(self) -> Use | None:
+        """How it makes existing topics of mirror topics their mirrors, if it does."""
+        return Use.RESTORE if self is Kind.FAILBACK else next((use for use in Use if use.value == self.value), None)
+
+    @property
     def is_stored(self) -> bool:
         """Whether it has several stages. Of the others, the phases of mirror topics and routes say everything."""
-        return self in (Kind.FAILBACK, Kind.TRUNCATE_AND_RESTORE)
+        return self in (Kind.FAILBACK, Kind.TRUNCATE_AND_RESTORE, Kind.UNDO_FAILOVER)
 
 
 def checksum(name: str, direction: Direction) -> int:
@@ -54,18 +63,24 @@ class Confirmation(Stored):
     routes: tuple[str, ...] = ()
     losses: dict[int, tuple[int, ...]] = Field(default_factory=dict)
     """See `loss_of`, by `checksum`. Topics that lose nothing are left out."""
+    deleted: frozenset[int] = frozenset()
+    """`checksum` of each mirror topic, with its present direction, whose topic is deleted and copied again."""
     risk_codes: tuple[str, ...] = ()
     changes_mode: bool = False
 
+    def deletes(self, mirror: MirrorTopic) -> bool:
+        """Return whether the topic that becomes the mirror may be deleted."""
+        return checksum(mirror.name, mirror.direction) in self.deleted
+
     def accepted_ends(self, mirror: MirrorTopic) -> dict[int, int]:
-        """Return the log ends up to which the former source of a STOPPED mirror topic may be discarded."""
+        """Return the log ends up to which the topic that becomes the mirror may be discarded."""
         beyond = self.losses.get(checksum(mirror.name, mirror.direction.reversed), (0,) * mirror.partition_count)
         return {index: mirror.end_offsets.get(index, 0) + size for index, size in enumerate(beyond)}
 
 
 def loss_of(mirror: MirrorTopic, ends: Mapping[int, int]) -> dict[int, tuple[int, ...]]:
-    """Return the entry of `Confirmation.losses` for the log ends of a former source, or none."""
-    beyond = tuple(ends.get(index, 0) - mirror.end_offsets.get(index, 0) for index in range(len(ends)))
+    """Return the entry of `Confirmation.losses` for the log ends of the topic that becomes the mirror, or none."""
+    beyond = tuple(ends.get(index, 0) - mirror.end_offsets.get(index, 0) for index in range(max(ends, default=-1) + 1))
     return {checksum(mirror.name, mirror.direction.reversed): beyond} if any(beyond) else {}
 
 
@@ -82,6 +97,7 @@ class Operation(Named):
     is_together: bool = False
     is_forced: bool = False
     start: str = ""
+    tails: Tails = Tails.DELETE
     dead_gateways: tuple[str, ...] = ()
     ignores_transactions: bool = False
     accepts_risks: bool = False

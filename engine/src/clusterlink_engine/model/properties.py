@@ -37,6 +37,8 @@ CLIENT_BUDGET_MS = "destination.clients.max.response.ms"
 GROUP_WAIT_MS = "promote.group.wait.ms"
 OFFSET_WAIT_MS = "consumer.offset.sync.max.wait.ms"
 REPLICATION_FACTOR = "mirror.topic.replication.factor"
+ADOPT = "mirror.topic.adopt"
+AUTO_REPAIR = "mirror.topic.auto.repair"
 
 _INT32 = 2**31 - 1
 _MAX_DIGITS = 19
@@ -126,6 +128,24 @@ PROPERTIES: Mapping[str, Property] = {
             "of the local cluster, but at least as many as the source has, up to three and the number of brokers",
             is_live=True,
             since=10,
+        ),
+        Property(
+            ADOPT,
+            0,
+            0,
+            1,
+            "1 lets each new mirror topic, also an automatic one, adopt an existing topic that has the records of its source",
+            is_live=True,
+            since=13,
+        ),
+        Property(
+            AUTO_REPAIR,
+            0,
+            0,
+            1,
+            "1 repairs each partition that has parted from its source, as `mirror repair --keep-diverged` does",
+            is_live=True,
+            since=13,
         ),
         Property(
             GROUP_WAIT_MS,

@@ -228,6 +228,8 @@ class MirrorTopicSpec:
     automatic: bool = False
     retention_ms: int = 0
     direction: Direction = Direction.REMOTE_TO_LOCAL
+    adopts: bool = False
+    repairs_itself: bool = False
 
     def mirror_name(self, prefix: str) -> str:
         """Return the name of the mirror topic on a link with this prefix.

@@ -60,9 +60,9 @@ class MirrorTopicState(StrEnum):
     PENDING_MIRROR = "PENDING_MIRROR"
     """The direction was reversed. The former source is being set up as the mirror."""
     PENDING_SETUP_FOR_RESTORE = "PENDING_SETUP_FOR_RESTORE"
-    """The former source is being deleted, and will be re-created as the mirror."""
+    """A restore or undo deletes the topic, and will re-create it as the mirror."""
     PENDING_RESTORE = "PENDING_RESTORE"
-    """The re-created topic is being filled, and the offsets of its consumer groups are being restored."""
+    """The mirror gets the records that it lacks after a restore or undo, and its groups get their offsets."""
 
     @property
     def ends_by_itself(self) -> bool:
@@ -136,6 +136,8 @@ class MirrorWarning(StrEnum):
     """The topic was failed over while it contained fillers, and the cluster has not deleted all of them."""
     OFFSETS_NOT_SKIPPED = "OFFSETS_NOT_SKIPPED"
     """A failover was to skip offsets, but the cluster has refused the markers."""
+    DIVERGED = "DIVERGED"
+    """The mirror has kept its own records in some ranges. This warning follows from them, and is not stored."""
 
 
 ABOUT_RECORDS = frozenset(MirrorWarning) - {
@@ -143,8 +145,9 @@ ABOUT_RECORDS = frozenset(MirrorWarning) - {
     MirrorWarning.OFFSETS_REFUSED,
     MirrorWarning.GROUPS_STILL_ACTIVE,
     MirrorWarning.OFFSETS_NOT_SKIPPED,
+    MirrorWarning.DIVERGED,
 }
-"""Warnings about differences between the records of two topics. They apply in both directions."""
+"""Stored warnings about differences between the records of two topics. They apply in both directions."""
 
 
 class WriteGuardMethod(StrEnum):

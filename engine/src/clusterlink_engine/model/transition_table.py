@@ -29,6 +29,8 @@ class Command(Enum):
     UNBLOCK = auto()
     ACKNOWLEDGE = auto()
     RESTORE = auto()
+    UNDO = auto()
+    REPAIR = auto()
     KEEP_TOPIC = auto()
     DELETE_TOPIC = auto()
     DELETE_TOPIC_WITH_DATA = auto()
@@ -42,6 +44,9 @@ class Result(Enum):
     CREATED = auto()
     CREATED_WITH_FILLERS = auto()
     ATTACHED = auto()
+    FOUND = auto()
+    COMPARED = auto()
+    KEPT = auto()
     SEEDED = auto()
     ABANDONED = auto()
     CAUGHT_UP = auto()
@@ -90,6 +95,7 @@ Cell = Phase | Unchanged | Refusal | If | Special
 CLEARING, CREATING, SEEDING, ACTIVE = Phase.CLEARING, Phase.CREATING, Phase.SEEDING, Phase.ACTIVE
 PROMOTING, SEALING, RELEASING, STOPPED = Phase.PROMOTING, Phase.SEALING, Phase.RELEASING, Phase.STOPPED
 REVERSING, DETACHING, DELETING = Phase.REVERSING, Phase.DETACHING, Phase.DELETING
+COMPARING, CONTINUING = Phase.COMPARING, Phase.CONTINUING
 
 VALID_IN: Mapping[str, frozenset[Phase]] = {
     "seed": frozenset({SEEDING, SEALING, DETACHING, DELETING}),
@@ -110,6 +116,16 @@ _NOTHING_COPIED = Refusal(
     "MIRROR_TOPIC_NOT_READY",
     'No record of "{m.source_topic}" has been copied yet, so a failover is not possible. Delete the mirror topic '
     '"{m.name}" instead.',
+)
+_NOT_ADOPTED = Refusal(
+    "MIRROR_TOPIC_NOT_READY",
+    'The topic "{m.name}" is still being compared with its source. Wait for that, or delete the mirror topic, which leaves '
+    "the topic as it is.",
+)
+_NOT_REPAIRABLE = Refusal(
+    "MIRROR_TOPIC_NOT_READY",
+    'The mirror topic "{m.name}" is being created or stopped, so it cannot be repaired. If its first copy has failed, '
+    "rebuild it.",
 )
 HAS_FAILED = Refusal(
     "MIRROR_TOPIC_FAILED",
@@ -254,6 +270,7 @@ TABLE: Mapping[Command | Result, Mapping[Phase, Cell]] = {
         SEALING,
         {
             (CLEARING, CREATING): _NOTHING_COPIED,
+            COMPARING: _NOT_ADOPTED,
             (SEALING, RELEASING): If(lambda mirror: mirror.is_being_reversed, Special.SAME, IN_PROGRESS),
             STOPPED: If(
                 lambda mirror: mirror.stop is Stop.FAILOVER, Unchanged("it was a normal topic already"), _STOPPED
@@ -277,7 +294,9 @@ TABLE: Mapping[Command | Result, Mapping[Phase, Cell]] = {
             _NOT_STOPPED,
             {
                 STOPPED: CLEARING,
-                (CLEARING, CREATING, SEEDING): If(lambda mirror: mirror.is_restoring, IN_PROGRESS, _NOT_STOPPED),
+                (CLEARING, CREATING, CONTINUING, SEEDING): If(
+                    lambda mirror: mirror.is_restoring, IN_PROGRESS, _NOT_STOPPED
+                ),
                 # A mirror topic has a start of its own if it was created for a failback.
                 ACTIVE: If(
                     lambda mirror: mirror.is_restoring,
@@ -287,6 +306,11 @@ TABLE: Mapping[Command | Result, Mapping[Phase, Cell]] = {
             },
         )
     ),
+    Command.UNDO: _row(
+        If(lambda mirror: mirror.is_restoring, IN_PROGRESS, Unchanged("it was not failed over")),
+        {STOPPED: CLEARING, (SEALING, RELEASING): _STOPPING, (DETACHING, DELETING): _LEAVING},
+    ),
+    Command.REPAIR: _row(_NOT_REPAIRABLE, {ACTIVE: Special.SAME, STOPPED: _WAS_STOPPED}),
     # A mirror on the remote cluster can always be kept, because that cluster may be gone permanently.
     Command.KEEP_TOPIC: _removal(
         If(is_remote, DETACHING, If(_has_fillers, DELETING, DETACHING)),
@@ -300,13 +324,16 @@ TABLE: Mapping[Command | Result, Mapping[Phase, Cell]] = {
     Result.CREATED: {CREATING: ACTIVE},
     Result.CREATED_WITH_FILLERS: {CREATING: SEEDING},
     Result.ATTACHED: {CREATING: ACTIVE},
+    Result.FOUND: {CREATING: COMPARING},
+    Result.COMPARED: {COMPARING: CONTINUING},
+    Result.KEPT: {CLEARING: CONTINUING},  # In the transaction of the command, so nothing is deleted.
     Result.SEEDED: {SEEDING: ACTIVE},
     Result.ABANDONED: {PROMOTING: ACTIVE},
     Result.CAUGHT_UP: {PROMOTING: SEALING},  # The point of no return.
     Result.SEALED: {SEALING: RELEASING},
     Result.RELEASED: {RELEASING: STOPPED},
     Result.TURNED: {RELEASING: REVERSING},
-    Result.PREPARED: {REVERSING: ACTIVE},
+    Result.PREPARED: {REVERSING: ACTIVE, CONTINUING: ACTIVE},
     Result.REFUSED: dict.fromkeys((CLEARING, DETACHING, DELETING), Special.BEFORE),
 }
 """The next phase. Commands have a cell for every phase. A step is stored only in the phase in which it ran."""

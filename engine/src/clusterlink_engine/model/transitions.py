@@ -7,8 +7,12 @@ transaction of the state, so a command and a step never overwrite each other.
 from collections.abc import Collection, Mapping, Sequence
 from typing import Unpack
 
+from clusterlink_engine.model import diverged
+from clusterlink_engine.model.continuation import Continuation, Tails
+from clusterlink_engine.model.diverged import Ranges
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import (
+    Failure,
     JointStop,
     MirrorTopic,
     MirrorTopicChanges,
@@ -52,6 +56,8 @@ class _Changes(MirrorTopicChanges, total=False):
     paused: bool
     origin: Origin
     knows_groups: bool
+    restored_at: int
+    failures: dict[int, Failure]
     seals: tuple[int, ...]
     joint_stop: JointStop | None
     with_link: bool
@@ -75,7 +81,7 @@ def _after(mirror: MirrorTopic, result: Result, **changes: Unpack[_Changes]) -> 
 
 def _without_records(mirror: MirrorTopic) -> MirrorTopic:
     """Return the record without what it knows about the records of its topic."""
-    forgotten = ("failures", "desired", "producer_block", "end_offsets", "warnings")
+    forgotten = ("failures", "desired", "producer_block", "end_offsets", "warnings", "diverged")
     origin = mirror.origin.recreated({})
     return mirror.model_copy(update={**{name: {} for name in forgotten}, "origin": origin, "knows_groups": True})
 
@@ -94,13 +100,22 @@ def _without(settings: Mapping[str, str], names: Collection[str]) -> dict[str, s
 # Commands. Each one raises FailedPreconditionError if it is not possible now.
 
 
-def update(mirror: MirrorTopic, config: Mapping[str, str], retention_ms: int = 0) -> MirrorTopic | Unchanged:
-    """Change the settings that the link does not synchronize, and the own retention."""
+def update(
+    mirror: MirrorTopic, config: Mapping[str, str], retention_ms: int = 0, *, repairs_itself: bool = False
+) -> MirrorTopic | Unchanged:
+    """Change the settings that the link does not synchronize, the own retention, and what happens after a failure."""
     kept = _without(mirror.origin.kept_settings, config)
     origin = mirror.origin.model_copy(update={"kept_settings": kept})
     if retention_ms != mirror.retention_ms and not is_remote(mirror):
         origin = origin.model_copy(update={"kept_retention": {}, "kept_settings": _without(kept, RETENTION)})
-    found = _next(mirror, Command.UPDATE, config=dict(sorted(config.items())), retention_ms=retention_ms, origin=origin)
+    found = _next(
+        mirror,
+        Command.UPDATE,
+        config=dict(sorted(config.items())),
+        retention_ms=retention_ms,
+        repairs_itself=repairs_itself,
+        origin=origin,
+    )
     return Unchanged("it had these settings already") if found == mirror else found
 
 
@@ -247,6 +262,81 @@ def restore(
     )
 
 
+def undo(
+    mirror: MirrorTopic, *, replaces: str, partition_count: int, saved_ends: Mapping[int, int]
+) -> MirrorTopic | Unchanged:
+    """Delete the topic of a stopped mirror topic, whose id is `replaces`, and re-create it as the mirror."""
+    return _next(
+        _without_records(mirror),
+        Command.UNDO,
+        topic_id="",
+        paused=False,
+        partition_count=partition_count,
+        replacement=Replacement(replaces=replaces, restoring=True, saved_ends=dict(saved_ends)),
+        producer_block=mirror.producer_block,
+        before=mirror,
+    )
+
+
+def restoring(mirror: MirrorTopic, found: Continuation, now: int) -> MirrorTopic:
+    """Complete the result of `restore` or `undo` with what the comparison of both topics has shown."""
+    ends = {index: standing.read_until for index, standing in found.partitions.items()}
+    is_declared = mirror.is_managed_by_terraform and not mirror.automatic
+    return mirror.model_copy(update={"end_offsets": ends, "restored_at": now * is_declared})
+
+
+def in_place(
+    mirror: MirrorTopic,
+    found: Continuation,
+    tails: Tails,
+    now: int,
+    *,
+    desired: dict[str, str],
+    warnings: dict[MirrorWarning, str],
+) -> MirrorTopic:
+    """Change the result of `restoring` so that the topic continues at its end, instead of being deleted."""
+    before = mirror.before or mirror
+    is_undo = before.direction is mirror.direction
+    origin = before.origin if is_undo else mirror.origin.model_copy(update={"own_until": found.ends})
+    kept = _after(
+        mirror,
+        Result.KEPT,
+        topic_id=mirror.replacement.replaces,
+        partition_count=len(found.partitions),
+        origin=origin.model_copy(update={"has_stale_groups": True}),
+        replacement=Replacement(restoring=True, fills_source=not is_undo),
+        end_offsets={index: standing.source_end for index, standing in found.partitions.items()},
+        desired=desired,
+        warnings=warnings,
+    )
+    return _at_ends(kept, found, before.diverged if is_undo else before.visible_ranges, tails, now)
+
+
+def repair(
+    mirror: MirrorTopic, found: Continuation, tails: Tails, now: int, warnings: Mapping[MirrorWarning, str]
+) -> MirrorTopic | Unchanged:
+    """Continue the partitions of `found`, which have failed. A trim also ends the ranges of the others."""
+    after = _at_ends(mirror, found, mirror.diverged, tails, now)
+    firsts = after.origin.first_offsets.items() - mirror.origin.first_offsets.items()
+    counts = {index: mirror.origin.repairs.get(index, 0) + 1 for index in {*found.partitions, *dict(firsts)}}
+    return _next(
+        after,
+        Command.REPAIR,
+        origin=after.origin.model_copy(update={"repairs": mirror.origin.repairs | counts}),
+        failures={index: why for index, why in mirror.failures.items() if index not in found.partitions},
+        warnings={**mirror.warnings, **warnings},
+    )
+
+
+def _at_ends(mirror: MirrorTopic, found: Continuation, ranges: Ranges, tails: Tails, now: int) -> MirrorTopic:
+    """Return the record of a mirror whose partitions continue at their log ends."""
+    firsts = mirror.origin.first_offsets | (found.trimmed() if tails is Tails.TRIM else {})
+    offsets = {"start_offsets": mirror.origin.start_offsets | found.ends, "first_offsets": firsts}
+    return mirror.model_copy(
+        update={"origin": mirror.origin.model_copy(update=offsets), "diverged": found.kept(ranges, now)}
+    )
+
+
 def remove(mirror: MirrorTopic, disposal: TopicDisposal, *, with_link: bool = False) -> MirrorTopic | Unchanged:
     """Begin to detach or delete the topic. Until that is complete, one can replace the other."""
     with_link = mirror.with_link if mirror.phase is Phase.DETACHING else with_link
@@ -291,30 +381,60 @@ def created(
 
 def attached(
     mirror: MirrorTopic,
+    found: Continuation,
     *,
     topic_id: str,
-    partition_count: int,
     replication_factor: int,
-    log_ends: dict[int, int],
     desired: dict[str, str],
     progress: Sequence[PartitionProgress] = (),
 ) -> MirrorTopic:
-    """Note that a new mirror topic continues a detached topic, which ends at these offsets.
+    """Note that a new mirror topic continues a detached topic.
 
     `progress` has the record of each partition. Fillers from offset 0 on were its head. Without that knowledge, the
     topic would look as if its source had overtaken it, and would be SEEDING for a minute.
     """
     heads = {index: each.fillers[1] for index, each in enumerate(progress) if each.fillers[1] and not each.fillers[0]}
-    return _after(
+    continued = _after(
         mirror,
         Result.ATTACHED,
         topic_id=topic_id,
-        partition_count=partition_count,
+        partition_count=len(found.partitions),
         replication_factor=replication_factor,
-        origin=Origin(first_offsets=heads, start_offsets=log_ends),
+        origin=Origin(first_offsets=heads),
         desired=desired,
         knows_groups=False,
     )
+    return _at_ends(continued, found, found.ranges, Tails.KEEP, 0)
+
+
+def adopting(
+    mirror: MirrorTopic,
+    found: Continuation,
+    *,
+    topic_id: str,
+    replication_factor: int,
+    desired: dict[str, str],
+    kept_retention: Mapping[str, str],
+) -> MirrorTopic:
+    """Note that a new mirror topic continues an existing topic, if a comparison of all records finds no difference."""
+    late = {index: each.start for index, each in found.partitions.items() if each.start > each.source_start}
+    origin = {"first_offsets": late, "own_until": found.ends, "kept_retention": dict(kept_retention)}
+    continued = _after(
+        mirror,
+        Result.FOUND,
+        topic_id=topic_id,
+        partition_count=len(found.partitions),
+        replication_factor=replication_factor,
+        origin=mirror.origin.model_copy(update=origin),
+        desired=desired,
+        knows_groups=False,
+    )
+    return _at_ends(continued, found, found.ranges, Tails.KEEP, 0)
+
+
+def compared(mirror: MirrorTopic) -> MirrorTopic:
+    """Note that the adopted topic has the records of its source."""
+    return _after(mirror, Result.COMPARED)
 
 
 def seeded(mirror: MirrorTopic) -> MirrorTopic:
@@ -389,6 +509,7 @@ def turned(
             kept_settings=_kept_settings(mirror, source_config),
         ),
         producer_block=mirror.producer_block,
+        diverged=diverged.below(mirror.visible_ranges, ends),
         desired=desired,
         warnings=warnings,
     )

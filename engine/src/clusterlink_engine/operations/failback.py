@@ -1,24 +1,23 @@
 """Plan the way of a link back to its remote cluster: restore, catch up, switch routes over, and reverse the rest."""
 
-import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import chain
 
-from clusterlink_engine.aio import now_ms
-from clusterlink_engine.checks.copy_estimates import PlannedCopy
+from clusterlink_engine.aio import all_of, now_ms
 from clusterlink_engine.checks.finding import MAX_TEXT, Finding, Severity
 from clusterlink_engine.checks.selection import refuses
 from clusterlink_engine.errors import ClusterlinkError, FailedPreconditionError, KafkaError, RequestError, Side
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
-from clusterlink_engine.lifecycle.commands.outcomes import Outcome, Truncation
+from clusterlink_engine.lifecycle.commands.outcomes import Outcome
+from clusterlink_engine.lifecycle.diverged_ranges import all_before_ranges
 from clusterlink_engine.model import failovers, switchovers
 from clusterlink_engine.model.links import Direction, LinkMode
 from clusterlink_engine.model.mirrors import Phase, Stop
 from clusterlink_engine.model.operations import Confirmation, Operation, checksum
 from clusterlink_engine.model.routes import Route, SwitchoverResult
 from clusterlink_engine.model.states import MirrorTopicState
-from clusterlink_engine.operations import restores
+from clusterlink_engine.operations import restore_preview, restores
 from clusterlink_engine.operations.launch import SwitchoverOptions
 from clusterlink_engine.operations.means import Means
 from clusterlink_engine.operations.plan import NOT_CONFIRMED, Plan, Saved, Stage, State, listed
@@ -33,7 +32,14 @@ _UNATTENDED_QUIET_MS = 60_000
 
 # Obstacles that end by themselves on a cluster that has just returned.
 _PASSING_REASONS = ("CONSUMER_GROUP_IN_USE_ERROR", "MIRROR_TOPIC_NOT_READY")
-_PASSING_FINDINGS = ("TOPIC_NOT_ACTIVE", "TOPIC_LAGS", "TARGET_UNAVAILABLE", "GROUP_ON_TARGET", "TRANSACTION_ON_TARGET")
+_PASSING_FINDINGS = (
+    "GROUP_BEFORE_RANGE",
+    "TOPIC_NOT_ACTIVE",
+    "TOPIC_LAGS",
+    "TARGET_UNAVAILABLE",
+    "GROUP_ON_TARGET",
+    "TRANSACTION_ON_TARGET",
+)
 
 
 class Failback:
@@ -168,8 +174,8 @@ class _Look:
     async def preview(self, *, uses_latest: bool) -> Plan:
         """Return the plan of the current stage without its steps, and with sentences about all that is left."""
         means, stopped, notes = self._means, self._stopped, []
-        shown = restores.latest_shown(means, stopped) if uses_latest else {}
-        discards = await self._discards()
+        shown = restores.latest_shown(means, self._operation, stopped) if uses_latest else {}
+        compared = await self._compare()
         plan = await self.next({}, is_attended=True)
         plan.warnings += [plan.text] * (plan.state is State.WAITING) + restores.growing(means, stopped)
         if plan.state is State.DONE:
@@ -180,16 +186,9 @@ class _Look:
             notes.append("The link becomes BIDIRECTIONAL.")
         if paused := [mirror.name for mirror in self._away if mirror.paused]:
             notes.append(f"Mirroring is resumed for {listed(paused)}.")
-        if stopped:
-            count = sum(cut.size for cuts in discards for cut in cuts)
-            notes.append(
-                f"The former sources of {listed(names_of(stopped))} are deleted on the remote cluster, and re-created as "
-                f"mirrors. This discards {counted(count, 'offset')} that only they have."
-            )
-            plan.estimate = await means.estimates.of(
-                PlannedCopy(self._link, names_of(stopped), Direction.LOCAL_TO_REMOTE)
-            )
-        if (estimate := plan.estimate) is not None:
+        sentences, plan.estimate = await restore_preview.describe(means, self._operation, compared)
+        notes += sentences
+        if (estimate := plan.estimate) is not None and (not estimate.cost or estimate.cost.is_long or estimate.caveats):
             (plan.warnings if estimate.cost and estimate.cost.is_long else notes).append(estimate.text)
         notes += [
             f'The route "{route.name}" moves its running clients to the remote cluster.' for route in self._moving
@@ -199,26 +198,27 @@ class _Look:
                 f"The applications of {listed(names_of(direct))} have no gateway. As soon as they are stopped, the remote "
                 "cluster becomes the source, and the local one refuses their writes."
             )
-        plan.confirmation = Confirmation(
+        confirmation = Confirmation(
             at=self._began_at,
             topics=frozenset(checksum(mirror.name, Direction.LOCAL_TO_REMOTE) for mirror in chain(stopped, self._away)),
             routes=tuple(route.name for route in self._moving),
-            losses=restores.losses(zip(stopped, discards, strict=True), shown),
             risk_codes=tuple(sorted({found.code for found in self._risks})),
             changes_mode=self._changes_mode,
         )
+        plan.confirmation = restores.confirming(confirmation, self._operation, compared, shown)
         plan.notes = [*notes, *(f"Risk: {_text(found)}" for found in self._risks)]
-        plan.discards = dict(zip(names_of(stopped), discards, strict=True))
+        plan.discards = {outcome.name: outcome.truncations or () for outcome in compared}
         return replace(plan, state=State.RUNNING, reason="", steps=())
 
-    async def _discards(self) -> list[list[Truncation]]:
-        found: list[list[Truncation]] = []
+    async def _compare(self) -> list[Outcome]:
+        found: list[Outcome] = []
         for mirror in self._stopped:
             failovers.check_not_active(mirror, self._routes)
         for start in range(0, len(self._stopped), restores.AT_ONCE):
             try:
-                found += await asyncio.gather(
-                    *map(self._means.restores.preview, self._stopped[start : start + restores.AT_ONCE])
+                found += await all_of(
+                    self._means.restores.preview(mirror, restores.wanted(self._operation, mirror))
+                    for mirror in self._stopped[start : start + restores.AT_ONCE]
                 )
             except KafkaError as error:
                 raise FailedPreconditionError(
@@ -272,7 +272,9 @@ class _Look:
         if not self._stopped:
             return None
         means, operation = self._means, self._operation
-        plan, refused = await restores.plan_restores(means, operation, self._stopped, saved)
+        plan, refused = await restores.plan_restores(
+            means, operation, self._stopped, saved, is_confirmed=not (self._is_preview or self._is_open)
+        )
         errors = [outcome.error for outcome in refused if outcome.error]
         if lasting := [error for error in errors if not _passes(error)]:
             raise lasting[0]
@@ -280,11 +282,16 @@ class _Look:
         if self._is_preview:
             plan.warnings += dict.fromkeys(map(str, errors))
         elif is_first and (plan.steps or plan.discards):
-            await restores.require_unused(means, None if self._is_open else operation.confirmation, self._stopped)
+            await restores.require_unused(
+                means, operation, None if self._is_open else operation.confirmation, self._stopped
+            )
         if plan.steps:
             plan.text = f"restoring {counted(len(self._stopped), 'mirror topic')}"
-        elif not plan.discards:
+        elif errors and not plan.discards:
             plan.text = f"waiting: {errors[0]}"
+        elif not plan.discards:
+            copying = [mirror for mirror in self._away if mirror.is_restoring]
+            plan.text = await waiting_text(means, copying, f"{len(self._stopped):,} wait for their turn; copying")
         return plan
 
     async def _catch_up(self) -> Plan | None:
@@ -349,6 +356,11 @@ class _Look:
             str(outcome.error) for outcome in outcomes if outcome.error and outcome.error.reason != "NOT_TOGETHER"
         ]:
             return Plan.waiting(stage, "REVERSE_REFUSED", _with_list("The mirror topics cannot be reversed:", refusals))
+        if behind := await all_before_ranges(means.previews.parts, self._away):
+            headline = (
+                "Consumers would read other records on the remote cluster. Let these groups work, or delete them:"
+            )
+            return Plan.waiting(stage, "GROUP_BEFORE_RANGE", _with_list(headline, behind))
         if running:
             headline = "The remote cluster has its mirrors again. Stop these clients of the local cluster:"
             return Plan.waiting(stage, "CLIENTS_RUNNING", _with_list(headline, running))

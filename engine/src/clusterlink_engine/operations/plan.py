@@ -6,7 +6,8 @@ from enum import StrEnum
 from typing import NamedTuple, Protocol
 
 from clusterlink_engine.checks.copy_estimates import Estimated
-from clusterlink_engine.lifecycle.commands.outcomes import Outcome, Truncation
+from clusterlink_engine.lifecycle.commands.outcomes import Outcome
+from clusterlink_engine.model.continuation import Truncation
 from clusterlink_engine.model.operations import Confirmation
 from clusterlink_engine.operations.previews import Preview
 from clusterlink_engine.operations.steps import Step
@@ -44,6 +45,8 @@ class Stage(StrEnum):
     PROMOTING = "PROMOTING"
     FAILING_OVER = "FAILING_OVER"
     UNBLOCKING = "UNBLOCKING"
+    REPAIRING = "REPAIRING"
+    COMPARING = "COMPARING"
 
 
 class Result(NamedTuple):

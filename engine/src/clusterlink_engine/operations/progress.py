@@ -5,6 +5,7 @@ from enum import Enum, auto
 
 from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
+from clusterlink_engine.model.continuation import Tails
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import Stop
 from clusterlink_engine.model.operations import Kind, Operation, checksum
@@ -13,6 +14,7 @@ from clusterlink_engine.operations.plan import NOT_CONFIRMED, UNFINISHED, Plan, 
 from clusterlink_engine.printable import counted
 
 _RESTORE = Kind.TRUNCATE_AND_RESTORE
+_RESTORES = (_RESTORE, Kind.UNDO_FAILOVER)
 
 _STARTING = (Is.CREATING, Is.SEEDING)
 _RESTORING = (Is.PENDING_SETUP_FOR_RESTORE, Is.PENDING_RESTORE)
@@ -26,7 +28,8 @@ _STAGES = {
     Kind.REVERSE_AND_START: Stage.REVERSING,
     Kind.REVERSE_AND_PAUSE: Stage.REVERSING,
     Kind.UNBLOCK_PRODUCERS: Stage.UNBLOCKING,
-    _RESTORE: Stage.RESTORING,
+    Kind.REPAIR: Stage.REPAIRING,
+    **dict.fromkeys(_RESTORES, Stage.RESTORING),
 }
 
 CHANGED_SINCE = Result(NOT_CONFIRMED, "it has changed since the preview; repeat the command")
@@ -51,6 +54,7 @@ def change_of(operation: Operation, names: Iterable[str] = (), direction: Direct
         is_together=operation.is_together,
         ignores_transactions=operation.ignores_transactions,
         start=operation.start,
+        tails=operation.tails,
         is_forced=operation.is_forced,
     )
 
@@ -72,12 +76,15 @@ def awaits_copy(operation: Operation, topic: Described) -> bool:
     return operation.waits_for_copy and topic.state in _STARTING
 
 
-def progress(kind: Kind, topic: Described, target: Direction) -> Progress:
+def progress(kind: Kind, topic: Described, target: Direction, tails: Tails = Tails.DELETE) -> Progress:
     """Return how far a mirror topic is. One that is being changed in another way is still to do."""
     has_turned = topic.direction is target and not topic.is_stopped
-    if kind is _RESTORE:
+    if kind in _RESTORES:
         is_running = topic.state in _RESTORING or (has_turned and topic.state not in _RESTORED)
         is_done = has_turned
+    elif kind is Kind.REPAIR:
+        is_done = topic.state is not Is.FAILED and not (tails is Tails.TRIM and topic.range_warning)
+        is_running = is_done and tails is Tails.TRIM and topic.state is Is.SEEDING
     elif kind.is_reverse:
         is_reversed = topic.stop is not None and topic.stop.is_reverse
         is_running = topic.state is Is.PENDING_MIRROR or (is_reversed and not has_turned)
@@ -97,7 +104,7 @@ def foreseen(operation: Operation, topic: Described | None, found: Result) -> Re
     if topic is None:
         return found
     kind, wanted = operation.kind, operation.direction
-    now = progress(kind, topic, target_of(operation, topic))
+    now = progress(kind, topic, target_of(operation, topic), operation.tails)
     if now is Progress.DONE and (kind is Kind.FAILOVER or wanted or not found.reason):
         otherwise = f"its direction is {wanted} already" if wanted else "it was a normal topic already"
         return Result(note=found.note or otherwise)
@@ -159,29 +166,9 @@ class Tracker:
 
     def plan(self) -> Plan:
         """Return where the operation stands, without steps."""
-        results, waiting = dict(self.results), self.unfinished()
-        failed = [name for name, result in results.items() if result.has_failed]
-        done, total = len(results) - len(waiting) - len(failed), len(results)
-        plan = Plan(results=results, done=done, total=total, has_started=self.has_started)
-        if waiting:
-            kind = self._operation.kind
-            is_copying = self.has_started if kind is _RESTORE else self._awaits_copy
-            plan.stage = Stage.COPYING if is_copying else _STAGES[kind]
-            name = next((name for name in waiting if results[name].message), "")
-            detail = results[name].message if name else ""
-            if total == 1:
-                plan.text = ": ".join(filter(None, ["waiting", detail]))
-            else:
-                plan.text = f"waiting for {len(waiting):,} of {counted(total, 'mirror topic')}"
-                plan.text += f"; {name}: {detail}" if detail else ""
-        elif failed:
-            first = results[failed[0]]
-            is_cancelled = all(results[name].reason == "CANCELLED" for name in failed)
-            plan.state, plan.reason = State.CANCELLED if is_cancelled else State.FAILED, first.reason
-            plan.text = f"{len(failed):,} of {counted(total, 'mirror topic')} not changed. {failed[0]}: {first.message}"
-        else:
-            plan.state, plan.text = State.DONE, f"It is complete for {counted(total, 'mirror topic')}."
-        return plan
+        kind = self._operation.kind
+        is_copying = self.has_started if kind in _RESTORES else self._awaits_copy
+        return plan_of(self.results, Stage.COPYING if is_copying else _STAGES[kind], has_started=self.has_started)
 
     def _set(self, name: str, result: Result) -> None:
         self.results[name] = result._replace(truncations=self.results[name].truncations)
@@ -192,12 +179,12 @@ class Tracker:
         if topic is None:
             return Result("MIRROR_TOPIC_NOT_FOUND", "it was deleted in the meantime")
         operation, target = self._operation, self.targets[name]
-        now = progress(operation.kind, topic, target)
+        now = progress(operation.kind, topic, target, operation.tails)
         if now is Progress.DONE:
             return Result(topic.error, topic.error_message) if topic.state in _FAILED else Result()
         if now is Progress.TO_DO and name in self._unstarted and not self._is_as_confirmed(topic, target):
             return CHANGED_SINCE
-        if now is Progress.RUNNING and operation.kind is _RESTORE:
+        if now is Progress.RUNNING and operation.kind.use:
             self._unstarted.discard(name)  # Other commands are sent again, because they may add options.
         if now is Progress.RUNNING or name in self._unstarted:
             return Result(UNFINISHED, topic.state_detail)
@@ -205,16 +192,42 @@ class Tracker:
 
     def _is_as_confirmed(self, topic: Described, target: Direction) -> bool:
         operation = self._operation
-        if operation.kind is _RESTORE:
-            return topic.direction is not target and topic.failed_over_at <= operation.confirmation.at
+        if operation.kind in _RESTORES:
+            return (topic.direction is target) != (
+                operation.kind is _RESTORE
+            ) and topic.failed_over_at <= operation.confirmation.at
         return operation.kind.is_reverse or topic.direction is target
 
     def _undone(self, topic: Described) -> Result:
         """Return why a change that has begun is not in progress any more."""
         if topic.error:
             return Result(topic.error, topic.error_message)
-        if self._operation.kind is _RESTORE:
+        if self._operation.kind in _RESTORES:
             return Result("CANCELLED", "The restore was refused, cancelled or failed over; see `clusterlink events`.")
         if topic.is_stopped:
             return Result("CANCELLED", "another command has stopped it in the meantime")
         return Result("CANCELLED", "the operation was cancelled; it is a mirror topic as before")
+
+
+def plan_of(results: Mapping[str, Result], stage: Stage, *, has_started: bool) -> Plan:
+    """Return where an operation stands whose mirror topics have these results, without steps."""
+    waiting = [name for name, result in results.items() if result.is_unfinished]
+    failed = [name for name, result in results.items() if result.has_failed]
+    done, total = len(results) - len(waiting) - len(failed), len(results)
+    plan = Plan(results=dict(results), done=done, total=total, has_started=has_started)
+    if waiting:
+        name = next((name for name in waiting if results[name].message), "")
+        plan.stage, detail = stage, results[name].message if name else ""
+        if total == 1:
+            plan.text = ": ".join(filter(None, ["waiting", detail]))
+        else:
+            plan.text = f"waiting for {len(waiting):,} of {counted(total, 'mirror topic')}"
+            plan.text += f"; {name}: {detail}" if detail else ""
+    elif failed:
+        first = results[failed[0]]
+        is_cancelled = all(results[name].reason == "CANCELLED" for name in failed)
+        plan.state, plan.reason = State.CANCELLED if is_cancelled else State.FAILED, first.reason
+        plan.text = f"{len(failed):,} of {counted(total, 'mirror topic')} not changed. {failed[0]}: {first.message}"
+    else:
+        plan.state, plan.text = State.DONE, f"It is complete for {counted(total, 'mirror topic')}."
+    return plan

@@ -1,4 +1,4 @@
-"""Plan the restores of an operation, so that they discard only what the user has confirmed, and saved if that is wanted."""
+"""Plan restores, undos and repairs, so that they discard only what the user has confirmed, and saved if that is wanted."""
 
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
@@ -6,32 +6,47 @@ from contextlib import suppress
 
 from clusterlink_engine.aio import all_of
 from clusterlink_engine.errors import KafkaError
-from clusterlink_engine.lifecycle.commands.outcomes import Outcome, Truncation, ends_of, unsaved
+from clusterlink_engine.lifecycle.commands.outcomes import Outcome, unsaved
+from clusterlink_engine.lifecycle.commands.restore import Restore
 from clusterlink_engine.lifecycle.status.writers import Ends
+from clusterlink_engine.model.continuation import Use
 from clusterlink_engine.model.mirrors import MirrorTopic
-from clusterlink_engine.model.operations import Confirmation, Operation, loss_of
+from clusterlink_engine.model.operations import Confirmation, Operation, checksum, loss_of
 from clusterlink_engine.operations.means import Means
 from clusterlink_engine.operations.plan import SAVE_RECORDS, Plan, Saved, Stage, listed
-from clusterlink_engine.operations.steps import Restore, restore
+from clusterlink_engine.operations.steps import restore
 from clusterlink_engine.printable import some_of
 
 AT_ONCE = 20
 """Restores in one plan. Each is checked on both clusters, and a plan should be quick."""
 
-
-def latest_shown(means: Means, mirrors: Iterable[MirrorTopic]) -> dict[str, Ends]:
-    """Return the log ends of former sources in the latest previews, by mirror topic."""
-    return {mirror.name: ends for mirror in mirrors if (ends := means.restores.take_shown(mirror))}
+# Topics that are copied again at the same time. Until a copy is complete, its old records exist only once.
+_SINGLE_COPIES = 5
 
 
-def losses(
-    discards: Iterable[tuple[MirrorTopic, Sequence[Truncation]]], shown: Mapping[str, Ends]
-) -> dict[int, tuple[int, ...]]:
-    """Return `Confirmation.losses` for a preview. What an earlier preview has `shown` takes precedence."""
-    found: dict[int, tuple[int, ...]] = {}
-    for mirror, cuts in discards:
-        found |= loss_of(mirror, shown.get(mirror.name) or ends_of(cuts))
-    return found
+def wanted(operation: Operation, mirror: MirrorTopic) -> Restore:
+    """Return the command of an operation for a mirror topic, without its confirmation."""
+    use = operation.kind.use or Use.RESTORE
+    return Restore(mirror.name, mirror.link, use, operation.tails, operation.start, operation.ignores_transactions)
+
+
+def latest_shown(means: Means, operation: Operation, mirrors: Iterable[MirrorTopic]) -> dict[str, Ends]:
+    """Return the log ends in the latest previews, by mirror topic."""
+    found = ((mirror.name, means.restores.take_shown(mirror, wanted(operation, mirror).use)) for mirror in mirrors)
+    return {name: ends for name, ends in found if ends}
+
+
+def confirming(
+    confirmation: Confirmation, operation: Operation, outcomes: Iterable[Outcome], shown: Mapping[str, Ends]
+) -> Confirmation:
+    """Add what a preview discards and deletes to its confirmation. What an earlier preview has `shown` takes precedence."""
+    losses: dict[int, tuple[int, ...]] = {}
+    deleted = set()
+    for outcome in outcomes:
+        if (found := outcome.continuation) is not None and (mirror := outcome.mirror) is not None:
+            losses |= loss_of(mirror, shown.get(mirror.name) or found.ends)
+            deleted |= {checksum(mirror.name, mirror.direction)} if found.is_copied_again(operation.tails) else set()
+    return confirmation.model_copy(update={"losses": losses, "deleted": frozenset(deleted)})
 
 
 def growing(means: Means, mirrors: Iterable[MirrorTopic]) -> list[str]:
@@ -39,43 +54,58 @@ def growing(means: Means, mirrors: Iterable[MirrorTopic]) -> list[str]:
     names = [mirror.name for mirror in mirrors if (found := means.former_sources.of(mirror)) and found.is_growing]
     text = (
         f"The former source was written to in the last minute: {some_of(names)}. Stop the producers there first, because "
-        "these topics are deleted. The engine cannot notice a producer that pauses for long."
+        "these topics become mirrors. The engine cannot notice a producer that pauses for long. After a drill, undo the "
+        "failover instead."
     )
     return [text] if names else []
 
 
-async def require_unused(means: Means, confirmed: Confirmation | None, mirrors: Iterable[MirrorTopic]) -> None:
-    """Check all former sources before the first is deleted. If applications have never left, their quiet topics stay too.
+async def require_unused(
+    means: Means, operation: Operation, confirmed: Confirmation | None, mirrors: Iterable[MirrorTopic]
+) -> None:
+    """Check all topics before the first becomes a mirror. If applications use one, their quiet topics stay too.
 
     Raises:
         FailedPreconditionError: One has received records since the preview, or still receives them.
     """
     with suppress(KafkaError):  # Each restore checks its own topic again.
         await all_of(
-            means.restores.require_stopped(mirror, confirmed.accepted_ends(mirror) if confirmed else {})
+            means.restores.require_stopped(
+                mirror, wanted(operation, mirror).use, confirmed.accepted_ends(mirror) if confirmed else {}
+            )
             for mirror in mirrors
         )
 
 
 async def plan_restores(
-    means: Means, operation: Operation, mirrors: Sequence[MirrorTopic], saved: Saved
+    means: Means, operation: Operation, mirrors: Sequence[MirrorTopic], saved: Saved, *, is_confirmed: bool = True
 ) -> tuple[Plan, list[Outcome]]:
-    """Return the plan for the first of some STOPPED mirror topics, and the outcomes of those that are refused now."""
-    start, ignores, accepted = operation.start, operation.ignores_transactions, operation.confirmation.accepted_ends
-    wanted = {
-        mirror.name: Restore(mirror.name, mirror.link, start, ignores, accepted(mirror)) for mirror in mirrors[:AT_ONCE]
+    """Return the plan for those of some mirror topics whose turn it is, and the outcomes of those that are refused now.
+
+    Without `is_confirmed`, the confirmation does not say which topics are deleted, so all may be.
+    """
+    confirmed = operation.confirmation
+    copying = sum(
+        mirror.is_restoring and bool(mirror.replacement.replaces) for mirror in means.state.mirrors_of(mirrors[0].link)
+    )
+    kept, deleted = ([mirror for mirror in mirrors if confirmed.deletes(mirror) is kind] for kind in (False, True))
+    steps = {
+        mirror.name: wanted(operation, mirror)._replace(
+            accepted=confirmed.accepted_ends(mirror), may_delete=confirmed.deletes(mirror) or not is_confirmed
+        )
+        for mirror in [*kept[:AT_ONCE], *deleted[: max(_SINGLE_COPIES - copying, 0)]]
     }
-    outcomes = await asyncio.gather(*(restore(means, step, validate_only=True) for step in wanted.values()))
+    outcomes = await asyncio.gather(*(restore(means, step, validate_only=True) for step in steps.values()))
     refused = [outcome for outcome in outcomes if outcome.error]
     discards = {outcome.name: outcome.truncations or () for outcome in outcomes if not outcome.error}
     missing = {name: cuts for name, cuts in discards.items() if unsaved(cuts, saved.get(name, ()))}
     if operation.saves_records and missing:
-        text = f"The records that only the former sources of {listed([*missing])} have must be saved first (--save-to)."
+        text = f"The records that are discarded of {listed([*missing])} must be saved first (--save-to)."
         plan = Plan.waiting(Stage.RESTORING, SAVE_RECORDS, text)
         plan.discards = missing
         return plan, refused
-    steps = [
-        wanted[name]._replace(discards=cuts, saved=cuts if operation.saves_records else ())
+    due = [
+        steps[name]._replace(discards=cuts, saved=cuts if operation.saves_records else ())
         for name, cuts in discards.items()
     ]
-    return Plan(stage=Stage.RESTORING, steps=steps), refused
+    return Plan(stage=Stage.RESTORING, steps=due), refused

@@ -1,6 +1,7 @@
 """Run operations: let the reconciler ask their planners, take the steps, and tell clients where they stand.
 
-Only a failback, and a restore that has topics left to start, are stored. A new engine leader continues them. Of the other
+Only a failback, and a restore or undo that has topics left to start, are stored. A new engine leader continues them.
+Of the other
 operations, the phases of mirror topics and routes say everything, and their clients ask the new leader to look again.
 """
 
@@ -13,10 +14,11 @@ from time import monotonic
 
 from clusterlink_engine.aio import Tasks, now_ms, wait_for
 from clusterlink_engine.errors import ClusterlinkError, FailedPreconditionError, NotFoundError, is_retriable
-from clusterlink_engine.lifecycle.commands.outcomes import Truncation
 from clusterlink_engine.lifecycle.reconciler import Reconciler
 from clusterlink_engine.lifecycle.step import alone
+from clusterlink_engine.model.continuation import Truncation
 from clusterlink_engine.model.operations import Kind, Operation
+from clusterlink_engine.operations.adoptions import Adoptions
 from clusterlink_engine.operations.failback import Failback
 from clusterlink_engine.operations.failover import LinkFailover
 from clusterlink_engine.operations.means import Means
@@ -109,6 +111,8 @@ class Operations:
         """Return the rules of an operation."""
         if operation.kind is Kind.FAILBACK:
             return Failback(self._means, operation)
+        if operation.kind is Kind.ADOPT:
+            return Adoptions(self._means, operation, has_started=has_started)
         return (LinkFailover if operation.kind is Kind.LINK_FAILOVER else TopicChanges)(
             self._means, operation, has_started=has_started
         )

@@ -1,11 +1,12 @@
 """Steps of operations. Each is a command that users can also give alone, and that changes nothing if it is repeated."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection
 from typing import NamedTuple
 
 from clusterlink_engine.errors import ClusterlinkError
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
-from clusterlink_engine.lifecycle.commands.outcomes import Outcome, Truncation
+from clusterlink_engine.lifecycle.commands.outcomes import Outcome
+from clusterlink_engine.lifecycle.commands.restore import Restore
 from clusterlink_engine.model.links import LinkMode
 from clusterlink_engine.model.mirrors import Stop
 from clusterlink_engine.operations.launch import Launched, SwitchoverOptions
@@ -22,18 +23,6 @@ class ChangeMode(NamedTuple):
     """Make a link BIDIRECTIONAL."""
 
     link: str
-
-
-class Restore(NamedTuple):
-    """See `Restores.truncate_and_restore`. `discards` is what it would discard now, if that was looked up."""
-
-    name: str
-    link: str
-    start: str
-    ignores_transactions: bool
-    accepted: Mapping[int, int]
-    saved: Sequence[Truncation] = ()
-    discards: Sequence[Truncation] = ()
 
 
 class SwitchOver(NamedTuple):
@@ -100,17 +89,8 @@ async def change_mode(means: Means, link: str, *, validate_only: bool) -> None:
 
 
 async def restore(means: Means, step: Restore, *, validate_only: bool) -> Outcome:
-    """Start or check a restore."""
+    """Start or check a restore, an undo or a repair."""
     try:
-        return await means.restores.truncate_and_restore(
-            step.name,
-            step.link,
-            step.start,
-            ignores_transactions=step.ignores_transactions,
-            validate_only=validate_only,
-            kept_copy=step.saved,
-            accepted=step.accepted,
-            is_shown=False,
-        )
+        return await means.changes.continue_in_place(step, validate_only=validate_only, is_shown=False)
     except ClusterlinkError as error:
         return Outcome(step.name, means.state.mirrors.get(step.name), error)

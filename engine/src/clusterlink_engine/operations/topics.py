@@ -1,17 +1,15 @@
-"""Plan the promote, failover, reverse or restore of mirror topics, or the release of their producers."""
+"""Plan the promote, failover, reverse, restore, undo or repair of mirror topics, or the release of their producers."""
 
 from collections.abc import Sequence
 from dataclasses import replace
 
 from clusterlink_engine.aio import now_ms
-from clusterlink_engine.checks.copy_estimates import Estimated, PlannedCopy
 from clusterlink_engine.errors import FailedPreconditionError, NotFoundError
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
-from clusterlink_engine.model.links import EARLIEST
-from clusterlink_engine.model.mirrors import MirrorTopic, Phase, by_flow
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.operations import Confirmation, Kind, Operation, checksum
-from clusterlink_engine.operations import restores
+from clusterlink_engine.operations import restore_preview, restores
 from clusterlink_engine.operations.means import Means
 from clusterlink_engine.operations.plan import Plan, Result, Saved
 from clusterlink_engine.operations.progress import (
@@ -31,27 +29,26 @@ class TopicChanges:
 
     def __init__(self, means: Means, operation: Operation, *, has_started: bool = False) -> None:
         self._means, self._operation, self._has_started = means, operation, has_started
-        self._is_restore = operation.kind is Kind.TRUNCATE_AND_RESTORE
+        self._is_restore = operation.kind.use is not None
         self._tracker: Tracker | None = None
         self._are_unused = False
 
     async def preview(self, *, uses_latest: bool) -> Plan:
         """Return the result that each mirror topic would have."""
         means, operation, at, names = self._means, self._operation, now_ms(), self._names()
-        shown = restores.latest_shown(means, self._stored(names)) if self._is_restore and uses_latest else {}
+        shown = restores.latest_shown(means, operation, self._stored(names)) if self._is_restore and uses_latest else {}
         outcomes, results = await self._validate(names)
         topics = await means.previews.of_change(change_of(operation, direction=operation.direction), outcomes)
         changing = await means.descriptions.of(
             name for name, result in results.items() if result.is_unfinished or not (result.reason or result.note)
         )
         plan = Plan(results=results, total=len(results), topics=topics.without_repetitions())
-        stopped = [mirror for mirror in self._stored([*changing]) if self._is_restore and mirror.phase is Phase.STOPPED]
-        plan.confirmation = Confirmation(
-            at=at,
-            topics=frozenset(checksum(name, target_of(operation, topic)) for name, topic in changing.items()),
-            losses=restores.losses(((mirror, results[mirror.name].truncations) for mirror in stopped), shown),
-        )
-        plan.estimate, plan.warnings = await self._estimate(stopped), restores.growing(means, stopped)
+        compared = [outcome for outcome in outcomes if outcome.continuation and outcome.name in changing]
+        confirmed = frozenset(checksum(name, target_of(operation, topic)) for name, topic in changing.items())
+        plan.confirmation = restores.confirming(Confirmation(at=at, topics=confirmed), operation, compared, shown)
+        plan.notes, plan.estimate = await restore_preview.describe(means, operation, compared)
+        if operation.kind is Kind.TRUNCATE_AND_RESTORE:
+            plan.warnings = restores.growing(means, self._stored([outcome.name for outcome in compared]))
         return plan
 
     async def next(self, saved: Saved, *, is_attended: bool) -> Plan:  # noqa: ARG002 - the runner holds the steps back
@@ -130,9 +127,9 @@ class TopicChanges:
 
     async def _restore(self, tracker: Tracker, mirrors: Sequence[MirrorTopic], saved: Saved) -> Plan:
         means, operation = self._means, self._operation
-        if not self._are_unused:
+        if not self._are_unused and operation.kind is not Kind.REPAIR:
             try:
-                await restores.require_unused(means, operation.confirmation, mirrors)
+                await restores.require_unused(means, operation, operation.confirmation, mirrors)
             except FailedPreconditionError as error:
                 self.took([Outcome(mirror.name, mirror, error) for mirror in mirrors])
                 return tracker.plan()
@@ -144,14 +141,6 @@ class TopicChanges:
             plan.state, plan.reason, plan.text, plan.discards = batch.state, batch.reason, batch.text, batch.discards
         plan.steps = batch.steps
         return plan
-
-    async def _estimate(self, stopped: Sequence[MirrorTopic]) -> Estimated | None:
-        """Return the cost of restores, if they have the same link and direction."""
-        if len(by_flow(stopped)) != 1:
-            return None
-        link, way = self._means.state.link(stopped[0].link), stopped[0].direction.reversed
-        names = [mirror.name for mirror in stopped]
-        return await self._means.estimates.of(PlannedCopy(link, names, way, self._operation.start or EARLIEST))
 
 
 def _is_missing(outcome: Outcome) -> bool:

@@ -153,7 +153,7 @@ class Continuity:
     async def _last_copied(self, reader: "_Reader", cursor: Cursor, source_start: int) -> dict[int, Record]:
         """Return the last records that the mirror has from the source, by offset. Long gaps are skipped in leaps."""
         core = cursor.core
-        first, end = max(source_start, core.log_start, core.memory.fillers[1]), core.log_end
+        first, end = max(source_start, core.log_start, core.memory.fillers[1], core.diverged_until), core.log_end
         node = cursor.prober.node if cursor.prober is not None else -1
         offset, leap = end, 1
         while offset > first:

@@ -60,6 +60,7 @@ class Cursor:
         is_unstorable: Whether the last attempt to store the core's memory failed. Set by the worker.
         fillers_may_return: Whether a crash of the mirror's brokers could restore deleted fillers. Set by
             the replicator.
+        repairs: Number of repairs that the partition had when the cursor was created. Set by the replicator.
         on_end: Called when the mirror's log end may have changed, if its route is synchronous. Set by the worker.
     """
 
@@ -116,6 +117,7 @@ class Cursor:
         self.trim_to: int | None = None
         self.is_unstorable = False
         self.fillers_may_return = False
+        self.repairs = 0
         self.on_end: Callable[[Cursor], None] | None = None
         self._watcher = watcher
         self._retains = False

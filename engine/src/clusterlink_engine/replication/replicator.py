@@ -151,7 +151,7 @@ class Replicator:
         """
         cursors = self._cursors.get(mirror.name, {})
         for index, cursor in list(cursors.items()):
-            if grants.get(index) is not cursor.write.grant:
+            if grants.get(index) is not cursor.write.grant or cursor.repairs != mirror.origin.repairs.get(index, 0):
                 self._retire(cursor, DRAIN_SECONDS)
         for index, grant in grants.items():
             if index in cursors:
@@ -170,6 +170,7 @@ class Replicator:
                 merges=self._merges,
             )
             self._cursors.setdefault(mirror.name, {})[index] = cursor
+            cursor.repairs = mirror.origin.repairs.get(index, 0)
             cursor.write.encoder, cursor.write.throttle = self._encoder, self._throttle
             self._destination.add(cursor)
             progress = self._progress(mirror.name, mirror.topic_id, index)
@@ -202,6 +203,7 @@ class Replicator:
             complete_at=progress.complete_at,
             lacks_records=MirrorWarning.RECORDS_MAY_BE_MISSING in progress.warnings,
             trim_delay_ms=purge_delay_ms(self._link, mirror),
+            diverged=next(((each.first, each.end) for each in reversed(mirror.diverged.get(index, ()))), (0, 0)),
         )
         if mirror.phase is Phase.SEEDING:
             core.gaps.bulk_until = mirror.seed.seed_until.get(index, 0)

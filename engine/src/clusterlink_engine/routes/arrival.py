@@ -54,9 +54,7 @@ async def copy_groups(stage: Stage) -> str | None:
         "topics of the route"
     )
     refusals, migration = await both(
-        stage.unless_lost(
-            groups.copy_offsets(stage.old, stage.target, names, switchover.topics, switchover.placeholders)
-        ),
+        stage.unless_lost(groups.copy_offsets(stage.old, stage.target, names, stage.topics, switchover.placeholders)),
         stage.unless_lost(groups.read_members(stage.old, names, switchover.placeholders)),
     )
     if refusals is None:

@@ -47,7 +47,7 @@ async def _prepare_target(stage: Stage) -> list[str]:
     await stage.store(lambda route: switchovers.updated(route, placeholders=placeholders, prepared_ids=prepared))
     stage.doing = "the offsets of groups and the settings of topics are being copied"
     if refusals := await groups.copy_offsets(
-        stage.old, stage.target, stage.switchover.groups, topics, placeholders, stable=False
+        stage.old, stage.target, stage.switchover.groups, stage.topics, placeholders, stable=False
     ):
         raise FailedPreconditionError(refusals[0])
     errors = await all_of(map(stage.flow.config_sync.sync_last, stage.mirrors))

@@ -21,8 +21,10 @@ from clusterlink_engine.admin.group_offsets import (
     is_in_use,
 )
 from clusterlink_engine.errors import FailedPreconditionError, KafkaError, is_retriable
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.routes import GroupHandover, Placeholder
 from clusterlink_engine.printable import quoted_name, some_of
+from clusterlink_engine.sync.group_offsets import past_ranges
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import CLIENT_ID
 from clusterlink_engine.wire.error_codes import Code, broker_error
@@ -220,7 +222,7 @@ async def copy_offsets(
     old: Cluster,
     target: Cluster,
     groups: Collection[str],
-    topics: Collection[str],
+    topics: Mapping[str, MirrorTopic],
     placeholders: Mapping[str, Placeholder],
     *,
     stable: bool = True,
@@ -231,7 +233,7 @@ async def copy_offsets(
         old: Cluster with the offsets.
         target: Cluster that gets them.
         groups: Groups that move.
-        topics: Topics that move.
+        topics: Mirror topics that move, by name.
         placeholders: Placeholders by group. Other groups must have no members on the target.
         stable: False for an early copy, while the clients work. It does not wait for offsets that a transaction is
             about to change, and it lowers no offset, because the switchover may be aborted.
@@ -246,8 +248,8 @@ async def copy_offsets(
         _read_offsets(old, groups, topics, stable=stable), _read_offsets(target, groups, topics, stable=False)
     )
     changes: dict[str, Offsets] = {}
-    for name, offsets in here.results.items():
-        before = there.results.get(name, {})
+    for name, found in here.results.items():
+        offsets, before = past_ranges(found, topics), there.results.get(name, {})
         kept = set() if stable else _behind(offsets, before)
         if changed := {key: offset for key, offset in offsets.items() if offset != before.get(key) and key not in kept}:
             changes[name] = changed

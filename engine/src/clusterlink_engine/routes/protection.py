@@ -99,14 +99,15 @@ def without_mirror(parts: RouteParts, route: Route, mirrors: list[MirrorTopic]) 
 
 
 def _has_caught_up(parts: RouteParts, mirror: MirrorTopic) -> bool:
-    statuses, recently = parts.coordinator.statuses(mirror.name).values(), now_ms() - WAITING_MS
+    statuses, recently = parts.coordinator.statuses(mirror.name), now_ms() - WAITING_MS
     return (
         mirror.phase is Phase.ACTIVE
         and not mirror.paused
         and len(statuses) == mirror.partition_count
-        and all(status.is_copying and status.heard_at for status in statuses)
+        and all(status.is_copying and status.heard_at for status in statuses.values())
+        and all(statuses[index].source_last_stable >= some[-1].end for index, some in mirror.diverged.items())
         # With overlapping transactions, a partition is always behind.
-        and all(status.waits_for_transaction or not 0 < status.behind_since < recently for status in statuses)
+        and all(status.waits_for_transaction or not 0 < status.behind_since < recently for status in statuses.values())
     )
 
 

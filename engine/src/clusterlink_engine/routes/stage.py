@@ -150,6 +150,11 @@ class Stage:
         return switchovers.moving(self.route, self.parts.state.mirrors)
 
     @property
+    def topics(self) -> dict[str, MirrorTopic]:
+        """The same by name."""
+        return {mirror.name: mirror for mirror in self.mirrors}
+
+    @property
     def flow(self) -> ReplicationFlow:
         """Flow from the old cluster to the target."""
         return self.parts.flow_from(self.route, other_side(self.switchover.to))

@@ -26,6 +26,7 @@ from clusterlink_engine.model.mirrors import (
     MirrorTopic,
     Origin,
     PartitionProgress,
+    Phase,
     Replacement,
     Seed,
     StopOptions,
@@ -75,6 +76,12 @@ _LATER_FIELDS: Mapping[str, tuple[int, object]] = {
     "is_proven": (12, False),
     "unmirrored_topics": (12, []),
     "with_link": (13, False),
+    "diverged": (13, {}),
+    "has_stale_groups": (13, False),
+    "fills_source": (13, False),
+    "repairs": (13, {}),
+    "repairs_itself": (13, False),
+    "restored_at": (13, 0),
 }
 _LATER_KINDS: Mapping[type[Stored], int] = {Route: 10, OlderTopics: 11, Operation: 13}
 
@@ -237,6 +244,8 @@ def _versions_in(content: Mapping[str, Any]) -> Iterator[int]:
     yield from (_LATER_FIELDS[name][0] for name in _LATER_FIELDS.keys() & content.keys())
     if MirrorWarning.GROUPS_STILL_ACTIVE in content.get("warnings", ()):
         yield 10
+    if content.get("phase") in (Phase.COMPARING, Phase.CONTINUING):
+        yield 13
     if "exact_below" in (content.get("failure") or ()):
         yield 11
     if any(len(entry) == len(ProducerSequence._fields) for entry in content.get("tables", {}).get("sequences", ())):

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any
 
+from clusterlink_engine.model import diverged
 from clusterlink_engine.model.active_side import OlderTopics
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import DetachedMirror, Failure, FormerMirror, MirrorTopic, PartitionProgress
@@ -10,7 +11,7 @@ from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.shards import ShardAssignment
 from clusterlink_engine.model.start_offsets import older_partitions, record_name
-from clusterlink_engine.model.states import MirrorWarning
+from clusterlink_engine.model.states import ABOUT_RECORDS, MirrorWarning
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.synced import GuardAcl, SavedOffsets, SyncedAcls, SyncedGroup
 from clusterlink_engine.state.records import key_of
@@ -154,7 +155,13 @@ class View:
         for _, progress in self._notable_of(mirror):
             for warning, text in progress.warnings.items():
                 found.setdefault(warning, []).append(text)
+        if mirror.diverged and (ranges := mirror.visible_ranges):
+            found[MirrorWarning.DIVERGED] = [diverged.warning(ranges)]
         return {warning: _summary(texts) for warning, texts in sorted(found.items())}
+
+    def record_warnings(self, mirror: MirrorTopic) -> dict[MirrorWarning, str]:
+        """Return the warnings that stay valid as long as no record is copied again."""
+        return {kind: text for kind, text in self.warnings(mirror).items() if kind in ABOUT_RECORDS}
 
     def has_fillers(self, mirror: MirrorTopic) -> bool:
         """Return whether a partition may still contain fillers for records that its source deleted too early."""

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from zlib import crc32
 
 from clusterlink_engine.admin.group_offsets import Committed, Offsets
+from clusterlink_engine.model.diverged import outside
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.synced import Mark, SyncedGroup
 from clusterlink_engine.wire.protocol.types import TopicPartition
@@ -95,6 +96,18 @@ def nearest(committed: Committed, log: LogRange) -> Committed:
     return committed if offset == committed.offset else Committed(offset, "")
 
 
+def past_ranges(offsets: Offsets, mirrors: Mapping[str, MirrorTopic]) -> Offsets:
+    """Return the offsets of a group, with those in diverged ranges moved to their ends."""
+    found = dict(offsets)
+    for (topic, index), committed in offsets.items():
+        if (
+            topic in mirrors
+            and (offset := outside(mirrors[topic].diverged, index, committed.offset)) != committed.offset
+        ):
+            found[topic, index] = Committed(offset, "")
+    return found
+
+
 def mark_of(committed: Committed) -> Mark:
     """Return the compact form of a commit for the stored record."""
     return committed.offset, crc32(committed.metadata.encode()) if committed.metadata else 0
@@ -138,7 +151,9 @@ def known_commits(
         had_everything = index in mirror.origin.own_until and there.offset - mirror.origin.own_until[index] in (0, 1)
         # An earlier version of the engine has probably committed this offset without storing it.
         is_older = not mirror.knows_groups and not may_have_worked and index in source
-        if had_everything or (is_older and 0 <= there.offset <= source[index].offset):
+        # The group has worked on this topic before it became the mirror again.
+        is_stale = mirror.origin.has_stale_groups and 0 <= there.offset <= mirror.origin.start_offsets.get(index, 0)
+        if had_everything or is_stale or (is_older and 0 <= there.offset <= source[index].offset):
             written[index] = (*written.get(index, ()), mark_of(there))
     return SyncedGroup(name=f"{mirror.name}/{group}", topic_id=mirror.topic_id, written=written)
 

@@ -34,7 +34,15 @@ from clusterlink_engine.model.links import Link, LinkMode
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.synced import SyncedGroup
 from clusterlink_engine.printable import some_of
-from clusterlink_engine.sync.group_offsets import LogRange, Plan, known_commits, plan, with_changes, with_restored
+from clusterlink_engine.sync.group_offsets import (
+    LogRange,
+    Plan,
+    known_commits,
+    past_ranges,
+    plan,
+    with_changes,
+    with_restored,
+)
 from clusterlink_engine.sync.offset_ages import OffsetAges
 from clusterlink_engine.sync.source_offsets import Snapshot, read_share_groups, reading_errors, without_share_groups
 from clusterlink_engine.sync.task import (
@@ -294,7 +302,10 @@ class OffsetWriter:
         turns = Turns()
         for name, offsets in sorted(present.items()):
             await turns.share()
-            source, there = by_topic(self._acceptable(name, wanted[name], errors)), by_topic(offsets)
+            source, there = (
+                by_topic(self._acceptable(name, past_ranges(wanted[name], mirrors), errors)),
+                by_topic(offsets),
+            )
             at_rest = listed.get(name)
             records = {
                 topic: known_commits(

@@ -21,6 +21,8 @@ from typing import NamedTuple
 
 from clusterlink_engine.verify.reading import COMMITTED, UNCOMMITTED, Bounds, Content, Topic, as_mirrored
 
+_DIVERGED = "diverged range"
+
 # Number of offsets in one range of a sample.
 _RANGE = 2_000
 _PROGRESS_EVERY = 10_000
@@ -125,6 +127,7 @@ def compare(
     own_until: int = 0,
     keeps_purged: bool = False,
     has_own_retention: bool = False,
+    diverged: Sequence[tuple[int, int]] = (),
     compacted: bool,
     options: Options,
     progress: Progress,
@@ -140,6 +143,7 @@ def compare(
             they were written. `read_uncommitted` consumers also see aborted records there.
         has_own_retention: Whether the mirror may start at any offset.
         keeps_purged: Whether the mirror keeps records for some minutes after the source has deleted them.
+        diverged: Ranges in which the mirror has its own records. Each counts as one difference, and is not read.
         compacted: Whether one of the topics is compacted.
         options: Options of the verification.
         progress: Called periodically.
@@ -155,10 +159,13 @@ def compare(
     work = _Verification(source, mirror, report, options, progress)
     # A former source may have started later than its new source, for example as a mirror from `latest`.
     first_offset = max(first_offset, min(ours.start, own_until))
-    work.compare_bounds(first_offset, keeps_purged=keeps_purged, has_own_retention=has_own_retention)
+    work.compare_bounds(first_offset, diverged, keeps_purged=keeps_purged, has_own_retention=has_own_retention)
     start = max(theirs.start, ours.start, options.first)
     end = min(theirs.end, ours.end, options.end if options.end is not None else theirs.end)
     report.ranges = _ranges(start, end, options)
+    for first, last in diverged:
+        parts = (part for low, high in report.ranges for part in ((low, min(high, first)), (max(low, last), high)))
+        report.ranges = [(low, high) for low, high in parts if low < high]
     for isolation, lowest in ((COMMITTED, 0), (UNCOMMITTED, own_until)):
         for first, last in report.ranges:
             if last > lowest:
@@ -209,12 +216,19 @@ class _Verification:
         self._gone = 0  # Offset below which one side has deleted its records.
         self._is_full = False  # Whether further differences are only counted.
 
-    def compare_bounds(self, first_offset: int, *, keeps_purged: bool, has_own_retention: bool) -> None:
+    def compare_bounds(
+        self, first_offset: int, diverged: Sequence[tuple[int, int]], *, keeps_purged: bool, has_own_retention: bool
+    ) -> None:
         theirs, ours = self._report.source, self._report.mirror
         start = max(theirs.start, first_offset)
         is_other = ours.start > start or (self._options.at_rest and ours.start != start and not keeps_purged)
         if is_other and not has_own_retention:
             self._differs("log start", ours.start, "", str(start), str(ours.start))
+        for first, end in diverged:
+            if end > ours.start:
+                self._differs(_DIVERGED, first, "", f"offsets {first} to {end - 1}", "its own records")
+        if any(first <= theirs.end <= ours.end == end for first, end in diverged):
+            return  # Copying waits until the source has got there.
         if ours.end > theirs.end or (self._options.at_rest and ours.end != theirs.end):
             self._differs("log end", min(ours.end, theirs.end), "", str(theirs.end), str(ours.end))
 
@@ -305,7 +319,7 @@ class _Verification:
             self._found = [
                 difference
                 for difference in self._found
-                if difference.offset >= self._gone or difference.kind.startswith("log ")
+                if difference.offset >= self._gone or difference.kind.startswith(("log ", _DIVERGED))
             ]
 
     def _differs(self, kind: str, offset: int, isolation: str, source: str, mirror: str) -> None:

@@ -39,7 +39,7 @@ class Job(BaseModel):
 
 def obstacle(mirror: MirrorTopic) -> str | None:
     """Return why a mirror topic cannot be compared at the moment. None if it can."""
-    if mirror.phase in (Phase.ACTIVE, Phase.PROMOTING):
+    if mirror.phase in (Phase.ACTIVE, Phase.PROMOTING, Phase.COMPARING):
         return None
     return PROMOTED if mirror.phase is Phase.STOPPED else NOT_YET
 
@@ -48,10 +48,10 @@ def has_changed(before: MirrorTopic, now: object) -> bool:
     """Return whether differences mean nothing, because other clients may have written to a topic in the meantime."""
     if not isinstance(now, MirrorTopic) or obstacle(now):
         return True
-    return (now.topic_id, now.direction, now.origin.own_until) != (
+    return (now.topic_id, now.direction, now.origin.start_offsets) != (
         before.topic_id,
         before.direction,
-        before.origin.own_until,
+        before.origin.start_offsets,
     )
 
 
@@ -97,6 +97,7 @@ def _reports(job: Job, progress: Progress) -> Iterator[PartitionReport]:
             own_until=mirror.origin.own_until.get(partition, 0),
             keeps_purged=purge_delay_ms(job.link, mirror) > 0,
             has_own_retention=bool(mirror.own_retention),
+            diverged=[(each.first, each.end) for each in mirror.diverged.get(partition, ())],
             options=job.options,
         )
         report = compared(compacted=compacted, progress=progress)

@@ -19,6 +19,7 @@ from clusterlink_provider.framework.schema import Attribute, Schema, optional
 from clusterlink_provider.resources.actions.check_link import CheckLinkAction
 from clusterlink_provider.resources.actions.failback import FailbackAction
 from clusterlink_provider.resources.actions.failover import FailoverAction
+from clusterlink_provider.resources.actions.in_place import AdoptAction, RepairAction, UndoFailoverAction
 from clusterlink_provider.resources.actions.promote import PromoteAction
 from clusterlink_provider.resources.actions.reverse import ReverseAction
 from clusterlink_provider.resources.actions.truncate_and_restore import TruncateAndRestoreAction
@@ -112,15 +113,18 @@ class ClusterlinkProvider:
         )
         searches: tuple[ListResource[Session], ...] = (LinkSearch(), MirrorTopicSearch(), RouteSearch())
         actions: tuple[Action[Session], ...] = (
+            AdoptAction(),
             CheckLinkAction(),
             FailbackAction(),
             FailoverAction(),
             PromoteAction(),
+            RepairAction(),
             ReverseAction(),
             RouteFailoverAction(),
             SwitchoverAction(),
             TruncateAndRestoreAction(),
             UnblockProducersAction(),
+            UndoFailoverAction(),
             VerifyAction(),
         )
         self.resources: Mapping[str, Resource[Session]] = {item.type_name: item for item in resources}

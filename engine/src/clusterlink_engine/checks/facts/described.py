@@ -15,6 +15,7 @@ class Described(NamedTuple):
     Attributes:
         warnings: Sentences about why it may differ from its source.
         has_own_retention: Whether it may keep records that its source has deleted.
+        range_warning: Warning about its diverged ranges, if it has any.
         wants_block: Whether its promote leaves the producers of the source blocked.
         problem: Code of its most urgent problem.
     """
@@ -35,6 +36,7 @@ class Described(NamedTuple):
     failed_over_at: int = 0
     is_incomplete: bool = False
     has_own_retention: bool = False
+    range_warning: str = ""
     producers_blocked: bool = False
     wants_block: bool = False
     allowed_actions: Collection[str] = ()

@@ -42,6 +42,7 @@ class TopicFacts(NamedTuple):
 
     state: MirrorTopicState
     lag: TopicLag
+    range_warning: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +56,7 @@ class RouteSetup:
         overfull: Gateways that cannot list all their clients.
         target_problems: Why gateways cannot use the other cluster, by gateway.
         clients: Clients that the gateways have listed.
+        before_ranges: Why consumers would move into or before a diverged range, as clauses.
     """
 
     route: Route
@@ -63,6 +65,7 @@ class RouteSetup:
     overfull: Collection[str] = ()
     target_problems: Mapping[str, str] = field(default_factory=dict)
     clients: Collection[RouteClient] = ()
+    before_ranges: Collection[str] = ()
 
     @property
     def has_all_clients(self) -> bool:

@@ -30,7 +30,10 @@ _STOPS = (Action.PROMOTE, Action.FAILOVER)
 def cutover_is_harmless(facts: CutoverRequest) -> Iterator[Finding]:
     """Check that a cutover neither cuts topics off from their sources nor rejects producers."""
     if facts.action is Action.FAILOVER:
-        text = "This cannot be undone: the topics get no more records from their source, also if it comes back."
+        text = (
+            "This cannot be undone once applications have moved: the topics get no more records from their source, "
+            "also if it comes back."
+        )
         yield Finding("IRREVERSIBLE", Severity.ERROR, text)
     elif facts.action is not Action.PROMOTE:
         text = (
@@ -38,6 +41,22 @@ def cutover_is_harmless(facts: CutoverRequest) -> Iterator[Finding]:
             "its application keeps it. Stop them first."
         )
         yield Finding("PRODUCERS_REJECTED", Severity.ERROR, text)
+
+
+@rule(CutoverRequest, "DIVERGED_RANGE")
+def no_range_is_diverged(facts: CutoverRequest) -> Iterator[Finding]:
+    """Check that the mirror topics of a cutover have the records of their sources at all offsets."""
+    if mirrors := [mirror for mirror in facts.mirrors if mirror.range_warning]:
+        groups = (
+            "Groups that have not passed a range skip the source's records in it."
+            if facts.action is Action.FAILOVER
+            else "It waits until all copied groups have passed the ranges, unless it ignores groups."
+        )
+        text = (
+            f"Diverged: {some_of([mirror.name for mirror in mirrors])}. {mirrors[0].name}: {mirrors[0].range_warning} "
+            f"{groups}"
+        )
+        yield Finding("DIVERGED_RANGE", Severity.WARNING, text)
 
 
 @rule(CutoverRequest, "DIRECTIONS_DIFFER")
@@ -173,7 +192,11 @@ def _retains(mirror: Described) -> bool:
 
 
 def _only_copies(mirrors: Mirrors) -> Iterator[Finding]:
-    if names := [mirror.name for mirror in mirrors if mirror.problem == "MAY_BE_ONLY_COPY" or _retains(mirror)]:
+    if names := [
+        mirror.name
+        for mirror in mirrors
+        if mirror.problem == "MAY_BE_ONLY_COPY" or _retains(mirror) or mirror.range_warning
+    ]:
         text = ONLY_COPY if len(mirrors) == 1 else f"{some_of(names)}: {ONLY_COPY}"
         yield Finding("MAY_BE_ONLY_COPY", Severity.ERROR, text)
 

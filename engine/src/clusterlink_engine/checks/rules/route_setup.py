@@ -100,7 +100,7 @@ def mirror_topics(facts: RouteSetup) -> Iterator[Finding]:
             Severity.ERROR,
             f'"{name}" is not a mirror topic. Create it, or remove it from the route.',
         )
-    for name, (state, lag) in topics.items():
+    for name, (state, lag, _) in topics.items():
         if state not in _MIRRORING:
             yield Finding(
                 "TOPIC_NOT_ACTIVE",
@@ -114,6 +114,17 @@ def mirror_topics(facts: RouteSetup) -> Iterator[Finding]:
                 f'The mirror topic "{name}" is behind by {counted(lag.records, "record")} and '
                 f"{duration(lag.milliseconds / 1000)}. Try again when it has caught up.",
             )
+
+
+@rule(RouteSetup, "GROUP_BEFORE_RANGE", "DIVERGED_RANGE")
+def diverged_ranges(facts: RouteSetup) -> Iterator[Finding]:
+    """Check that all groups have passed the diverged ranges of the route's topics, and warn of these ranges."""
+    for why in facts.before_ranges:
+        text = f"Consumers would read other records after the move, because {why}. Try again when they have passed it."
+        yield Finding("GROUP_BEFORE_RANGE", Severity.ERROR, f"{text} Delete a group that no application uses.")
+    for name, topic in facts.topics.items():
+        if topic.range_warning:
+            yield Finding("DIVERGED_RANGE", Severity.WARNING, f"{name}: {topic.range_warning}")
 
 
 def _after_loss(route: Route) -> str:

@@ -23,11 +23,14 @@ _UNPROVEN_MS, _SEEDING_MS = 30_000, 120_000
 _WAITING_MS = 45_000
 
 _SEEDING = (MirrorTopicState.SEEDING, MirrorTopicState.PENDING_RESTORE)
+_COPYING = (MirrorTopicState.ACTIVE, MirrorTopicState.DEGRADED)
 
 _OPERATIONS = {
     Phase.DETACHING: "detach",
     Phase.DELETING: "deletion",
     Phase.CREATING: "creation",
+    Phase.COMPARING: "adoption",
+    Phase.CONTINUING: "adoption",
     Phase.REVERSING: "reverse",
 }
 
@@ -83,17 +86,17 @@ def work_continues(facts: TopicStatus) -> Iterator[Finding]:
         yield _found(topic, stalls[0].code, Severity.WARNING, stalls[0].cause, stalls[0].since)
 
 
-@rule(TopicStatus, "FORMER_SOURCE_WRITTEN", "MAY_DIFFER", "RECORDS_LOST", "LATE")
+@rule(TopicStatus, "FORMER_SOURCE_WRITTEN", "MAY_DIFFER", "DIVERGED", "RECORDS_LOST", "LATE")
 def records_arrive(facts: TopicStatus) -> Iterator[Finding]:
     """Check that no records of a mirror topic are missing, different or late."""
     topic, now, _, described = facts
-    is_active, former, lag = topic.entered.state is MirrorTopicState.ACTIVE, topic.former_source, topic.lag
+    is_active, former, lag = topic.entered.state in _COPYING, topic.former_source, topic.lag
     if former is not None and former.unacknowledged:
         more = ", and it is still receiving more" if former.is_growing else ""
         text = f"The former source has {counted(former.records, 'offset')} that this topic does not have{more}."
         severity = Severity.ERROR if former.is_growing else Severity.WARNING
         yield _found(topic, "FORMER_SOURCE_WRITTEN", severity, text, former.since.timestamp() * 1000)
-    elif topic.has_warnings:
+    elif topic.has_warnings and list(described.warnings) != [described.range_warning]:
         yield _found(topic, "MAY_DIFFER", Severity.WARNING, " ".join(described.warnings))
     elif topic.lost:
         text = f"In the last {MINUTES} minutes, the source deleted {counted(topic.lost, 'offset')} that had not been mirrored."
@@ -104,6 +107,8 @@ def records_arrive(facts: TopicStatus) -> Iterator[Finding]:
     elif is_active and lag.unknown_partitions and topic.age_ms(now) > _BEHIND_MS:
         text = f"The lag of {counted(lag.unknown_partitions, 'partition')} is unknown"
         yield _found(topic, "LATE", Severity.WARNING, _sentence(text, described.state_detail))
+    elif described.range_warning:
+        yield _found(topic, "DIVERGED", Severity.WARNING, described.range_warning)
 
 
 def _found(topic: TopicNow, code: str, severity: Severity, text: str, since: float = 0) -> Finding:

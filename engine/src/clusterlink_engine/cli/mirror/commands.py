@@ -2,7 +2,8 @@
 
 import argparse
 import sys
-from typing import Any
+from functools import partial
+from typing import Any, NoReturn
 
 import grpc
 
@@ -35,6 +36,7 @@ from clusterlink_engine.cli.shared.output import (
     table,
 )
 from clusterlink_engine.cli.shared.parser import EXIT_FAILURE
+from clusterlink_engine.cli.shared.waiting import Wait
 from clusterlink_engine.printable import command_line, counted, duration
 from clusterlink_proto import v1
 
@@ -74,6 +76,8 @@ def add(mirror: Any) -> None:
     )
     _add_retention(create, default=0)
     add_properties(create, "topic settings that the link does not synchronize")
+    text = "use the topic if it exists, and has the records of its source at the same offsets; all of them are compared"
+    create.add_argument("--adopt", action="store_true", help=text)
     create.add_argument("--dry-run", action="store_true", help="only validate and estimate the copy, change nothing")
     update = verb(mirror, "update", "change for how long a mirror topic keeps records", _update)
     _add_name(update)
@@ -247,7 +251,7 @@ def _create(channel: grpc.Channel, options: argparse.Namespace) -> int:
         config=properties(options.config),
         retention_ms=options.retention,
     )
-    request = v1.CreateMirrorTopicRequest(mirror_topic=mirror, validate_only=options.dry_run)
+    request = v1.CreateMirrorTopicRequest(mirror_topic=mirror, validate_only=options.dry_run, adopt=options.adopt)
     if options.direction == "LOCAL_TO_REMOTE":
         request.direction = v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE
         if mirror.config or mirror.retention_ms:
@@ -256,7 +260,7 @@ def _create(channel: grpc.Channel, options: argparse.Namespace) -> int:
         print("retention.ms has no effect until a promote or failover; --retention has one now.", file=sys.stderr)
     if not options.others:
         request.estimate_copy = options.dry_run
-        show_mirror(options, ask(channel, request))
+        show_mirror(options, _created(channel, request))
     elif not _create_all(channel, options, request, names):
         return EXIT_FAILURE
     if options.dry_run:
@@ -264,6 +268,25 @@ def _create(channel: grpc.Channel, options: argparse.Namespace) -> int:
         found = "The source topics were" if len(names) > 1 else "The source topic was"
         print_dry_run(f"{found} found. Permissions were not checked; `{check}` checks them.")
     return 0
+
+
+def _created(channel: grpc.Channel, request: v1.CreateMirrorTopicRequest) -> v1.MirrorTopic:
+    """Create a mirror topic, and wait while an adopted topic is compared."""
+    mirror: v1.MirrorTopic = ask(channel, request)
+    with Wait(None) as wait:
+        while mirror.state == v1.MIRROR_TOPIC_STATE_CREATING and mirror.topic_id and wait.pause():
+            wait.show(f"{mirror.name}: {mirror.state_detail}", "COMPARING")
+            found = wait.ask(partial(ask, channel, v1.ListMirrorTopicsRequest(names=[mirror.name])))
+            if found is not None:
+                mirror = found.mirror_topics[0] if found.mirror_topics else _refused(channel, request)
+    return mirror
+
+
+def _refused(channel: grpc.Channel, request: v1.CreateMirrorTopicRequest) -> NoReturn:
+    """Raise the reason why the engine has removed a mirror topic. The same request gets it now."""
+    request.validate_only = True
+    ask(channel, request)
+    raise UsageError("the mirror topic was removed while its topic was compared; `clusterlink events` says why")
 
 
 def _create_all(
@@ -275,7 +298,7 @@ def _create_all(
         for name in names:
             request.mirror_topic.source_topic = options.source_topic or name
             try:
-                created.append(ask(channel, request))
+                created.append(_created(channel, request))
             except grpc.RpcError as error:
                 done = (
                     "Nothing was created."

@@ -1,4 +1,4 @@
-"""Command `clusterlink mirror truncate-and-restore`."""
+"""Commands that make an existing topic a mirror: `mirror truncate-and-restore`, `repair`, `adopt`, and `failover --undo`."""
 
 import argparse
 import sys
@@ -22,71 +22,124 @@ from clusterlink_engine.cli.shared.common import (
     verb,
 )
 from clusterlink_engine.cli.shared.estimates import show_with_estimate
-from clusterlink_engine.cli.shared.output import name_of, print_error, print_warning, table
-from clusterlink_engine.cli.shared.parser import EXIT_FAILURE
-from clusterlink_engine.printable import command_line, counted
+from clusterlink_engine.cli.shared.output import is_for_scripts, name_of, print_error, print_warning, table
+from clusterlink_engine.cli.shared.parser import EXIT_FAILURE, Parser
+from clusterlink_engine.printable import command_line, counted, printable
 from clusterlink_proto import discarded, v1
 
 _Restore = v1.TruncateAndRestoreMirrorTopicResponse
 
 
+_RESTORE, _UNDO = v1.MIRROR_TOPIC_ACTION_TRUNCATE_AND_RESTORE, v1.MIRROR_TOPIC_ACTION_UNDO_FAILOVER
+_REPAIR, _ADOPT = v1.MIRROR_TOPIC_ACTION_REPAIR, v1.MIRROR_TOPIC_ACTION_ADOPT
+
+_NONE = {
+    _RESTORE: "stopped mirror topics",
+    _UNDO: "mirror topics that were failed over",
+    _REPAIR: "mirror topics to repair",
+    _ADOPT: "local topics that its filters select, and that are not mirror topics",
+}
+
+
 def add(mirror: Any) -> None:
-    """Add the command."""
-    restore = verb(
-        mirror,
-        "truncate-and-restore",
+    """Add the commands."""
+    text = (
         "turn the former sources of stopped mirror topics into their mirrors; records that only a former source has "
-        "are discarded",
-        _truncate_and_restore,
+        "are discarded"
     )
-    restore.add_names("names", "MIRROR_TOPIC")
-    restore.add_argument("--link", default="", metavar="LINK", help="name of the link")
-    restore.add_argument("--all", action="store_true", help="restore all stopped mirror topics of the link")
+    restore = _command(mirror, "truncate-and-restore", text, _RESTORE, "restore all stopped mirror topics of the link")
+    add_tail_options(restore, may_trim=False)
     restore.add_argument(
+        "--start-offset",
+        default="earliest",
+        metavar="OFFSET",
+        help="start offset of the mirror: earliest (default), or latest or an RFC 3339 time, which re-create the topic",
+    )
+    add_transactions_option(restore)
+    text = "continue the failed partitions of mirror topics where they end; the others go on"
+    add_tail_options(_command(mirror, "repair", text, _REPAIR, "repair all failed mirror topics of the link"))
+    text = "make existing local topics mirror topics, if they have the records of their sources at the same offsets"
+    _command(mirror, "adopt", text, _ADOPT, "adopt all local topics that the filters of the link select")
+
+
+def _command(mirror: Any, name: str, text: str, action: int, of_all: str) -> Parser:
+    parser = verb(mirror, name, text, _change)
+    parser.set_defaults(
+        action=action, start_offset="", ignore_transactions=False, save_to=None, keep_diverged=False, trim=False
+    )
+    parser.add_names("names", "MIRROR_TOPIC")
+    parser.add_argument("--link", default="", required=action == _ADOPT, metavar="LINK", help="name of the link")
+    parser.add_argument("--all", action="store_true", help=of_all)
+    parser.add_argument(
+        "--dry-run", action="store_true", help="only validate, and show what would be copied or discarded"
+    )
+    waiting.add_options(parser, started="the operation has started")
+    add_question(parser)
+    return parser
+
+
+def add_tail_options(parser: argparse.ArgumentParser, *, may_trim: bool = True) -> None:
+    """Add the options that say what happens to records which only the topic has that becomes the mirror."""
+    parser.add_argument(
         "--save-to",
         type=Path,
         metavar="DIR",
         help="first save the records that would be discarded, in one file of JSON lines for each topic; also with --dry-run",
     )
-    restore.add_argument("--dry-run", action="store_true", help="only validate, and show what would be discarded")
-    waiting.add_options(restore, started="the operation has started")
-    restore.add_argument(
-        "--start-offset",
-        default="earliest",
-        metavar="OFFSET",
-        help="start offset of the re-created topic: earliest (default), latest or an RFC 3339 time",
+    text = (
+        "keep records that the source lacks, and continue behind them; the clusters differ there until retention "
+        "deletes them"
     )
-    add_transactions_option(restore)
-    add_question(restore)
+    parser.add_argument("--keep-diverged", action="store_true", help=text)
+    if may_trim:
+        text = (
+            "delete all records of a partition that differs from its source, so that it is exact at once; needs the "
+            "role admin"
+        )
+        parser.add_argument("--trim", action="store_true", help=text)
 
 
-def _truncate_and_restore(channel: grpc.Channel, options: argparse.Namespace) -> int:
+def _change(channel: grpc.Channel, options: argparse.Namespace) -> int:
     require_names_or_all(options)
+    return run(channel, options)
+
+
+def run(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    """Show the preview of a restore, undo, repair or adoption, ask once, and watch the operation."""
+    if options.keep_diverged and options.trim:
+        raise UsageError("--keep-diverged and --trim exclude each other; choose one")
     change = v1.ChangeMirrorTopicsRequest(
-        action=v1.MIRROR_TOPIC_ACTION_TRUNCATE_AND_RESTORE,
+        action=options.action,
         link=options.link,
         names=options.names,
         all=options.all,
         start_offset=options.start_offset,
         ignore_transactions=options.ignore_transactions,
+        keep_diverged=options.keep_diverged,
+        trim=options.trim,
     )
     request = v1.StartOperationRequest(change=change, validate_only=True)
     preview: v1.Operation = ask(channel, request)
     results = {result.name: result for result in preview.changes.results}
-    if _has_failures(channel, options, results.values()):
+    stopped = [_restore_of(result) for result in results.values() if not (result.mirror_topic.note or result.reason)]
+    # Topics are failed over together, so they return together. Repairs and adoptions are independent of each other.
+    is_refused = _has_failures(channel, options, results.values())
+    if is_refused and not (options.all and options.action in (_REPAIR, _ADOPT) and stopped):
         return EXIT_FAILURE
+    results = {name: result for name, result in results.items() if result.reason in ("", "UNFINISHED")}
     if not results:
-        print(f"The link {options.link} has no stopped mirror topics.", file=sys.stderr)
-    stopped = [_restore_of(result) for result in results.values() if not result.mirror_topic.note]
+        print(f"The link {options.link} has no {_NONE[options.action]}.", file=sys.stderr)
     for mirror in (result.mirror_topic for result in results.values() if result.mirror_topic.note):
         print(f"Nothing to do for {mirror.name}: {mirror.note}.", file=sys.stderr)
     if options.dry_run:
         save_all(channel, stopped if options.save_to is not None else (), options.save_to)
         for text in preview.warnings:
             print_warning(text)
-        return _show(
-            options, list(results.values()), preview.copy_estimate if preview.HasField("copy_estimate") else None
-        )
+        _show(options, list(results.values()), preview.copy_estimate if preview.HasField("copy_estimate") else None)
+        sys.stdout.flush()
+        for text in () if is_for_scripts(options) else preview.preview:
+            print(printable(text), file=sys.stderr)
+        return EXIT_FAILURE * is_refused
     if stopped and not _is_confirmed(options, stopped, preview):
         return EXIT_FAILURE
     if names := [name for name, result in results.items() if result.reason or not result.mirror_topic.note]:
@@ -96,14 +149,15 @@ def _truncate_and_restore(channel: grpc.Channel, options: argparse.Namespace) ->
         if found.state == v1.OPERATION_STATE_WAITING:
             print_error(f"{found.text} `{command_line('cancel', [found.id])}` ends that wait.")
             return waiting.EXIT_WAITING
-    return _finish(channel, options, list(results.values()))
+    return _finish(channel, options, list(results.values())) or EXIT_FAILURE * is_refused
 
 
 def _finish(channel: grpc.Channel, options: argparse.Namespace, results: Sequence[v1.MirrorTopicResult]) -> int:
     for result in (result for result in results if result.reason not in ("", "UNFINISHED")):
         result.mirror_topic.error, result.mirror_topic.error_message = result.reason, result.message
     if _is_single(options) and options.wait:
-        show_mirror(options, results[0].mirror_topic)
+        if results[0].mirror_topic.name:
+            show_mirror(options, results[0].mirror_topic)
     else:
         _show(options, results)
     if _has_failures(channel, options, results):
@@ -129,29 +183,21 @@ def _has_failures(channel: grpc.Channel, options: argparse.Namespace, results: I
 
 def _restore_of(result: v1.MirrorTopicResult) -> _Restore:
     count = sum(partition.messages_truncated for partition in result.truncations)
-    return _Restore(mirror_topic=result.mirror_topic, messages_truncated=count, partitions=result.truncations)
+    mirror = result.mirror_topic if result.mirror_topic.name else v1.MirrorTopic(name=result.name)
+    return _Restore(mirror_topic=mirror, messages_truncated=count, partitions=result.truncations)
 
 
 def _is_confirmed(options: argparse.Namespace, previews: Sequence[_Restore], preview: v1.Operation) -> bool:
-    table([_header(options), *_rows(options, previews)], sys.stderr)
-    mirror, count = previews[0].mirror_topic, sum(found.messages_truncated for found in previews)
-    offsets = counted(count, "offset")
-    if len(previews) == 1:
-        side = "local" if mirror.direction == v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE else "remote"
-        lost = (
-            f"The topic of {mirror.name} on the {side} cluster will be deleted and re-created as a mirror. {offsets} "
-            "that only this topic has will be discarded."
+    lines = [*map(printable, preview.preview)]
+    if count := sum(found.messages_truncated for found in previews):
+        table([_header(options), *_rows(options, previews)], sys.stderr)
+        saved = (
+            "--save-to DIR would keep their records." if options.save_to is None else "Their records are saved first."
         )
-    else:
-        lost = (
-            f"The former sources of {len(previews):,} mirror topics will be deleted and re-created as mirrors. {offsets} "
-            "that only these topics have will be discarded."
-        )
-    if count:
-        lost += (
-            " --save-to DIR would keep their records." if options.save_to is None else " Their records are saved first."
-        )
-    return is_confirmed(options, "\n".join([f"{lost} {preview.copy_estimate.text}".rstrip(), *preview.warnings]))
+        lines.append(f"{counted(count, 'offset')} will be discarded. {saved}")
+    if preview.copy_estimate.is_long:
+        lines.append(preview.copy_estimate.text)
+    return is_confirmed(options, "\n".join([*lines, *preview.warnings]))
 
 
 def save_all(channel: grpc.Channel, restores: Iterable[_Restore], folder: Path) -> None:
@@ -186,18 +232,26 @@ def _show(
     return 0
 
 
+def _by_partition(options: argparse.Namespace) -> bool:
+    return _is_single(options) and options.action != _ADOPT
+
+
 def _header(options: argparse.Namespace) -> tuple[str, ...]:
-    return ("PARTITION", "TRUNCATED TO", "DISCARDED") if _is_single(options) else ("NAME", "STATE", "DISCARDED")
+    return ("PARTITION", "TRUNCATED TO", "DISCARDED") if _by_partition(options) else ("NAME", "STATE", "DISCARDED")
 
 
 def _rows(options: argparse.Namespace, restores: Sequence[_Restore]) -> list[tuple[str, str, str]]:
-    if _is_single(options):
+    if _by_partition(options):
         return [
             (str(partition.partition), _where(partition), str(partition.messages_truncated))
             for partition in restores[0].partitions
         ]
     return [
-        (found.mirror_topic.name, name_of(v1.MirrorTopicState, found.mirror_topic.state), str(found.messages_truncated))
+        (
+            found.mirror_topic.name,
+            name_of(v1.MirrorTopicState, found.mirror_topic.state or v1.MIRROR_TOPIC_STATE_CREATING),
+            str(found.messages_truncated),
+        )
         for found in restores
     ]
 

@@ -15,6 +15,7 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "mirror create": (
         "clusterlink mirror create orders payments --link dr",
         "clusterlink mirror create eu.orders --link dr --source-topic orders",
+        "clusterlink mirror create orders --link dr --adopt",
     ),
     "mirror pause": ("clusterlink mirror pause orders payments", "clusterlink mirror pause --link dr --all"),
     "mirror resume": ("clusterlink mirror resume orders payments", "clusterlink mirror resume --link dr --all"),
@@ -38,6 +39,8 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
         "clusterlink mirror truncate-and-restore orders",
         "clusterlink mirror truncate-and-restore --link dr --all --save-to discarded",
     ),
+    "mirror repair": ("clusterlink mirror repair orders --keep-diverged", "clusterlink mirror repair orders --trim"),
+    "mirror adopt": ("clusterlink mirror adopt orders --link dr", "clusterlink mirror adopt --link dr --all"),
     "mirror update": ("clusterlink mirror update orders --retention 90d",),
     "mirror rebuild": ("clusterlink mirror rebuild orders",),
     "mirror clear-warnings": ("clusterlink mirror clear-warnings orders",),
@@ -86,8 +89,12 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "route update": ("clusterlink route update apps --max-pause 10s", "clusterlink route update shop --all-topics"),
     "route delete": ("clusterlink route delete apps",),
     "route failover": ("clusterlink route failover apps --dry-run", "clusterlink route failover apps --yes"),
-    "failover": ("clusterlink failover dr --dry-run", "clusterlink failover dr"),
-    "failback": ("clusterlink failback dr --dry-run", "clusterlink failback dr --save-to saved"),
+    "failover": ("clusterlink failover dr --dry-run", "clusterlink failover dr", "clusterlink failover dr --undo"),
+    "failback": (
+        "clusterlink failback dr --dry-run",
+        "clusterlink failback dr --save-to saved",
+        "clusterlink failback dr --keep-diverged",
+    ),
     "cancel": ("clusterlink cancel failback-3fa2c1",),
     "switchover": (
         "clusterlink switchover apps --to local --dry-run",

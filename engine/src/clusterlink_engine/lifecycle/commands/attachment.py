@@ -1,80 +1,152 @@
-"""Attach a detached topic again: check that only the engine has written to it."""
+"""Plan a new mirror topic whose topic exists: attach a detached one again, or adopt one of unknown origin."""
 
-from clusterlink_engine.admin import partitions as logs
-from clusterlink_engine.admin import single_batches
-from clusterlink_engine.admin.topics import Topics
-from clusterlink_engine.errors import AlreadyExistsError
+from clusterlink_engine.errors import AlreadyExistsError, FailedPreconditionError, Side
+from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.status.continuations import Continuations, End
+from clusterlink_engine.lifecycle.steps.adoption import Adoption, not_adopted
 from clusterlink_engine.lifecycle.steps.creation import SOURCE_FIELD
-from clusterlink_engine.model.links import Link
+from clusterlink_engine.model import transitions
+from clusterlink_engine.model.applications import is_purged_by_streams
+from clusterlink_engine.model.common_end import Common
+from clusterlink_engine.model.continuation import Continuation, Standing, Tails
 from clusterlink_engine.model.mirrors import DetachedMirror, MirrorTopic
-from clusterlink_engine.wire.error_codes import Code, broker_error
+from clusterlink_engine.model.properties import ADOPT, value_of
+from clusterlink_engine.model.specs import MirrorTopicSpec
+from clusterlink_engine.model.topic_settings import RETENTION, is_mirror, kept_retention
 from clusterlink_engine.wire.metadata import TopicInfo
 
+NAME_FIELD = "mirror_topic.name"
 
-async def continued_ends(
-    topics: Topics, detached: DetachedMirror, present: TopicInfo, mirror: MirrorTopic, link: Link
-) -> dict[int, int]:
-    """Return the log ends at which mirroring of a detached topic can continue.
 
-    Args:
-        topics: Topics of the local cluster.
-        detached: Record that was stored when the topic was detached.
-        present: Current description of the topic.
-        mirror: New mirror topic.
-        link: Link of the new mirror topic.
+class Attachment:
+    """Planner of mirror topics that continue an existing topic. It changes nothing."""
 
-    Raises:
-        AlreadyExistsError: Mirroring cannot continue. The message contains the reason.
-        KafkaError: The local cluster does not respond, or rejects a request.
-    """
-    if detached.failure:
-        why = f"it had FAILED before it was detached ({detached.failure})"
-    elif detached.topic_id != present.topic_id:
-        why = "it was deleted and re-created after it was detached"
-    elif (detached.remote_cluster_id, detached.source_topic_id) != (link.remote.cluster_id, mirror.source_topic_id):
-        why = "it was a mirror of a different source topic"
-    else:
-        ends = await topics.log_ends(present)
-        moved = [
+    def __init__(self, parts: Parts, continuations: Continuations, adoption: Adoption) -> None:
+        self._state, self._local_worker = parts.state, parts.local_worker
+        self._continuations, self.adoption = continuations, adoption
+
+    async def plan(
+        self, mirror: MirrorTopic, spec: MirrorTopicSpec, present: TopicInfo, source: TopicInfo
+    ) -> MirrorTopic:
+        """Return the record of a new mirror topic that continues the topic `present`.
+
+        Raises:
+            RequestError: It cannot continue. The message contains the reason.
+            KafkaError: A cluster does not respond, or rejects a request.
+        """
+        flow, link = self._local_worker.flow(mirror), self._state.links[mirror.link]
+        own, other = End(flow.destination, present), End(flow.source, source)
+        detached = self._state.detached.get(mirror.name) if own.end.cluster.side is Side.LOCAL else None
+        adopts = spec.adopts or bool(value_of(link.config, ADOPT))
+        if detached is None and not adopts:
+            raise _exists(mirror, own.end.cluster.side)
+        if detached is None:
+            return await self._adopt(mirror, own, other)
+        if spec.automatic:
+            mirror = mirror.changed(retention_ms=detached.retention_ms)
+        elif detached.retention_ms and not spec.retention_ms:
+            raise FailedPreconditionError(
+                f'The topic "{mirror.name}" had its own retention, and would now delete all records that its source no '
+                "longer has. "
+                f"Create it with retention_ms {detached.retention_ms}, and change that afterwards if you want to.",
+                field="mirror_topic.retention_ms",
+                reason="RETENTION_NEEDED",
+            )
+        try:
+            return await self._attach(mirror, detached, own, other)
+        except AlreadyExistsError:
+            if not adopts:
+                raise
+        return await self._adopt(mirror, own, other)
+
+    async def _attach(self, mirror: MirrorTopic, detached: DetachedMirror, own: End, source: End) -> MirrorTopic:
+        link, topic_id = self._state.links[mirror.link], own.topic.topic_id
+        if detached.failure:
+            raise _changed(mirror, f"it had FAILED before it was detached ({detached.failure})")
+        if detached.topic_id != topic_id:
+            raise _changed(mirror, "it was deleted and re-created after it was detached")
+        if (detached.remote_cluster_id, detached.source_topic_id) != (link.remote.cluster_id, mirror.source_topic_id):
+            raise _changed(mirror, "it was a mirror of a different source topic")
+        ends = await own.end.topics.log_ends(own.topic)
+        if moved := [
             f"{index}: {end} instead of {ends[index]}" for index, end in detached.log_ends.items() if ends[index] != end
-        ]
-        moved += [
-            f"{index}: another client wrote the last batch"
-            for index in sorted(detached.unread)
-            if not await _is_ours(topics, detached, index, ends[index])
-        ]
-        if not moved:
-            return {index: ends[index] for index in (*detached.log_ends, *detached.unread)}
-        why = "its log ends have changed since it was detached (partition " + "; ".join(moved[:3]) + ")"
-    raise AlreadyExistsError(
+        ]:
+            raise _changed(
+                mirror, "its log ends have changed since it was detached (partition " + "; ".join(moved[:3]) + ")"
+            )
+        # The stored leader epochs let the partitions notice a source that has changed. Only unknown ends have to be shown.
+        known = {
+            index: Standing(0, end, 0, end, end, Common(end, None, differs=False))
+            for index, end in detached.log_ends.items()
+        }
+        found = Continuation({}, detached.diverged)
+        if detached.unread:
+            attached = mirror.model_copy(update={"topic_id": topic_id})
+            found = await self._continuations.between(
+                attached, own, source, dict.fromkeys(detached.unread), detached.diverged
+            )
+        if why := found.why_not(Tails.DELETE if found.tail else Tails.KEEP):
+            raise _changed(mirror, why)
+        # Terraform may grant a missing permission in the same run, so an error is left to the topic config sync.
+        settings, _ = await source.end.admin.settings_of_each([source.topic.name])
+        return transitions.attached(
+            mirror,
+            found._replace(partitions={**known, **found.partitions}),
+            topic_id=topic_id,
+            replication_factor=own.topic.replication_factor,
+            progress=[self._state.progress(mirror.name, topic_id, index) for index in range(len(own.topic.partitions))],
+            # If the mirror topic is paused, the topic config sync does not store them. After a failover, the default
+            # retention would delete old records.
+            desired=mirror.desired_from(settings.get(source.topic.name, {}), link.topic_config_sync.include),
+        )
+
+    async def _adopt(self, mirror: MirrorTopic, own: End, source: End) -> MirrorTopic:
+        """Compare the ends, which refuses most other copies at once. The phase COMPARING reads the rest."""
+        found = await self._continuations.between(mirror, own, source, dict.fromkeys(own.topic.partitions), {})
+        if why := found.why_not(Tails.DELETE):
+            raise not_adopted(mirror.name, why)
+        present, explicit = await own.end.admin.settings_and_own(mirror.name)
+        other, _ = await source.end.admin.settings_and_own(source.topic.name)
+        logs = found.partitions.values()
+        older = sum(max(each.source_start - each.start, 0) for each in logs)
+        if is_mirror(explicit):
+            # The state that said whether it is an archive is lost. A mirror that follows its source has few older records.
+            is_archive = older > sum(each.source_end - each.source_start for each in logs) and not is_purged_by_streams(
+                source.topic.name, other
+            )
+            kept = {name: present[name] for name in RETENTION} if is_archive or present["retention.ms"] != "-1" else {}
+        else:
+            kept = kept_retention(present, other, has_older_records=older > 0)
+        adopting = transitions.adopting(
+            mirror,
+            found,
+            topic_id=own.topic.topic_id,
+            replication_factor=own.topic.replication_factor,
+            desired=mirror.desired_from(other, self._state.links[mirror.link].topic_config_sync.include),
+            kept_retention={} if mirror.retention_ms else kept,
+        )
+        if refusal := self.adoption.refusal(mirror.name, adopting):
+            raise refusal
+        return adopting
+
+
+def _exists(mirror: MirrorTopic, side: Side) -> AlreadyExistsError:
+    adopt = "If it has the records of its source at the same offsets, adopt it (--adopt, or `adopt` in Terraform)."
+    text = (
+        f'The local cluster already has a topic "{mirror.name}", which is not a detached mirror topic. {adopt} '
+        "Otherwise give the "
+        "mirror topic another name, or delete the topic if no application needs it."
+        if side is Side.LOCAL
+        else f'The remote cluster already has a topic "{mirror.name}", so the local topic cannot be mirrored there. {adopt} '
+        "Otherwise delete the remote topic if no application needs it."
+    )
+    return AlreadyExistsError(text, field=NAME_FIELD if mirror.renamed else SOURCE_FIELD, reason="TOPIC_EXISTS")
+
+
+def _changed(mirror: MirrorTopic, why: str) -> AlreadyExistsError:
+    return AlreadyExistsError(
         f'The detached topic "{mirror.name}" cannot become a mirror topic again, because {why}. Delete the topic to mirror '
-        "it from the start.",
+        "it from the start, or adopt it if it has the records of its source.",
         field=SOURCE_FIELD,
         reason="DETACHED_TOPIC_CHANGED",
     )
-
-
-async def _is_ours(topics: Topics, detached: DetachedMirror, index: int, end: int) -> bool:
-    """Return whether no other client has written to a partition that had no leader when its topic was detached.
-
-    No client can write before the engine's last batch, so this batch is still the last one.
-
-    Raises:
-        KafkaError: The local cluster does not respond, or rejects a request.
-    """
-    if end <= detached.unread[index]:
-        return end == detached.unread[index]
-    leader = (await topics.visible(detached.name)).partitions[index].leader
-    at = single_batches.LogOffset(detached.name, detached.topic_id, index, end - 1)
-    last = (await single_batches.batches_at(topics.cluster, leader, [at]))[detached.name, index]
-    if isinstance(last, int):
-        raise broker_error(last, f"Reading the last batch of {detached.name}-{index}", topics.cluster.side)
-    if last is None:
-        start = (await logs.log_starts(topics.cluster, leader, [(detached.name, index)]))[detached.name, index]
-        if start.offset < end:  # The batch is not replicated yet.
-            raise broker_error(
-                Code.LEADER_NOT_AVAILABLE,
-                f"Reading the last batch of {detached.name}-{index}",
-                topics.cluster.side,
-            )
-    return last is not None and last.producer_id in detached.producer_ids

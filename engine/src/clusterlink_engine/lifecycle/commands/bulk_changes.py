@@ -7,15 +7,24 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from clusterlink_engine.aio import CallerTurns, Tasks
-from clusterlink_engine.errors import ClusterlinkError, InvalidArgumentError, NotFoundError, UnfinishedError
+from clusterlink_engine.errors import (
+    ClusterlinkError,
+    FailedPreconditionError,
+    InvalidArgumentError,
+    NotFoundError,
+    UnfinishedError,
+)
 from clusterlink_engine.lifecycle.commands.acknowledgement import acknowledge_former_source
 from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
-from clusterlink_engine.lifecycle.commands.restore import Restores
+from clusterlink_engine.lifecycle.commands.repair import Repairs
+from clusterlink_engine.lifecycle.commands.restore import Restore, Restores
 from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop, StopCommands
 from clusterlink_engine.lifecycle.status.former_sources import FormerSources
+from clusterlink_engine.model.continuation import Tails, Use
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop, StopOptions, TopicDisposal
+from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.state.store import StateStore
 
 log = logging.getLogger(__name__)
@@ -41,10 +50,14 @@ class Action(StrEnum):
     UNBLOCK_PRODUCERS = "UNBLOCK_PRODUCERS"
     TRUNCATE_AND_RESTORE = "TRUNCATE_AND_RESTORE"
     ACKNOWLEDGE = "ACKNOWLEDGE"
+    UNDO_FAILOVER = "UNDO_FAILOVER"
+    REPAIR = "REPAIR"
+    ADOPT = "ADOPT"
 
 
 _REVERSALS = (Action.REVERSE_AND_START, Action.REVERSE_AND_PAUSE)
 _ORDERLY = (Action.PROMOTE, *_REVERSALS)
+_IN_PLACE = (Action.TRUNCATE_AND_RESTORE, Action.UNDO_FAILOVER, Action.REPAIR)
 _IN_ONE_TRANSACTION = (*_ORDERLY, Action.FAILOVER, Action.CANCEL)
 
 
@@ -63,7 +76,9 @@ class Change:
         options: Options of a promote, reverse or failover.
         is_together: Whether all mirror topics are promoted or reversed, or none.
         ignores_transactions: Whether a reverse or restore goes on although open transactions may be invisible.
-        start: Where restored topics start. See `Restores.truncate_and_restore`.
+        start: Where restored topics start. See `Restore`.
+        tails: See `Restore`.
+        is_automatic: Whether adopted topics count as automatic mirror topics, because the link selects them.
         is_forced: Whether a promote or deletion goes on although gateways use the topic.
     """
 
@@ -78,6 +93,8 @@ class Change:
     is_together: bool = False
     ignores_transactions: bool = False
     start: str = ""
+    tails: Tails = Tails.DELETE
+    is_automatic: bool = False
     is_forced: bool = False
 
 
@@ -92,6 +109,7 @@ class BulkChanges:
     mirror_topics: MirrorTopics
     stop_commands: StopCommands
     restores: Restores
+    repairs: Repairs
     former_sources: FormerSources
     turns: CallerTurns
     tasks: Tasks
@@ -118,7 +136,11 @@ class BulkChanges:
         async with self.turns if change.validate_only else CallerTurns() as turns:
             for some in _portions(change, names):
                 await turns.share()
-                if len(some) == 1 and (error := self._absence(some[0], change.link)):
+                if (
+                    len(some) == 1
+                    and change.action is not Action.ADOPT
+                    and (error := self._absence(some[0], change.link))
+                ):
                     outcomes[some[0]] = Outcome(some[0], None, error)
                     continue
                 running.append(self.tasks.start(f"{change.action} {some[0]}", run_some(some)))
@@ -152,15 +174,19 @@ class BulkChanges:
             ("together", change.is_together, _ORDERLY),
             ("ignore_transactions", change.ignores_transactions, (*_REVERSALS, Action.TRUNCATE_AND_RESTORE)),
             ("start_offset", change.start, (Action.TRUNCATE_AND_RESTORE,)),
+            ("keep_diverged", change.tails is Tails.KEEP, _IN_PLACE),
+            ("trim", change.tails is Tails.TRIM, (Action.UNDO_FAILOVER, Action.REPAIR)),
             ("force", change.is_forced, (Action.PROMOTE, Action.DELETE)),
         ):
             if is_set and change.action not in actions:
                 raise InvalidArgumentError(f"`{field}` is only allowed for {', '.join(actions)}.", field=field)
+        if change.action is Action.ADOPT and not change.link:
+            raise InvalidArgumentError("ADOPT needs `link`.", field="link")
         if change.is_for_all:
             if change.names or not change.link:
                 raise InvalidArgumentError("`all` needs `link`, and does not allow `names`.", field="all")
             self.state.link(change.link, "link")
-            return [mirror.name for mirror in self.mirror_topics.list(change.link) if _applies(change.action, mirror)]
+            return [mirror.name for mirror in self.mirror_topics.list(change.link) if self._applies(change, mirror)]
         if not change.names:
             raise InvalidArgumentError("`names` is empty; name mirror topics, or set `link` and `all`.", field="names")
         return list(dict.fromkeys(change.names))
@@ -206,13 +232,43 @@ class BulkChanges:
                 return await self.stop_commands.unblock(name, link, validate_only=only)
             case Action.ACKNOWLEDGE:
                 return await acknowledge_former_source(self.state, self.former_sources, name, link, validate_only=only)
-            case Action.TRUNCATE_AND_RESTORE:
-                return await self.restores.truncate_and_restore(
-                    name, link, change.start, ignores_transactions=change.ignores_transactions, validate_only=only
+            case Action.TRUNCATE_AND_RESTORE | Action.UNDO_FAILOVER | Action.REPAIR:
+                wanted = Restore(
+                    name, link, Use(change.action), change.tails, change.start, change.ignores_transactions
                 )
+                return await self.continue_in_place(wanted, validate_only=only)
+            case Action.ADOPT:
+                return await self._adopt(change, name)
         disposal = change.disposal or TopicDisposal.KEEP_TOPIC
         await topics.delete(name, link, disposal, is_forced=change.is_forced, validate_only=only)
         return Outcome(name, None)
+
+    async def continue_in_place(self, wanted: Restore, *, validate_only: bool, is_shown: bool = True) -> Outcome:
+        """Start or check a restore, an undo or a repair. It raises the errors of `Restores.run`."""
+        command = self.repairs if wanted.use is Use.REPAIR else self.restores
+        return await command.run(wanted, validate_only=validate_only, is_shown=is_shown)
+
+    async def _adopt(self, change: Change, name: str) -> Outcome:
+        if name in self.state.mirrors:
+            return Outcome(name, self.state.mirror(name, change.link), note="it is a mirror topic already")
+        prefix = self.state.link(change.link, "link").topic_prefix
+        spec = MirrorTopicSpec(change.link, name.removeprefix(prefix), name, automatic=change.is_automatic, adopts=True)
+        planned = await self.mirror_topics.create(spec, "", validate_only=True)
+        if planned.phase is Phase.CREATING:
+            text = f'The local cluster has no topic "{name}" to adopt. `mirror create` copies it.'
+            raise FailedPreconditionError(text, field="names", reason="TOPIC_NOT_FOUND")
+        return Outcome(
+            name,
+            planned
+            if change.validate_only
+            else await self.mirror_topics.create(spec, "", validate_only=False, waits=False),
+        )
+
+    def _applies(self, change: Change, mirror: MirrorTopic) -> bool:
+        if change.action is Action.REPAIR:
+            is_trimmed = change.tails is Tails.TRIM and mirror.visible_ranges
+            return mirror.phase is Phase.ACTIVE and bool(self.state.failures(mirror) or is_trimmed)
+        return _applies(change.action, mirror)
 
 
 def _portions(change: Change, names: Sequence[str]) -> Iterator[Sequence[str]]:
@@ -234,4 +290,10 @@ def _applies(action: Action, mirror: MirrorTopic) -> bool:
             return mirror.phase is Phase.STOPPED
         case Action.TRUNCATE_AND_RESTORE:
             return mirror.phase is Phase.STOPPED or mirror.is_restoring
+        case Action.UNDO_FAILOVER:
+            return mirror.direction is Direction.REMOTE_TO_LOCAL and (
+                mirror.stop is Stop.FAILOVER or mirror.is_restoring
+            )
+        case Action.ADOPT:
+            return mirror.phase is Phase.COMPARING
     return mirror.phase is not Phase.STOPPED or action is Action.DELETE

@@ -1,4 +1,4 @@
-"""Read the records that a restore would discard, so that a user can save them."""
+"""Read the records that a restore, undo or trim would discard, so that a user can save them."""
 
 import asyncio
 from collections.abc import Sequence
@@ -9,9 +9,10 @@ from clusterlink_engine.admin import single_batches
 from clusterlink_engine.admin.log_reader import committed_batches
 from clusterlink_engine.admin.topics import read_offsets
 from clusterlink_engine.errors import FailedPreconditionError, InvalidArgumentError, ProtocolViolationError
+from clusterlink_engine.lifecycle.status.continuations import Continuations
+from clusterlink_engine.model.continuation import Use
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.replication.throttle import pause
-from clusterlink_engine.runtime.flow import ReplicationFlow
 from clusterlink_engine.wire.records.batch import Batch, TornBatchError
 from clusterlink_engine.wire.records.contents import Record, records_of
 
@@ -21,27 +22,26 @@ _EACH_BYTES = 32
 
 
 async def read_discarded(
-    flow: ReplicationFlow, mirror: MirrorTopic, partition: int, start: int, end: int
+    continuations: Continuations, mirror: MirrorTopic, partition: int, start: int, end: int, *, is_of_mirror: bool
 ) -> tuple[list[Record], int]:
-    """Return the first committed records of a former source between two offsets, and the offset at which to continue.
+    """Return the first committed records between two offsets, and the offset at which to continue.
+
+    They are those of the former source, or with `is_of_mirror` those that an undo or a trim would discard.
 
     Raises:
-        RequestError: The mirror topic is not STOPPED, these records would not be discarded, or a transaction is open.
-        KafkaError: The cluster does not respond.
+        RequestError: These records would not be discarded, or a transaction is open.
+        KafkaError: A cluster does not respond.
     """
-    source = flow.source
-    topic = await source.topics.find(mirror.source_topic) if mirror.phase is Phase.STOPPED else None
-    if topic is None or topic.topic_id != mirror.source_topic_id:
+    use = Use.RESTORE if not is_of_mirror else Use.UNDO if mirror.phase is Phase.STOPPED else Use.REPAIR
+    pair = await continuations.of(mirror, use) if mirror.phase is Phase.STOPPED or is_of_mirror else None
+    if pair is None or pair.own is None or pair.own.topic_id not in (mirror.source_topic_id, mirror.topic_id):
         raise FailedPreconditionError(
             f'No records of "{mirror.name}" would be discarded, because it is not STOPPED, or its former source is gone.',
             field="name",
             reason="MIRROR_TOPIC_NOT_STOPPED",
         )
-    is_discarded = start >= mirror.end_offsets.get(partition, 0)
-    if not is_discarded:
-        kept = flow.destination.topics
-        is_discarded = end <= (await kept.log_starts(await kept.visible(mirror.name))).get(partition, 0)
-    if partition not in topic.partitions or not 0 <= start <= end or not is_discarded:
+    source, topic = pair.end, pair.own
+    if partition not in topic.partitions or not 0 <= start <= end or not pair.found.lacks(partition, start, end):
         raise InvalidArgumentError(
             f"A restore would not discard the offsets from {start} to {end} of partition {partition}; use the values of "
             "TruncateAndRestoreMirrorTopic with `validate_only`.",
@@ -49,7 +49,7 @@ async def read_discarded(
         )
     if (await read_offsets(source.cluster, topic, logs.last_stable_offsets))[partition] < end:
         raise FailedPreconditionError(
-            f"It is not known yet which records of {mirror.source_topic}-{partition} are committed, because a transaction "
+            f"It is not known yet which records of {topic.name}-{partition} are committed, because a transaction "
             "has not ended. Try again after its transaction.timeout.ms.",
             field="name",
             reason="MIRROR_TOPIC_NOT_READY",

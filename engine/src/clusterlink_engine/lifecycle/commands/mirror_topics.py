@@ -1,4 +1,4 @@
-"""Commands for mirror topics: create, update, pause, resume, rebuild and delete.
+"""Commands for mirror topics: create, update, pause, resume and delete.
 
 A command checks the request and stores the new phase. The reconciler then does the work. The commands
 that stop mirroring are in `stopping`.
@@ -20,7 +20,7 @@ from clusterlink_engine.errors import (
     InvalidArgumentError,
     LimitExceededError,
 )
-from clusterlink_engine.lifecycle.commands.attachment import continued_ends
+from clusterlink_engine.lifecycle.commands.attachment import NAME_FIELD, Attachment
 from clusterlink_engine.lifecycle.commands.failback import prepare_outbound
 from clusterlink_engine.lifecycle.commands.foreign_writes import ForeignWrites
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, apply_one
@@ -28,17 +28,18 @@ from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
 from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
 from clusterlink_engine.lifecycle.status.writers import Writers
-from clusterlink_engine.lifecycle.steps.creation import SOURCE_FIELD, Creation, require_creation, source_of
+from clusterlink_engine.lifecycle.steps.creation import SOURCE_FIELD, Creation, source_of
 from clusterlink_engine.lifecycle.steps.producer_blocks import log_kept_block
 from clusterlink_engine.lifecycle.steps.storing import link_of, removal_changes
 from clusterlink_engine.model import renaming, transition_table, transitions
 from clusterlink_engine.model.active_side import has_moved
 from clusterlink_engine.model.links import EARLIEST, Direction, Link
-from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Origin, Phase, Seed, TopicDisposal
+from clusterlink_engine.model.mirrors import MIRRORED, STARTING, MirrorTopic, Origin, Phase, Seed, TopicDisposal
 from clusterlink_engine.model.properties import REPLICATION_FACTOR, value_of
 from clusterlink_engine.model.protection import check_not_awaited
 from clusterlink_engine.model.route_rules import check_not_in_use
 from clusterlink_engine.model.specs import MirrorTopicSpec
+from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.topic_settings import (
     FORCED,
@@ -56,7 +57,10 @@ log = logging.getLogger(__name__)
 # shows the same state as the next plan of Terraform.
 _FIRST_PROBE_SECONDS = 5.0
 
-_NAME_FIELD = "mirror_topic.name"
+# Time for which create waits for the comparison of an adopted topic. Callers that want more repeat the request.
+_ADOPTION_SECONDS = 10.0
+
+_RANGES_STAY = "its only warning is about diverged ranges, which only retention or `mirror repair --trim` ends"
 _REPLICAS_FIELD = "mirror_topic.replication_factor"
 
 
@@ -71,6 +75,7 @@ class MirrorTopics:
         creation: Creation,
         history: DestructionHistory,
         writers: Writers,
+        attachment: Attachment,
     ) -> None:
         """Configure the commands. `topics` belongs to the local cluster."""
         self._parts = parts
@@ -79,6 +84,7 @@ class MirrorTopics:
         self._reconciler = reconciler
         self._creation = creation
         self._history = history
+        self._attachment = attachment
         self._foreign = ForeignWrites(parts, writers)
 
     def list(self, link: str = "", names: Collection[str] = ()) -> list[MirrorTopic]:
@@ -87,8 +93,12 @@ class MirrorTopics:
         found = sorted(set(names) & mirrors.keys() if names else mirrors)
         return [mirrors[name] for name in found if link in ("", mirrors[name].link)]
 
-    async def create(self, spec: MirrorTopicSpec, client_token: str, *, validate_only: bool) -> MirrorTopic:
-        """Create a mirror topic, or attach a detached topic again. With `validate_only`, only check the request.
+    async def create(
+        self, spec: MirrorTopicSpec, client_token: str, *, validate_only: bool, waits: bool = True
+    ) -> MirrorTopic:
+        """Create a mirror topic, or continue an existing topic. With `validate_only`, only check the request.
+
+        If it `waits`, it returns an adoption only after its comparison, or after some seconds of it.
 
         Raises:
             RequestError: The request is invalid, or the topic cannot be created. Nothing was created.
@@ -110,24 +120,37 @@ class MirrorTopics:
                 source = await source_of(self._local_worker[link.name].flow(spec.direction).source, spec.source_topic)
                 if spec.automatic:
                     self._check_partitions(link, len(source.partitions))
-                mirror, detached = await self._plan(spec, name, client_token, link, source)
+                mirror, exists = await self._plan(spec, name, client_token, link, source)
                 if validate_only:
-                    if not detached:
+                    if not exists:
                         await self._creation.check(mirror)
                     return mirror
-                self._creation.new.add(name)
+                if not exists:
+                    self._creation.new.add(name)
                 earlier = [key_of("detached", name), key_of("former", name)]
+                earlier += self._state.partition_keys(name) if mirror.phase is Phase.COMPARING else []
                 if link.name in self._state.older and self._begins_again(spec):
                     earlier.append(key_of("older", link.name))
                 gone = [key for key in earlier if self._state.get(key) is not None]
                 await self._state.write(mirror, gone=gone, guard=lambda: self._check_link(link, spec))
-        return await self._until_created(name, settled=not spec.automatic)
+        if waits and not spec.automatic and self._state.mirror(name).phase in (Phase.COMPARING, Phase.CONTINUING):
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._reconciler.wait_until_left(name, *STARTING), _ADOPTION_SECONDS)
+        return await self.until_created(name, settled=waits and not spec.automatic)
+
+    async def local_topics(self) -> Collection[str]:
+        """Return the names of all topics of the local cluster."""
+        return await self._topics.cluster.topic_names()
+
+    def refusal(self, name: str) -> AlreadyExistsError | None:
+        """Return why a topic was not adopted, if this engine leader has compared it."""
+        return self._attachment.adoption.refusal(name)
 
     def _begins_again(self, spec: MirrorTopicSpec) -> bool:
         """Return whether a new mirror topic makes the remote cluster the active one, because all others were deleted."""
         return spec.direction is Direction.REMOTE_TO_LOCAL and not has_moved(self._state.mirrors.values(), spec.link)
 
-    async def _until_created(self, name: str, *, settled: bool = True) -> MirrorTopic:
+    async def until_created(self, name: str, *, settled: bool = True) -> MirrorTopic:
         """Wait until the topic of a mirror exists. With `settled`, wait a few seconds until its log ends have been read.
 
         Raises:
@@ -136,7 +159,7 @@ class MirrorTopics:
         """
         await self._reconciler.wait_until_left(name, Phase.CLEARING, Phase.CREATING)
         mirror = self._state.mirror(name)
-        if settled:
+        if settled and mirror.phase not in STARTING:
             with suppress(TimeoutError):
                 async with asyncio.timeout(_FIRST_PROBE_SECONDS):
                     await self._coordinator.wait_until_settled(mirror)
@@ -151,6 +174,7 @@ class MirrorTopics:
         *,
         replication_factor: int = 0,
         retention_ms: int = 0,
+        repairs_itself: bool = False,
         validate_only: bool,
     ) -> Outcome:
         """Change the settings of a mirror topic.
@@ -159,20 +183,22 @@ class MirrorTopics:
             name: Name of the mirror topic.
             link: Name of its link. If it is empty, any link is accepted.
             config: All settings that the link does not synchronize.
-            fields: Fields to change. Only "config" and "retention_ms" can be changed. With "replication_factor", the
-                request is rejected unless the topic already has that number of replicas, because
+            fields: Fields to change. Only "config", "retention_ms" and "auto_repair" can be changed. With
+                "replication_factor", the request is rejected unless the topic already has that number of replicas, because
                 only a reassignment in Kafka can change it. The error has the command for that.
             replication_factor: Requested number of replicas, or 0 for any.
             retention_ms: See `MirrorTopic`.
+            repairs_itself: See `MirrorTopic`.
             validate_only: Only check the request.
 
         Raises:
             RequestError: The request is invalid.
         """
         for field in fields:
-            if field not in ("config", "retention_ms", "replication_factor"):
+            if field not in ("config", "retention_ms", "auto_repair", "replication_factor"):
                 raise InvalidArgumentError(
-                    f'The field "{field}" of a mirror topic cannot be changed. Only "config" and "retention_ms" can.',
+                    f'The field "{field}" of a mirror topic cannot be changed. Only "config", "retention_ms" and '
+                    '"auto_repair" can.',
                     field=f"mirror_topic.{field}",
                     reason="IMMUTABLE_FIELD",
                 )
@@ -194,11 +220,14 @@ class MirrorTopics:
                 if replicas != mirror.replication_factor and not validate_only:
                     # The topic watcher has not seen it yet. For example, it ignores paused mirror topics.
                     mirror = await self._state.change_mirror(name, replication_factor=replicas)
-            update = partial(transitions.update, config=spec.config, retention_ms=spec.retention_ms)
+            repairs = repairs_itself if "auto_repair" in fields else mirror.repairs_itself
+            update = partial(
+                transitions.update, config=spec.config, retention_ms=spec.retention_ms, repairs_itself=repairs
+            )
             if validate_only or (spec.config, spec.retention_ms) == (mirror.config, mirror.retention_ms):
-                return await apply_one(self._state, name, link, update, validate_only=True)
+                return await apply_one(self._state, name, link, update, validate_only=validate_only)
             await self._check_settings(spec.config)
-            if mirror.direction is Direction.REMOTE_TO_LOCAL:
+            if mirror.direction is Direction.REMOTE_TO_LOCAL and mirror.phase is not Phase.COMPARING:
                 await self._apply_own_settings(mirror, spec)
             changed = await apply_one(self._state, name, link, update)
             self._local_worker.flow(mirror).config_sync.run_now_for(mirror.name)
@@ -219,86 +248,18 @@ class MirrorTopics:
         async with self._state.locked("mirror", name, validate_only=validate_only):
             return await apply_one(self._state, name, link, transitions.resume, validate_only=validate_only)
 
-    async def rebuild(
-        self, name: str, link: str, accepted: Mapping[int, int] | None = None, *, validate_only: bool = False
-    ) -> Outcome:
-        """Delete the topic of a FAILED or DEGRADED mirror, and mirror the source topic again from the start.
-
-        This has no effect on a healthy mirror topic. If a rebuild is already in progress, wait for
-        it. So a caller that got no response can repeat the request. With `validate_only`, only check it.
-        `accepted` has the `idle_ends` of the preview that a user has accepted.
-
-        Raises:
-            NotFoundError: The mirror topic does not exist.
-            LimitExceededError: The source topic has too many partitions. Nothing was changed.
-            FailedPreconditionError: Mirroring is being stopped or was stopped, the source topic does
-                not exist, or another client has re-created the topic or writes to it. Nothing was changed.
-            KafkaError: A cluster did not respond. If the rebuild was already stored, the engine
-                continues it.
-        """
-        async with self._state.locked("mirror", name, validate_only=validate_only):
-            mirror = self._state.mirror(name, link)
-            found = transition_table.outcome(mirror, Command.REBUILD)
-            is_wrong = isinstance(found, Phase) and await self._needs_rebuild(mirror)
-            note = (
-                found.note if isinstance(found, Unchanged) else "" if is_wrong else "it is neither FAILED nor DEGRADED"
-            )
-            if not note:
-                check_not_awaited(mirror, self._state.routes.values(), "A rebuild")
-                source, present = await self._check_rebuild(mirror)
-                if validate_only:
-                    return Outcome(
-                        name, mirror, idle_ends=await self._foreign.preview(mirror, present) if present else {}
-                    )
-                ends = await self._foreign.require_none(mirror, present, accepted or {}) if present else {}
-                await self._state.transact(partial(self._rebuild_changes, name, source.topic_id, ends))
-                log.info("mirror topic %s is deleted and mirrored again from the start", name)
-            elif validate_only or mirror.phase not in (Phase.CLEARING, Phase.CREATING):
-                return Outcome(name, mirror, note=note)
-        return Outcome(name, await self._until_created(name), note=note)
-
-    async def _needs_rebuild(self, mirror: MirrorTopic) -> bool:
-        """Return whether a mirror topic is FAILED or DEGRADED, or will fail because one of its topics was replaced."""
-        if self._state.failures(mirror) or self._state.warnings(mirror):
-            return True
-        flow = self._local_worker.flow(mirror)
-        source = await source_of(flow.source, mirror.source_topic)
-        present = await flow.destination.topics.find(mirror.name)
-        return source.topic_id != mirror.source_topic_id or present is None or present.topic_id != mirror.topic_id
-
-    def _rebuild_changes(self, name: str, source_topic_id: str, ends: Mapping[int, int]) -> dict[str, Stored | None]:
-        rebuilt = transitions.rebuild(self._state.mirror(name), source_topic_id, ends)
-        if isinstance(rebuilt, Unchanged):
-            return {}
-        is_invalid = name in self._state.offsets and not rebuilt.is_restoring
-        return {key_of("mirror", name): rebuilt, **({key_of("offsets", name): None} if is_invalid else {})}
-
     async def clear_warnings(self, name: str, link: str) -> Outcome:
-        """Remove the warnings of a mirror topic, after an operator has compared it with its source.
+        """Remove the warnings of a mirror topic, after an operator has compared it with its source. A diverged range stays.
 
         Raises:
             NotFoundError: The mirror topic does not exist.
             StateError: Nothing was stored.
         """
         async with self._state.locked("mirror", name):
-            note = "" if self._state.warnings(self._state.mirror(name, link)) else "it had no warnings"
+            warnings = self._state.warnings(self._state.mirror(name, link)).keys()
+            note = "" if warnings - {MirrorWarning.DIVERGED} else _RANGES_STAY if warnings else "it had no warnings"
             await self._state.clear_warnings(name)
             return Outcome(name, self._state.mirror(name, link), note=note)
-
-    async def _check_rebuild(self, mirror: MirrorTopic) -> tuple[TopicInfo, TopicInfo | None]:
-        """Return the source and the topic of a mirror topic, after checking that the mirror topic can be rebuilt."""
-        flow = self._local_worker.flow(mirror)
-        source = await source_of(flow.source, mirror.source_topic)
-        await require_creation(flow.destination, mirror.name)
-        present = await flow.destination.topics.find(mirror.name)
-        if present is not None and present.topic_id != mirror.topic_id:
-            raise FailedPreconditionError(
-                f'Another client has re-created the topic "{mirror.name}", so it is not the mirror any more and was not '
-                "deleted. Delete the topic yourself, then rebuild the mirror topic.",
-                field="name",
-                reason="TOPIC_REPLACED",
-            )
-        return source, present
 
     async def delete(
         self,
@@ -336,6 +297,8 @@ class MirrorTopics:
             if mirror.phase is Phase.STOPPED and phase is Phase.DETACHING:
                 await self._state.transact(lambda: removal_changes(self._state, mirror))
                 return
+            if await self._give_up_adoption(mirror):
+                return
             removed = await apply_one(
                 self._state, name, link, partial(transitions.remove, disposal=disposal, with_link=with_link)
             )
@@ -343,6 +306,17 @@ class MirrorTopics:
         await self._reconciler.wait_until_left(name, removed.record().phase)
         if name in self._state.mirrors:
             await self._reconciler.wait_until_left(name, Phase.DETACHING, Phase.DELETING)
+
+    async def _give_up_adoption(self, mirror: MirrorTopic) -> bool:
+        """Forget a mirror topic that is still being compared, and return whether it was one. Its topic stays as it is."""
+
+        def changes() -> dict[str, Stored | None]:
+            stored = self._state.mirrors.get(mirror.name)
+            return {key_of("mirror", mirror.name): None} if stored and stored.phase is Phase.COMPARING else {}
+
+        if changes():
+            await self._state.transact(changes)
+        return mirror.name not in self._state.mirrors
 
     async def _require_unwritten(self, mirror: MirrorTopic, *, validate_only: bool) -> None:
         present = await self._local_worker.flow(mirror).destination.topics.find(mirror.name)
@@ -356,7 +330,7 @@ class MirrorTopics:
     async def _plan(
         self, spec: MirrorTopicSpec, name: str, client_token: str, link: Link, source: TopicInfo
     ) -> tuple[MirrorTopic, bool]:
-        """Return the record of a new mirror topic, and whether it attaches a detached topic again.
+        """Return the record of a new mirror topic, and whether it continues an existing topic.
 
         Raises:
             RequestError: The name of the topic is taken, or a setting is unknown.
@@ -375,6 +349,7 @@ class MirrorTopics:
             paused=spec.paused,
             client_token=client_token,
             automatic=spec.automatic,
+            repairs_itself=spec.repairs_itself,
             renamed=spec.is_renamed(link.topic_prefix),
             knows_groups=True,
             direction=spec.direction,
@@ -386,45 +361,12 @@ class MirrorTopics:
         if present is None:
             wanted = spec.replication_factor or (0 if is_outbound else value_of(link.config, REPLICATION_FACTOR))
             return mirror.changed(replication_factor=wanted or await topics.replicas_like(source, name)), False
-        if is_outbound:
-            raise AlreadyExistsError(
-                f'The remote cluster already has a topic "{name}", so the local topic cannot be mirrored there. Delete the '
-                "remote topic if no application needs it.",
-                field=SOURCE_FIELD,
-                reason="TOPIC_EXISTS",
+        continued = await self._attachment.plan(mirror, spec, present, source)
+        if not is_outbound:
+            continued = continued.changed(
+                replication_factor=await self._require_replicas(name, spec.replication_factor)
             )
-        detached = self._state.detached.get(name)
-        if detached is None:
-            raise AlreadyExistsError(
-                f'The local cluster already has a topic "{name}", which is not a detached mirror topic. Give the mirror '
-                "topic another name, or delete the topic if no application needs it.",
-                field=_NAME_FIELD if mirror.renamed else SOURCE_FIELD,
-                reason="TOPIC_EXISTS",
-            )
-        if spec.automatic:
-            mirror = mirror.changed(retention_ms=detached.retention_ms)
-        elif detached.retention_ms and not spec.retention_ms:
-            raise FailedPreconditionError(
-                f'The topic "{name}" had its own retention, and would now delete all records that its source no longer has. '
-                f"Create it with retention_ms {detached.retention_ms}, and change that afterwards if you want to.",
-                field="mirror_topic.retention_ms",
-                reason="RETENTION_NEEDED",
-            )
-        log_ends = await continued_ends(self._topics, detached, present, mirror, link)
-        # Terraform may grant a missing permission in the same run, so an error is left to the topic config sync.
-        admin = self._local_worker[link.name].inbound.source.admin
-        settings, _ = await admin.settings_of_each([spec.source_topic])
-        return transitions.attached(
-            mirror,
-            topic_id=present.topic_id,
-            partition_count=len(present.partitions),
-            replication_factor=await self._require_replicas(name, spec.replication_factor),
-            log_ends=log_ends,
-            progress=[self._state.progress(name, present.topic_id, index) for index in range(len(present.partitions))],
-            # If the mirror topic is paused, the topic config sync does not store them. After a failover, the default
-            # retention would delete old records.
-            desired=mirror.desired_from(settings.get(spec.source_topic, {}), link.topic_config_sync.include),
-        ), True
+        return continued, True
 
     async def _check_settings(self, config: Mapping[str, str]) -> None:
         known = await self._topics.known_settings()
@@ -504,7 +446,7 @@ def _exists(existing: MirrorTopic, spec: MirrorTopicSpec) -> AlreadyExistsError:
         return AlreadyExistsError(
             f'The name "{existing.name}" belongs to the mirror topic of "{existing.source_topic}" on the link '
             f'"{existing.link}". Give the mirror topic of "{spec.source_topic}" another name.',
-            field=_NAME_FIELD if spec.name else SOURCE_FIELD,
+            field=NAME_FIELD if spec.name else SOURCE_FIELD,
             reason="MIRROR_TOPIC_EXISTS",
         )
     return AlreadyExistsError(

@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from clusterlink_engine.errors import ClusterlinkError, RequestError
+from clusterlink_engine.model.continuation import Continuation, Truncation
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.transition_table import Unchanged
@@ -14,15 +15,6 @@ Transition = Callable[[MirrorTopic], MirrorTopic | Unchanged]
 """A command of `model.transitions` with its arguments."""
 
 Decision = MirrorTopic | Unchanged | ClusterlinkError
-
-
-class Truncation(NamedTuple):
-    """Records that a partition loses by a restore: `size` offsets, starting at `offset`."""
-
-    partition: int
-    offset: int
-    size: int
-    is_before_log_start: bool = False
 
 
 def ends_of(truncations: Iterable[Truncation]) -> dict[int, int]:
@@ -44,6 +36,7 @@ class Outcome(NamedTuple):
         error: Reason why it was not changed. None if the command succeeded.
         note: Why a command that succeeded had nothing to do. Empty if it had.
         truncations: Records that a restore discards.
+        continuation: Comparison of both topics, in the preview of a restore, undo or repair.
         idle_ends: Log ends of the failed or paused partitions, in the preview of a rebuild.
     """
 
@@ -53,6 +46,7 @@ class Outcome(NamedTuple):
     note: str = ""
     truncations: Sequence[Truncation] | None = None
     idle_ends: Mapping[int, int] = {}
+    continuation: Continuation | None = None
 
     def record(self) -> MirrorTopic:
         """Return the record after a command that does not delete it, or raise the error."""

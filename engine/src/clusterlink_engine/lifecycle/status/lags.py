@@ -9,6 +9,7 @@ from clusterlink_engine.aio import both, now_ms
 from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.status.log_ends import Offsets, copied_ends, read_offsets
 from clusterlink_engine.lifecycle.status.writers import Writers
+from clusterlink_engine.model import diverged
 from clusterlink_engine.model.lag import (
     MAX_RECORDS,
     SILENT_MS,
@@ -109,6 +110,7 @@ class Lags:
             source_is_mirror=self._local_worker.source_is_mirror(mirror),
             left_out=min(left_out, MAX_RECORDS),
             has_failed=bool(self._view.failures(mirror)),
+            diverged=diverged.size(mirror.visible_ranges) if mirror.diverged else 0,
         )
 
     def exact_ends(self, mirror: MirrorTopic) -> dict[int, int]:

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.status.event_recorder import EventRecorder
 from clusterlink_engine.model.links import Direction, Link
-from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.model.mirrors import STARTING, MirrorTopic, Phase
 from clusterlink_engine.model.states import (
     Entered,
     LinkState,
@@ -115,7 +115,7 @@ class StateTracker:
             MirrorTopicFacts(
                 link=link,
                 exists=mirror.phase not in (Phase.DELETING, Phase.DETACHING)
-                and (mirror.is_restoring or mirror.phase not in (Phase.CLEARING, Phase.CREATING)),
+                and (mirror.is_restoring or mirror.phase not in STARTING),
                 is_stopped=mirror.phase is Phase.STOPPED,
                 is_stopping=is_stopping and not turns,
                 is_synchronizing=is_stopping and turns,

@@ -104,7 +104,8 @@ class Writers:
             if await written_between(cluster, topic, before, ends):
                 self.seen(topic.name, topic.topic_id, ends)
                 raise FailedPreconditionError(
-                    f'The topic "{topic.name}" of the {cluster.side} cluster was not deleted, because another client still '
+                    f'The topic "{topic.name}" of the {cluster.side} cluster was not deleted or changed, because '
+                    "another client still "
                     "writes to it. Stop its producers, and try again. If they are meant to stay there, as after a drill, "
                     "keep this topic.",
                     field="name",

@@ -1,33 +1,26 @@
-"""Restore the offsets of consumer groups on a topic that was deleted and re-created as a mirror topic."""
+"""Restore the offsets of consumer groups on a topic that was re-created as a mirror, or lower them on one that continues."""
 
 import logging
 from collections.abc import Mapping
 from contextlib import closing
-from typing import Any
 
-from clusterlink_engine.admin.consumer_groups import list_groups
 from clusterlink_engine.admin.group_membership import GROUP, find_coordinators
 from clusterlink_engine.admin.group_offsets import Committed, Offsets, commit_offsets, fetch_offsets, is_in_use
-from clusterlink_engine.admin.loading import when_loaded
-from clusterlink_engine.errors import ClusterUnavailableError, KafkaError
+from clusterlink_engine.admin.topic_groups import retriable_errors
+from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.steps.storing import store_step
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Replacement
-from clusterlink_engine.model.names import OFFSETS_TOPIC
 from clusterlink_engine.model.synced import SavedOffsets
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.sync.group_offsets import with_restored
 from clusterlink_engine.wire.cluster import Cluster
-from clusterlink_engine.wire.error_codes import broker_error
 
 log = logging.getLogger(__name__)
 
-# Time to wait for group coordinators that are still loading. The caller of the command waits, too.
-_LOADING_SECONDS = 15.0
-
 
 class GroupRestore:
-    """Last step of truncate and restore."""
+    """Last step of a restore or undo."""
 
     def __init__(self, parts: Parts) -> None:
         self._state, self._local_worker, self._coordinator = parts
@@ -40,7 +33,7 @@ class GroupRestore:
         """
         if not self._has_arrived(mirror):
             return None
-        await self._commit(mirror)
+        await self.commit(mirror)
         if _without_end(mirror):
             return None  # `late_seals` waits for these partitions, and shows them.
         await store_step(
@@ -63,7 +56,7 @@ class GroupRestore:
             if index < mirror.partition_count
         )
 
-    async def _commit(self, mirror: MirrorTopic) -> None:
+    async def commit(self, mirror: MirrorTopic) -> None:
         """Commit the saved offsets, except for partitions where a group has committed an offset itself since.
 
         Raises:
@@ -76,7 +69,7 @@ class GroupRestore:
         flow = self._local_worker.flow(mirror)
         cluster = flow.destination.cluster
         coordinators, refusals = await find_coordinators(cluster, saved, GROUP)
-        errors: list[KafkaError] = _retriable(refusals, "Finding the coordinators of consumer groups", cluster)
+        errors: list[KafkaError] = retriable_errors(refusals, "Finding the coordinators of consumer groups", cluster)
         if refusals and not errors:
             log.warning(
                 "offsets of groups on %s are not restored, because the groups have no coordinator: %s",
@@ -102,20 +95,22 @@ class GroupRestore:
             KafkaError: The coordinator does not respond.
         """
         present, refusals = await fetch_offsets(cluster, node, saved, {mirror.name})
-        errors = _retriable(refusals, "Reading the offsets of consumer groups", cluster)
+        errors = retriable_errors(refusals, "Reading the offsets of consumer groups", cluster)
         if refusals and not errors:
             log.warning(
                 "offsets of groups on %s are not restored, because the present ones cannot be read: %s",
                 mirror.name,
                 refusals,
             )
-        unknown = _without_end(mirror)
+        unknown, is_kept = _without_end(mirror), mirror.phase is Phase.CONTINUING
         wanted: dict[str, Offsets] = {}
         for group, offsets in saved.items():
             missing = {
-                (mirror.name, index): Committed(*clamped(Committed(*offset), mirror.end_offsets.get(index, offset[0])))
+                (mirror.name, index): Committed(
+                    *(offset if is_kept else clamped(Committed(*offset), mirror.end_offsets.get(index, offset[0])))
+                )
                 for index, offset in offsets.items()
-                if (mirror.name, index) not in present.get(group, {}) and index not in unknown
+                if ((mirror.name, index) not in present.get(group, {}) or is_kept) and index not in unknown
             }
             if missing and group not in refusals:
                 wanted[group] = missing
@@ -138,7 +133,7 @@ class GroupRestore:
                     log.warning(
                         "the offsets of group %s on %s are not restored: the group has members", group, mirror.name
                     )
-                elif errors_now := _retriable(codes, f'Committing the offsets of the group "{group}"', cluster):
+                elif errors_now := retriable_errors(codes, f'Committing the offsets of the group "{group}"', cluster):
                     errors += errors_now
                 elif any(codes.values()):
                     log.warning("some offsets of group %s on %s are not restored: %s", group, mirror.name, codes)
@@ -156,43 +151,3 @@ def _without_end(mirror: MirrorTopic) -> set[int]:
 def clamped(committed: Committed, end: int) -> tuple[int, str]:
     """Return a committed offset with its metadata, limited to `end`. A limited offset gets no metadata."""
     return (committed.offset, committed.metadata) if committed.offset <= end else (end, "")
-
-
-async def committed_offsets(cluster: Cluster, topic: str) -> dict[str, dict[int, Committed]]:
-    """Return the committed offsets on a topic, by group and partition. UNDECIDED if a transaction is changing an offset.
-
-    Groups that the engine may not read are omitted. A broker that has just started loads its groups first, so
-    the requests are repeated for a while.
-
-    Raises:
-        KafkaError: The cluster does not respond, or a retry may succeed, for example because a group
-            coordinator is still loading.
-    """
-    return await when_loaded(lambda: _committed_offsets(cluster, topic), _LOADING_SECONDS)
-
-
-async def _committed_offsets(cluster: Cluster, topic: str) -> dict[str, dict[int, Committed]]:
-    found: dict[str, dict[int, Committed]] = {}
-    offsets_topic = (await cluster.topics([OFFSETS_TOPIC])).get(OFFSETS_TOPIC)
-    lost = [info for info in offsets_topic.partitions.values() if info.leader < 0] if offsets_topic is not None else []
-    if lost:  # No broker lists the groups that are stored there.
-        raise ClusterUnavailableError(
-            f"The offsets of some groups cannot be read, because {len(lost)} partitions of {OFFSETS_TOPIC} on the "
-            f"{cluster.side} cluster have no leader. Start the brokers that are missing, and try again.",
-            side=cluster.side,
-        )
-    for node in (await cluster.metadata([])).brokers:
-        groups = await list_groups(cluster, node)
-        offsets, refusals = await fetch_offsets(cluster, node, groups, {topic}, with_undecided=True)
-        for error in _retriable(refusals, "Reading the offsets of consumer groups", cluster):
-            raise error
-        for group, committed in offsets.items():
-            if committed:
-                found[group] = {index: value for (_, index), value in committed.items()}
-    return found
-
-
-def _retriable(codes: Mapping[Any, int], what: str, cluster: Cluster) -> list[KafkaError]:
-    """Return an error for each of Kafka's error codes after which a retry may succeed."""
-    errors = [broker_error(code, what, cluster.side) for code in sorted(set(codes.values())) if code]
-    return [error for error in errors if error.retriable]

@@ -16,6 +16,7 @@ from functools import partial
 
 from clusterlink_engine.admin.open_transactions import described, open_transactions
 from clusterlink_engine.errors import KafkaError, NotLeadingError
+from clusterlink_engine.lifecycle.diverged_ranges import groups_before_range
 from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.status.group_activity import Backlogs, working_groups
 from clusterlink_engine.lifecycle.status.missing_offsets import missing_offsets
@@ -125,6 +126,7 @@ class Promotion:
     """Step of mirror topics in the phase PROMOTING."""
 
     def __init__(self, parts: Parts, blocks: ProducerBlocks) -> None:
+        self._parts = parts
         self._state, self._local_worker, self._coordinator = parts
         self._blocks = blocks
         self._progress: defaultdict[str, _Progress] = defaultdict(_Progress)
@@ -151,6 +153,10 @@ class Promotion:
         this.delay_if(
             lambda mirror: self._missing(mirror, ends, may_block=mirror.needs_block) or self._too_recent(mirror)
         )
+        with_ranges = [
+            mirror for mirror in this.ready if mirror.diverged and not mirror.stopping.options.ignores_groups
+        ]
+        this.delay(await this.ask(with_ranges, partial(groups_before_range, self._parts)))
         verdict = await self._judge_groups(this, mirrors, ends)
         this.delay_if(lambda mirror: self._working_group(mirror, verdict, may_block=mirror.needs_block))
         self._await_output(this, mirrors, ends)

@@ -112,6 +112,7 @@ class Removal:
             log_ends=log_ends,
             unread=unread,
             with_link=mirror.with_link,
+            diverged=dict(mirror.visible_ranges),
             producer_ids=(link.producer_id, *(assignment.gap_producer_ids if assignment is not None else ()))
             if unread
             else (),

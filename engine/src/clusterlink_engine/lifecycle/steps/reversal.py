@@ -7,12 +7,12 @@ from functools import partial
 from clusterlink_engine.admin.destruction import OwnerChose
 from clusterlink_engine.aio import all_of
 from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.steps.continuing import settings_to_continue
 from clusterlink_engine.lifecycle.steps.producer_blocks import is_applied
 from clusterlink_engine.lifecycle.steps.storing import Change, store_step, store_steps
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.mirrors import MirrorTopic
-from clusterlink_engine.model.states import ABOUT_RECORDS
-from clusterlink_engine.model.topic_settings import desired_settings, kept_retention, mirror_settings, own_config
+from clusterlink_engine.model.topic_settings import desired_settings, kept_retention, own_config
 from clusterlink_engine.runtime.flow import ClusterHandle
 
 log = logging.getLogger(__name__)
@@ -49,7 +49,7 @@ class Reversal:
             # Settings that the topic gets if a failover ends the reversal at this point.
             desired=desired_settings({**present, **mirror.producer_block}, include=(), overrides={}),
             # No record is copied again, so warnings about records remain valid. The others were about the other topic.
-            warnings={kind: text for kind, text in self._state.warnings(mirror).items() if kind in ABOUT_RECORDS},
+            warnings=self._state.record_warnings(mirror),
         )
 
     async def _kept_retention(self, mirror: MirrorTopic, own: Mapping[str, str]) -> dict[str, str]:
@@ -83,17 +83,8 @@ class Reversal:
     async def _prepare(self, mirror: MirrorTopic) -> Change | None:
         """Apply the settings of a mirror topic. Return None while some brokers do not use them."""
         flow, include = self._local_worker.flow(mirror), self._state.links[mirror.link].topic_config_sync.include
-        source = (await flow.source.admin.settings([mirror.source_topic]))[mirror.source_topic]
-        present = (await flow.destination.admin.settings([mirror.name]))[mirror.name]
+        source, settings = await settings_to_continue(flow, mirror, include)
         desired = mirror.desired_from(source, include)
-        settings = mirror_settings(
-            source,
-            known=present,
-            include=include,
-            overrides=mirror.overrides,
-            replication_factor=mirror.replication_factor,
-            retention=mirror.own_retention,
-        )
         if not mirror.desired:  # Version 6 of the state did not have them, but a failover needs them from now on.
             await store_step(self._state, mirror, lambda stored: stored.changed(desired=desired))
         await flow.destination.admin.alter(mirror.name, settings, OwnerChose(mirror, source))

@@ -5,6 +5,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
 from clusterlink_engine.lifecycle.step import Step, Waits, alone
+from clusterlink_engine.lifecycle.steps.adoption import Adoption
+from clusterlink_engine.lifecycle.steps.continuing import Continuing
 from clusterlink_engine.lifecycle.steps.creation import Creation
 from clusterlink_engine.lifecycle.steps.group_restore import GroupRestore
 from clusterlink_engine.lifecycle.steps.late_seals import LateSeals
@@ -38,15 +40,18 @@ def _jointly(
 
 
 def all_steps(
-    parts: Parts, guard: WriteGuard, creation: Creation, history: DestructionHistory
+    parts: Parts, guard: WriteGuard, creation: Creation, adoption: Adoption, history: DestructionHistory
 ) -> tuple[Step[MirrorTopic], ...]:
     """Return the steps of all phases that are not stable, and the side steps."""
     blocks, removal, reversal = ProducerBlocks(parts), Removal(parts, history), Reversal(parts)
     sealing, promotion = Sealing(parts, guard, reversal), Promotion(parts, blocks)
-    restore_offsets = GroupRestore(parts).restore_offsets
+    groups = GroupRestore(parts)
+    restore_offsets = groups.restore_offsets
     return (
         alone(Phase.CLEARING, creation.clear),
         alone(Phase.CREATING, creation.create),
+        Step(Phase.COMPARING, adoption.compare, lambda mirror: mirror.link),
+        alone(Phase.CONTINUING, Continuing(parts, groups).prepare, cancel_seconds=_CANCEL_SECONDS),
         alone(Phase.SEEDING, creation.seed),
         Step(Phase.PROMOTING, promotion.catch_up, lambda mirror: (mirror.link, mirror.direction), _CANCEL_SECONDS),
         _jointly(Phase.SEALING, sealing.seal),

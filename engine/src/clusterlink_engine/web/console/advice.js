@@ -30,6 +30,13 @@ const ACTIONS = {
   REBUILD: { role: "admin", run: ([problem], done) => rebuildTopic(problem, done) },
   CLEAR_WARNINGS: { role: "operator", run: reading("MirrorTopicService/GetMirrorTopic", clearWarnings) },
   RESTORE: { role: "operator", run: ([problem], done, role) => restore(problem, role, done) },
+  UNDO_FAILOVER: {
+    role: "operator",
+    isForMany: true,
+    run: ([{ link }], done, role) => restore({ link }, role, done, "UNDO_FAILOVER"),
+  },
+  REPAIR: { role: "operator", run: ([problem], done, role) => restore(problem, role, done, "REPAIR") },
+  TRIM: { role: "admin", run: ([problem], done, role) => restore(problem, role, done, "TRIM") },
   DESCRIBE_ROUTE: { page: ({ name }) => ["routes", name] },
   CANCEL_SWITCHOVER: { role: "operator", run: ([problem], done) => cancelSwitchover(problem, done) },
 };

@@ -8,7 +8,7 @@ import { address } from "./router.js";
 const SHOWN = 10;
 
 // Actions that can lose records, or delete something.
-const DESTRUCTIVE = ["DELETE", "FAILOVER", "FAILOVER_ALL", "REBUILD", "RESTORE"];
+const DESTRUCTIVE = ["DELETE", "FAILOVER", "FAILOVER_ALL", "REBUILD", "RESTORE", "TRIM"];
 
 // Each severity has a shape of its own, because not all users can tell the colours apart.
 const ICONS = {

@@ -10,8 +10,7 @@ from clusterlink_provider.framework.diagnostics import DiagnosticError, sentence
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ActionContext, Context
 from clusterlink_provider.framework.schema import Schema, optional
-from clusterlink_provider.resources import validators
-from clusterlink_provider.resources.actions.mirror_changes import IGNORE_TRANSACTIONS
+from clusterlink_provider.resources.actions.mirror_changes import IGNORE_TRANSACTIONS, KEEP_DIVERGED, SAVE_TO
 from clusterlink_provider.resources.actions.running import LINK, Run, WithoutRules, timeout_attribute
 from clusterlink_provider.resources.actions.saving import saver
 from clusterlink_provider.resources.session import Session
@@ -26,15 +25,13 @@ class FailbackAction(WithoutRules):
     type_name = "clusterlink_failback"
     schema = Schema(
         description="Returns a link to its remote cluster after a failover, as `clusterlink failback` does. Records that only "
-        "that cluster has are lost unless `save_to` keeps them. While clients without a gateway run, it fails and names "
+        "that cluster has are lost unless `save_to` or `keep_diverged` keeps them. While clients without a gateway "
+        "run, it fails and names "
         "them; invoke it again when they are stopped.",
         attributes={
             "link": LINK,
-            "save_to": optional(
-                "Folder in which the records that would be lost are saved first. This needs the role `admin`.",
-                cty.STRING,
-                validators.not_blank,
-            ),
+            "save_to": SAVE_TO,
+            "keep_diverged": KEEP_DIVERGED,
             "accept_risks": optional(
                 "Whether routes move although their checks find risks. Default `false`.", cty.BOOL
             ),
@@ -88,6 +85,9 @@ class FailbackAction(WithoutRules):
 
 def _request(config: Object) -> v1.StartOperationRequest:
     wanted = v1.Failback(
-        link=config["link"], ignore_transactions=config["ignore_transactions"], accept_risks=config["accept_risks"]
+        link=config["link"],
+        ignore_transactions=config["ignore_transactions"],
+        accept_risks=config["accept_risks"],
+        keep_diverged=config["keep_diverged"],
     )
     return v1.StartOperationRequest(failback=wanted, unattended=config["unattended"], validate_only=True)

@@ -36,6 +36,17 @@ DIRECTION: Final = required(
     cty.STRING,
     validators.one_of(FORWARD, REVERSED),
 )
+KEEP_DIVERGED: Final = optional(
+    "Whether a topic keeps records that its source lacks, and continues behind them. The clusters then differ at these "
+    "offsets until retention deletes them. A compacted topic cannot keep them. Default `false`.",
+    cty.BOOL,
+)
+SAVE_TO: Final = optional(
+    "Folder on the machine that runs Terraform, in which the records that would be lost are saved first: one file of JSON "
+    "lines for each topic. This needs the role `admin`. Default: they are not saved.",
+    cty.STRING,
+    validators.not_blank,
+)
 IGNORE_TRANSACTIONS: Final = optional(
     "Whether to go on although the link may not describe all transactional ids, so that the engine cannot wait for "
     "open transactions. If such a transaction ends later, the new mirror fails. Default `false`.",

@@ -10,6 +10,8 @@ from clusterlink_provider.resources import validators
 from clusterlink_provider.resources.actions.mirror_changes import (
     DIRECTION,
     IGNORE_TRANSACTIONS,
+    KEEP_DIVERGED,
+    SAVE_TO,
     MirrorTopicAction,
     change,
     possible,
@@ -27,15 +29,16 @@ class TruncateAndRestoreAction(MirrorTopicAction):
     noun = "Restore"
     done = "restored"
     effect = (
-        "The engine deletes the former source topics, re-creates them, and copies the current topics to them. Terraform cannot "
-        "undo this. Stop all clients of the former source topics first."
+        "The former source topics become mirrors of the current topics. Terraform cannot undo this. Stop all clients "
+        "of the former source topics first."
     )
     default_timeout = "1h"
     shows_warnings = False
     schema = Schema(
-        description="Deletes the former source topics of mirror topics that were failed over or promoted, and re-creates them "
-        "as mirrors. Records that only the former source topics have are lost unless `save_to` keeps them, and their clients "
-        "are interrupted. No consumer group may be active on them. The link must be `BIDIRECTIONAL`.",
+        description="Makes the former source topics of mirror topics that were failed over or promoted their mirrors. "
+        "One that has "
+        "records which the other topic lacks is deleted and copied again, unless `keep_diverged` is set. These records "
+        "are lost unless `save_to` keeps them. No consumer group may be active on them. The link must be `BIDIRECTIONAL`.",
         attributes={
             "link": LINK,
             "direction": DIRECTION,
@@ -46,13 +49,8 @@ class TruncateAndRestoreAction(MirrorTopicAction):
                 "Whether to restore all mirror topics of the link that were failed over or promoted. Default `false`.",
                 cty.BOOL,
             ),
-            "save_to": optional(
-                "Folder on the machine that runs Terraform, in which the records that would be lost are saved "
-                "first: one file of JSON lines for each topic, as `clusterlink mirror truncate-and-restore --save-to` writes "
-                "it. This needs the role `admin`. Default: they are not saved.",
-                cty.STRING,
-                validators.not_blank,
-            ),
+            "save_to": SAVE_TO,
+            "keep_diverged": KEEP_DIVERGED,
             "ignore_transactions": IGNORE_TRANSACTIONS,
             "start_offset": optional(
                 "Start of the copies: `earliest`, `latest` or an RFC 3339 time. Default `earliest`.",
@@ -83,15 +81,16 @@ class TruncateAndRestoreAction(MirrorTopicAction):
             action=v1.MIRROR_TOPIC_ACTION_TRUNCATE_AND_RESTORE,
             start_offset=config["start_offset"],
             ignore_transactions=config["ignore_transactions"],
+            keep_diverged=config["keep_diverged"],
         )
         return change(config, request)
 
     def caution(self, session: Session, preview: v1.Operation, config: Object) -> str:
-        """Return what is lost or saved, which topics are deleted, and what their copy costs."""
+        """Return what is lost or saved, and on which cluster."""
         saved = f"Such records are first saved in {config['save_to']}." if config["save_to"] else ""
         cluster = session.cluster(config["link"], is_remote=config["direction"] == convert.REVERSED)
-        deleted = f"Deleted on {cluster}: {', '.join(possible(preview))}."
-        return " ".join(filter(None, [_loss(preview), saved, deleted, preview.copy_estimate.text, *preview.warnings]))
+        where = f"They are on {cluster}."
+        return " ".join(filter(None, [_loss(preview), saved, where, preview.copy_estimate.text, *preview.warnings]))
 
     def outcome(self, preview: v1.Operation, found: v1.Operation) -> str:  # noqa: ARG002
         """Return what was lost. The engine has discarded no more than the preview said."""

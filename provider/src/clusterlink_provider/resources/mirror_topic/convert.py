@@ -21,6 +21,9 @@ STOPS: Final = {
 # Status of a mirror topic that cannot continue without help.
 FAILED: Final = "FAILED"
 
+# Value of `on_failed` that the engine stores too.
+REPAIR: Final = "REPAIR"
+
 # Statuses that Terraform cannot change.
 FINAL: Final = tuple(STOPS.values())
 
@@ -58,6 +61,7 @@ def to_message(state: Object) -> v1.MirrorTopic:
         config=state.get("config") or {},
         retention_ms=retention if isinstance(retention := state.get("retention_ms"), int) else 0,
         paused=state["status"] == "PAUSED",
+        auto_repair=state.get("on_failed") == REPAIR,
         direction=v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE if is_reversed else v1.MIRROR_DIRECTION_UNSPECIFIED,
     )
 
@@ -75,8 +79,12 @@ def from_message(topic: v1.MirrorTopic, base: Object) -> Object:
         config = base.get("config", config)
     is_deleted = base.get("on_destroy", "KEEP_TOPIC") != "KEEP_TOPIC" or (is_incomplete(topic) and not topic.stop)
     mirror = f"the topic {topic.name} on the {'local' if found == FORWARD else 'remote'} cluster"
+    on_failed = base.get("on_failed")
+    if status(topic) not in FINAL and topic.auto_repair != (on_failed == REPAIR):
+        on_failed = REPAIR if topic.auto_repair else "REFUSE"
     return {
         **base,
+        "on_failed": on_failed,
         "id": f"{topic.link}/{topic.name}",
         "link": topic.link,
         "source_topic": topic.source_topic,

@@ -36,6 +36,21 @@ def require_other_copy(session: Session, topic: v1.MirrorTopic, planned: Object,
         raise DiagnosticError.of("Mirror topic may be the only copy", f"{topic.link}/{topic.name}: {text}", ("status",))
 
 
+def repair(session: Session, name: str, link: str, seconds: float) -> v1.MirrorTopic:
+    """Continue the failed partitions of a mirror topic, and keep their records.
+
+    Raises:
+        DiagnosticError: The engine refuses that.
+    """
+    request = v1.ChangeMirrorTopicsRequest(
+        action=v1.MIRROR_TOPIC_ACTION_REPAIR, link=link, names=[name], keep_diverged=True
+    )
+    (result,) = session.client.change_mirror_topics(request, seconds=seconds).results
+    if result.reason:
+        raise DiagnosticError.of("Mirror topic cannot be repaired", f"{link}/{name}: {result.message}", ("status",))
+    return result.mirror_topic
+
+
 def advice(problem: v1.Problem, planned: Object) -> str:
     """Return the sentences of the engine on what to do."""
     sentences = [problem.help, *(f"{step.terraform} {step.effect}." for step in problem.actions if step.terraform)]

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from clusterlink_provider.framework.cty import Unknown
 from clusterlink_provider.framework.planning import Object
+from clusterlink_provider.resources.mirror_topic.convert import REPAIR
 from clusterlink_provider.resources.mirror_topic.failure import REBUILD, REBUILD_ONLY_COPY
 
 _KEY: Final = "wanted_status"
@@ -44,6 +45,13 @@ def will_rebuild(prior: Object, planned: Object) -> bool:
     """Return whether the configuration asks to delete a failed mirror topic and mirror it again."""
     is_mirror = planned["status"] in _MIRRORS
     return bool(prior.get("status") == "FAILED" and is_mirror and planned.get("on_failed") in _REBUILDS)
+
+
+def will_repair(prior: Object, planned: Object) -> bool:
+    """Return whether the configuration asks to continue the failed partitions of a mirror topic."""
+    return bool(
+        prior.get("status") == "FAILED" and planned["status"] in _MIRRORS and planned.get("on_failed") == REPAIR
+    )
 
 
 def may_rebuild(prior: Object, planned: Object) -> bool:

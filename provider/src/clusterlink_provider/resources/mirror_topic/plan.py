@@ -208,6 +208,14 @@ def _plan_accepted_failure(context: PlanContext[Session], planned: Object, prior
 def _plan_failed(context: PlanContext[Session], prior: Object, planned: Object) -> None:
     problem = failure.problem_of(context.session, prior)
     reason = sentence(problem.reason or str(prior.get("error")))
+    if last_applied.will_repair(prior, planned):
+        context.diagnostics.warning(
+            f"Mirror topic {prior['id']} will be repaired",
+            f"{prior['id']} has failed: {reason} Apply continues its failed partitions, and deletes nothing. Where they have "
+            'other records than the source, the clusters differ until retention deletes them (on_failed = "REPAIR").',
+            ("status",),
+        )
+        return
     if not last_applied.will_rebuild(prior, planned) or failure.is_protected(problem, planned):
         context.diagnostics.warning(
             "Mirror topic has failed",
@@ -279,7 +287,11 @@ def _plan_copy(context: PlanContext[Session], topic: Object, direction: object) 
 def _try_create(session: Session, planned: Object) -> None:
     """Raise EngineError if the engine would refuse the create."""
     session.client.create_mirror_topic(
-        convert.to_message(planned), token="", seconds=_CHECK_SECONDS, validate_only=True
+        convert.to_message(planned),
+        token="",
+        seconds=_CHECK_SECONDS,
+        validate_only=True,
+        adopt=bool(planned.get("adopt")),
     )
 
 

@@ -87,7 +87,7 @@ class MirrorTopicResource(identities.Importable):
         drift.clear(context.private)
         last_applied.store_unfinished(context.private, False)
         try:
-            topic = source_wait.create(session, message, seconds)
+            topic = source_wait.create(session, message, seconds, adopt=bool(planned.get("adopt")))
         except EngineError as error:
             if not error.changed_nothing:
                 # If the engine does not respond now, keep it in the state. The next refresh shows
@@ -97,6 +97,12 @@ class MirrorTopicResource(identities.Importable):
             raise
         context.state = convert.from_message(topic, planned)
         stop_history.store_mirror_id(context.private, topic)
+        if source_wait.is_compared(topic):
+            text = (
+                f"The engine goes on with {topic.link}/{topic.name}: {topic.state_detail}. If it differs, the next plan "
+                "says where."
+            )
+            context.diagnostics.warning("Topic is still being compared", text, ("adopt",))
         if topic.paused != message.paused:
             topic = session.client.set_mirror_topic_paused(topic.name, topic.link, message.paused, seconds=seconds)
             context.state = convert.from_message(topic, planned)
@@ -104,7 +110,7 @@ class MirrorTopicResource(identities.Importable):
         last_applied.store_status(context.private, planned)
 
     def update(self, context: ApplyContext[Session]) -> None:
-        """Apply the changes. A failed mirror topic is rebuilt, or left unchanged with an error."""
+        """Apply the changes. A failed mirror topic is repaired, rebuilt, or left unchanged with an error."""
         self._update(context)
         drift.clear(context.private)
         last_applied.store_status(context.private, context.planned)
@@ -136,6 +142,10 @@ class MirrorTopicResource(identities.Importable):
         if not (is_stopped or planned["status"] in FINAL):
             stop_history.clear(context.private)
             last_applied.store_unfinished(context.private, False)
+            if (wanted := convert.to_message(planned)).auto_repair != topic.auto_repair:
+                topic = _change(context, lambda: client.update_mirror_topic(wanted, ["auto_repair"], seconds=seconds))
+            if last_applied.will_repair(prior, planned):
+                topic = _change(context, lambda: failure.repair(session, name, link, seconds))
             if last_applied.will_rebuild(prior, planned) and not failure.is_protected(topic.problem, planned):
                 failure.require_other_copy(session, topic, planned, seconds)
                 topic = _change(context, lambda: client.rebuild_mirror_topic(name, link, seconds=seconds))

@@ -118,13 +118,22 @@ SCHEMA = Schema(
             validators.one_of("KEEP_TOPIC", "DELETE_TOPIC", "DELETE_TOPIC_WITH_DATA"),
             default="KEEP_TOPIC",
         ),
+        "adopt": optional(
+            "Whether a topic that exists already becomes the mirror, for example after the engine's state was lost. The "
+            "engine compares all its records with the source first, and changes nothing if one differs. Default "
+            "`false`. A change "
+            "only updates Terraform's state.",
+            cty.BOOL,
+        ),
         "on_failed": optional(
             "Behavior of apply if the mirror topic has failed. `REFUSE`: apply fails with the reason and changes "
-            "nothing. `REBUILD`: apply deletes the topic with its data and mirrors it again from the start; the plan warns of "
+            "nothing. `REPAIR`: the engine itself continues a partition that has parted from its source, for example after a "
+            "stray write, and stores the range in which both differ; nothing is deleted. `REBUILD`: apply deletes the "
+            "topic with its data and mirrors it again from the start; the plan warns of "
             "that. It refuses if the source has lost records, because the topic may be their only copy. "
-            "`REBUILD_EVEN_IF_ONLY_COPY` rebuilds it then, too. Default `REFUSE`. A change only updates Terraform's state.",
+            "`REBUILD_EVEN_IF_ONLY_COPY` rebuilds it then, too. Default `REFUSE`. A change is made in place.",
             cty.STRING,
-            validators.one_of("REFUSE", "REBUILD", "REBUILD_EVEN_IF_ONLY_COPY"),
+            validators.one_of("REFUSE", "REPAIR", "REBUILD", "REBUILD_EVEN_IF_ONLY_COPY"),
             default="REFUSE",
         ),
         "timeouts": timeouts_attribute({"update": f", and for a promote `{PROMOTE_TIMEOUT}` plus `promote.quiet_for`"}),

@@ -22,15 +22,22 @@ SOURCE_TOPIC_NOT_FOUND: Final = "SOURCE_TOPIC_NOT_FOUND"
 WAIT_SECONDS: Final = 30.0
 _LATER_WAIT_SECONDS: Final = 3.0
 _LOOK_SECONDS: Final = 1.0
+_RESPONSE_SECONDS: Final = 15.0
 
 
-def create(session: Session, wanted: v1.MirrorTopic, seconds: float) -> v1.MirrorTopic:
-    """Create a mirror topic. If its source topic does not exist, wait for the topic.
+def is_compared(topic: v1.MirrorTopic) -> bool:
+    """Return whether the engine still compares an existing topic with its source."""
+    return topic.state == v1.MIRROR_TOPIC_STATE_CREATING and bool(topic.topic_id)
+
+
+def create(session: Session, wanted: v1.MirrorTopic, seconds: float, *, adopt: bool = False) -> v1.MirrorTopic:
+    """Create a mirror topic. If its source topic does not exist, wait for the topic. Also wait for an adoption.
 
     Args:
         session: Session with the engine.
         wanted: Mirror topic to create.
         seconds: Time limit for everything.
+        adopt: Whether an existing topic may become the mirror.
 
     Raises:
         DiagnosticError: The source topic did not appear in time, or the user asked to stop. Nothing
@@ -43,7 +50,16 @@ def create(session: Session, wanted: v1.MirrorTopic, seconds: float) -> v1.Mirro
     while True:
         left = started + seconds - time.monotonic()
         try:
-            return session.client.create_mirror_topic(wanted, token=token, seconds=max(left, _LOOK_SECONDS))
+            topic = session.client.create_mirror_topic(
+                wanted, token=token, seconds=max(left, _LOOK_SECONDS), adopt=adopt
+            )
+            # The engine responds after some seconds of a comparison. The same request waits again, or gets the refusal.
+            if (
+                not is_compared(topic)
+                or started + seconds - time.monotonic() < _RESPONSE_SECONDS
+                or session.client.wait(_LOOK_SECONDS)
+            ):
+                return topic
         except EngineError as error:
             if error.reason != SOURCE_TOPIC_NOT_FOUND:
                 raise

@@ -8,8 +8,8 @@ provider stores how the mirror topic was stopped, until a configuration with ano
 applied.
 
 The failover and the restore can both happen between two refreshes, while the status is written but
-not applied. Then only the topic ids show it: a restore re-creates the former source and keeps the
-former mirror. A reverse keeps both, and a rebuild re-creates the mirror.
+not applied. Then `restored_at` shows it. Without it, only the topic ids can: a restore may re-create the
+former source, and keeps the former mirror. A reverse keeps both, and a rebuild re-creates the mirror.
 """
 
 from typing import Any, Final
@@ -20,6 +20,7 @@ from clusterlink_provider.resources.mirror_topic import convert
 
 _STOPPED_AS: Final = "stopped_as"
 _MIRROR_ID: Final = "mirror_id"
+_RESTORED_AT: Final = "restored_at"
 # Stored instead of a status if no refresh has seen the stop.
 _EITHER: Final = "failed over or promoted"
 
@@ -38,6 +39,9 @@ def store_stop(private: dict[str, Any], topic: v1.MirrorTopic) -> None:
 def store_mirror_id(private: dict[str, Any], topic: v1.MirrorTopic) -> None:
     """Store the id of the mirror. The state has only the id of the source."""
     private[_MIRROR_ID] = topic.topic_id
+    private.pop(_RESTORED_AT, None)
+    if topic.HasField("restored_at"):
+        private[_RESTORED_AT] = topic.restored_at.ToMilliseconds()
 
 
 def store_unseen_stop(private: dict[str, Any], before: Object, topic: v1.MirrorTopic) -> None:
@@ -45,7 +49,8 @@ def store_unseen_stop(private: dict[str, Any], before: Object, topic: v1.MirrorT
     ids = (topic.source_topic_id, topic.topic_id)
     at_source, at_mirror = ids if convert.direction(topic) == before.get("direction") else ids[::-1]
     keeps_mirror = at_mirror and private.get(_MIRROR_ID) in (None, "", at_mirror)
-    if keeps_mirror and before.get("source_topic_id") not in (None, at_source):
+    is_restored = _MIRROR_ID in private and topic.restored_at.ToMilliseconds() > private.get(_RESTORED_AT, 0)
+    if is_restored or (keeps_mirror and before.get("source_topic_id") not in (None, at_source)):
         private.setdefault(_STOPPED_AS, _EITHER)
     store_mirror_id(private, topic)
 

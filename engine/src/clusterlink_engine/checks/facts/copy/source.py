@@ -77,7 +77,7 @@ class SourceFacts:
         copied: Mapping[str, Mapping[int, int]],
         older: OlderTopics | None = None,
     ) -> None:
-        """Set the topics. `copied` has the log ends of detached mirrors that continue, by the id of their source."""
+        """Set the topics. `copied` has the log ends of mirrors that continue, by the id of their source."""
         self._cluster, self._names, self._start, self._copied = cluster, names, start, copied
         self._at, self._older = now_ms(), older
         self._topics: dict[str, TopicInfo] = {}

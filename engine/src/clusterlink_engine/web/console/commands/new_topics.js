@@ -40,6 +40,13 @@ const FIELDS = [
     isRare: true,
   },
   { ...configField, isRare: true },
+  {
+    name: "adopt",
+    label: "Adopt topics that exist already",
+    kind: "checkbox",
+    help: "All their records are compared with the source first. A topic that differs stays as it is.",
+    isRare: true,
+  },
 ];
 
 /** Ask for new mirror topics of a link. `existing` are those that it has. */
@@ -85,6 +92,7 @@ function effect(topics) {
     return [h("p", null, "These topics are created on the local cluster, and receive all records:"), list];
   }
   const [topic] = topics;
+  if (topic.topic_id) return h("p", null, `The topic ${topic.name} exists, and continues where it is.`);
   const text = `The topic ${topic.name} is created on the local cluster with ${partitions(topic)}`;
   return h("p", null, `${text}, and receives all records.`);
 }
@@ -109,7 +117,8 @@ async function createAll(link, values, isPreview, signal, report) {
   const work = async () => {
     while (waiting.length && !signal?.aborted) {
       const source = waiting.shift();
-      const request = { mirror_topic: { ...common, source_topic: source }, validate_only: isPreview };
+      const topic = { ...common, source_topic: source };
+      const request = { mirror_topic: topic, adopt: Boolean(values.adopt), validate_only: isPreview };
       try {
         topics.push(await create(request, signal));
       } catch (error) {

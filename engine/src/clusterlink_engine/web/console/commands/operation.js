@@ -109,7 +109,7 @@ export function sentences(texts, warnings = []) {
   return [lines.map((line) => h("p", null, line)), warnings.map((warning) => caution(warning))];
 }
 
-/** Return the mirror topics whose former sources lose records in a preview, with their truncations. */
+/** Return the mirror topics whose topics lose records in a preview, with their truncations. */
 export function losses({ plan, changes }) {
   const all = plan?.discards.map(discards) ?? changes.results;
   return all.filter(({ truncations }) => truncations.some((entry) => entry.messages_truncated));
@@ -140,15 +140,15 @@ function downloaded(role, saved, isComplete) {
   if (isComplete) {
     return h("p", { role: "status" }, "The records are downloaded. Check that your browser has saved them.");
   }
-  return caution("The former source has received more records. Stop its producers, and download the records again.");
+  return caution("The topic has received more records. Stop its producers, and download the records again.");
 }
 
 /** Let the browser save the discarded records as one file. An error leaves no incomplete file. */
 async function download({ link, file }, losing, signal) {
   const parts = [];
   for (const { name, truncations } of losing) {
-    for (const { partition, offset_truncated_to: start, messages_truncated: count } of truncations) {
-      const request = { name, link, partition, offset: start, end_offset: start + count };
+    for (const { partition, offset_truncated_to: start, messages_truncated: count, of_mirror } of truncations) {
+      const request = { name, link, partition, of_mirror, offset: start, end_offset: start + count };
       while (request.offset < request.end_offset) {
         const { lines, next } = await readDiscarded(request, signal);
         parts.push(lines);

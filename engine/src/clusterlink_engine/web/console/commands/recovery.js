@@ -28,11 +28,11 @@ export function failBack(link, role, done) {
   const describe = (found) => ({
     body: sentences(found.preview.length ? found.preview : [found.text], found.warnings),
     confirm: !found.plan.is_done && (losses(found).length ? "Discard them and fail back" : "Fail back"),
-    isDangerous: found.plan.discards.length > 0,
+    isDangerous: found.confirmation.deleted_topics.length > 0,
   });
   const command = {
     title: `Fail back ${link}`,
-    fields: [OPTIONS.unattended, OPTIONS.accept_risks, OPTIONS.ignore_transactions],
+    fields: [OPTIONS.keep_diverged, OPTIONS.unattended, OPTIONS.accept_risks, OPTIONS.ignore_transactions],
     request: ({ unattended, ...values }) => ({ failback: { link, ...values }, unattended }),
     describe,
     saving: { link, file: link, role },

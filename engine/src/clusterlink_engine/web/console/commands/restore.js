@@ -1,7 +1,6 @@
-/** Restore of stopped mirror topics, with a download of the records that it discards. */
+/** Commands that make existing topics mirrors: restore, undo, repair and adoption. The engine says what they cost. */
 
 import { h } from "../dom.js";
-import { copyEstimate } from "../findings.js";
 import { counted, number } from "../format.js";
 import { someOf } from "../parts.js";
 import { leftOut, outcomes, summary } from "./changes.js";
@@ -10,65 +9,82 @@ import { OPTIONS } from "./stop_options.js";
 
 const START_OFFSET = {
   name: "start_offset",
-  label: "Start offset of the re-created topic",
-  help: "earliest, latest or an RFC 3339 time.",
+  label: "Start offset of the mirror",
+  help: "earliest, latest or an RFC 3339 time. Only earliest can keep the topic.",
   path: "start_offset",
 };
 
+const COMMANDS = {
+  TRUNCATE_AND_RESTORE: {
+    title: "Truncate and restore",
+    all: "stopped mirror topics",
+    verb: "Restore",
+    done: "being restored",
+    fields: [START_OFFSET, OPTIONS.keep_diverged, OPTIONS.ignore_transactions],
+    values: { start_offset: "earliest" },
+  },
+  UNDO_FAILOVER: {
+    title: "Undo the failover of",
+    all: "mirror topics",
+    verb: "Undo the failover of",
+    done: "mirrored again",
+    fields: [OPTIONS.keep_diverged, OPTIONS.trim],
+  },
+  REPAIR: {
+    title: "Repair",
+    all: "failed mirror topics",
+    verb: "Repair",
+    done: "repaired",
+    fields: [OPTIONS.keep_diverged, OPTIONS.trim],
+    values: { keep_diverged: true },
+  },
+  TRIM: { action: "REPAIR", title: "Trim", verb: "Trim", done: "trimmed", fields: [], values: { trim: true } },
+  ADOPT: { title: "Adopt", all: "existing topics", verb: "Adopt", done: "being compared", fields: [] },
+};
+
 /**
- * Ask whether to make the former sources of stopped mirror topics their mirrors.
+ * Ask whether to let existing topics continue as mirrors.
  *
- * @param {{link: string, name: string}} target One mirror topic, or without a name all stopped ones of the link.
+ * @param {{link: string, name: string}} target One mirror topic, or without a name all of the link that it applies to.
  * @param {string} role Role of the user.
  * @param {function(): void} done Called after the change.
+ * @param {string} code Code of the action.
  */
-export function restore({ link, name }, role, done) {
+export function restore({ link, name }, role, done, code = "TRUNCATE_AND_RESTORE") {
+  const { action = code, title, all, verb, done: result, fields, values = {} } = COMMANDS[code];
   const target = name ? { names: [name] } : { all: true };
   const describe = (found) => {
     const { results } = found.changes;
     const ready = outcomes(results).changed;
     if (!ready.length) return { body: leftOut(results) };
     const losing = losses(found);
+    const discarding = `Discard them and ${verb.split(" ")[0].toLowerCase()}`;
     return {
-      body: [effect(ready, losing), copyEstimate(found.copy_estimate), sentences([], found.warnings), leftOut(results)],
-      confirm: losing.length ? "Discard them and restore" : `Restore ${counted(ready.length, "mirror topic")}`,
-      isDangerous: true,
+      body: [discarded(losing), sentences(found.preview, found.warnings), leftOut(results)],
+      confirm: losing.length ? discarding : `${verb} ${counted(ready.length, "mirror topic")}`,
+      isDangerous: losing.length > 0 || found.confirmation.deleted_topics.length > 0,
     };
   };
   const command = {
-    title: `Truncate and restore ${name ?? `all stopped mirror topics of ${link}`}`,
-    isForm: true,
-    fields: [START_OFFSET, OPTIONS.ignore_transactions],
-    values: { start_offset: "earliest" },
-    request: (values) => ({ change: { action: "TRUNCATE_AND_RESTORE", link, ...target, ...values } }),
+    title: `${title} ${name ?? `all ${all} of ${link}`}`,
+    isForm: action === "TRUNCATE_AND_RESTORE",
+    fields,
+    values,
+    request: (chosen) => ({ change: { action, link, ...target, ...values, ...chosen } }),
     describe,
-    started: ({ changes }) => summary(changes.results, "being restored"),
+    started: ({ changes }) => summary(changes.results, result),
     saving: { link, file: name ?? link, role },
   };
   openOperation(command, done);
 }
 
-function discarded({ truncations }) {
-  return truncations.reduce((sum, entry) => sum + entry.messages_truncated, 0);
-}
-
-function effect(ready, losing) {
-  const total = losing.reduce((sum, one) => sum + discarded(one), 0);
-  const sides = new Set(ready.map((one) => (one.mirror_topic.direction === "LOCAL_TO_REMOTE" ? "local" : "remote")));
-  const where = sides.size > 1 ? "both clusters" : `the ${[...sides][0]} cluster`;
+function discarded(losing) {
   const partitions = losing.flatMap(({ name, truncations }) =>
     truncations.filter((entry) => entry.messages_truncated).map((entry) => ({ name, ...entry })),
   );
+  const total = partitions.reduce((sum, entry) => sum + entry.messages_truncated, 0);
   return [
     h("p", { class: "figure" }, `${counted(total, "record")} will be discarded`),
-    h(
-      "p",
-      null,
-      total > 0 && "Only the former source has them. ",
-      ready.length === 1
-        ? `The topic ${ready[0].name} on ${where} is deleted and re-created as a mirror.`
-        : `${counted(ready.length, "topic")} on ${where} are deleted and re-created as mirrors.`,
-    ),
     total > 0 &&
       h(
         "details",

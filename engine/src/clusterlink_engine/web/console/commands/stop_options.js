@@ -33,6 +33,13 @@ export const OPTIONS = {
     help: "The engine can wait for them only if it may describe all transactional ids.",
     isRare: true,
   },
+  keep_diverged: {
+    name: "keep_diverged",
+    label: "Keep records that the source lacks",
+    kind: "checkbox",
+    help: "Copying continues behind them. The clusters differ there until retention deletes them.",
+  },
+  trim: { name: "trim", label: "Delete all records of partitions that differ", kind: "checkbox", isRare: true },
   wait_for_copy: { name: "wait_for_copy", label: "Wait for the first copy", kind: "checkbox", isRare: true },
   force: { name: "force", label: "Go on although gateways use the topics", kind: "checkbox", isRare: true },
   skip_offsets: {

@@ -1,6 +1,7 @@
 /** Where a link stands between a failover and its failback, as the engine says it. */
 
 import { failBack } from "../commands/recovery.js";
+import { restore } from "../commands/restore.js";
 import { may } from "../commands/roles.js";
 import { h } from "../dom.js";
 import { SOURCE_IS_MIRROR, ago, counted, timeOfDay } from "../format.js";
@@ -11,10 +12,11 @@ const STAGES = { RESTORING: "Failback: copying to the remote cluster", REVERSED:
 /** Describe the stage and the next step of a link of the status. Nothing unless it has one. */
 export function nextSteps(link, { role, refresh }) {
   if (!link?.recovery) return null;
-  const { stage, text, next_step: next, terraform } = link.recovery;
+  const { stage, text, next_step: next, other_steps: others, terraform } = link.recovery;
   const { failover, name } = link;
   const title = STAGES[stage] ?? (failover ? `Failed over at ${timeOfDay(failover.time)}` : "Failed over");
   const onclick = () => failBack(name, role, refresh);
+  const undo = () => restore({ link: name }, role, refresh, "UNDO_FAILOVER");
   const isOffered = may(role, "operator") && next.code.startsWith("clusterlink failback");
   return h(
     "section",
@@ -25,6 +27,10 @@ export function nextSteps(link, { role, refresh }) {
     h("p", null, h("strong", null, "Next: "), next.text),
     commandLine(next.code),
     isOffered && h("p", null, h("button", { type: "button", class: "destructive", onclick }, "Fail back\u00a0…")),
+    others.map((other) => [h("p", null, h("strong", null, "Or: "), other.text), commandLine(other.code)]),
+    others.length > 0 &&
+      may(role, "operator") &&
+      h("p", null, h("button", { type: "button", onclick: undo }, "Undo the failover\u00a0…")),
     terraform.length > 0 && [
       h("p", null, "In Terraform:"),
       h("ul", null, terraform.map((line) => h("li", null, line))),

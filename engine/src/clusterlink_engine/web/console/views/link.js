@@ -102,6 +102,8 @@ function about(summary, problems, { feeds, role, refresh }) {
       button("Check", () => checkLink(found.name)),
       may(role, "admin") && [
         button("Change\u00a0…", () => changeLink(found, refresh)),
+        found.auto_create_mirror_topics?.enable &&
+          button("Adopt topics\u00a0…", () => restore({ link: found.name }, role, refresh, "ADOPT")),
         found.mode === "DESTINATION" &&
           !found.topic_prefix &&
           button("Allow failback\u00a0…", () => allowFailback(found, refresh)),

@@ -396,6 +396,16 @@ class _MirrorTopicActionEnumTypeWrapper(google.protobuf.internal.enum_type_wrapp
     MIRROR_TOPIC_ACTION_TRUNCATE_AND_RESTORE: _MirrorTopicAction.ValueType  # 10
     MIRROR_TOPIC_ACTION_ACKNOWLEDGE: _MirrorTopicAction.ValueType  # 11
     """As AcknowledgeFormerSource. With `all`, it includes the mirror topics that are STOPPED."""
+    MIRROR_TOPIC_ACTION_UNDO_FAILOVER: _MirrorTopicAction.ValueType  # 12
+    """Makes a STOPPED mirror topic a mirror of its source again, which is only read. With `all`, it includes those that were
+    failed over to the local cluster.
+    """
+    MIRROR_TOPIC_ACTION_REPAIR: _MirrorTopicAction.ValueType  # 13
+    """Continues the failed partitions at their log ends. With `all`, it includes the FAILED mirror topics."""
+    MIRROR_TOPIC_ACTION_ADOPT: _MirrorTopicAction.ValueType  # 14
+    """Creates mirror topics of `link` for existing local topics, as CreateMirrorTopic with `adopt` does. In an operation,
+    `all` includes each such topic that the filters of the link select. It needs the role admin.
+    """
 
 class MirrorTopicAction(_MirrorTopicAction, metaclass=_MirrorTopicActionEnumTypeWrapper): ...
 
@@ -413,6 +423,16 @@ MIRROR_TOPIC_ACTION_UNBLOCK_PRODUCERS: MirrorTopicAction.ValueType  # 9
 MIRROR_TOPIC_ACTION_TRUNCATE_AND_RESTORE: MirrorTopicAction.ValueType  # 10
 MIRROR_TOPIC_ACTION_ACKNOWLEDGE: MirrorTopicAction.ValueType  # 11
 """As AcknowledgeFormerSource. With `all`, it includes the mirror topics that are STOPPED."""
+MIRROR_TOPIC_ACTION_UNDO_FAILOVER: MirrorTopicAction.ValueType  # 12
+"""Makes a STOPPED mirror topic a mirror of its source again, which is only read. With `all`, it includes those that were
+failed over to the local cluster.
+"""
+MIRROR_TOPIC_ACTION_REPAIR: MirrorTopicAction.ValueType  # 13
+"""Continues the failed partitions at their log ends. With `all`, it includes the FAILED mirror topics."""
+MIRROR_TOPIC_ACTION_ADOPT: MirrorTopicAction.ValueType  # 14
+"""Creates mirror topics of `link` for existing local topics, as CreateMirrorTopic with `adopt` does. In an operation,
+`all` includes each such topic that the filters of the link select. It needs the role admin.
+"""
 global___MirrorTopicAction = MirrorTopicAction
 
 class _Severity:
@@ -2035,6 +2055,9 @@ class MirrorTopic(google.protobuf.message.Message):
     IS_MANAGED_BY_TERRAFORM_FIELD_NUMBER: builtins.int
     COPY_ESTIMATE_FIELD_NUMBER: builtins.int
     IDLE_LOG_ENDS_FIELD_NUMBER: builtins.int
+    AUTO_REPAIR_FIELD_NUMBER: builtins.int
+    DIVERGED_RANGES_FIELD_NUMBER: builtins.int
+    RESTORED_AT_FIELD_NUMBER: builtins.int
     link: builtins.str
     source_topic: builtins.str
     name: builtins.str
@@ -2082,6 +2105,8 @@ class MirrorTopic(google.protobuf.message.Message):
     """
     is_managed_by_terraform: builtins.bool
     """As in Link."""
+    auto_repair: builtins.bool
+    """Whether the engine repairs partitions that have parted from their source, as REPAIR with `keep_diverged` does."""
     @property
     def config(self) -> google.protobuf.internal.containers.ScalarMap[builtins.str, builtins.str]:
         """Settings that the link does not copy from the source. Contains only settings that were set."""
@@ -2166,6 +2191,14 @@ class MirrorTopic(google.protobuf.message.Message):
     def idle_log_ends(self) -> google.protobuf.internal.containers.ScalarMap[builtins.int, builtins.int]:
         """Only in the response to a rebuild with `validate_only`: log ends of the partitions that only other clients can write."""
 
+    @property
+    def diverged_ranges(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___DivergedRange]:
+        """Ranges in which the mirror has its own records, and lacks those of its source. Output only."""
+
+    @property
+    def restored_at(self) -> google.protobuf.timestamp_pb2.Timestamp:
+        """Time of the last restore or undo, if Terraform manages the mirror topic. Output only."""
+
     def __init__(
         self,
         *,
@@ -2207,12 +2240,46 @@ class MirrorTopic(google.protobuf.message.Message):
         is_managed_by_terraform: builtins.bool = ...,
         copy_estimate: global___CopyEstimate | None = ...,
         idle_log_ends: collections.abc.Mapping[builtins.int, builtins.int] | None = ...,
+        auto_repair: builtins.bool = ...,
+        diverged_ranges: collections.abc.Iterable[global___DivergedRange] | None = ...,
+        restored_at: google.protobuf.timestamp_pb2.Timestamp | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["_incomplete", b"_incomplete", "copy_estimate", b"copy_estimate", "former_source", b"former_source", "incomplete", b"incomplete", "lag", b"lag", "last_write_at", b"last_write_at", "missing_at_failover", b"missing_at_failover", "problem", b"problem", "quiet_since", b"quiet_since", "state_since", b"state_since", "stop_options", b"stop_options"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["_incomplete", b"_incomplete", "allowed_actions", b"allowed_actions", "automatic", b"automatic", "config", b"config", "consequences", b"consequences", "copy_estimate", b"copy_estimate", "cut_offsets", b"cut_offsets", "direction", b"direction", "error", b"error", "error_message", b"error_message", "former_source", b"former_source", "idle_log_ends", b"idle_log_ends", "incomplete", b"incomplete", "is_managed_by_terraform", b"is_managed_by_terraform", "kept_retention", b"kept_retention", "lag", b"lag", "last_write_at", b"last_write_at", "link", b"link", "missing_at_failover", b"missing_at_failover", "name", b"name", "note", b"note", "partition_count", b"partition_count", "partitions", b"partitions", "paused", b"paused", "problem", b"problem", "producers_blocked", b"producers_blocked", "quiet_since", b"quiet_since", "replication_factor", b"replication_factor", "retention_ms", b"retention_ms", "sealed_partitions", b"sealed_partitions", "source_topic", b"source_topic", "source_topic_id", b"source_topic_id", "state", b"state", "state_detail", b"state_detail", "state_since", b"state_since", "stop", b"stop", "stop_options", b"stop_options", "topic_id", b"topic_id", "warnings", b"warnings"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["_incomplete", b"_incomplete", "copy_estimate", b"copy_estimate", "former_source", b"former_source", "incomplete", b"incomplete", "lag", b"lag", "last_write_at", b"last_write_at", "missing_at_failover", b"missing_at_failover", "problem", b"problem", "quiet_since", b"quiet_since", "restored_at", b"restored_at", "state_since", b"state_since", "stop_options", b"stop_options"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_incomplete", b"_incomplete", "allowed_actions", b"allowed_actions", "auto_repair", b"auto_repair", "automatic", b"automatic", "config", b"config", "consequences", b"consequences", "copy_estimate", b"copy_estimate", "cut_offsets", b"cut_offsets", "direction", b"direction", "diverged_ranges", b"diverged_ranges", "error", b"error", "error_message", b"error_message", "former_source", b"former_source", "idle_log_ends", b"idle_log_ends", "incomplete", b"incomplete", "is_managed_by_terraform", b"is_managed_by_terraform", "kept_retention", b"kept_retention", "lag", b"lag", "last_write_at", b"last_write_at", "link", b"link", "missing_at_failover", b"missing_at_failover", "name", b"name", "note", b"note", "partition_count", b"partition_count", "partitions", b"partitions", "paused", b"paused", "problem", b"problem", "producers_blocked", b"producers_blocked", "quiet_since", b"quiet_since", "replication_factor", b"replication_factor", "restored_at", b"restored_at", "retention_ms", b"retention_ms", "sealed_partitions", b"sealed_partitions", "source_topic", b"source_topic", "source_topic_id", b"source_topic_id", "state", b"state", "state_detail", b"state_detail", "state_since", b"state_since", "stop", b"stop", "stop_options", b"stop_options", "topic_id", b"topic_id", "warnings", b"warnings"]) -> None: ...
     def WhichOneof(self, oneof_group: typing.Literal["_incomplete", b"_incomplete"]) -> typing.Literal["incomplete"] | None: ...
 
 global___MirrorTopic = MirrorTopic
+
+@typing.final
+class DivergedRange(google.protobuf.message.Message):
+    """Offsets at which a mirror and its source have different records."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    PARTITION_FIELD_NUMBER: builtins.int
+    FIRST_OFFSET_FIELD_NUMBER: builtins.int
+    END_OFFSET_FIELD_NUMBER: builtins.int
+    EXPECTED_END_FIELD_NUMBER: builtins.int
+    partition: builtins.int
+    first_offset: builtins.int
+    end_offset: builtins.int
+    """Offset after the last one."""
+    @property
+    def expected_end(self) -> google.protobuf.timestamp_pb2.Timestamp:
+        """Time at which retention is expected to have deleted it. Not set if the topic has no time limit."""
+
+    def __init__(
+        self,
+        *,
+        partition: builtins.int = ...,
+        first_offset: builtins.int = ...,
+        end_offset: builtins.int = ...,
+        expected_end: google.protobuf.timestamp_pb2.Timestamp | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["expected_end", b"expected_end"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["end_offset", b"end_offset", "expected_end", b"expected_end", "first_offset", b"first_offset", "partition", b"partition"]) -> None: ...
+
+global___DivergedRange = DivergedRange
 
 @typing.final
 class Consequence(google.protobuf.message.Message):
@@ -2299,6 +2366,7 @@ class MirrorLag(google.protobuf.message.Message):
     FAILED_TOPICS_FIELD_NUMBER: builtins.int
     FAILED_RECORDS_FIELD_NUMBER: builtins.int
     FAILED_AS_OF_FIELD_NUMBER: builtins.int
+    DIVERGED_FIELD_NUMBER: builtins.int
     records: builtins.int
     """Sum of all partitions whose lag is known."""
     partitions: builtins.int
@@ -2326,6 +2394,8 @@ class MirrorLag(google.protobuf.message.Message):
     times above.
     """
     failed_records: builtins.int
+    diverged: builtins.int
+    """Offsets in diverged ranges, whose records of the source the mirror lacks. They are not in `records`."""
     @property
     def as_of(self) -> google.protobuf.timestamp_pb2.Timestamp:
         """Time at which the source was last heard, for the partition for which this is longest ago. Not
@@ -2350,9 +2420,10 @@ class MirrorLag(google.protobuf.message.Message):
         failed_topics: builtins.int = ...,
         failed_records: builtins.int = ...,
         failed_as_of: google.protobuf.timestamp_pb2.Timestamp | None = ...,
+        diverged: builtins.int = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["as_of", b"as_of", "failed_as_of", b"failed_as_of"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["age_ms", b"age_ms", "as_of", b"as_of", "failed_as_of", b"failed_as_of", "failed_records", b"failed_records", "failed_topics", b"failed_topics", "fillers", b"fillers", "has_failed", b"has_failed", "lag_ms", b"lag_ms", "left_out", b"left_out", "partitions", b"partitions", "records", b"records", "source_is_mirror", b"source_is_mirror", "unknown_partitions", b"unknown_partitions"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["age_ms", b"age_ms", "as_of", b"as_of", "diverged", b"diverged", "failed_as_of", b"failed_as_of", "failed_records", b"failed_records", "failed_topics", b"failed_topics", "fillers", b"fillers", "has_failed", b"has_failed", "lag_ms", b"lag_ms", "left_out", b"left_out", "partitions", b"partitions", "records", b"records", "source_is_mirror", b"source_is_mirror", "unknown_partitions", b"unknown_partitions"]) -> None: ...
 
 global___MirrorLag = MirrorLag
 
@@ -2459,6 +2530,7 @@ class CreateMirrorTopicRequest(google.protobuf.message.Message):
     VALIDATE_ONLY_FIELD_NUMBER: builtins.int
     DIRECTION_FIELD_NUMBER: builtins.int
     ESTIMATE_COPY_FIELD_NUMBER: builtins.int
+    ADOPT_FIELD_NUMBER: builtins.int
     client_token: builtins.str
     validate_only: builtins.bool
     """Only validates the request: reads the source topic, but creates and stores nothing."""
@@ -2468,9 +2540,13 @@ class CreateMirrorTopicRequest(google.protobuf.message.Message):
     """
     estimate_copy: builtins.bool
     """With `validate_only`, also fills `copy_estimate`, which can take 10 seconds. For many topics, use EstimateCopy."""
+    adopt: builtins.bool
+    """Whether an existing topic becomes the mirror, if it has the records of the source at the same offsets. While all of them
+    are compared, the state is CREATING. If they differ, the mirror topic is removed, and a repeated request says where.
+    """
     @property
     def mirror_topic(self) -> global___MirrorTopic:
-        """May contain link, source_topic, replication_factor, config, retention_ms, paused and name. A link has
+        """May contain link, source_topic, replication_factor, config, retention_ms, paused, auto_repair and name. A link has
         at most one mirror topic for each source topic.
         """
 
@@ -2482,9 +2558,10 @@ class CreateMirrorTopicRequest(google.protobuf.message.Message):
         validate_only: builtins.bool = ...,
         direction: global___MirrorDirection.ValueType = ...,
         estimate_copy: builtins.bool = ...,
+        adopt: builtins.bool = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["mirror_topic", b"mirror_topic"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["client_token", b"client_token", "direction", b"direction", "estimate_copy", b"estimate_copy", "mirror_topic", b"mirror_topic", "validate_only", b"validate_only"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["adopt", b"adopt", "client_token", b"client_token", "direction", b"direction", "estimate_copy", b"estimate_copy", "mirror_topic", b"mirror_topic", "validate_only", b"validate_only"]) -> None: ...
 
 global___CreateMirrorTopicRequest = CreateMirrorTopicRequest
 
@@ -2937,6 +3014,7 @@ class TruncateAndRestoreMirrorTopicRequest(google.protobuf.message.Message):
     IGNORE_TRANSACTIONS_FIELD_NUMBER: builtins.int
     SAVED_FIELD_NUMBER: builtins.int
     ACCEPTED_FIELD_NUMBER: builtins.int
+    KEEP_DIVERGED_FIELD_NUMBER: builtins.int
     name: builtins.str
     link: builtins.str
     start_offset: builtins.str
@@ -2945,6 +3023,10 @@ class TruncateAndRestoreMirrorTopicRequest(google.protobuf.message.Message):
     """Only validates the request, and returns what would be discarded."""
     ignore_transactions: builtins.bool
     """As in ReverseMirrorTopicRequest."""
+    keep_diverged: builtins.bool
+    """Whether a topic with records that its new source lacks continues with a diverged range, instead of being deleted.
+    A compacted one is still deleted.
+    """
     @property
     def saved(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___PartitionTruncation]:
         """`partitions` of an earlier response, whose records the caller has saved. If any are given, the call
@@ -2967,8 +3049,9 @@ class TruncateAndRestoreMirrorTopicRequest(google.protobuf.message.Message):
         ignore_transactions: builtins.bool = ...,
         saved: collections.abc.Iterable[global___PartitionTruncation] | None = ...,
         accepted: collections.abc.Iterable[global___PartitionTruncation] | None = ...,
+        keep_diverged: builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["accepted", b"accepted", "ignore_transactions", b"ignore_transactions", "link", b"link", "name", b"name", "saved", b"saved", "start_offset", b"start_offset", "validate_only", b"validate_only"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["accepted", b"accepted", "ignore_transactions", b"ignore_transactions", "keep_diverged", b"keep_diverged", "link", b"link", "name", b"name", "saved", b"saved", "start_offset", b"start_offset", "validate_only", b"validate_only"]) -> None: ...
 
 global___TruncateAndRestoreMirrorTopicRequest = TruncateAndRestoreMirrorTopicRequest
 
@@ -2981,6 +3064,7 @@ class ReadDiscardedRecordsRequest(google.protobuf.message.Message):
     PARTITION_FIELD_NUMBER: builtins.int
     OFFSET_FIELD_NUMBER: builtins.int
     END_OFFSET_FIELD_NUMBER: builtins.int
+    OF_MIRROR_FIELD_NUMBER: builtins.int
     name: builtins.str
     link: builtins.str
     partition: builtins.int
@@ -2988,6 +3072,8 @@ class ReadDiscardedRecordsRequest(google.protobuf.message.Message):
     """First offset to return: `offset_truncated_to` at first, then `next_offset`."""
     end_offset: builtins.int
     """Offset to stop before: `offset_truncated_to` plus `messages_truncated`."""
+    of_mirror: builtins.bool
+    """As in PartitionTruncation."""
     def __init__(
         self,
         *,
@@ -2996,8 +3082,9 @@ class ReadDiscardedRecordsRequest(google.protobuf.message.Message):
         partition: builtins.int = ...,
         offset: builtins.int = ...,
         end_offset: builtins.int = ...,
+        of_mirror: builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["end_offset", b"end_offset", "link", b"link", "name", b"name", "offset", b"offset", "partition", b"partition"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["end_offset", b"end_offset", "link", b"link", "name", b"name", "of_mirror", b"of_mirror", "offset", b"offset", "partition", b"partition"]) -> None: ...
 
 global___ReadDiscardedRecordsRequest = ReadDiscardedRecordsRequest
 
@@ -3111,6 +3198,7 @@ class PartitionTruncation(google.protobuf.message.Message):
     OFFSET_TRUNCATED_TO_FIELD_NUMBER: builtins.int
     MESSAGES_TRUNCATED_FIELD_NUMBER: builtins.int
     BEFORE_LOG_START_FIELD_NUMBER: builtins.int
+    OF_MIRROR_FIELD_NUMBER: builtins.int
     partition: builtins.int
     offset_truncated_to: builtins.int
     """First offset that is discarded."""
@@ -3119,6 +3207,8 @@ class PartitionTruncation(google.protobuf.message.Message):
     """Whether these are old records, which the other topic never had or has deleted. Such an entry comes
     before the one for the end of the partition, and exists only if there are any.
     """
+    of_mirror: builtins.bool
+    """Whether they are records of the mirror, which an undo or a trim discards. Otherwise they are those of the former source."""
     def __init__(
         self,
         *,
@@ -3126,8 +3216,9 @@ class PartitionTruncation(google.protobuf.message.Message):
         offset_truncated_to: builtins.int = ...,
         messages_truncated: builtins.int = ...,
         before_log_start: builtins.bool = ...,
+        of_mirror: builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["before_log_start", b"before_log_start", "messages_truncated", b"messages_truncated", "offset_truncated_to", b"offset_truncated_to", "partition", b"partition"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["before_log_start", b"before_log_start", "messages_truncated", b"messages_truncated", "of_mirror", b"of_mirror", "offset_truncated_to", b"offset_truncated_to", "partition", b"partition"]) -> None: ...
 
 global___PartitionTruncation = PartitionTruncation
 
@@ -3147,6 +3238,8 @@ class ChangeMirrorTopicsRequest(google.protobuf.message.Message):
     IGNORE_TRANSACTIONS_FIELD_NUMBER: builtins.int
     START_OFFSET_FIELD_NUMBER: builtins.int
     FORCE_FIELD_NUMBER: builtins.int
+    KEEP_DIVERGED_FIELD_NUMBER: builtins.int
+    TRIM_FIELD_NUMBER: builtins.int
     INCLUDE_PARTITIONS_FIELD_NUMBER: builtins.int
     action: global___MirrorTopicAction.ValueType
     link: builtins.str
@@ -3175,6 +3268,12 @@ class ChangeMirrorTopicsRequest(google.protobuf.message.Message):
     """As in TruncateAndRestoreMirrorTopicRequest. Not allowed for other actions."""
     force: builtins.bool
     """As in DeleteMirrorTopicRequest. Only allowed for DELETE and a promote."""
+    keep_diverged: builtins.bool
+    """As in TruncateAndRestoreMirrorTopicRequest. Only allowed for a restore, undo or repair."""
+    trim: builtins.bool
+    """Whether partitions with such records, or with a diverged range, lose all their records up to there, so that they are
+    exact at once. Only allowed for an undo or repair. It needs the role admin.
+    """
     include_partitions: builtins.bool
     """As in ListMirrorTopicsRequest."""
     @property
@@ -3200,10 +3299,12 @@ class ChangeMirrorTopicsRequest(google.protobuf.message.Message):
         ignore_transactions: builtins.bool = ...,
         start_offset: builtins.str = ...,
         force: builtins.bool = ...,
+        keep_diverged: builtins.bool = ...,
+        trim: builtins.bool = ...,
         include_partitions: builtins.bool = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["options", b"options"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["action", b"action", "all", b"all", "direction", b"direction", "force", b"force", "ignore_transactions", b"ignore_transactions", "include_partitions", b"include_partitions", "link", b"link", "names", b"names", "options", b"options", "start_offset", b"start_offset", "together", b"together", "topic_disposal", b"topic_disposal", "validate_only", b"validate_only"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["action", b"action", "all", b"all", "direction", b"direction", "force", b"force", "ignore_transactions", b"ignore_transactions", "include_partitions", b"include_partitions", "keep_diverged", b"keep_diverged", "link", b"link", "names", b"names", "options", b"options", "start_offset", b"start_offset", "together", b"together", "topic_disposal", b"topic_disposal", "trim", b"trim", "validate_only", b"validate_only"]) -> None: ...
 
 global___ChangeMirrorTopicsRequest = ChangeMirrorTopicsRequest
 
@@ -3336,7 +3437,7 @@ class MirrorTopicResult(google.protobuf.message.Message):
 
     @property
     def truncations(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___PartitionTruncation]:
-        """Only for TRUNCATE_AND_RESTORE: the offsets that are discarded."""
+        """Only for a restore, undo or repair: the offsets that are discarded."""
 
     def __init__(
         self,
@@ -3733,6 +3834,7 @@ class Recovery(google.protobuf.message.Message):
     TEXT_FIELD_NUMBER: builtins.int
     NEXT_STEP_FIELD_NUMBER: builtins.int
     TERRAFORM_FIELD_NUMBER: builtins.int
+    OTHER_STEPS_FIELD_NUMBER: builtins.int
     stage: builtins.str
     """FAILED_OVER, RESTORING or REVERSED."""
     text: builtins.str
@@ -3743,6 +3845,10 @@ class Recovery(google.protobuf.message.Message):
     def terraform(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
         """What to change in Terraform, so that its configuration matches this stage. Empty if it manages nothing of this."""
 
+    @property
+    def other_steps(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___NextStep]:
+        """Alternatives to `next_step`."""
+
     def __init__(
         self,
         *,
@@ -3750,9 +3856,10 @@ class Recovery(google.protobuf.message.Message):
         text: builtins.str = ...,
         next_step: global___NextStep | None = ...,
         terraform: collections.abc.Iterable[builtins.str] | None = ...,
+        other_steps: collections.abc.Iterable[global___NextStep] | None = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["next_step", b"next_step"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["next_step", b"next_step", "stage", b"stage", "terraform", b"terraform", "text", b"text"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["next_step", b"next_step", "other_steps", b"other_steps", "stage", b"stage", "terraform", b"terraform", "text", b"text"]) -> None: ...
 
 global___Recovery = Recovery
 
@@ -6096,8 +6203,8 @@ class StartOperationRequest(google.protobuf.message.Message):
 
     @property
     def change(self) -> global___ChangeMirrorTopicsRequest:
-        """Promotes, fails over, reverses or restores mirror topics, or unblocks their producers. A restore may have the
-        `direction` that it must lead to.
+        """Promotes, fails over, reverses, restores, repairs or adopts mirror topics, undoes their failover, or unblocks their
+        producers. A restore may have the `direction` that it must lead to.
         """
 
     @property
@@ -6131,19 +6238,23 @@ class Failback(google.protobuf.message.Message):
     LINK_FIELD_NUMBER: builtins.int
     IGNORE_TRANSACTIONS_FIELD_NUMBER: builtins.int
     ACCEPT_RISKS_FIELD_NUMBER: builtins.int
+    KEEP_DIVERGED_FIELD_NUMBER: builtins.int
     link: builtins.str
     ignore_transactions: builtins.bool
     """As in ReverseMirrorTopicRequest."""
     accept_risks: builtins.bool
     """As in SwitchoverRequest. Otherwise only the risks in the preview are accepted."""
+    keep_diverged: builtins.bool
+    """As in TruncateAndRestoreMirrorTopicRequest."""
     def __init__(
         self,
         *,
         link: builtins.str = ...,
         ignore_transactions: builtins.bool = ...,
         accept_risks: builtins.bool = ...,
+        keep_diverged: builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["accept_risks", b"accept_risks", "ignore_transactions", b"ignore_transactions", "link", b"link"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["accept_risks", b"accept_risks", "ignore_transactions", b"ignore_transactions", "keep_diverged", b"keep_diverged", "link", b"link"]) -> None: ...
 
 global___Failback = Failback
 
@@ -6159,6 +6270,7 @@ class Confirmation(google.protobuf.message.Message):
     LOSSES_FIELD_NUMBER: builtins.int
     RISK_CODES_FIELD_NUMBER: builtins.int
     CHANGES_MODE_FIELD_NUMBER: builtins.int
+    DELETED_TOPICS_FIELD_NUMBER: builtins.int
     changes_mode: builtins.bool
     """Whether the link becomes BIDIRECTIONAL."""
     @property
@@ -6177,6 +6289,10 @@ class Confirmation(google.protobuf.message.Message):
 
     @property
     def risk_codes(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]: ...
+    @property
+    def deleted_topics(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.int]:
+        """A checksum of each mirror topic whose topic is deleted and copied again."""
+
     def __init__(
         self,
         *,
@@ -6186,9 +6302,10 @@ class Confirmation(google.protobuf.message.Message):
         losses: collections.abc.Iterable[builtins.int] | None = ...,
         risk_codes: collections.abc.Iterable[builtins.str] | None = ...,
         changes_mode: builtins.bool = ...,
+        deleted_topics: collections.abc.Iterable[builtins.int] | None = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["time", b"time"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["changes_mode", b"changes_mode", "losses", b"losses", "mirror_topics", b"mirror_topics", "risk_codes", b"risk_codes", "routes", b"routes", "time", b"time"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["changes_mode", b"changes_mode", "deleted_topics", b"deleted_topics", "losses", b"losses", "mirror_topics", b"mirror_topics", "risk_codes", b"risk_codes", "routes", b"routes", "time", b"time"]) -> None: ...
 
 global___Confirmation = Confirmation
 
@@ -6299,12 +6416,13 @@ class Operation(google.protobuf.message.Message):
     state: global___OperationState.ValueType
     reason: builtins.str
     """Stable name of the reason why it is WAITING, FAILED or CANCELLED. It waits with UNATTENDED, SAVE_RECORDS, PAUSED,
-    CLIENTS_RUNNING, RISKS_NOT_ACCEPTED, SWITCHOVER_REFUSED, SWITCHOVER_ABORTED, REVERSE_REFUSED or MIRROR_TOPIC_FAILED.
+    CLIENTS_RUNNING, RISKS_NOT_ACCEPTED, SWITCHOVER_REFUSED, SWITCHOVER_ABORTED, REVERSE_REFUSED, GROUP_BEFORE_RANGE or
+    MIRROR_TOPIC_FAILED.
     It fails with NOT_CONFIRMED, NOT_FAILED_OVER, or the reason of an error.
     """
     stage: builtins.str
-    """PREPARING, SETTLING, RESTORING, COPYING, SWITCHING_OVER, REVERSING, PROMOTING, FAILING_OVER or UNBLOCKING. Empty when it
-    is done.
+    """PREPARING, SETTLING, RESTORING, COPYING, SWITCHING_OVER, REVERSING, PROMOTING, FAILING_OVER, UNBLOCKING, REPAIRING or
+    COMPARING. Empty when it is done.
     """
     text: builtins.str
     """What it does now, what the user has to do, or the result."""
@@ -6345,7 +6463,7 @@ class Operation(google.protobuf.message.Message):
 
     @property
     def copy_estimate(self) -> global___CopyEstimate:
-        """Only in the preview of a restore or failback. The text of that of a failback is also in `preview` or `warnings`."""
+        """Only in the preview of a restore, undo, repair or failback. `preview` has its size and time too."""
 
     @property
     def confirmation(self) -> global___Confirmation:

@@ -100,9 +100,11 @@ class Verification:
         compared: Number of mirror topics that were compared.
         current: Mirror topic that is being compared.
         records: Number of compared records.
+        records_before: Their number when `current` began.
         lag: Number of offsets that the mirror topics did not have yet.
         count: Number of differences.
         differences: Mirror topics, and the first differences as `PartitionReport.as_json` has them.
+        verdicts: By compared mirror topic, where it differs first. Empty if it does not.
         uncompared: Reasons by mirror topic that could not be compared.
         ends_at: Latest end on the clock of the event loop, or the actual one once it has ended.
         timeout: Earlier end, unless a client asks for the verification again.
@@ -118,9 +120,11 @@ class Verification:
     compared: int = 0
     current: str = ""
     records: int = 0
+    records_before: int = 0
     lag: int = 0
     count: int = 0
     differences: list[tuple[str, int, dict[str, Any]]] = field(default_factory=list)
+    verdicts: dict[str, str] = field(default_factory=dict)
     uncompared: dict[str, str] = field(default_factory=dict)
     ends_at: float = 0.0
     timeout: asyncio.Timeout | None = None
@@ -280,7 +284,7 @@ class Verifications:
         unreadable = 0
         async with _comparing() as process:
             for name in verification.names:
-                verification.current = name
+                verification.current, verification.records_before = name, verification.records
                 if await self._compare(verification, process, name):
                     unreadable = 0
                     continue
@@ -324,6 +328,12 @@ class Verifications:
             verification.uncompared[name] = CHANGED
             return True
         verification.compared += 1
+        places = (
+            f"partition {report['partition']} differs from its source at offset {first['offset']} ({first['kind']})"
+            for report in reports
+            for first in report["differences"]
+        )
+        verification.verdicts[name] = next(places, "")
         for report in reports:
             verification.lag += report["lag"]
             verification.count += report["count"]

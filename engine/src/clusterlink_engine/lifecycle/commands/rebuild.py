@@ -1,0 +1,99 @@
+"""Rebuild: delete the topic of a mirror, and copy it again."""
+
+import logging
+from collections.abc import Mapping
+from functools import partial
+
+from clusterlink_engine.errors import FailedPreconditionError
+from clusterlink_engine.lifecycle.commands.foreign_writes import ForeignWrites
+from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
+from clusterlink_engine.lifecycle.commands.outcomes import Outcome
+from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.status.writers import Writers
+from clusterlink_engine.lifecycle.steps.creation import require_creation, source_of
+from clusterlink_engine.model import transition_table, transitions
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.model.protection import check_not_awaited
+from clusterlink_engine.model.stored import Stored
+from clusterlink_engine.model.transition_table import Command, Unchanged
+from clusterlink_engine.state.records import key_of
+from clusterlink_engine.wire.metadata import TopicInfo
+
+log = logging.getLogger(__name__)
+
+
+class Rebuilds:
+    """Command rebuild."""
+
+    def __init__(self, parts: Parts, mirror_topics: MirrorTopics, writers: Writers) -> None:
+        self._state, self._local_worker = parts.state, parts.local_worker
+        self._mirror_topics, self._foreign = mirror_topics, ForeignWrites(parts, writers)
+
+    async def rebuild(
+        self, name: str, link: str, accepted: Mapping[int, int] | None = None, *, validate_only: bool = False
+    ) -> Outcome:
+        """Delete the topic of a FAILED or DEGRADED mirror, and mirror the source topic again from the start.
+
+        This has no effect on a healthy mirror topic. If a rebuild is already in progress, wait for
+        it. So a caller that got no response can repeat the request. With `validate_only`, only check it.
+        `accepted` has the `idle_ends` of the preview that a user has accepted.
+
+        Raises:
+            NotFoundError: The mirror topic does not exist.
+            LimitExceededError: The source topic has too many partitions. Nothing was changed.
+            FailedPreconditionError: Mirroring is being stopped or was stopped, the source topic does
+                not exist, or another client has re-created the topic or writes to it. Nothing was changed.
+            KafkaError: A cluster did not respond. If the rebuild was already stored, the engine
+                continues it.
+        """
+        async with self._state.locked("mirror", name, validate_only=validate_only):
+            mirror = self._state.mirror(name, link)
+            found = transition_table.outcome(mirror, Command.REBUILD)
+            is_wrong = isinstance(found, Phase) and await self._needs_rebuild(mirror)
+            note = (
+                found.note if isinstance(found, Unchanged) else "" if is_wrong else "it is neither FAILED nor DEGRADED"
+            )
+            if not note:
+                check_not_awaited(mirror, self._state.routes.values(), "A rebuild")
+                source, present = await self._check_rebuild(mirror)
+                if validate_only:
+                    return Outcome(
+                        name, mirror, idle_ends=await self._foreign.preview(mirror, present) if present else {}
+                    )
+                ends = await self._foreign.require_none(mirror, present, accepted or {}) if present else {}
+                await self._state.transact(partial(self._rebuild_changes, name, source.topic_id, ends))
+                log.info("mirror topic %s is deleted and mirrored again from the start", name)
+            elif validate_only or mirror.phase not in (Phase.CLEARING, Phase.CREATING):
+                return Outcome(name, mirror, note=note)
+        return Outcome(name, await self._mirror_topics.until_created(name), note=note)
+
+    async def _needs_rebuild(self, mirror: MirrorTopic) -> bool:
+        """Return whether a mirror topic is FAILED or DEGRADED, or will fail because one of its topics was replaced."""
+        if self._state.failures(mirror) or self._state.warnings(mirror):
+            return True
+        flow = self._local_worker.flow(mirror)
+        source = await source_of(flow.source, mirror.source_topic)
+        present = await flow.destination.topics.find(mirror.name)
+        return source.topic_id != mirror.source_topic_id or present is None or present.topic_id != mirror.topic_id
+
+    def _rebuild_changes(self, name: str, source_topic_id: str, ends: Mapping[int, int]) -> dict[str, Stored | None]:
+        rebuilt = transitions.rebuild(self._state.mirror(name), source_topic_id, ends)
+        if isinstance(rebuilt, Unchanged):
+            return {}
+        is_invalid = name in self._state.offsets and not rebuilt.is_restoring
+        return {key_of("mirror", name): rebuilt, **({key_of("offsets", name): None} if is_invalid else {})}
+
+    async def _check_rebuild(self, mirror: MirrorTopic) -> tuple[TopicInfo, TopicInfo | None]:
+        """Return the source and the topic of a mirror topic, after checking that the mirror topic can be rebuilt."""
+        flow = self._local_worker.flow(mirror)
+        source = await source_of(flow.source, mirror.source_topic)
+        await require_creation(flow.destination, mirror.name)
+        present = await flow.destination.topics.find(mirror.name)
+        if present is not None and present.topic_id != mirror.topic_id:
+            raise FailedPreconditionError(
+                f'Another client has re-created the topic "{mirror.name}", so it is not the mirror any more and was not '
+                "deleted. Delete the topic yourself, then rebuild the mirror topic.",
+                field="name",
+                reason="TOPIC_REPLACED",
+            )
+        return source, present

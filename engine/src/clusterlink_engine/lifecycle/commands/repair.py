@@ -1,0 +1,147 @@
+"""Repair: continue the failed partitions of a mirror topic at their log ends, while the others go on."""
+
+import asyncio
+import logging
+from datetime import UTC, datetime
+
+from clusterlink_engine.aio import now_ms
+from clusterlink_engine.errors import ClusterlinkError, FailedPreconditionError
+from clusterlink_engine.events.journal import Journal
+from clusterlink_engine.lifecycle.commands.outcomes import Outcome
+from clusterlink_engine.lifecycle.commands.restore import Restore
+from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.status.continuations import Continuations, Pair
+from clusterlink_engine.lifecycle.status.writers import Ends, Writers
+from clusterlink_engine.model import transition_table, transitions
+from clusterlink_engine.model.continuation import Continuation, Tails, Use
+from clusterlink_engine.model.events import Event, EventKind
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.model.properties import AUTO_REPAIR, value_of
+from clusterlink_engine.model.protection import check_not_awaited
+from clusterlink_engine.model.states import MirrorError
+from clusterlink_engine.model.stored import Stored
+from clusterlink_engine.model.transition_table import Command, Unchanged
+from clusterlink_engine.printable import command_line, counted, some_of
+from clusterlink_engine.state.records import key_of
+from clusterlink_engine.wire.metadata import TopicInfo
+
+log = logging.getLogger(__name__)
+
+_LOOK_SECONDS = 5.0
+
+# After other errors, the partition would fail again at once.
+_PARTED = frozenset({MirrorError.FOREIGN_WRITE, MirrorError.UNEXPECTED_TRUNCATION})
+
+
+class Repairs:
+    """Command repair, and the loop that gives it for mirror topics that repair themselves."""
+
+    def __init__(self, parts: Parts, writers: Writers, continuations: Continuations, journal: Journal) -> None:
+        self._state, self._writers, self._continuations, self._journal = parts.state, writers, continuations, journal
+
+    async def run(self, wanted: Restore, *, validate_only: bool, is_shown: bool = True) -> Outcome:
+        """Repair a mirror topic. It has the arguments and errors of `Restores.run`."""
+        name, state, tails = wanted.name, self._state, wanted.tails
+        async with state.locked("mirror", name, validate_only=validate_only):
+            mirror = state.mirror(name, wanted.link)
+            transition_table.outcome(mirror, Command.REPAIR)
+            if not state.failures(mirror) and not (tails is Tails.TRIM and mirror.visible_ranges):
+                return Outcome(name, mirror, note="no partition has failed", truncations=())
+            pair = await self._continuations.of(mirror, Use.REPAIR)
+            found = pair.found
+            assert pair.own is not None  # noqa: S101 - a repair is refused without its topic
+            _require_possible(mirror, found, tails)
+            if found.tail:  # Waiting clients would get acknowledgements for records in the range.
+                check_not_awaited(mirror, state.routes.values(), "A repair")
+            truncations = wanted.losses(found)
+            wanted.require_saved(truncations)
+            if validate_only:
+                if is_shown:
+                    self._writers.show(pair.own, found.ends)
+                return Outcome(name, mirror, truncations=truncations, continuation=found)
+            await self._require_final(pair, pair.own, wanted)
+            if tails is Tails.TRIM:
+                starts = some_of([f"{end} in partition {index}" for index, end in found.trimmed().items()], 25)
+                self._report(
+                    mirror, "TRIMMING", f"The records of the mirror are being deleted below the offsets {starts}."
+                )
+            await state.transact(lambda: self._records(mirror, found, tails))
+            log.info("mirror topic %s continues in the partitions %s", name, some_of(sorted(found.partitions)))
+            return Outcome(name, state.mirror(name), truncations=truncations)
+
+    async def _require_final(self, pair: Pair, topic: TopicInfo, wanted: Restore) -> None:
+        """Wait until no other client writes to the failed partitions. Only a trim is bound to the ends of its preview."""
+
+        async def read(_: TopicInfo) -> Ends:
+            return {
+                index: end for index, end in (await pair.end.topics.log_ends(topic)).items() if index in pair.found.ends
+            }
+
+        accepted = wanted.accepted if wanted.tails is Tails.TRIM else None
+        ends = await self._writers.require_stopped(pair.end.cluster, topic, read, accepted or pair.found.ends)
+        if pair.found.is_open or ends != pair.found.ends:
+            text = (
+                f'A transaction of another client on "{topic.name}" has not ended; try again after its '
+                "transaction.timeout.ms."
+            )
+            raise FailedPreconditionError(text, field="name", reason="MIRROR_TOPIC_NOT_READY")
+
+    def _records(self, mirror: MirrorTopic, found: Continuation, tails: Tails) -> dict[str, Stored | None]:
+        stored = self._state.mirror(mirror.name)
+        if stored.origin != mirror.origin:
+            text = f'The mirror topic "{mirror.name}" has changed during the repair; repeat the command.'
+            raise FailedPreconditionError(text, field="name", reason="MIRROR_TOPIC_NOT_READY")
+        changed = transitions.repair(stored, found, tails, now_ms(), self._state.record_warnings(stored))
+        gone = [key_of("partition", f"{mirror.name}/{index}") for index in found.partitions]
+        return {} if isinstance(changed, Unchanged) else {**dict.fromkeys(gone), key_of("mirror", mirror.name): changed}
+
+    async def keep(self) -> None:
+        """Repair the mirror topics that have asked for it, again and again. One that is refused stays FAILED."""
+        refusals: dict[str, str] = {}
+        while True:
+            await asyncio.sleep(_LOOK_SECONDS)
+            due = [mirror for mirror in self._state.mirrors.values() if self._is_due(mirror)]
+            refusals = {mirror.name: refusals.get(mirror.name, "") for mirror in due}
+            for mirror in due:
+                partitions = counted(len(self._state.failures(mirror)), "failed partition")
+                try:
+                    await self.run(Restore(mirror.name, use=Use.REPAIR, tails=Tails.KEEP), validate_only=False)
+                except ClusterlinkError as error:
+                    if refusals[mirror.name] != error.reason:
+                        self._report(mirror, "NOT_REPAIRED", f"The automatic repair is not possible now: {error}")
+                    refusals[mirror.name] = error.reason
+                else:
+                    self._report(mirror, "REPAIRED", f"The engine has repaired {partitions}, and has deleted nothing.")
+
+    def _is_due(self, mirror: MirrorTopic) -> bool:
+        link = self._state.links[mirror.link]
+        if not (mirror.repairs_itself or value_of(link.config, AUTO_REPAIR)) or mirror.phase is not Phase.ACTIVE:
+            return False
+        errors = {failure.error for failure in self._state.failures(mirror).values()}
+        return bool(errors) and errors <= _PARTED and not (mirror.paused or link.paused)
+
+    def _report(self, mirror: MirrorTopic, state: str, text: str) -> None:
+        event = Event(
+            time=datetime.now(UTC),
+            kind=EventKind.STATE,
+            link=mirror.link,
+            mirror_topics=(mirror.name,),
+            state=state,
+            message=text,
+        )
+        self._journal.add(event)
+
+
+def _require_possible(mirror: MirrorTopic, found: Continuation, tails: Tails) -> None:
+    if not (why := found.why_not(tails)):
+        return
+    advice = f"`{command_line('mirror rebuild', [mirror.name])}` deletes the topic, and copies it again."
+    if tails is Tails.DELETE and not found.why_not(Tails.TRIM):
+        advice = (
+            f"With --keep-diverged, it continues, and {counted(found.tail, 'offset')} differ between the clusters. With "
+            f"--trim, the failed partitions lose all their present records, and are exact. {advice}"
+        )
+    elif not found.why_not(Tails.TRIM):
+        advice = f"--trim deletes the partition's records up to the last range. {advice}"
+    text = f'The mirror topic "{mirror.name}" was not repaired, because {why}. {advice}'
+    raise FailedPreconditionError(text, field="name", reason="TOPIC_DIFFERS")

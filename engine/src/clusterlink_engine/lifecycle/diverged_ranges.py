@@ -1,0 +1,79 @@
+"""Keep consumer groups out of diverged ranges, and forget the ranges that both logs have deleted."""
+
+import asyncio
+import logging
+from collections.abc import Iterable
+from contextlib import suppress
+
+from clusterlink_engine.admin.log_comparison import Log, has_records
+from clusterlink_engine.admin.topic_groups import committed_offsets
+from clusterlink_engine.aio import all_of, both
+from clusterlink_engine.errors import ClusterlinkError
+from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.model import diverged
+from clusterlink_engine.model.filters import select
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+
+log = logging.getLogger(__name__)
+
+_LOOK_SECONDS = 10.0
+
+
+async def groups_before_range(parts: Parts, mirror: MirrorTopic, *, has_gateways: bool = False) -> str | None:
+    """Return which group would skip records of the source, or read others, if it moved to the mirror now.
+
+    Through gateways, all groups move, and running consumers keep their positions. So the source must have reached the end.
+
+    Raises:
+        KafkaError: The source does not respond.
+    """
+    source, sync = parts.local_worker.flow(mirror).source, parts.state.links[mirror.link].consumer_offset_sync
+    if not mirror.diverged or not (sync.enable or has_gateways):
+        return None
+    topic = await source.topics.visible(mirror.source_topic)
+    starts, ends = await both(source.topics.log_starts(topic), source.topics.stable_ends(topic))
+    committed = await committed_offsets(source.cluster, topic.name, with_undecided=False)
+    groups = list(committed) if has_gateways else select(sync.group_filters, committed)
+    for index, (*_, last) in sorted(mirror.diverged.items()):
+        where = f"offset {last.end} of {mirror.name}-{index}, where a diverged range ends"
+        if has_gateways and ends.get(index, 0) < last.end:
+            return f"the source has not reached {where}"
+        offsets = [(committed[group][index].offset, group) for group in groups if index in committed[group]]
+        offset, group = min(offsets, default=(last.end, ""))
+        unread = range(max(offset, starts.get(index, 0)), min(last.end, ends.get(index, 0)))
+        if await has_records(Log(source.cluster, topic), index, unread):
+            return f'the group "{group}" has not passed {where}'
+    return None
+
+
+async def all_before_ranges(parts: Parts, mirrors: Iterable[MirrorTopic], *, has_gateways: bool = False) -> list[str]:
+    """Return the results of `groups_before_range` for several mirror topics."""
+    found = await all_of(
+        groups_before_range(parts, mirror, has_gateways=has_gateways) for mirror in mirrors if mirror.diverged
+    )
+    return list(filter(None, found))
+
+
+async def forget_deleted(parts: Parts) -> None:
+    """Remove the ranges that lie below the log starts of both topics, again and again."""
+    while True:
+        await asyncio.sleep(_LOOK_SECONDS)
+        for mirror in [mirror for mirror in parts.state.mirrors.values() if mirror.diverged]:
+            runtime = parts.local_worker.find(mirror.link)
+            if runtime is not None and runtime.error is None and mirror.phase in (Phase.ACTIVE, Phase.STOPPED):
+                with suppress(ClusterlinkError):  # The state of the link shows it.
+                    await _forget(parts, mirror)
+
+
+async def _forget(parts: Parts, mirror: MirrorTopic) -> None:
+    flow, state = parts.local_worker.flow(mirror), parts.state
+    source, own = await both(flow.source.topics.find(mirror.source_topic), flow.destination.topics.find(mirror.name))
+    if source is None or own is None or (source.topic_id, own.topic_id) != (mirror.source_topic_id, mirror.topic_id):
+        return
+    theirs, ours = await both(flow.source.topics.log_starts(source), flow.destination.topics.log_starts(own))
+    left = diverged.above(mirror.diverged, {index: min(start, theirs.get(index, 0)) for index, start in ours.items()})
+    if left != mirror.diverged:
+        await state.change(
+            state.mirrors, mirror.name, lambda stored: stored.changed(diverged=left) if stored == mirror else None
+        )
+        log.info("both topics of %s have deleted a diverged range", mirror.name)

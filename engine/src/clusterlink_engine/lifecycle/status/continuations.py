@@ -1,0 +1,223 @@
+"""Read where an existing topic would continue as a mirror. `model.continuation` judges the result."""
+
+import asyncio
+from collections.abc import Hashable, Mapping
+from typing import NamedTuple
+
+from clusterlink_engine.admin.log_comparison import Log, find_common
+from clusterlink_engine.aio import all_of, both
+from clusterlink_engine.errors import FailedPreconditionError
+from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.status.log_ends import copied_ends
+from clusterlink_engine.model.common_end import Common
+from clusterlink_engine.model.continuation import Continuation, Standing, Use
+from clusterlink_engine.model.diverged import Ranges
+from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.model.numbers import whole_number
+from clusterlink_engine.model.states import MirrorError, MirrorWarning
+from clusterlink_engine.model.topic_settings import has_policy, retention_of
+from clusterlink_engine.runtime.flow import ClusterHandle
+from clusterlink_engine.wire.metadata import TopicInfo
+
+# Partitions that are compared at the same time. Each holds one response of both clusters.
+_AT_ONCE = 32
+
+# A preview, the check of the plan and the command itself ask for the same partitions.
+_MAX_KEPT = 100_000
+
+_READ_SECONDS = 5.0
+
+
+class End(NamedTuple):
+    """Topic on one cluster of a link."""
+
+    end: ClusterHandle
+    topic: TopicInfo
+
+
+class Pair(NamedTuple):
+    """Topic that is to become the mirror, on its cluster, and its source. `own` is None if it does not exist."""
+
+    end: ClusterHandle
+    own: TopicInfo | None
+    source: End
+    found: Continuation
+
+
+class _Offsets(NamedTuple):
+    starts: Mapping[int, int]
+    stable: Mapping[int, int]
+    ends: Mapping[int, int]
+    settings: Mapping[str, str]
+
+
+class Continuations:
+    """Comparisons of the ends of logs. All methods raise KafkaError if a cluster does not respond."""
+
+    def __init__(self, parts: Parts) -> None:
+        self._state, self._local_worker = parts.state, parts.local_worker
+        self._slots = asyncio.Semaphore(_AT_ONCE)
+        self._known: dict[Hashable, Common] = {}
+
+    async def of(self, mirror: MirrorTopic, use: Use) -> Pair:
+        """Compare both topics of a STOPPED mirror topic, or for a repair its failed partitions.
+
+        Raises:
+            FailedPreconditionError: One of the topics was replaced.
+        """
+        flow = self._local_worker.flow(mirror)
+        former = (flow.source, mirror.source_topic, mirror.source_topic_id)
+        latter = (flow.destination, mirror.name, mirror.topic_id)
+        (end, name, own_id), (source_end, source_name, source_id) = (
+            (former, latter) if use is Use.RESTORE else (latter, former)
+        )
+        own, source_topic = await both(end.topics.find(name), source_end.topics.find(source_name))
+        if source_topic is None or source_topic.topic_id != source_id:
+            raise _replaced(source_name, source_end, use)
+        source = End(source_end, source_topic)
+        if own is None or own.topic_id != own_id:
+            # Tools create empty topics on a cluster that is built again.
+            ends = await end.topics.log_ends(own) if own is not None else {}
+            if use is Use.REPAIR or any(ends.values()):
+                raise _replaced(name, end, use) if use is Use.REPAIR else _has_other_records(name, end)
+            empty = {index: Standing(0, 0, 0, 0, 0, Common(0, None, differs=False)) for index in ends}
+            return Pair(end, own, source, Continuation(empty, obstacle="the topic was deleted"))
+        if use is Use.REPAIR:
+            expected = await self._exact_ends(mirror, End(end, own))
+        else:
+            expected = {index: mirror.end_offsets.get(index, 0) for index in own.partitions}
+        found = await self.between(mirror, End(end, own), source, expected, mirror.visible_ranges)
+        if use is not Use.RESTORE and self._has_fillers(mirror, found):
+            found = found._replace(obstacle="its first copy is not complete, or has fillers")
+        # The engine's own empty transactions may be open on a working mirror.
+        if use is not Use.REPAIR and await end.topics.has_open_transaction(name):
+            found = found._replace(is_open=True)
+        return Pair(end, own, source, found)
+
+    async def between(
+        self, mirror: MirrorTopic, own: End, source: End, expected: Mapping[int, int | None], ranges: Ranges
+    ) -> Continuation:
+        """Compare the partitions that `expected` names, which were equal up to these offsets. None stands for the log end."""
+        ours, theirs = await both(_offsets(own), _offsets(source))
+        is_compacted = has_policy(ours.settings, "compact") or has_policy(theirs.settings, "compact")
+
+        async def standing(index: int) -> Standing:
+            start, end, hint = ours.starts[index], ours.ends[index], expected[index]
+            source_start, source_end = theirs.starts.get(index, 0), theirs.stable.get(index, 0)
+            hint = end if hint is None else hint
+            # Beyond the copied records of a compacted topic, a record that only one log has would go unnoticed.
+            high = min(ours.stable[index], source_end, hint if is_compacted else end)
+            low = max(start, source_start)
+            common = Common(max(min(hint, high), min(start, high)), None, differs=False)
+            if low < high:
+                common = await self._common(
+                    mirror, own, source, index, (low, hint, high), ranges, is_compacted=is_compacted
+                )
+                if common.last_equal is None and start < source_start:  # Its own records before that prove nothing.
+                    common = common._replace(end=min(common.end, max(hint, start)))
+            return Standing(start, end, source_start, source_end, hint, common)
+
+        indexes = sorted(expected.keys() & ours.ends.keys())
+        return Continuation(
+            dict(zip(indexes, await all_of(map(standing, indexes)), strict=True)),
+            ranges,
+            is_compacted,
+            obstacle="" if theirs.ends.keys() >= set(indexes) else "it has more partitions than its source",
+            is_open=any(ours.stable[index] < ours.ends[index] for index in indexes),
+            retention_ms=whole_number(retention_of(theirs.settings).get("retention.ms"), -1),
+        )
+
+    async def _common(
+        self,
+        mirror: MirrorTopic,
+        own: End,
+        source: End,
+        index: int,
+        offsets: tuple[int, int, int],
+        ranges: Ranges,
+        *,
+        is_compacted: bool,
+    ) -> Common:
+        epochs, known = self._state.progress(mirror.name, mirror.topic_id, index).source_epochs, ranges.get(index, ())
+        logs = [
+            Log(end.cluster, topic, epochs if topic.topic_id == mirror.source_topic_id else ())
+            for end, topic in (own, source)
+        ]
+        # A log cannot be cut without a new leader epoch.
+        key = (
+            index,
+            offsets,
+            known,
+            is_compacted,
+            *((log.topic.topic_id, log.topic.partitions[index].leader_epoch) for log in logs),
+        )
+        if (common := self._known.get(key)) is None:
+            async with self._slots:
+                common = await find_common(logs[0], logs[1], index, offsets, known, is_compacted=is_compacted)
+            self._known[key] = common
+            if len(self._known) > _MAX_KEPT:
+                del self._known[next(iter(self._known))]
+        return common
+
+    async def _exact_ends(self, mirror: MirrorTopic, own: End) -> dict[int, int | None]:
+        """Return up to which offsets the failed partitions of a mirror are expected to be exact."""
+        failures = self._state.failures(mirror)
+        found = {index: failure.exact_below for index, failure in failures.items()}
+        if has_policy(mirror.desired, "compact"):
+            return found
+        # A new owner of a partition only knows where the link has begun. From there, all would have to be read.
+        vague = [
+            index
+            for index, end in found.items()
+            if end is not None and end <= mirror.origin.start_offsets.get(index, 0)
+        ]
+        ends = await own.end.topics.log_ends(own.topic) if vague else {}
+        asked = {mirror.name: {index: ends[index] for index in vague}}
+        copied = (await copied_ends(self._state, own.end.cluster, asked, _READ_SECONDS)).get(mirror.name, {})
+        # If its own batches follow a foreign record, the search for their end says nothing.
+        return found | {
+            index: end
+            for index, end in copied.items()
+            if end < ends[index] or failures[index].error is not MirrorError.FOREIGN_WRITE
+        }
+
+    def _has_fillers(self, mirror: MirrorTopic, found: Continuation) -> bool:
+        def until(index: int) -> int:
+            return max(
+                self._state.progress(mirror.name, mirror.topic_id, index).fillers[1],
+                mirror.origin.first_offsets.get(index, 0),
+            )
+
+        is_seeding = any(standing.start < until(index) for index, standing in found.partitions.items())
+        return is_seeding or MirrorWarning.FILLERS_MAY_REMAIN in self._state.warnings(mirror)
+
+
+async def _offsets(side: End) -> _Offsets:
+    topics, topic = side.end.topics, side.topic
+    (starts, stable), (settings, _) = await both(
+        both(topics.log_starts(topic), topics.stable_ends(topic)), side.end.admin.settings_and_own(topic.name)
+    )
+    return _Offsets(starts, stable, await topics.log_ends(topic), settings)
+
+
+def _replaced(topic: str, end: ClusterHandle, use: Use) -> FailedPreconditionError:
+    advice = {
+        Use.RESTORE: "Delete the mirror topic with KEEP_TOPIC, then create a new one.",
+        Use.UNDO: "The failed-over topic may be the only copy of its records, so fail back instead.",
+        Use.REPAIR: "Only a rebuild or a failover helps.",
+    }
+    return FailedPreconditionError(
+        f'The topic "{topic}" of the {end.cluster.side} cluster was deleted or re-created after it was mirrored, so it was not '
+        f"changed. {advice[use]}",
+        field="name",
+        reason="TOPIC_REPLACED",
+    )
+
+
+def _has_other_records(topic: str, end: ClusterHandle) -> FailedPreconditionError:
+    return FailedPreconditionError(
+        f'The topic "{topic}" of the {end.cluster.side} cluster was re-created after it was mirrored, and has records, so it '
+        "was not changed. If no application needs them, delete that topic, and try again.",
+        field="name",
+        reason="TOPIC_REPLACED",
+    )

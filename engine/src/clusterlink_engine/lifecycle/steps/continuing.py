@@ -1,0 +1,98 @@
+"""Prepare an existing topic, so that copying continues at its end: the step of the phase CONTINUING."""
+
+import logging
+from collections.abc import Collection, Mapping
+from functools import partial
+from time import monotonic
+
+from clusterlink_engine.admin.brokers import topic_settings
+from clusterlink_engine.admin.destruction import OwnerChose
+from clusterlink_engine.aio import all_of, both
+from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.steps.group_restore import GroupRestore
+from clusterlink_engine.lifecycle.steps.skipped_offsets import advance_ends
+from clusterlink_engine.lifecycle.steps.storing import store_step
+from clusterlink_engine.model import transitions
+from clusterlink_engine.model.failovers import MAX_SKIP_OFFSETS
+from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.model.topic_settings import differing, mirror_settings
+from clusterlink_engine.runtime.flow import ClusterHandle, ReplicationFlow
+from clusterlink_engine.state.records import key_of
+
+log = logging.getLogger(__name__)
+
+_FILL_SECONDS = 30.0
+
+# With other values, a broker would change the records that it appends.
+_DECISIVE = ("compression.type", "message.timestamp.type")
+
+
+class Continuing:
+    """Step of mirror topics in the phase CONTINUING. Each part of it can be repeated."""
+
+    def __init__(self, parts: Parts, groups: GroupRestore) -> None:
+        self._parts, self._groups = parts, groups
+        self._state, self._local_worker, self._coordinator = parts
+
+    async def prepare(self, mirror: MirrorTopic) -> str | None:
+        """Give the topic the settings of a mirror topic, lower the offsets of its groups, and start mirroring.
+
+        Raises:
+            KafkaError: A cluster does not respond, or rejects a request.
+        """
+        if mirror.producer_block:  # Its settings would be taken for those of the source.
+            return "the producers of the source are being released"
+        await self._coordinator.wait_until_stopped(mirror.name)
+        await self._fill_source(mirror)
+        await self._groups.commit(mirror)
+        flow, include = self._local_worker.flow(mirror), self._state.links[mirror.link].topic_config_sync.include
+        source, settings = await settings_to_continue(flow, mirror, include)
+        # The topic config sync reports what the cluster rejects.
+        refused = await flow.destination.admin.alter_what_is_allowed(mirror.name, settings, OwnerChose(mirror, source))
+        wanted = {name: settings[name] for name in _DECISIVE if name in settings and name not in refused}
+        if not await _is_applied(flow.destination, mirror.name, wanted):
+            return "the brokers are applying the settings of the mirror"
+        prepared = partial(transitions.prepared, desired=mirror.desired_from(source, include))
+        saved = [key_of("offsets", mirror.name)] * (mirror.name in self._state.offsets)
+        if await store_step(self._state, mirror, prepared, others=dict.fromkeys(saved)):
+            log.info("mirror topic %s continues at the end of its topic", mirror.name)
+        return None
+
+    async def _fill_source(self, mirror: MirrorTopic) -> None:
+        """Fill the source of a restore with markers up to the end of a kept tail, so that its next records are copied."""
+        ends = mirror.origin.start_offsets if mirror.replacement.fills_source else {}
+        wanted = {index: end for index, end in ends.items() if 0 < end - mirror.end_offsets[index] <= MAX_SKIP_OFFSETS}
+        if wanted:
+            former = mirror.model_copy(update={"direction": mirror.direction.reversed})
+            if await advance_ends(self._parts, former, wanted, may_retry=False, until=monotonic() + _FILL_SECONDS):
+                log.warning(
+                    "the source of %s was not filled up to its diverged range, so its next records are not copied",
+                    mirror.name,
+                )
+
+
+async def settings_to_continue(
+    flow: ReplicationFlow, mirror: MirrorTopic, include: Collection[str]
+) -> tuple[Mapping[str, str], dict[str, str]]:
+    """Return the settings of the source, and those that an existing topic needs as its mirror.
+
+    Raises:
+        KafkaError: A cluster does not respond, or rejects a request.
+    """
+    sources, present = await both(
+        flow.source.admin.settings([mirror.source_topic]), flow.destination.admin.settings([mirror.name])
+    )
+    return sources[mirror.source_topic], mirror_settings(
+        sources[mirror.source_topic],
+        known=present[mirror.name],
+        include=include,
+        overrides=mirror.overrides,
+        replication_factor=mirror.replication_factor,
+        retention=mirror.own_retention,
+    )
+
+
+async def _is_applied(end: ClusterHandle, name: str, wanted: Mapping[str, str]) -> bool:
+    leaders = {partition.leader for partition in (await end.topics.visible(name)).partitions.values()}
+    found = await all_of(topic_settings(end.cluster, [name], wanted, leader) for leader in leaders)
+    return not any(differing(wanted, settings.get(name, {})) for settings in found)

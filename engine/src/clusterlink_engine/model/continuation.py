@@ -1,0 +1,183 @@
+"""Where an existing topic continues as a mirror: the one rule of restore, undo, repair and adoption. Pure.
+
+No client can cut off the end of a log, so copying can only continue at that end. If the log has a *tail* that its source
+lacks, the user chooses between a new copy and a stored range in which the two logs differ.
+"""
+
+from collections.abc import Mapping
+from enum import StrEnum
+from types import MappingProxyType
+from typing import NamedTuple
+
+from clusterlink_engine.model import diverged
+from clusterlink_engine.model.common_end import Common
+from clusterlink_engine.model.diverged import MAX_RANGES, Diverged, Ranges
+
+
+class Use(StrEnum):
+    """Command that makes an existing topic of a mirror topic its mirror. The values are those of the actions."""
+
+    RESTORE = "TRUNCATE_AND_RESTORE"
+    """The former source becomes the mirror."""
+    UNDO = "UNDO_FAILOVER"
+    """The former mirror becomes the mirror again."""
+    REPAIR = "REPAIR"
+    """The failed partitions of the mirror continue."""
+
+
+class Tails(StrEnum):
+    """What a user has chosen for records that only the topic has which becomes the mirror."""
+
+    DELETE = "DELETE"
+    """The topic is deleted and copied again."""
+    KEEP = "KEEP"
+    TRIM = "TRIM"
+    """All records of the partition up to the end of the tail are deleted."""
+
+
+class Truncation(NamedTuple):
+    """Records that a partition loses, and that its source lacks: `size` offsets, starting at `offset`."""
+
+    partition: int
+    offset: int
+    size: int
+    is_before_log_start: bool = False
+    is_of_mirror: bool = False
+
+
+class Standing(NamedTuple):
+    """Log of a partition that is to become the mirror, beside that of its source.
+
+    Attributes:
+        start: Log start.
+        end: Log end.
+        source_start: Log start of the source.
+        source_end: End of the source's committed records.
+        expected: Offset up to which both were equal according to the stored state.
+        common: Where they part.
+    """
+
+    start: int
+    end: int
+    source_start: int
+    source_end: int
+    expected: int
+    common: Common
+
+    @property
+    def tail(self) -> int:
+        """Number of offsets at its end that the source lacks."""
+        return self.end - self.common.end
+
+    @property
+    def is_contradicted(self) -> bool:
+        """Whether the logs differ where they should be equal, and have no equal record."""
+        return self.common.last_equal is None and self.common.differs and self.common.end < self.expected
+
+    @property
+    def is_shown(self) -> bool:
+        """Whether the source continues its records, and they are shown to be equal, or it has none."""
+        has_none = self.source_start <= self.start or self.start >= self.common.end
+        is_equal = self.common.last_equal is not None or (has_none and not self.is_contradicted)
+        return is_equal and self.source_start <= self.end
+
+    @property
+    def read_until(self) -> int:
+        """Offset up to which a consumer of this log has read records of the source. The log may have been longer."""
+        return self.common.end if self.tail else max(self.end, min(self.expected, self.source_end))
+
+
+class Continuation(NamedTuple):
+    """Topic that is to become a mirror.
+
+    Attributes:
+        partitions: Those that continue.
+        ranges: Its stored ranges, without trimmed ones.
+        is_compacted: Whether one of both topics is compacted. A wrong value of a key would stay for ever.
+        obstacle: Why only a new copy is possible, whatever the logs have, as a clause. Empty if there is no such reason.
+        is_open: Whether a transaction has not ended, whose marker will move a log end.
+        retention_ms: Time after which the source deletes records, or -1.
+    """
+
+    partitions: Mapping[int, Standing]
+    ranges: Ranges = MappingProxyType({})
+    is_compacted: bool = False
+    obstacle: str = ""
+    is_open: bool = False
+    retention_ms: int = -1
+
+    @property
+    def ends(self) -> dict[int, int]:
+        """Log ends, at which copying continues."""
+        return {index: standing.end for index, standing in self.partitions.items()}
+
+    @property
+    def tail(self) -> int:
+        """Number of offsets in the tails of all partitions."""
+        return sum(standing.tail for standing in self.partitions.values())
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether no record was ever written to it."""
+        return not any(self.ends.values())
+
+    def why_not(self, tails: Tails) -> str:
+        """Return why the topic cannot continue with this choice, as a clause. Empty if it can."""
+        if self.obstacle:
+            return self.obstacle
+        for index, standing in self.partitions.items():
+            if standing.is_contradicted:
+                return f"partition {index} has no record in common with its source, and differs at offset {standing.common.end}"
+        for index, standing in self.partitions.items():
+            if standing.tail and (self.is_compacted or tails is Tails.DELETE):
+                what = "it is compacted, and " * (tails is not Tails.DELETE)
+                return f"{what}partition {index} differs from its source from offset {standing.common.end} on"
+        for index, standing in self.partitions.items():
+            if tails is Tails.DELETE and not standing.is_shown:
+                return f"its source has deleted the records of partition {index} that could show that both are equal"
+            if tails is Tails.KEEP and standing.tail and len(self.ranges.get(index, ())) >= MAX_RANGES:
+                return f"partition {index} has {MAX_RANGES} diverged ranges already"
+        return "a transaction on it has not ended" if self.is_open and tails is Tails.DELETE else ""
+
+    def is_copied_again(self, tails: Tails) -> bool:
+        """Return whether a restore or undo deletes the topic. If it cannot continue either, that is refused."""
+        is_allowed = tails is Tails.DELETE or self.is_empty or (self.is_compacted and self.tail > 0)
+        return is_allowed and bool(self.why_not(tails))
+
+    def kept(self, ranges: Ranges, now: int) -> dict[int, tuple[Diverged, ...]]:
+        """Return the ranges of the mirror topic after it has continued at the time `now`."""
+        found = diverged.below(ranges, self.ends)
+        for index, (_, end, _, _, _, common) in self.partitions.items():
+            if common.end < end:
+                entry = common.end if common.last_equal is None else common.last_equal + 1
+                new = Diverged(common.end, end, entry, now + self.retention_ms if self.retention_ms >= 0 else 0)
+                found[index] = diverged.joined(found.get(index, ()), new)
+        return found
+
+    def trimmed(self) -> dict[int, int]:
+        """Return the new log starts of the partitions that have a tail or a range."""
+        return {index: some[-1].end for index, some in self.kept(self.ranges, 0).items()}
+
+    def lacks(self, index: int, first: int, end: int) -> bool:
+        """Return whether the source lacks the records of a partition from the offset `first` to `end`."""
+        standing = self.partitions.get(index)
+        is_outside = standing is not None and (first >= standing.common.end or end <= standing.source_start)
+        return is_outside or any(each.first <= first and end <= each.end for each in self.ranges.get(index, ()))
+
+    def losses(self, tails: Tails) -> list[Truncation]:
+        """Return the records that are destroyed and that the source lacks. Each log's last entry ends at its end."""
+        is_deleted, trimmed = self.is_copied_again(tails), self.trimmed() if tails is Tails.TRIM else {}
+        found = []
+        for index, (start, end, source_start, _, _, common) in sorted(self.partitions.items()):
+            first = max(common.end, start) if is_deleted or index in trimmed else end
+            if is_deleted or index in trimmed:
+                older = min(source_start, first, trimmed.get(index, end))
+                found += [Truncation(index, start, older - start, is_before_log_start=True)] * (older > start)
+                for each in self.ranges.get(index, ()):
+                    low, high = max(each.first, start, older), min(each.end, first)
+                    found += [Truncation(index, low, high - low)] * (low < high)
+            found.append(Truncation(index, first, end - first))
+        working = sorted(trimmed.keys() - self.partitions.keys())
+        return found + [
+            Truncation(index, each.first, each.end - each.first) for index in working for each in self.ranges[index]
+        ]

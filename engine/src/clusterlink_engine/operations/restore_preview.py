@@ -1,0 +1,121 @@
+"""Say what restores, undos or repairs do with their topics: bytes, time and risk."""
+
+import asyncio
+from collections.abc import Sequence
+
+from clusterlink_engine.aio import now_ms
+from clusterlink_engine.checks.copy_estimates import Estimated, PlannedCopy
+from clusterlink_engine.lifecycle.commands.outcomes import Outcome
+from clusterlink_engine.model import diverged
+from clusterlink_engine.model.continuation import Continuation, Tails, Use
+from clusterlink_engine.model.links import EARLIEST
+from clusterlink_engine.model.mirrors import MirrorTopic, by_flow
+from clusterlink_engine.model.operations import Operation
+from clusterlink_engine.model.routes import other_side, source_side
+from clusterlink_engine.operations.means import Means
+from clusterlink_engine.printable import byte_size, counted, duration, some_of
+
+_Topics = Sequence[tuple[MirrorTopic, Continuation]]
+
+
+async def describe(
+    means: Means, operation: Operation, outcomes: Sequence[Outcome]
+) -> tuple[list[str], Estimated | None]:
+    """Return the sentences of a preview, and the cost of all its copies if they have the same link and direction."""
+    topics = [(each.mirror, each.continuation) for each in outcomes if each.mirror and each.continuation]
+    tails, use = operation.tails, operation.kind.use
+    if not topics:
+        return [], None
+    is_alike = len(by_flow(mirror for mirror, _ in topics)) == 1
+    way = topics[0][0].direction.reversed if use is Use.RESTORE else topics[0][0].direction
+    source, own = (
+        f"the {side} cluster" if is_alike else "the other cluster"
+        for side in (source_side(way), other_side(source_side(way)))
+    )
+
+    async def cost(some: _Topics, chosen: Tails) -> Estimated | None:
+        copied = {
+            mirror.topic_id if use is Use.RESTORE else mirror.source_topic_id: _continued_at(mirror, found)
+            for mirror, found in some
+            if not found.is_copied_again(chosen)
+        }
+        names, link = [mirror.source_topic for mirror, _ in some], means.state.link(topics[0][0].link)
+        planned = PlannedCopy(link, names, way, operation.start or EARLIEST, copied=copied)
+        return await means.estimates.of(planned) if is_alike else None
+
+    kept = [each for each in topics if not each[1].why_not(tails)]
+    deleted = [each for each in topics if each[1].is_copied_again(tails)]
+    may_keep = tails is Tails.DELETE and any(not found.why_not(Tails.KEEP) for _, found in deleted)
+    of_kept, of_deleted, of_all, of_keeping = await asyncio.gather(
+        cost(kept, tails),
+        cost(deleted, tails),
+        cost(topics if kept and deleted else (), tails),
+        cost(topics if may_keep else (), Tails.KEEP),
+    )
+    notes = []
+    if kept:
+        where = "continues where it is" if len(kept) == 1 else "continue where they are"
+        notes.append(f"{_named(kept)} {where}: {_cost(of_kept, 'to copy')}.")
+        if tails is Tails.TRIM and any(found.trimmed() for _, found in kept):
+            notes.append(_trimmed(kept))
+        elif any(found.tail for _, found in kept):
+            notes.append(_differing(kept))
+    if deleted:
+        lost = sum(cut.size for _, found in deleted for cut in found.losses(tails))
+        has, they = ("has", "It is") if len(deleted) == 1 else ("have", "They are")
+        why = (
+            f"{has} {counted(lost, 'offset')} that {source} lacks"
+            if lost
+            else f"cannot continue, because {deleted[0][1].why_not(tails)}"
+        )
+        notes.append(
+            f"{_named(deleted)} {why}. {they} deleted on {own} and copied again: "
+            f"{_cost(of_deleted, 'with only one copy', is_late=True)}."
+        )
+    if may_keep:
+        still = [each for each in deleted if each[1].is_copied_again(Tails.KEEP)]
+        size = f", and copy {byte_size(of_keeping.cost.size)}" if of_keeping and of_keeping.cost else ""
+        differing = [each for each in deleted if not each[1].why_not(Tails.KEEP) and each[1].tail]
+        then = f" {_differing(differing)}" if differing else ""
+        notes.append(
+            f"--keep-diverged would delete {f'only the compacted {_named(still)}' if still else 'nothing'}{size}.{then}"
+        )
+    return notes, of_all or of_kept or of_deleted
+
+
+def _continued_at(mirror: MirrorTopic, found: Continuation) -> dict[int, int]:
+    """Return the offsets from which partitions are copied. A repair copies nothing for the working ones."""
+    return dict.fromkeys(range(mirror.partition_count), 2**63) | found.ends
+
+
+def _named(topics: _Topics) -> str:
+    return f"{counted(len(topics), 'topic')} ({some_of([mirror.name for mirror, _ in topics], 3)})"
+
+
+def _cost(estimate: Estimated | None, words: str, *, is_late: bool = False) -> str:
+    if estimate is None or estimate.cost is None:
+        return f"an unknown amount{', for a time' * is_late} {words}"
+    size, time = byte_size(estimate.cost.size), f"about {duration(max(estimate.cost.seconds, 1))}"
+    return f"{size}, {time} {words}" if is_late else f"{size} {words}, {time}"
+
+
+def _differing(topics: _Topics) -> str:
+    retentions, count = (
+        [found.retention_ms for _, found in topics if found.tail],
+        sum(found.tail for _, found in topics),
+    )
+    until = diverged.until(now_ms() + max(retentions) if min(retentions) >= 0 else 0)
+    return f"Then {counted(count, 'offset')} {'differs' if count == 1 else 'differ'} between the clusters {until}."
+
+
+def _trimmed(topics: _Topics) -> str:
+    places = [
+        f"{mirror.name}-{index} below offset {end}"
+        for mirror, found in topics
+        for index, end in found.trimmed().items()
+    ]
+    lost = sum(cut.size for _, found in topics for cut in found.losses(Tails.TRIM))
+    return (
+        f"The mirror loses all records of {some_of(places, 3)}. Its source lacks {counted(lost, 'offset')} of them, and has "
+        "the only copy of the others."
+    )
