@@ -20,6 +20,7 @@ FOLDERS = {
         "links-and-mirror-topics",
         "states",
         "disaster-recovery",
+        "continue-in-place",
         "consumer-groups",
         "stream-processing",
         "terraform",

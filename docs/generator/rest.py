@@ -50,8 +50,8 @@ Create one link, at the local cluster. The engine then also responds for the id 
 cluster. Send each action to the cluster that has the mirror. After a reverse, the topic is STOPPED
 under the local id, and has its real state under the remote id.
 
-Send `truncate-and-restore` to the cluster of the former source. The engine deletes that topic and
-copies it again; see [failback](../how-to/failback.md).
+Send `truncate-and-restore` to the cluster of the former source. If that topic has records which the
+other one lacks, the engine deletes it and copies it again; see [failback](../how-to/failback.md).
 
 ## Confluent's Terraform provider
 

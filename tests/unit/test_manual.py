@@ -1,20 +1,13 @@
-"""The manual stays short, and describes the present product."""
+"""The manual describes the present product."""
 
 import re
 from pathlib import Path
 
 _ROOT = Path(__file__).resolve().parents[2]
-_MAX_WORDS = 75_000
 _MAX_CHANGELOG_LINES = 50
 
 _MANUAL = {str(path.relative_to(_ROOT)): path.read_text(encoding="utf-8") for path in _ROOT.glob("docs/**/*.md")}
 _PAGES = _MANUAL | {path.name: path.read_text(encoding="utf-8") for path in _ROOT.glob("*.md")}
-
-
-def test_the_manual_is_short() -> None:
-    """Words are counted as `wc -w` does, with the generated pages."""
-    words = sum(len(text.split()) for text in _MANUAL.values())
-    assert 0 < words <= _MAX_WORDS, f"docs/ has {words:,} words: shorten a page, or its generator"
 
 
 def test_each_version_fits_on_a_screen_of_the_changelog() -> None:

@@ -220,7 +220,7 @@ class _MirrorTopicStateEnumTypeWrapper(google.protobuf.internal.enum_type_wrappe
     DESCRIPTOR: google.protobuf.descriptor.EnumDescriptor
     MIRROR_TOPIC_STATE_UNSPECIFIED: _MirrorTopicState.ValueType  # 0
     MIRROR_TOPIC_STATE_CREATING: _MirrorTopicState.ValueType  # 1
-    """The engine is creating the mirror topic. Its topic may not exist yet."""
+    """The engine is creating the mirror topic, or compares a topic that it adopts. Its topic may not exist yet."""
     MIRROR_TOPIC_STATE_ACTIVE: _MirrorTopicState.ValueType  # 2
     MIRROR_TOPIC_STATE_PAUSED: _MirrorTopicState.ValueType  # 3
     """A user has paused the mirror topic."""
@@ -247,10 +247,10 @@ class _MirrorTopicStateEnumTypeWrapper(google.protobuf.internal.enum_type_wrappe
     MIRROR_TOPIC_STATE_PENDING_MIRROR: _MirrorTopicState.ValueType  # 12
     """During a reverse, the former source topic is becoming a mirror topic."""
     MIRROR_TOPIC_STATE_PENDING_SETUP_FOR_RESTORE: _MirrorTopicState.ValueType  # 13
-    """For a restore, the engine deletes the former source topic in order to re-create it as a mirror."""
+    """For a restore or undo, the engine deletes a topic that cannot continue, in order to re-create it as a mirror."""
     MIRROR_TOPIC_STATE_PENDING_RESTORE: _MirrorTopicState.ValueType  # 14
-    """For a restore, the re-created topic receives all records, and its consumer groups receive their
-    offsets.
+    """For a restore or undo, the mirror receives the records that it lacks, and its consumer groups receive
+    their offsets.
     """
     MIRROR_TOPIC_STATE_DEGRADED: _MirrorTopicState.ValueType  # 15
     """The engine still copies, but the mirror topic may differ from its source. `warnings` explain
@@ -261,7 +261,7 @@ class MirrorTopicState(_MirrorTopicState, metaclass=_MirrorTopicStateEnumTypeWra
 
 MIRROR_TOPIC_STATE_UNSPECIFIED: MirrorTopicState.ValueType  # 0
 MIRROR_TOPIC_STATE_CREATING: MirrorTopicState.ValueType  # 1
-"""The engine is creating the mirror topic. Its topic may not exist yet."""
+"""The engine is creating the mirror topic, or compares a topic that it adopts. Its topic may not exist yet."""
 MIRROR_TOPIC_STATE_ACTIVE: MirrorTopicState.ValueType  # 2
 MIRROR_TOPIC_STATE_PAUSED: MirrorTopicState.ValueType  # 3
 """A user has paused the mirror topic."""
@@ -288,10 +288,10 @@ explains what it waits for.
 MIRROR_TOPIC_STATE_PENDING_MIRROR: MirrorTopicState.ValueType  # 12
 """During a reverse, the former source topic is becoming a mirror topic."""
 MIRROR_TOPIC_STATE_PENDING_SETUP_FOR_RESTORE: MirrorTopicState.ValueType  # 13
-"""For a restore, the engine deletes the former source topic in order to re-create it as a mirror."""
+"""For a restore or undo, the engine deletes a topic that cannot continue, in order to re-create it as a mirror."""
 MIRROR_TOPIC_STATE_PENDING_RESTORE: MirrorTopicState.ValueType  # 14
-"""For a restore, the re-created topic receives all records, and its consumer groups receive their
-offsets.
+"""For a restore or undo, the mirror receives the records that it lacks, and its consumer groups receive
+their offsets.
 """
 MIRROR_TOPIC_STATE_DEGRADED: MirrorTopicState.ValueType  # 15
 """The engine still copies, but the mirror topic may differ from its source. `warnings` explain
@@ -3018,7 +3018,7 @@ class TruncateAndRestoreMirrorTopicRequest(google.protobuf.message.Message):
     name: builtins.str
     link: builtins.str
     start_offset: builtins.str
-    """Start of the re-created topic: "earliest" (the default), "latest" or an RFC 3339 time."""
+    """Start of the mirror: "earliest" (the default), "latest" or an RFC 3339 time. The last two re-create the topic."""
     validate_only: builtins.bool
     """Only validates the request, and returns what would be discarded."""
     ignore_transactions: builtins.bool
@@ -3629,7 +3629,7 @@ class Advice(google.protobuf.message.Message):
     code: builtins.str
     """Stable name: CHECK_LINK, PAUSE_LINK, LIST_TASKS, LIST_MIRROR_TOPICS, FAILOVER_ALL, DESCRIBE, VERIFY, PAUSE,
     RESUME, PROMOTE, FAILOVER, REVERSE, CANCEL, REBUILD, CLEAR_WARNINGS, UNBLOCK_PRODUCERS, RESTORE,
-    ACKNOWLEDGE, DELETE, DESCRIBE_ROUTE or CANCEL_SWITCHOVER.
+    UNDO_FAILOVER, REPAIR, TRIM, ACKNOWLEDGE, DELETE, DESCRIBE_ROUTE or CANCEL_SWITCHOVER.
     """
     label: builtins.str
     """Short imperative, for a button."""
