@@ -10,6 +10,7 @@ from benchmarks import report
 from benchmarks.cases.alone import alone
 from benchmarks.cases.clients import clients
 from benchmarks.cases.cutover import cutover
+from benchmarks.cases.failback import failback
 from benchmarks.cases.failover import failover
 from benchmarks.cases.gaps import gaps
 from benchmarks.cases.gateway import gateway
@@ -50,6 +51,7 @@ CASES: dict[str, Callable[[Options], Result]] = {
     "syncs": syncs,
     "cutover": cutover,
     "failover": failover,
+    "failback": failback,
     "scale": scale,
     "gateway": gateway,
     "pipelining": pipelining,

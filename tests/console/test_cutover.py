@@ -123,7 +123,7 @@ def test_a_failover_and_a_failback_that_saves_the_discarded_records(
     file.unlink()
 
     produce.write(source, names[1], produce.varied(1))
-    browser.wait_for("The former source has received more records.")
+    browser.wait_for("The topic has received more records.")
     assert not browser.offers("Discard them and restore")
     browser.click("Download the records")
     wait_until(file.exists, "the second download")

@@ -120,8 +120,10 @@ def test_an_undo_only_reads_the_primary(
         groups.commit(old.bootstrap_servers, group, name, {0: RECORDS - 20})
         groups.commit(new.bootstrap_servers, group, name, {0: RECORDS})
     wait_until(
-        lambda: engine.mirror(quiet).former_source.is_receiving, "the engine to notice the records of the former source"
+        lambda: engine.mirror(quiet).former_source.records, "the engine to notice the records of the former source"
     )
+    write(old, quiet, 1, seed=6)
+    wait_until(lambda: engine.mirror(quiet).former_source.growing, "the engine to notice that it gets more")
     assert "clusterlink failover link --undo" in engine.run("status", code=1).stdout
     undo = ["failover", "link", "--undo", "--yes", "--save-to", str(tmp_path), *filter(None, [choice])]
     with groups.member(new.bootstrap_servers, f"other-{group}", tested):
@@ -172,14 +174,21 @@ def test_a_repair_continues_the_failed_partition_alone(source_cluster, destinati
     assert assert_differ_as_stored(engine, old, new, name) == []
     assert topics.log_starts(new.bootstrap_servers, name) == {0: 101, 1: 0}
     engine.verify("link")
+    engine.run("mirror", "delete", name, "--yes")
+    engine.run("mirror", "create", name, "--link", "link")
+    write(old, name, 2, seed=7, partitions=2)
+    assert assert_differ_as_stored(engine, old, new, name) == [], "a detach keeps the trim"
 
     engine.run("link", "update", "link", "--config", "mirror.topic.auto.repair=1")
     write(new, name, 2, seed=4)
     write(old, name, 40, seed=5, partitions=2)
     wait_until(lambda: stored(engine, name), "the automatic repair")
     write(old, name, 40, seed=6, partitions=2)
-    assert [first for _, first, _ in assert_differ_as_stored(engine, old, new, name)] == [120]
-    assert "REPAIRED" in {event["state"] for event in json.loads(engine.run("events", "-o", "json").stdout)}
+    assert [first for _, first, _ in assert_differ_as_stored(engine, old, new, name)] == [121]
+    wait_until(
+        lambda: "REPAIRED" in {event["state"] for event in json.loads(engine.run("events", "-o", "json").stdout)},
+        "the event",
+    )
 
 
 def test_an_adoption_compares_everything_and_deletes_nothing(
@@ -193,7 +202,12 @@ def test_an_adoption_compares_everything_and_deletes_nothing(
     same = [produce.Record(b"key", b"%d" % number, timestamp=2_000_000_000_000 - 10**12) for number in range(3000)]
     for name, copy in ((shifted, same[5:]), (inside, [*same[:9], same[0], *same[10:]])):
         for cluster, records in ((old, same), (new, copy)):
-            topics.create(cluster.bootstrap_servers, name, config={"retention.ms": "-1"}, is_empty=True)
+            topics.create(
+                cluster.bootstrap_servers,
+                name,
+                config={"retention.ms": "-1", "message.timestamp.type": "CreateTime"},
+                is_empty=True,
+            )
             produce.write(cluster.bootstrap_servers, name, records)
     settings = topics.settings(new.bootstrap_servers, inside)
     write(old, first, 10, seed=1)

@@ -3,6 +3,7 @@
 import pytest
 
 from benchmarks.cases import scale
+from benchmarks.cases.failback import failback
 from benchmarks.cases.failover import failover
 from benchmarks.running import Options
 
@@ -13,6 +14,12 @@ def test_the_failover_has_a_ratio() -> None:
     result = failover(Options(runs=1, topics=20))
     assert not result.failures
     assert result.median("CPU time for 20 topics, to that for 2", "figure")
+
+
+def test_a_failback_writes_only_the_new_bytes() -> None:
+    result = failback(Options(runs=1, gigabytes=0.1))
+    assert not result.failures
+    assert 0.9 < result.median("history of 50 MB: bytes written, to the new bytes", "figure") < 1.1
 
 
 def test_processes_write_the_state_once_for_each_partition(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -6,7 +6,7 @@ from tests.operators import repertoire
 from tests.operators.events import DAY_MS
 from tests.operators.pairs import holding
 from tests.operators.preparing import Preparer
-from tests.operators.repertoire import NEEDS, OPTIONS, PREFIX, TERRAFORM
+from tests.operators.repertoire import NEEDS, OPTIONS, PREFIX, TERRAFORM, UNDO
 from tests.operators.scene import LINK, LOCAL, REMOTE, ROUTE
 
 _ACCIDENTS = 0.3  # Chance of an outside event before a move.
@@ -15,6 +15,7 @@ _UNPREPARED = 0.05  # Chance of a move that does not care about the scene.
 
 # These change the state before any other move can be made in it.
 _LAST = ("link delete", "mirror delete", "mirror delete --delete-topic", "mirror failover", "mirror promote")
+_TAILS = ("--keep-diverged", "--trim")  # They exclude each other.
 _REQUIRED = ("--remote-bootstrap-server", "--link", "--advertise")
 
 
@@ -202,9 +203,12 @@ class Author:
             return
         command, _, variant = move.partition(" --")
         flags, mirror = repertoire.commands()[command], self._scene.mirrors[name]
-        words = [LINK if command.startswith("link") else name if command.startswith("mirror") else ROUTE]
+        words = [LINK if command.startswith(("link", UNDO)) else name if command.startswith("mirror") else ROUTE]
         if "--all" in flags and (goal == "its flag --all" or self._random.random() < 0.25):
             words = [f"--link {LINK} --all"]
+        if command == "mirror adopt":
+            yield f"clusterlink mirror delete {name} --yes"
+        words += ["--undo"] * (command == UNDO)
         if goal in ("its flag --cancel", "its flag --delete-topic") and not variant:
             variant = goal.removeprefix("its flag --")
         if variant == "cancel" and command.startswith("mirror reverse"):
@@ -234,10 +238,13 @@ class Author:
             if flag in repertoire.FLAGS_LEFT_OUT or flag in repertoire.STEERED_FLAGS or flag in given.split():
                 continue
             is_missing = (f"its flag {flag}", command) in self._pairs.missing
-            is_needed = goal == f"its flag {flag}" or (flag in _REQUIRED and command.endswith("create"))
+            is_needed = goal == f"its flag {flag}" or (flag in _REQUIRED and command.endswith(("create", "adopt")))
             is_drawn = not is_plain and self._random.random() < (0.3 if is_missing else _FLAGS)
             conflicts = (flag == "--mode" and (PREFIX in given or "link.mode" in given)) or (
                 flag == "--all-topics" and "--topic" in given
+            )
+            conflicts |= flag in _TAILS and any(
+                other in _TAILS for other in [*found, goal.removeprefix("its flag ")] if other != flag
             )
             if (is_needed or is_drawn) and not conflicts:
                 found.append(f"{flag} {self._random.choice(repertoire.values_of(flag, action))}".strip())

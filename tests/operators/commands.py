@@ -8,6 +8,7 @@ from pathlib import Path
 from clusterlink_engine.checks.facts.route import RECENT_MS
 from clusterlink_engine.cli.main import make_parser
 from tests.operators import rest
+from tests.operators.repertoire import UNDO
 from tests.operators.scene import LOCAL, Scene, Violation
 from tests.operators.stage import Printed
 
@@ -57,6 +58,8 @@ class Command:
     @property
     def named(self):
         """Mirror topics that it is meant for."""
+        if self.name == UNDO:
+            return [one for one in self.before.mirrors.values() if one.stop == "FAILOVER"]
         if not self.name.startswith("mirror"):
             return []
         names = getattr(self.options, "names", None) or [getattr(self.options, "name", "")]
@@ -136,7 +139,7 @@ def _seconds(play, command):
     is_patient = (getattr(command.options, "quiet_for", 0) or 0) >= rest.LONG_WAIT_MS
     if command.name == "mirror failover":
         is_blocked = not scene.is_connected and any(mirror.place.side != LOCAL for mirror in command.named)
-    elif command.name == "mirror truncate-and-restore":
+    elif command.name in ("mirror truncate-and-restore", "mirror repair", UNDO):
         is_blocked = not scene.is_connected
     else:
         is_blocked = not scene.is_connected or any(rest.may_wait(scene, mirror) for mirror in command.named)
@@ -172,14 +175,16 @@ def _of_rebuild(command, mirror, copies):
 
 
 def _of_restore(command, mirror, copies):
-    """Excuse the records that the preview counts, and those that the other topic has."""
+    """Excuse the records that the preview counts, and those that the other topic has if the preview deletes them."""
     results = command.preview.get("results") or [
         {"name": mirror.name, "truncations": command.preview.get("partitions")}
     ]
-    if not mirror.is_stopped:
+    if mirror.is_stopped == (command.name == "mirror repair"):
         return
-    copy = copies[mirror.source]
-    copy.excused |= command.before.records(mirror.place)
+    own, other = (mirror.source, mirror.place) if command.name.endswith("restore") else (mirror.place, mirror.source)
+    copy = copies[own]
+    if " deleted on the " in command.text or "The mirror loses all records" in command.text:
+        copy.excused |= command.before.records(other)
     for part in next((one.get("truncations") for one in results if one["name"] == mirror.name), None) or ():
         first = int(part.get("offset_truncated_to", 0))
         counted = range(first, first + int(part.get("messages_truncated", 0)))
@@ -194,6 +199,6 @@ def _of_update(command, mirror, copies):
 _LOSSES = {
     "mirror delete": _of_delete,
     "mirror rebuild": _of_rebuild,
-    "mirror truncate-and-restore": _of_restore,
+    **dict.fromkeys(("mirror truncate-and-restore", "mirror repair", UNDO), _of_restore),
     "mirror update": _of_update,
 }

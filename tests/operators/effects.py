@@ -9,6 +9,7 @@ import json
 from clusterlink_engine.cli.shared.common import properties
 from clusterlink_proto import v1
 from tests.operators import rest
+from tests.operators.repertoire import UNDO
 from tests.operators.scene import GROUP_FILTERS, LOCAL, REMOTE, TOPIC_FILTERS, Violation
 
 _START = "mirror.start.offset.spec"
@@ -28,6 +29,7 @@ _MAY_CHANGE = {
     "mirror reverse-and-start": {"direction", "paused", "config"},
     "mirror reverse-and-pause": {"direction", "paused", "config"},
     "mirror truncate-and-restore": {"direction", "stopped", "paused", "config"},
+    UNDO: {"stopped", "paused"},
     "switchover": {"direction", "paused", "config"},
 }
 
@@ -127,6 +129,13 @@ def _create(command, scene):
         yield from _first_copy(mirror, scene, scene.properties[_START])
 
 
+def _adopt(command, scene):
+    for name in command.options.names if command.printed.code == 0 else ():
+        mirror = scene.mirrors.get(name)
+        if mirror is None or mirror.message.topic_id != command.before.logs[mirror.place].id:
+            yield f"the topic {name} has not become a mirror"
+
+
 def _first_copy(mirror, scene, start):
     """Yield the records that a new copy lacks although it starts at the beginning."""
     is_whole = start in ("", "earliest") and not mirror.message.retention_ms and not mirror.has_kept_retention
@@ -217,13 +226,38 @@ def _restore(command, before, now, scene):
         return
     if now.source == before.source or now.is_stopped:
         yield "the former source is not its mirror"
-    yield from _first_copy(now, scene, command.options.start_offset)
+    if now.message.topic_id != before.message.source_topic_id:
+        yield from _first_copy(now, scene, command.options.start_offset)
+    yield from _continued(command, before.source, before.place, now, scene)
+
+
+def _undo(command, before, now, scene):
+    if now.source != before.source or now.is_stopped:
+        yield "it is not a mirror again"
+    if scene.logs[before.source].ends != command.before.logs[before.source].ends:
+        yield "its source has changed"
+    yield from _continued(command, before.place, before.source, now, scene)
+
+
+def _repair(command, before, now, scene):
+    if now.state == "FAILED" or now.message.topic_id != before.message.topic_id:
+        yield "it does not continue"
+    if command.options.trim and now.message.diverged_ranges:
+        yield "it still has diverged ranges"
+    yield from _continued(command, before.place, before.source, now, scene)
+
+
+def _continued(command, own, other, now, scene):
+    """Yield what is wrong after the topic `own` has become the mirror of `other`."""
+    had_ranges = command.before.mirrors[now.name].message.diverged_ranges
+    if now.message.diverged_ranges and not (command.options.keep_diverged or had_ranges):
+        yield "it has diverged unasked"
     if command.options.save_to:
-        files = (command.directory / command.options.save_to).glob(f"{before.name}*.jsonl")
+        files = (command.directory / command.options.save_to).glob(f"{now.name}*.jsonl")
         lines = [line for file in files for line in file.read_text().splitlines()]
         saved = {(one["partition"], one["offset"], base64.b64decode(one["value"])) for one in map(json.loads, lines)}
-        only = command.before.records(before.source) - command.before.records(before.place)
-        if "compact" in scene.logs[before.place].settings["cleanup.policy"]:
+        only = command.before.records(own) - command.before.records(other) - scene.records(own)
+        if "compact" in scene.logs[other].settings["cleanup.policy"]:
             only = {record for record in only if record.key != b"same"}
         if unsaved := {(record.partition, record.offset, record.value) for record in only} - saved:
             yield f"{sorted(unsaved)} are not saved"
@@ -242,7 +276,7 @@ def _rebuild(command, before, now, scene):
 
 
 def _clear_warnings(command, before, now, scene):
-    if now.message.warnings:
+    if len(now.message.warnings) > bool(now.message.diverged_ranges):
         yield "it still has warnings"
 
 
@@ -281,6 +315,7 @@ _OF_COMMANDS = {
     **dict.fromkeys(("mirror reverse-and-start", "mirror reverse-and-pause"), _failback),
     "link delete": _link_delete,
     "mirror create": _create,
+    "mirror adopt": _adopt,
     "switchover": _switchover,
     "route failover": _route_failover,
 }
@@ -291,6 +326,8 @@ _OF_MIRRORS = {
     "mirror failover": _failover,
     "mirror truncate-and-restore": _restore,
     "mirror rebuild": _rebuild,
+    "mirror repair": _repair,
+    UNDO: _undo,
     "mirror clear-warnings": _clear_warnings,
     "mirror unblock-producers": _unblock,
     "mirror acknowledge": _acknowledge,

@@ -11,6 +11,8 @@ def is_possible(option, move):
     """Return whether an option can be true when a move is made."""
     if move == "link create":
         return OPTIONS[option].level == "link"
+    if move == "mirror adopt":  # It has no options for the mirror topic, and no direction.
+        return OPTIONS[option].level != "mirror" and option not in ("reversed", "source is re-created")
     if move == "mirror create":
         has_direction = "--direction" in repertoire.commands()[move]
         return option not in ("automatic mirror topic", "source is re-created") and (
@@ -57,7 +59,7 @@ class Pairs:
             return
         words = line.split()
         move = max((move for move in repertoire.moves() if self._is_move(move, command, words)), key=len)
-        if move.endswith("create") and command.is_accepted and move != "route create":
+        if move.endswith(("create", "adopt")) and command.is_accepted and move != "route create":
             scene = play.scene
             mirrors = [mirror for name, mirror in scene.mirrors.items() if name not in play.before.mirrors]
         else:

@@ -13,6 +13,8 @@ from tests.operators.scene import GROUP_FILTERS, LINK, TOPIC_FILTERS
 
 PREFIX, START = "cluster.link.prefix", "mirror.start.offset.spec"
 TERRAFORM = "terraform apply"
+UNDO = "failover"
+"""It is played only with --undo. Without that, it takes the steps of other commands."""
 
 _READS = "changes nothing"
 _NO_ENGINE = "does not ask an engine"
@@ -25,7 +27,7 @@ COMMANDS_LEFT_OUT = {
     **dict.fromkeys(("link list", "link describe", "link check", "link readiness", "link task list"), _READS),
     **dict.fromkeys(("link group list", "link configuration list"), _READS),
     **dict.fromkeys(("token new", "state-key new", "convert", "demo", "completion", "help"), _NO_ENGINE),
-    **dict.fromkeys(("failover", "failback", "cancel"), "only takes the steps of commands that are played"),
+    **dict.fromkeys(("failback", "cancel"), "only takes the steps of commands that are played"),
     **dict.fromkeys(("serve", "gateway serve"), "is started by the stage"),
 }
 FLAGS_LEFT_OUT = {
@@ -66,7 +68,17 @@ FLAG_VALUES = {
 }
 """Values of flags. A flag that has no value, or a list of choices, needs no entry."""
 
-STEERED_FLAGS = ("--config", "--source-topic", "--topic", "--to", "--all", "--direction", "--delete-topic", "--cancel")
+STEERED_FLAGS = (
+    "--config",
+    "--source-topic",
+    "--topic",
+    "--to",
+    "--all",
+    "--direction",
+    "--delete-topic",
+    "--cancel",
+    "--undo",
+)
 """Flags that the author of a play sets according to the scene."""
 
 
@@ -87,6 +99,7 @@ def commands():
             action.option_strings[0]: action
             for action in parser._actions
             if action.option_strings and action.dest not in (*GLOBAL, "help") and action.help != argparse.SUPPRESS
+            if (name, action.dest) != (UNDO, "skip_offsets")
         }
         for name, parser in all_commands().items()
         if name not in COMMANDS_LEFT_OUT
@@ -103,6 +116,8 @@ NEEDS = {
     "link delete": "all stopped",
     "mirror resume": "paused",
     "mirror rebuild": "failed",
+    "mirror repair": "failed",
+    UNDO: "stopped",
     "mirror clear-warnings": "degraded",
     "mirror promote --cancel": "waiting",
     "mirror reverse-and-start": "reversible",

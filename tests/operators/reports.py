@@ -31,7 +31,7 @@ def understated_loss(results, scene, ledger):
         }
         # Below its log start, a mirror has left out records on purpose, or its own retention has ended.
         lost = {record for record in lost if record.offset >= scene.logs[mirror.place].starts.get(record.partition, 0)}
-        if len(lost) > lag.records:
+        if len(lost) > lag.records + lag.diverged:
             yield Violation(5, "a preview understates the loss", f"{mirror} lacks {sorted(lost)}, not {lag.records}")
 
 

@@ -16,7 +16,17 @@ def may_wait(scene, mirror):
     if mirror.state in ("CREATING", "PENDING_SETUP_FOR_RESTORE"):
         return mirror.source not in scene.logs or mirror.message.paused
     is_patient = mirror.message.stop_options.quiet_for_ms >= LONG_WAIT_MS and mirror.stop != "FAILOVER"
+    if mirror.stop not in ("", "FAILOVER") and (
+        "has not passed" in mirror.message.state_detail or _is_ahead(scene, mirror)
+    ):
+        return True
     return is_patient or (mirror.stop != "FAILOVER" and not scene.has_source(mirror))
+
+
+def _is_ahead(scene, mirror):
+    """Return whether a mirror has continued behind the end of its source."""
+    source, log = scene.logs.get(mirror.source), scene.logs.get(mirror.place)
+    return bool(source and log) and any(end > source.ends.get(index, end) for index, end in log.ends.items())
 
 
 def unrest(scene, ledger):
@@ -59,9 +69,15 @@ def _of_mirror(scene, mirror, ledger):
 def _differences(scene, mirror, ledger):
     """Yield how a mirror that says that it copies differs from its source."""
     source, log, choices = scene.logs[mirror.source], scene.logs[mirror.place], ledger.copies[mirror.place].choices
-    if source.ends != log.ends:
+    # After a kept tail or a trim, the mirror waits at the end of it for its source.
+    kept = {each.partition: each.end_offset for each in mirror.message.diverged_ranges}
+    if {
+        index: max(end, kept.get(index, 0), log.starts.get(index, 0)) for index, end in source.ends.items()
+    } != log.ends:
         yield Violation(4, "the mirror does not catch up", f"{mirror} ends at {log.ends}, not {source.ends}")
-    elif missing := {one for one in source.records - log.records if one.offset >= log.starts[one.partition]}:
+    elif missing := {
+        one for one in mirror.outside_ranges(source.records - log.records) if one.offset >= log.starts[one.partition]
+    }:
         # Each cluster compacts when it likes.
         newest = {(record.partition, record.key): record for record in sorted(source.records)}
         if not choices.is_compacted or missing & set(newest.values()):

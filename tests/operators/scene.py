@@ -53,6 +53,18 @@ class Mirror:
         why = self.message.error_message or self.message.state_detail
         return f"{self.name} ({self.state}, from {self.source.side}{f': {why}' if why else ''})"
 
+    def outside_ranges(self, records):
+        """Return the records that are in no diverged range."""
+        ranges = getattr(self.message, "diverged_ranges", ())
+        return {
+            record
+            for record in records
+            if not any(
+                each.partition == record.partition and each.first_offset <= record.offset < each.end_offset
+                for each in ranges
+            )
+        }
+
     @property
     def desired_state(self):
         """Everything that only a command may change."""

@@ -2,20 +2,25 @@
 
 # mypy: ignore-errors
 
+import asyncio
 from dataclasses import dataclass, field, replace
 from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
 
 import grpc
 
 from clusterlink_engine.api import convert_mirrors
 from clusterlink_engine.api import convert_operations as convert
 from clusterlink_engine.api.lag_messages import missing_records_of
-from clusterlink_engine.lifecycle.commands.outcomes import unsaved
+from clusterlink_engine.lifecycle.commands.outcomes import Outcome, unsaved
+from clusterlink_engine.model.common_end import Common
+from clusterlink_engine.model.continuation import Continuation, Standing
 from clusterlink_engine.model.operations import Confirmation, Kind, Operation, checksum
-from clusterlink_engine.operations import progress
+from clusterlink_engine.operations import progress, restore_preview
 from clusterlink_engine.operations.plan import SAVE_RECORDS, Plan, Result, State
 from tests.support.fake_advice import described
 from tests.support.fake_links import RefusedError
+from tests.support.stored import mirror_topic
 
 _RESTORE = Kind.TRUNCATE_AND_RESTORE
 
@@ -43,7 +48,9 @@ class FakeOperations:
         if request.validate_only:
             changing = [name for name, one in results.items() if one.is_unfinished or not (one.reason or one.note)]
             topics = frozenset(checksum(name, progress.target_of(wanted, self._facts(name))) for name in changing)
-            message = convert.preview(wanted, Plan(total=len(results), confirmation=Confirmation(at=1, topics=topics)))
+            plan = Plan(total=len(results), confirmation=Confirmation(at=1, topics=topics))
+            plan.notes = self._restore_notes(wanted, changing) if wanted.kind is _RESTORE else []
+            message = convert.preview(wanted, plan)
             del response.results[:]
             message.changes.CopyFrom(response)
             message.changes.results.extend(convert.result(*entry, self._message) for entry in results.items())
@@ -75,6 +82,18 @@ class FakeOperations:
         if name not in self.runs:
             raise RefusedError(grpc.StatusCode.NOT_FOUND, "OPERATION_NOT_FOUND", f"There is no operation {name}.")
         return self.runs[name]
+
+    def _restore_notes(self, wanted, names):
+        """Describe the restore of topics whose former sources have the engine's truncations as tails."""
+        logs = {
+            cut.partition: Standing(
+                0, cut.offset + cut.size, 0, cut.offset, cut.offset, Common(cut.offset, 0, differs=False)
+            )
+            for cut in convert_mirrors.given_truncations(self._engine.truncations)
+        }
+        outcomes = [Outcome(name, mirror_topic(name=name), continuation=Continuation(logs)) for name in names]
+        means = Mock(estimates=Mock(of=AsyncMock(return_value=None)))
+        return asyncio.run(restore_preview.describe(means, wanted, outcomes))[0]
 
     def _names(self, wanted):
         if wanted.link:

@@ -97,7 +97,9 @@ def test_a_failback_that_changes_the_mode_needs_the_role_that_an_update_needs() 
 def test_deleting_many_mirror_topics_needs_the_role_that_deleting_one_needs() -> None:
     method = "/clusterlink.v1.MirrorTopicService/ChangeMirrorTopics"
     for name, action in v1.MirrorTopicAction.items():
-        needed = Role.ADMIN if action == v1.MIRROR_TOPIC_ACTION_DELETE else Role.OPERATOR
+        needed = (
+            Role.ADMIN if action in (v1.MIRROR_TOPIC_ACTION_DELETE, v1.MIRROR_TOPIC_ACTION_ADOPT) else Role.OPERATOR
+        )
         assert role_for(method, v1.ChangeMirrorTopicsRequest(action=action)) is needed, name
         assert role_for(method, v1.ChangeMirrorTopicsRequest(action=action, validate_only=True)) is Role.VIEWER
 

@@ -55,7 +55,7 @@ def commands(*names: str) -> tuple[BulkChanges, Commands]:
         state.mirrors[name] = MIRROR.model_copy(update={"name": name, "phase": phase})
     single, unused = Commands(state), Any
     tasks = Tasks(lambda error: pytest.fail(str(error)))
-    return BulkChanges(state, single, unused, unused, unused, CallerTurns(), tasks), single  # type: ignore[arg-type]
+    return BulkChanges(state, single, unused, unused, unused, unused, CallerTurns(), tasks), single  # type: ignore[arg-type]
 
 
 async def test_each_mirror_topic_has_its_own_result(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -8,11 +8,13 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from clusterlink_engine.admin import topic_groups
 from clusterlink_engine.admin.group_offsets import UNDECIDED, Committed
+from clusterlink_engine.admin.topic_groups import committed_offsets
 from clusterlink_engine.errors import BrokerRefusedError, ClusterUnavailableError, FailedPreconditionError, Side
-from clusterlink_engine.lifecycle.commands.restore import Restores, _check_decided
+from clusterlink_engine.lifecycle.commands.restore import Restore, Restores, _check_decided
 from clusterlink_engine.lifecycle.steps import group_restore
-from clusterlink_engine.lifecycle.steps.group_restore import GroupRestore, committed_offsets
+from clusterlink_engine.lifecycle.steps.group_restore import GroupRestore
 from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.synced import SavedOffsets
 from clusterlink_engine.state.records import key_of
@@ -126,9 +128,9 @@ async def test_a_restore_waits_until_the_end_of_each_partition_is_known() -> Non
     """Otherwise groups would get the offset 0 there, and read everything again."""
     state, _ = _restore({})
     await state.write(mirror_topic(phase=Phase.STOPPED, unsealed=(0,)))
-    restores = Restores(parts_of(state), None)
+    restores = Restores(parts_of(state), None, None)
     with pytest.raises(FailedPreconditionError, match="partition 0 has no leader that accepts writes"):
-        await restores.truncate_and_restore("t", "", "", ignores_transactions=False, validate_only=False)
+        await restores.run(Restore("t"), validate_only=False)
 
 
 async def test_groups_are_not_read_while_some_of_them_have_no_coordinator() -> None:
@@ -150,9 +152,9 @@ async def test_a_source_that_has_just_returned_loads_its_groups_first(monkeypatc
             raise errors.pop()
         return ["g"]
 
-    monkeypatch.setattr(group_restore, "list_groups", list_groups)
+    monkeypatch.setattr(topic_groups, "list_groups", list_groups)
     monkeypatch.setattr(
-        group_restore, "fetch_offsets", AsyncMock(return_value=({"g": {("t", 0): Committed(5, "")}}, {}))
+        topic_groups, "fetch_offsets", AsyncMock(return_value=({"g": {("t", 0): Committed(5, "")}}, {}))
     )
     metadata = AsyncMock(return_value=SimpleNamespace(brokers={1: None}))
     cluster: Any = SimpleNamespace(side=Side.REMOTE, topics=AsyncMock(return_value={}), metadata=metadata)

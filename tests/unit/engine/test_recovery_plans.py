@@ -8,6 +8,7 @@ from clusterlink_engine.checks.copy_estimates import Estimated
 from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.errors import FailedPreconditionError
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
+from clusterlink_engine.model.continuation import Continuation
 from clusterlink_engine.model.links import Direction, LinkMode
 from clusterlink_engine.model.mirrors import Phase, SourceAtFailover, Stop, Stopping
 from clusterlink_engine.model.operations import Confirmation, Kind, Operation, checksum
@@ -33,13 +34,13 @@ def _route(phase="READY", **changes):
 
 
 def _means(mirror, *routes, refusal=None, mode=LinkMode.BIDIRECTIONAL):
-    means, outcome = Mock(), Outcome("t", mirror)
+    means, outcome = Mock(), Outcome("t", mirror, continuation=Continuation({}) if mirror.stop else None)
     means.state.link.return_value = LINK.model_copy(update={"mode": mode})
     means.state.mirrors, means.state.mirrors_of.return_value = {"t": mirror}, [mirror]
     means.state.routes = {route.name: route for route in routes}
-    means.restores = Mock(require_stopped=AsyncMock(), preview=AsyncMock(return_value=[]))
-    means.restores.truncate_and_restore = AsyncMock(return_value=outcome, side_effect=refusal)
+    means.restores = Mock(require_stopped=AsyncMock(), preview=AsyncMock(return_value=outcome))
     means.changes = Mock(names=lambda change: change.names, run=AsyncMock(return_value=[outcome]))
+    means.changes.continue_in_place = AsyncMock(return_value=outcome, side_effect=refusal)
     means.descriptions.of = AsyncMock(return_value={"t": Described("t", state=MirrorTopicState.ACTIVE)})
     means.previews.of_change = AsyncMock(return_value=Preview())
     means.former_sources.of.return_value = None

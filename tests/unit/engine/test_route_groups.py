@@ -16,8 +16,9 @@ from clusterlink_engine.model.routes import GroupHandover, Placeholder
 from clusterlink_engine.routes import groups
 from clusterlink_engine.wire.connection import CLIENT_ID
 from clusterlink_engine.wire.error_codes import Code, broker_error
+from tests.support.stored import mirror_topic
 
-_TOPICS = ["orders"]
+_TOPICS = {"orders": mirror_topic(name="orders")}
 _MEMBER = Member("m", "app", topics=frozenset(_TOPICS))
 
 

@@ -19,6 +19,7 @@ from clusterlink_engine.errors import (
     StateUnavailableError,
 )
 from clusterlink_engine.leader.access import LeaderAccess
+from clusterlink_engine.lifecycle.commands.attachment import Attachment
 from clusterlink_engine.lifecycle.commands.links import Links
 from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
 from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop, StopCommands
@@ -281,7 +282,7 @@ async def test_acls_of_a_topic_stay_alone_after_its_stopped_mirror_topic_is_forg
     _, state, _ = _make(mirror_topic(phase=Phase.STOPPED, direction=direction))
     runtime: Any = SimpleNamespace(name="l", _link=LINK, _view=lambda: state)
     assert LinkRuntime._stopped_topics(runtime) == {"t"}
-    mirrors = MirrorTopics(parts_of(state), None, None, None, None, None)
+    mirrors = MirrorTopics(parts_of(state), None, None, None, None, None, None)
     await mirrors.delete("t", "", TopicDisposal.KEEP_TOPIC)
     assert not state.mirrors
     assert LinkRuntime._stopped_topics(runtime) == {"t"}
@@ -307,27 +308,20 @@ async def test_a_topic_that_is_attached_again_knows_its_retention_while_it_is_pa
         name="t", source_topic="t", source_topic_id="s", topic_id="m", remote_cluster_id="c", log_ends={0: 5}
     )
     await state.write(detached, gone=[key_of("mirror", "t")])
-    topics: Any = _Topics(None)
-    topics.after_moves = AsyncMock(return_value=SimpleNamespace(replication_factor=1))
-    topics.known_settings = AsyncMock(return_value=())
     worker = MagicMock()
-    worker["l"].inbound.source.admin, worker.flow().destination.topics = _Admin(), topics
-    mirrors = MirrorTopics(
-        parts_of(state, worker),
-        *cast(
-            "Any",
-            (
-                topics,
-                None,
-                None,
-                None,
-                None,
-            ),
-        ),
+    flow = worker.flow()
+    flow.source.admin, flow.destination.cluster.side = _Admin(), Side.LOCAL
+    flow.destination.topics.log_ends = AsyncMock(return_value={0: 5})
+    present, source = (
+        SimpleNamespace(name="t", topic_id=each, partitions={0: None}, replication_factor=1) for each in "ms"
     )
-    source: Any = SimpleNamespace(topic_id="s", partitions={0: None})
-    mirror, is_attached = await mirrors._plan(MirrorTopicSpec("l", "t", paused=True), "t", "", LINK, source)
-    assert is_attached
+    mirror = await Attachment(parts_of(state, worker), None, None).plan(
+        mirror_topic(phase=Phase.CREATING, topic_id="", paused=True),
+        MirrorTopicSpec("l", "t", paused=True),
+        present,
+        source,
+    )
+    assert (mirror.phase, mirror.topic_id) == (Phase.ACTIVE, "m")
     assert mirror.desired == {"retention.ms": "7", "cleanup.policy": "compact"}
 
 
@@ -370,7 +364,7 @@ async def test_a_link_that_is_deleted_during_its_acl_sync_leaves_no_acls_to_the_
 def test_a_link_does_not_fill_the_local_cluster_with_partitions_by_itself() -> None:
     """The remote cluster decides how many topics there are, and how many partitions each has."""
     _, state, _ = _make(mirror_topic(phase=Phase.ACTIVE, partition_count=10_000))
-    mirrors = MirrorTopics(parts_of(state), None, None, None, None, None)
+    mirrors = MirrorTopics(parts_of(state), None, None, None, None, None, None)
     mirrors._check_partitions(LINK, 40_000)
     with pytest.raises(LimitExceededError, match="has 10,000 mirrored partitions, and this topic has 40,001 more"):
         mirrors._check_partitions(LINK, 40_001)

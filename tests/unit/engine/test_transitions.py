@@ -6,6 +6,8 @@ import pytest
 
 from clusterlink_engine.errors import FailedPreconditionError
 from clusterlink_engine.model import transition_table, transitions
+from clusterlink_engine.model.common_end import Common
+from clusterlink_engine.model.continuation import Continuation, Standing, Tails
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import (
     JointStop,
@@ -25,6 +27,7 @@ from tests.support.stored import mirror_topic
 _SOURCE = SourceAtFailover(ends={0: 12})
 _BLOCK = {"max.message.bytes": "1000"}
 _JOINT_STOP = JointStop(id="c", size=2)
+_EQUAL = Continuation({0: Standing(0, 12, 0, 12, 12, Common(12, 11, differs=False))})
 
 
 def _stop(stop, options=None, **more):
@@ -46,6 +49,8 @@ _COMMANDS = {
     Command.RESTORE: partial(
         transitions.restore, start="earliest", replaces="s", partition_count=1, replication_factor=1, source_config={}
     ),
+    Command.UNDO: partial(transitions.undo, replaces="m", partition_count=1, saved_ends={}),
+    Command.REPAIR: partial(transitions.repair, found=_EQUAL, tails=Tails.KEEP, now=0, warnings={}),
     **{Command[disposal.name]: partial(transitions.remove, disposal=disposal) for disposal in TopicDisposal},
 }
 
@@ -55,9 +60,12 @@ _RESULTS = {
     Result.SOURCE_REPLACED: transitions.source_replaced,
     Result.CREATED: partial(_CREATED, seed=None),
     Result.CREATED_WITH_FILLERS: partial(_CREATED, seed=Seed(has_head=True)),
-    Result.ATTACHED: partial(
-        transitions.attached, topic_id="m", partition_count=1, replication_factor=1, log_ends={}, desired={}
+    Result.ATTACHED: partial(transitions.attached, found=_EQUAL, topic_id="m", replication_factor=1, desired={}),
+    Result.FOUND: partial(
+        transitions.adopting, found=_EQUAL, topic_id="m", replication_factor=1, desired={}, kept_retention={}
     ),
+    Result.COMPARED: transitions.compared,
+    Result.KEPT: partial(transitions.in_place, found=_EQUAL, tails=Tails.KEEP, now=0, desired={}, warnings={}),
     Result.SEEDED: transitions.seeded,
     Result.ABANDONED: transitions.abandoned,
     Result.CAUGHT_UP: partial(transitions.caught_up, ends={}, warnings={}),
@@ -69,14 +77,16 @@ _RESULTS = {
 }
 
 # Results after which an operation has failed, or that only a new mirror topic has.
-_SETBACKS = {Result.ABANDONED, Result.REFUSED, Result.SOURCE_REPLACED, Result.ATTACHED}
+_SETBACKS = {Result.ABANDONED, Result.REFUSED, Result.SOURCE_REPLACED, Result.ATTACHED, Result.FOUND}
 
 
 def _steps(mirror, leaving_out=()):
     """Yield what the reconciler can make of a record with one write."""
-    impossible = Result.RELEASED if mirror.is_being_reversed else Result.TURNED
+    impossible = {Result.RELEASED if mirror.is_being_reversed else Result.TURNED}
+    if not mirror.is_restoring:
+        impossible.add(Result.KEPT)
     for result, step in _RESULTS.items():
-        if mirror.phase in TABLE[result] and result is not impossible and result not in leaving_out:
+        if mirror.phase in TABLE[result] and result not in impossible and result not in leaving_out:
             yield step(mirror)
     if mirror.phase is Phase.PROMOTING and mirror.needs_block:
         yield mirror.changed(producer_block=_BLOCK)
@@ -158,6 +168,7 @@ def test_a_command_can_be_repeated_in_every_phase_that_it_has_caused(command):
         is_new_request = mirror.phase in (Phase.ACTIVE, Phase.SEEDING) and command.name.startswith(
             ("REVERSE", "REBUILD")
         )
+        is_new_request |= command is Command.REPAIR  # The same holds for a repair.
         assert isinstance(again, MirrorTopic if is_new_request else Unchanged), (mirror, again)
         assert not is_deletion or mirror.phase in (Phase.DETACHING, Phase.DELETING)
 
@@ -191,7 +202,14 @@ def test_fields_are_empty_outside_their_phases_and_every_record_can_be_stored():
 def test_whatever_has_records_can_be_failed_over_without_its_source():
     """No step on the way from there needs the source."""
     for mirror in _reachable():
-        if mirror.phase not in (Phase.CLEARING, Phase.CREATING, Phase.DETACHING, Phase.DELETING, Phase.STOPPED):
+        if mirror.phase not in (
+            Phase.CLEARING,
+            Phase.CREATING,
+            Phase.COMPARING,
+            Phase.DETACHING,
+            Phase.DELETING,
+            Phase.STOPPED,
+        ):
             found = transitions.fail_over(mirror, _SOURCE)
             after = mirror if isinstance(found, Unchanged) else found
             assert (after.phase in (Phase.SEALING, Phase.RELEASING), after.is_being_reversed) == (True, False)
@@ -259,7 +277,7 @@ def test_the_previews_know_whether_a_topic_is_kept(phase, direction):
 
 def test_a_topic_that_is_attached_again_keeps_its_head():
     progress = [PartitionProgress(name="t/0", topic_id="m", fillers=each) for each in ((0, 3), (0, 0), (7, 9))]
-    facts = {"topic_id": "m", "partition_count": 3, "replication_factor": 1, "log_ends": {}, "desired": {}}
+    facts = {"topic_id": "m", "found": _EQUAL, "replication_factor": 1, "desired": {}}
     attached = transitions.attached(mirror_topic(phase=Phase.CREATING), progress=progress, **facts)
     assert attached.origin.first_offsets == {0: 3}
 

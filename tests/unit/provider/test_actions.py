@@ -416,7 +416,10 @@ def test_the_result_names_sealed_partitions(
 
 def test_the_plan_of_a_restore_names_the_deleted_topics_and_their_cluster(client: Client, engine: FakeEngine) -> None:
     _fail_over(engine)
-    assert re.search(r"Deleted on the remote cluster.*: orders, trades\.", client.plan(RESTORE[0], **RESTORE[1]))
+    engine.truncations = [v1.PartitionTruncation(partition=0, offset_truncated_to=120, messages_truncated=17)]
+    assert re.search(
+        r"\(orders, trades\).* They are deleted on the remote cluster", client.plan(RESTORE[0], **RESTORE[1])
+    )
 
 
 def test_a_failover_does_not_count_as_a_promote(client: Client, engine: FakeEngine) -> None:

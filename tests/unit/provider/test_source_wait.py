@@ -30,7 +30,8 @@ class Client:
         self.tokens: set[str] = set()
         self.limits: list[float] = []
 
-    def create_mirror_topic(self, topic: v1.MirrorTopic, *, token: str, seconds: float) -> v1.MirrorTopic:
+    def create_mirror_topic(self, topic: v1.MirrorTopic, *, token: str, seconds: float, adopt: bool) -> v1.MirrorTopic:
+        assert not adopt
         self.tokens.add(token)
         self.limits.append(self.now + seconds)
         if self.now < self.appears:

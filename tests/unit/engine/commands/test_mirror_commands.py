@@ -108,8 +108,8 @@ def test_nothing_is_discarded_unless_the_operator_agrees(
     no_terminal(monkeypatch)
     assert run("mirror", "truncate-and-restore", "orders") == 2
     printed = capsys.readouterr().err
-    assert "on the remote cluster will be deleted" in printed
-    assert "17 offsets that only this topic has will be discarded" in printed
+    assert "It is deleted on the remote cluster" in printed
+    assert "has 17 offsets that the local cluster lacks" in printed
     assert printed.endswith("clusterlink: there is no terminal to ask for confirmation; add --yes to confirm\n")
     for response in ("n\n", "\n", ""):
         terminal(monkeypatch, response)
