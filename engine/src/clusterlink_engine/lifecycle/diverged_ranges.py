@@ -5,7 +5,10 @@ import logging
 from collections.abc import Iterable
 from contextlib import suppress
 
+from clusterlink_engine.admin.consumer_groups import SHARE, describe_listed
+from clusterlink_engine.admin.group_offsets import Committed
 from clusterlink_engine.admin.log_comparison import Log, has_records
+from clusterlink_engine.admin.share_offsets import started
 from clusterlink_engine.admin.topic_groups import committed_offsets
 from clusterlink_engine.aio import all_of, both
 from clusterlink_engine.errors import ClusterlinkError
@@ -13,6 +16,8 @@ from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.model import diverged
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.sync.source_offsets import read_share_groups
+from clusterlink_engine.wire.cluster import Cluster
 
 log = logging.getLogger(__name__)
 
@@ -33,6 +38,7 @@ async def groups_before_range(parts: Parts, mirror: MirrorTopic, *, has_gateways
     topic = await source.topics.visible(mirror.source_topic)
     starts, ends = await both(source.topics.log_starts(topic), source.topics.stable_ends(topic))
     committed = await committed_offsets(source.cluster, topic.name, with_undecided=False)
+    committed |= await _start_offsets(source.cluster, topic.name)
     groups = list(committed) if has_gateways else select(sync.group_filters, committed)
     for index, (*_, last) in sorted(mirror.diverged.items()):
         where = f"offset {last.end} of {mirror.name}-{index}, where a diverged range ends"
@@ -44,6 +50,17 @@ async def groups_before_range(parts: Parts, mirror: MirrorTopic, *, has_gateways
         if await has_records(Log(source.cluster, topic), index, unread):
             return f'the group "{group}" has not passed {where}'
     return None
+
+
+async def _start_offsets(cluster: Cluster, topic: str) -> dict[str, dict[int, Committed]]:
+    """Return where share groups are on a topic. The offset sync reports those that cannot be read, and does not copy them."""
+    found = {}
+    for node in (await cluster.metadata([])).brokers:
+        if shared := [group.group_id for group in await describe_listed(cluster, node) if group.type == SHARE]:
+            starts, _ = await read_share_groups(cluster, node, shared, {topic}, is_source=True)
+            for group, offsets in starts.items():
+                found[group] = {index: start for (_, index), start in started(offsets).items()}
+    return found
 
 
 async def all_before_ranges(parts: Parts, mirrors: Iterable[MirrorTopic], *, has_gateways: bool = False) -> list[str]:

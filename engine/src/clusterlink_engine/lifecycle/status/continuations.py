@@ -5,6 +5,9 @@ from collections.abc import Hashable, Mapping
 from typing import NamedTuple
 
 from clusterlink_engine.admin.log_comparison import Log, find_common
+from clusterlink_engine.admin.open_transactions import sees_all_transactions
+from clusterlink_engine.admin.partitions import high_watermarks
+from clusterlink_engine.admin.topics import read_offsets
 from clusterlink_engine.aio import all_of, both
 from clusterlink_engine.errors import FailedPreconditionError
 from clusterlink_engine.lifecycle.parts import Parts
@@ -26,6 +29,8 @@ _AT_ONCE = 32
 _MAX_KEPT = 100_000
 
 _READ_SECONDS = 5.0
+
+_HANGING = "it has a hanging transaction, which no timeout ends (kafka-transactions.sh can find and abort it)"
 
 
 class End(NamedTuple):
@@ -92,6 +97,8 @@ class Continuations:
         # The engine's own empty transactions may be open on a working mirror.
         if use is not Use.REPAIR and await end.topics.has_open_transaction(name):
             found = found._replace(is_open=True)
+        elif use is not Use.REPAIR and found.is_open and await _has_hanging_transaction(End(end, own)):
+            found = found._replace(obstacle=found.obstacle or _HANGING)
         return Pair(end, own, source, found)
 
     async def between(
@@ -198,6 +205,16 @@ async def _offsets(side: End) -> _Offsets:
         both(topics.log_starts(topic), topics.stable_ends(topic)), side.end.admin.settings_and_own(topic.name)
     )
     return _Offsets(starts, stable, await topics.log_ends(topic), settings)
+
+
+async def _has_hanging_transaction(side: End) -> bool:
+    """Return whether a log has an open transaction that no coordinator knows, as after a cut that has taken its marker."""
+    (end, topic), cluster = side, side.end.cluster
+    # In this order, a transaction that begins or ends meanwhile does not count.
+    written = await read_offsets(cluster, topic, high_watermarks)
+    if await end.topics.has_open_transaction(topic.name) or not await sees_all_transactions(cluster):
+        return False
+    return any(stable < written[index] for index, stable in (await end.topics.stable_ends(topic)).items())
 
 
 def _replaced(topic: str, end: ClusterHandle, use: Use) -> FailedPreconditionError:
