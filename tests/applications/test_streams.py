@@ -8,7 +8,8 @@ import pytest
 from clusterlink_proto import v1
 from tests.applications.move import EXACT
 from tests.applications.streams import Streams, StreamsProtocol
-from tests.support import cutover, topics
+from tests.support import cutover, groups, topics
+from tests.support.ranges import assert_differ_as_stored
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.kafka, pytest.mark.slow]
@@ -112,3 +113,33 @@ def test_an_application_with_the_streams_protocol_runs_during_a_promote(new_move
     move.application.stop()
     assert not move.warnings()
     assert move.finish() == EXACT
+
+
+def test_the_counts_are_exact_across_a_failback_in_place(new_move):
+    move = _working(new_move(Streams), "--mode", "BIDIRECTIONAL")
+    application, engine = move.application, move.engine
+
+    def ids():
+        return {
+            name: {engine.mirror(name).topic_id, engine.mirror(name).source_topic_id} for name in application.topics
+        }
+
+    application.stop()
+    for name in application.topics:
+        engine.wait_until_caught_up(name, move.source)
+    offsets = groups.offsets(move.source.bootstrap_servers, application.group)
+    wait_until(lambda: groups.offsets(move.destination.bootstrap_servers, application.group) == offsets, "the offsets")
+    before = ids()
+    move.run("failover")
+    application.start(move.destination)
+    move.work(_LINES, 0.6)
+    application.stop()
+
+    # Streams does not leave its group when it stops, so the failback says for a while that its clients run.
+    wait_until(lambda: engine.run("failback", "link", "--yes", "--timeout", "200"), "the failback", pause=1)
+    assert ids() == before
+    move.source, move.destination = move.destination, move.source
+    assert move.finish() == EXACT
+    for name in application.topics:
+        is_compacted = name == application.changelog
+        assert assert_differ_as_stored(engine, move.destination, move.source, name, is_compacted=is_compacted) == []
