@@ -357,7 +357,8 @@ def test_no_group_skips_records_that_only_the_old_cluster_has_deleted(
 
     assert group in engine.run("failback", "link", "--yes", code=3).stdout
     _commit(new, group, name, RECORDS - 10)
-    engine.run("failback", "link", "--yes")
+    # The check uses the offsets that the offset sync has read last.
+    wait_until(lambda: engine.run("failback", "link", "--yes"), "the failback to go on", pause=1)
     assert (assert_differ_as_stored(engine, old, new, name), _offset(old, group, name)) == ([], RECORDS - 10)
 
 
