@@ -283,8 +283,8 @@ def test_each_action_in_the_middle(
     is_stopped = kind in ("failover", "promote")
     assert states(client) == {"STOPPED" if is_stopped else "ACTIVE"}
     source, mirror = (destination_cluster, source_cluster) if is_turned else (source_cluster, destination_cluster)
-    # A reverse keeps the former source, which has an aborted record in its past.
-    own_until = {0: aging.LOG_END} if kind == "reverse" else None
+    # The former source is kept, and has an aborted record in its past.
+    own_until = {0: aging.LOG_END} if is_turned else None
     for name in () if is_stopped else _TOPICS:
         assert_becomes_equal(source, mirror, name, raw=False, own_until=own_until)
 

@@ -218,7 +218,7 @@ def test_a_failback_takes_one_button(source_cluster, start_engine, topic_name, b
     browser.open(engine.http_address)
     browser.driver.execute_cdp_cmd("Browser.setDownloadBehavior", {"behavior": "allow", "downloadPath": str(tmp_path)})
     browser.click("Fail back …")
-    browser.wait_for("This discards 3 offsets")
+    browser.wait_for("has 3 offsets that the local cluster lacks")
     browser.click("Download the records")
     browser.wait_for("The records are downloaded.")
     browser.click("Discard them and fail back")

@@ -18,7 +18,7 @@ from tests.switchover.gateway import GatewayProcess
 
 _BOTH_WAYS = v1.LINK_MODE_BIDIRECTIONAL
 _KEEP = "--keep-diverged"
-_MOST_WRITES = 40
+_MAX_WRITES = 40
 
 # Offset at which the old cluster has failed over, with the records that it is going to lose.
 _FAILOVER = RECORDS + 200
@@ -204,7 +204,7 @@ def _is_killed_during(engine, write, command):
 )
 def test_the_engine_is_killed_after_each_write(source_cluster, destination_cluster, start_engine, topic_name, prepare):
     old, new = source_cluster, destination_cluster
-    for write in range(1, _MOST_WRITES):
+    for write in range(1, _MAX_WRITES):
         name = f"{topic_name}-{write}"
         engine = linked(old, start_engine(), name, [name])
         before, settings = _ids(engine, name), topics.settings(old.bootstrap_servers, name)

@@ -85,8 +85,9 @@ def test_from_the_check_to_the_failback(
     wait_until(lambda: engine.state(topic_name) == "STOPPED", "the failover")
     assert not engine.status().links[0].HasField("copy_progress")
     produce.write(source, topic_name, produce.random_bytes(1000))  # These are not copied back.
-    assert text in engine.run("failback", "link", "--dry-run").stdout
-    assert text in engine.run("mirror", "truncate-and-restore", topic_name, "--dry-run").stderr
+    again = "copied again: 2."
+    assert again in engine.run("failback", "link", "--dry-run").stdout
+    assert again in engine.run("mirror", "truncate-and-restore", topic_name, "--dry-run").stderr
 
 
 @pytest.mark.slow

@@ -267,6 +267,7 @@ def test_a_restore_goes_on_where_no_other_topic_is(
     engine = mirrored(source, destination_cluster, start_engine(), topic_name, mode=BOTH_WAYS)
     engine.failover(topic_name)
     wait_until(lambda: engine.state(topic_name) == "STOPPED", "the mirror topic to be STOPPED")
+    write(source, topic_name, 2)  # Otherwise the topic would be kept.
     engine.crash_at("delete_topic:1:after")
     with suppress(grpc.RpcError):
         engine.restore(topic_name)

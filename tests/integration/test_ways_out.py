@@ -102,7 +102,7 @@ def test_neither_a_detach_nor_a_failover_waits_for_a_partition_without_a_leader(
     produce.write(here, changed, [produce.Record(b"k", b"v", partition=lost)])
     with pytest.raises(grpc.RpcError) as refusal:
         engine.create_mirror("link", changed)
-    assert f"partition {lost}: another client wrote the last batch" in (refusal.value.details() or "")
+    assert f"partition {lost} differs from its source" in (refusal.value.details() or "")
     write(source_cluster, detached, 2)
     engine.create_mirror("link", detached)
     assert_becomes_equal(source_cluster, cluster, detached, raw=False)

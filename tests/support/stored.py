@@ -1,5 +1,7 @@
 """Stored records for tests."""
 
+# mypy: ignore-errors
+
 import asyncio
 from unittest.mock import Mock
 

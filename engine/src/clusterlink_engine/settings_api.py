@@ -51,7 +51,7 @@ class Token(Section):
     """Name of the caller. It appears in the log and in error messages instead of the token."""
 
     role: Role
-    """`viewer` can read. `operator` can also pause, resume, promote, fail over, reverse, restore and
+    """`viewer` can read. `operator` can also pause, resume, promote, fail over, undo, repair, reverse, restore and
     switch over. `admin` can do everything. `gateway` can only serve routes."""
 
     sha256: str = Field(pattern=r"^[0-9a-f]{64}$", repr=False)

@@ -47,8 +47,8 @@ def add_failover(parser: Parser) -> None:
     parser.add_argument(
         "--undo",
         action="store_true",
-        help="after a drill, make the topics mirrors again and discard what was written to them; the remote topics are "
-        "only read",
+        help="after a drill, make the topics mirrors again; what was written to them is discarded unless you keep it, "
+        "and the remote topics are only read",
     )
     add_tail_options(parser)
     asks_engine(parser, _fail_over)

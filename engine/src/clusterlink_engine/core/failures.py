@@ -29,7 +29,7 @@ def batch_displaced(name: str, first: int, end: int, offset: int) -> FailureReas
     return FailureReason(
         MirrorError.FOREIGN_WRITE,
         f"Another client wrote to {name}, so the source's batch at {_offsets(first, end)} was appended at offset {offset}. The "
-        f"mirror is exact below offset {min(first, offset)}. {_rebuild(name)}",
+        f"mirror is exact below offset {min(first, offset)}. {_repair(name)}",
         min(first, offset),
     )
 
@@ -37,7 +37,7 @@ def batch_displaced(name: str, first: int, end: int, offset: int) -> FailureReas
 def foreign_records(name: str, first: int, end: int) -> FailureReason:
     """Return the reason for offsets that this link did not write."""
     return FailureReason(
-        MirrorError.FOREIGN_WRITE, f"Another client wrote {_offsets(first, end)} of {name}. {_rebuild(name)}", first
+        MirrorError.FOREIGN_WRITE, f"Another client wrote {_offsets(first, end)} of {name}. {_repair(name)}", first
     )
 
 
@@ -45,7 +45,7 @@ def foreign_records_in_gap(name: str, first: int, end: int) -> FailureReason:
     """Return the reason for a range of a gap that has something else than the markers of this link."""
     return FailureReason(
         MirrorError.FOREIGN_WRITE,
-        f"Another client wrote to {name} within {_offsets(first, end)}, where the source has no records. {_rebuild(name)}",
+        f"Another client wrote to {name} within {_offsets(first, end)}, where the source has no records. {_repair(name)}",
         first,
     )
 
@@ -65,7 +65,7 @@ def foreign_writer(name: str, first_end: int, last_end: int, own_end: int) -> Fa
     return FailureReason(
         MirrorError.FOREIGN_WRITE,
         f"Another client writes to {name}. Its log end moved from {first_end} to {last_end} while this link wrote nothing. "
-        f"{_rebuild(name)}",
+        f"{_repair(name)}",
         own_end,
     )
 
@@ -115,7 +115,7 @@ def source_differs(name: str, offset: int) -> FailureReason:
     return FailureReason(
         MirrorError.UNEXPECTED_TRUNCATION,
         f"{name}: the source lost records or was re-created. Its record at offset {offset} is not the one that was "
-        f"mirrored. {_rebuild(name)}",
+        f"mirrored. {_repair(name)}",
         offset,
     )
 
@@ -125,11 +125,16 @@ def _offsets(first: int, end: int) -> str:
     return f"offset {first}" if end == first + 1 else f"offsets {first} to {end - 1}"
 
 
+def _repair(name: str) -> str:
+    """Return the sentence that tells users how a partition can continue."""
+    return f"Run `{command_line('mirror repair', [name.rpartition('-')[0]], dry_run=True)}` to see how it can continue."
+
+
 def _rebuild(name: str) -> str:
-    """Return the sentence that tells users how to repair the mirror of a partition."""
+    """Return the advice for a partition that cannot continue."""
     return f"Run `{command_line('mirror rebuild', [name.rpartition('-')[0]])}` to copy the topic again."
 
 
 def without_advice(message: str) -> str:
-    """Return the message of a failure without the sentence of `_rebuild`."""
-    return re.sub(r" Run `[^`]*` to copy the topic again\.", "", message)
+    """Return the message of a failure without the sentence of `_repair` or `_rebuild`."""
+    return re.sub(r" Run `[^`]*` to (copy the topic again|see how it can continue)\.", "", message)

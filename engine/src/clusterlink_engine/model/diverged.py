@@ -73,7 +73,10 @@ def until(ends_at: int) -> str:
 def warning(ranges: Ranges) -> str:
     """Return the warning of a mirror topic with at least one range."""
     every = [(index, each) for index, some in sorted(ranges.items()) for each in some]
-    places = [f"{each.first} to {each.end - 1} of partition {index}" for index, each in every]
+    places = [
+        f"{each.first}{f' to {each.end - 1}' * (each.end - each.first > 1)} of partition {index}"
+        for index, each in every
+    ]
     times = [each.ends_at for _, each in every]
     return (
         f"The clusters have different records at the offsets {some_of(places, 3)}, {until(all(times) and max(times))}. "

@@ -137,7 +137,7 @@ class MirrorWarning(StrEnum):
     OFFSETS_NOT_SKIPPED = "OFFSETS_NOT_SKIPPED"
     """A failover was to skip offsets, but the cluster has refused the markers."""
     DIVERGED = "DIVERGED"
-    """The mirror has kept its own records in some ranges. This warning follows from them, and is not stored."""
+    """The mirror has kept its own records in some ranges of offsets, and lacks those of its source there."""
 
 
 ABOUT_RECORDS = frozenset(MirrorWarning) - {

@@ -12,7 +12,7 @@ from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.lifecycle.diverged_ranges import all_before_ranges
 from clusterlink_engine.model import failovers, switchovers
-from clusterlink_engine.model.links import Direction, LinkMode
+from clusterlink_engine.model.links import EARLIEST, Direction, LinkMode
 from clusterlink_engine.model.mirrors import Phase, Stop
 from clusterlink_engine.model.operations import Confirmation, Operation, checksum
 from clusterlink_engine.model.routes import Route, SwitchoverResult
@@ -361,6 +361,12 @@ class _Look:
                 "Consumers would read other records on the remote cluster. Let these groups work, or delete them:"
             )
             return Plan.waiting(stage, "GROUP_BEFORE_RANGE", _with_list(headline, behind))
+        # A topic that has continued in place can start later than its source. With a chosen start, the user has asked for it.
+        late = [
+            found for _, found in preview.readiness if (found.code, found.severity) == ("GROUP_OFFSETS", Severity.ERROR)
+        ]
+        if late and operation.start in ("", EARLIEST):
+            return Plan.waiting(stage, "GROUP_BEFORE_RANGE", _text(late[0]))
         if running:
             headline = "The remote cluster has its mirrors again. Stop these clients of the local cluster:"
             return Plan.waiting(stage, "CLIENTS_RUNNING", _with_list(headline, running))

@@ -153,7 +153,9 @@ def known_commits(
         is_older = not mirror.knows_groups and not may_have_worked and index in source
         # The group has worked on this topic before it became the mirror again.
         is_stale = mirror.origin.has_stale_groups and 0 <= there.offset <= mirror.origin.start_offsets.get(index, 0)
-        if had_everything or is_stale or (is_older and 0 <= there.offset <= source[index].offset):
+        # The group had stopped in a diverged range, and was copied to its end before the direction was reversed.
+        was_moved = index in mirror.origin.own_until and outside(mirror.diverged, index, there.offset) != there.offset
+        if had_everything or is_stale or was_moved or (is_older and 0 <= there.offset <= source[index].offset):
             written[index] = (*written.get(index, ()), mark_of(there))
     return SyncedGroup(name=f"{mirror.name}/{group}", topic_id=mirror.topic_id, written=written)
 

@@ -118,7 +118,7 @@ def mirror_topics(facts: RouteSetup) -> Iterator[Finding]:
 
 @rule(RouteSetup, "GROUP_BEFORE_RANGE", "DIVERGED_RANGE")
 def diverged_ranges(facts: RouteSetup) -> Iterator[Finding]:
-    """Check that all groups have passed the diverged ranges of the route's topics, and warn of these ranges."""
+    """Check that all groups have passed the diverged ranges of the route's topics."""
     for why in facts.before_ranges:
         text = f"Consumers would read other records after the move, because {why}. Try again when they have passed it."
         yield Finding("GROUP_BEFORE_RANGE", Severity.ERROR, f"{text} Delete a group that no application uses.")

@@ -45,7 +45,7 @@ def add(mirror: Any) -> None:
     """Add the commands."""
     text = (
         "turn the former sources of stopped mirror topics into their mirrors; records that only a former source has "
-        "are discarded"
+        "are discarded unless you keep them"
     )
     restore = _command(mirror, "truncate-and-restore", text, _RESTORE, "restore all stopped mirror topics of the link")
     add_tail_options(restore, may_trim=False)
@@ -88,7 +88,7 @@ def add_tail_options(parser: argparse.ArgumentParser, *, may_trim: bool = True) 
     )
     text = (
         "keep records that the source lacks, and continue behind them; the clusters differ there until retention "
-        "deletes them"
+        "deletes them; a compacted topic cannot keep them"
     )
     parser.add_argument("--keep-diverged", action="store_true", help=text)
     if may_trim:

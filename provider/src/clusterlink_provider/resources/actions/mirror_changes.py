@@ -104,11 +104,13 @@ class MirrorTopicAction(WithoutRules, ABC):
         link, changes, names = config["link"], preview.changes, possible(preview)
         running = [result.name for result in changes.results if result.reason == _UNFINISHED]
         refused = _failed(preview)
-        if preview.preview:
-            diagnostics.warning(preview.title, "\n".join(preview.preview))
+        notes = "\n".join(preview.preview)
+        if notes and not (names and self.noun in preview.title):
+            diagnostics.warning(preview.title, notes)
+            notes = ""
         if names:
             failback = cutover_texts.failback(changes, session.links.with_known_mode(link))
-            texts = (changes.source_text, self.effect, self.caution(session, preview, config), failback)
+            texts = (changes.source_text, self.effect, notes, self.caution(session, preview, config), failback)
             diagnostics.warning(
                 f"{self.noun} of {counted(len(names), 'mirror topic')} of the link {link}",
                 f"{some_of(names)}: {' '.join(filter(None, texts))}\n\n{cutover_texts.applications(changes)}".strip(),
