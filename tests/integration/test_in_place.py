@@ -130,6 +130,9 @@ def test_an_undo_only_reads_the_primary(
         assert "consumer groups are active" in engine.run(*undo, code=1).stderr
     assert [engine.state(name) for name in names] == ["STOPPED", "STOPPED"]
 
+    direct = v1.ChangeMirrorTopicsRequest(action=v1.MIRROR_TOPIC_ACTION_UNDO_FAILOVER, names=[tested])
+    assert engine.mirror_topics.ChangeMirrorTopics(direct, timeout=60).results[0].reason == "NOT_CONFIRMED"
+
     engine.run(*undo)
     assert topics.log_ends(old.bootstrap_servers, tested) == {0: RECORDS + 3}
     assert (ids(engine, quiet) == before[quiet], ids(engine, tested) == before[tested]) == (True, bool(choice))

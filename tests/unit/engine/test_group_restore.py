@@ -124,6 +124,16 @@ async def test_a_partition_whose_end_is_unknown_gets_its_offsets_when_it_has_a_l
     assert not state.mirrors["t"].is_restoring
 
 
+async def test_a_failover_that_overtakes_a_restore_in_place_still_lowers_the_groups(monkeypatch):
+    groups = _Groups(monkeypatch)
+    state, restore = _restore({"g": {0: (9, "")}, "h": {0: (9, "")}})
+    groups.committed |= {"g": {("t", 0): Committed(10, "")}, "h": {("t", 0): Committed(4, "")}}
+    mirror = with_fields(_MIRROR, phase=Phase.STOPPED, end_offsets={0: 9}, has_stale_groups=True)
+    await state.write(mirror)
+    await restore.restore_offsets(mirror)
+    assert [groups.committed[group]["t", 0].offset for group in "gh"] == [9, 4]
+
+
 async def test_a_restore_waits_until_the_end_of_each_partition_is_known() -> None:
     """Otherwise groups would get the offset 0 there, and read everything again."""
     state, _ = _restore({})

@@ -288,3 +288,16 @@ def test_a_rebuild_keeps_a_restore_only_for_the_same_source_topic(is_same):
         mirror_topic(phase="ACTIVE", restoring=True, end_offsets={0: 5}), "s" if is_same else "new"
     )
     assert (rebuilt.phase, rebuilt.is_restoring, bool(rebuilt.end_offsets)) == (Phase.CLEARING, is_same, is_same)
+
+
+def test_a_failover_before_a_trim_leaves_the_range_visible():
+    tail = Continuation({0: Standing(0, 20, 0, 12, 12, Common(12, 11, differs=False))})
+    undone = _COMMANDS[Command.UNDO](mirror_topic(phase="STOPPED", stop="FAILOVER"))
+    trimming = transitions.in_place(undone, tail, Tails.TRIM, 0, desired={}, warnings={})
+    assert not trimming.visible_ranges
+    assert [each[:2] for each in transitions.fail_over(trimming, _SOURCE).visible_ranges[0]] == [(12, 20)]
+
+
+def test_a_promote_cannot_be_undone():
+    with pytest.raises(FailedPreconditionError, match="only a failover can be undone"):
+        _COMMANDS[Command.UNDO](mirror_topic(phase="STOPPED", stop="PROMOTE"))

@@ -127,6 +127,10 @@ _NOT_REPAIRABLE = Refusal(
     'The mirror topic "{m.name}" is being created or stopped, so it cannot be repaired. If its first copy has failed, '
     "rebuild it.",
 )
+_PROMOTED = Refusal(
+    "MIRROR_TOPIC_STOPPED",
+    'The mirror topic "{m.name}" was promoted, and only a failover can be undone. To return its applications, fail back.',
+)
 HAS_FAILED = Refusal(
     "MIRROR_TOPIC_FAILED",
     'The mirror topic "{m.name}" has FAILED, so it will never have all records of its source; fail over instead.',
@@ -308,7 +312,11 @@ TABLE: Mapping[Command | Result, Mapping[Phase, Cell]] = {
     ),
     Command.UNDO: _row(
         If(lambda mirror: mirror.is_restoring, IN_PROGRESS, Unchanged("it was not failed over")),
-        {STOPPED: CLEARING, (SEALING, RELEASING): _STOPPING, (DETACHING, DELETING): _LEAVING},
+        {
+            STOPPED: If(lambda mirror: mirror.stop is Stop.FAILOVER, CLEARING, _PROMOTED),
+            (SEALING, RELEASING): _STOPPING,
+            (DETACHING, DELETING): _LEAVING,
+        },
     ),
     Command.REPAIR: _row(_NOT_REPAIRABLE, {ACTIVE: Special.SAME, STOPPED: _WAS_STOPPED}),
     # A mirror on the remote cluster can always be kept, because that cluster may be gone permanently.

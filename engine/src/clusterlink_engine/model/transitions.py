@@ -200,6 +200,12 @@ def fail_over(
     """
     if mirror.phase is Phase.DETACHING and can_take_back(mirror):
         mirror = mirror.before or mirror
+    if mirror.phase is Phase.CONTINUING:  # A trim has not deleted anything yet, so its ranges stay.
+        firsts = mirror.origin.first_offsets.items() - {
+            (index, some[-1].end) for index, some in mirror.diverged.items()
+        }
+        origin = mirror.origin.model_copy(update={"first_offsets": dict(firsts)})
+        mirror = mirror.model_copy(update={"origin": origin})
     options = mirror.stopping.options.plus(options or StopOptions())
     return _next(
         mirror,

@@ -7,8 +7,7 @@ from contextlib import suppress
 from clusterlink_engine.aio import all_of
 from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, unsaved
-from clusterlink_engine.lifecycle.commands.restore import Restore
-from clusterlink_engine.lifecycle.status.writers import Ends
+from clusterlink_engine.lifecycle.commands.restore import Restore, Shown
 from clusterlink_engine.model.continuation import Use
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.operations import Confirmation, Operation, checksum, loss_of
@@ -30,22 +29,24 @@ def wanted(operation: Operation, mirror: MirrorTopic) -> Restore:
     return Restore(mirror.name, mirror.link, use, operation.tails, operation.start, operation.ignores_transactions)
 
 
-def latest_shown(means: Means, operation: Operation, mirrors: Iterable[MirrorTopic]) -> dict[str, Ends]:
-    """Return the log ends in the latest previews, by mirror topic."""
+def latest_shown(means: Means, operation: Operation, mirrors: Iterable[MirrorTopic]) -> dict[str, Shown]:
+    """Return what the latest previews have said, by mirror topic."""
     found = ((mirror.name, means.restores.take_shown(mirror, wanted(operation, mirror).use)) for mirror in mirrors)
-    return {name: ends for name, ends in found if ends}
+    return {name: shown for name, shown in found if shown}
 
 
 def confirming(
-    confirmation: Confirmation, operation: Operation, outcomes: Iterable[Outcome], shown: Mapping[str, Ends]
+    confirmation: Confirmation, operation: Operation, outcomes: Iterable[Outcome], shown: Mapping[str, Shown]
 ) -> Confirmation:
     """Add what a preview discards and deletes to its confirmation. What an earlier preview has `shown` takes precedence."""
     losses: dict[int, tuple[int, ...]] = {}
     deleted = set()
     for outcome in outcomes:
         if (found := outcome.continuation) is not None and (mirror := outcome.mirror) is not None:
-            losses |= loss_of(mirror, shown.get(mirror.name) or found.ends)
-            deleted |= {checksum(mirror.name, mirror.direction)} if found.is_copied_again(operation.tails) else set()
+            ends, is_kept = shown.get(mirror.name) or (found.trimmed() | found.ends, False)
+            losses |= loss_of(mirror, ends)
+            if found.is_copied_again(operation.tails) and not is_kept:
+                deleted.add(checksum(mirror.name, mirror.direction))
     return confirmation.model_copy(update={"losses": losses, "deleted": frozenset(deleted)})
 
 

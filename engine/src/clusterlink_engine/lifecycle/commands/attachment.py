@@ -17,6 +17,9 @@ from clusterlink_engine.wire.metadata import TopicInfo
 
 NAME_FIELD = "mirror_topic.name"
 
+# While no engine runs, a source deletes records that its mirror keeps. More than a tenth of the source's is not explained so.
+_ARCHIVE_FACTOR = 10
+
 
 class Attachment:
     """Planner of mirror topics that continue an existing topic. It changes nothing."""
@@ -111,9 +114,9 @@ class Attachment:
         older = sum(max(each.source_start - each.start, 0) for each in logs)
         if is_mirror(explicit):
             # The state that said whether it is an archive is lost. A mirror that follows its source has few older records.
-            is_archive = older > sum(each.source_end - each.source_start for each in logs) and not is_purged_by_streams(
-                source.topic.name, other
-            )
+            is_archive = _ARCHIVE_FACTOR * older > sum(
+                each.source_end - each.source_start for each in logs
+            ) and not is_purged_by_streams(source.topic.name, other)
             kept = {name: present[name] for name in RETENTION} if is_archive or present["retention.ms"] != "-1" else {}
         else:
             kept = kept_retention(present, other, has_older_records=older > 0)

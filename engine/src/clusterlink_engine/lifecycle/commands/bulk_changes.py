@@ -236,6 +236,8 @@ class BulkChanges:
                 wanted = Restore(
                     name, link, Use(change.action), change.tails, change.start, change.ignores_transactions
                 )
+                # An undo deletes the topic that applications may have used, so only a confirmed operation may do that.
+                wanted = wanted._replace(may_delete=only or wanted.use is not Use.UNDO)
                 return await self.continue_in_place(wanted, validate_only=only)
             case Action.ADOPT:
                 return await self._adopt(change, name)

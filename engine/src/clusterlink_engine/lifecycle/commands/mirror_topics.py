@@ -128,7 +128,8 @@ class MirrorTopics:
                 if not exists:
                     self._creation.new.add(name)
                 earlier = [key_of("detached", name), key_of("former", name)]
-                earlier += self._state.partition_keys(name) if mirror.phase is Phase.COMPARING else []
+                if mirror.phase is Phase.COMPARING:  # The other records stay until the topic is adopted.
+                    earlier = list(self._state.partition_keys(name))
                 if link.name in self._state.older and self._begins_again(spec):
                     earlier.append(key_of("older", link.name))
                 gone = [key for key in earlier if self._state.get(key) is not None]

@@ -57,7 +57,7 @@ class Repairs:
             wanted.require_saved(truncations)
             if validate_only:
                 if is_shown:
-                    self._writers.show(pair.own, found.ends)
+                    self._writers.show(pair.own, found.trimmed() | found.ends)
                 return Outcome(name, mirror, truncations=truncations, continuation=found)
             await self._require_final(pair, pair.own, wanted)
             if tails is Tails.TRIM:
@@ -77,7 +77,16 @@ class Repairs:
                 index: end for index, end in (await pair.end.topics.log_ends(topic)).items() if index in pair.found.ends
             }
 
-        accepted = wanted.accepted if wanted.tails is Tails.TRIM else None
+        latest = self._writers.take_shown(topic.name, topic.topic_id)
+        accepted = (wanted.accepted or latest) if wanted.tails is Tails.TRIM else None
+        if accepted and (
+            more := [index for index, end in pair.found.trimmed().items() if end > accepted.get(index, 0)]
+        ):
+            text = (
+                f'A trim of "{topic.name}" would delete more than its preview has said (partition {some_of(more)}). Repeat '
+                "the command to see what it does now."
+            )
+            raise FailedPreconditionError(text, field="name", reason="NOT_CONFIRMED")
         ends = await self._writers.require_stopped(pair.end.cluster, topic, read, accepted or pair.found.ends)
         if pair.found.is_open or ends != pair.found.ends:
             text = (

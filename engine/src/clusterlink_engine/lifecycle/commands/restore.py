@@ -36,6 +36,7 @@ from clusterlink_engine.model.transition_table import Command, Unchanged
 from clusterlink_engine.printable import some_of
 from clusterlink_engine.runtime.flow import ClusterHandle
 from clusterlink_engine.state.records import key_of
+from clusterlink_engine.wire.metadata import TopicInfo
 
 log = logging.getLogger(__name__)
 
@@ -84,12 +85,20 @@ class Restore(NamedTuple):
             )
 
 
+class Shown(NamedTuple):
+    """What a preview has said of a topic: its log ends, and whether it continues."""
+
+    ends: Ends
+    is_kept: bool
+
+
 class Restores:
     """Commands truncate-and-restore and undo."""
 
     def __init__(self, parts: Parts, writers: Writers, continuations: Continuations) -> None:
         self._writers, self._continuations = writers, continuations
         self._parts, self._state, self._local_worker = parts, parts.state, parts.local_worker
+        self._shown_as_kept: set[str] = set()
 
     async def run(self, wanted: Restore, *, validate_only: bool, is_shown: bool = True) -> Outcome:
         """Start a restore or undo. With `validate_only`, only check it. That counts as a preview if it `is_shown`.
@@ -118,7 +127,7 @@ class Restores:
             wanted.require_saved(truncations)
             if validate_only:
                 if own is not None and is_shown:
-                    self._writers.show(own, found.ends)
+                    self._show(own, found, wanted.tails)
                 return Outcome(name, mirror, truncations=truncations, continuation=found)
             if own is not None:
                 latest = self._writers.take_shown(own.name, own.topic_id)
@@ -143,12 +152,17 @@ class Restores:
         """
         _, own, _, found = await self._compare(mirror, wanted)
         if own is not None:
-            self._writers.show(own, found.ends)
+            self._show(own, found, wanted.tails)
         return Outcome(mirror.name, mirror, truncations=wanted.losses(found), continuation=found)
 
-    def take_shown(self, mirror: MirrorTopic, use: Use) -> Ends | None:
-        """Return the log ends in the latest preview of the topic that becomes the mirror, and forget them."""
-        return self._writers.take_shown(mirror.name, mirror.source_topic_id if use is Use.RESTORE else mirror.topic_id)
+    def _show(self, own: TopicInfo, found: Continuation, tails: Tails) -> None:
+        self._writers.show(own, found.ends)
+        (self._shown_as_kept.discard if found.is_copied_again(tails) else self._shown_as_kept.add)(own.name)
+
+    def take_shown(self, mirror: MirrorTopic, use: Use) -> Shown | None:
+        """Return what the latest preview has said of the topic that becomes the mirror, and forget it."""
+        ends = self._writers.take_shown(mirror.name, mirror.source_topic_id if use is Use.RESTORE else mirror.topic_id)
+        return Shown(ends, mirror.name in self._shown_as_kept) if ends else None
 
     async def require_stopped(self, mirror: MirrorTopic, use: Use, accepted: Ends) -> None:
         """Check that no client writes to the topic that becomes the mirror. See `Writers.require_stopped`."""
@@ -263,8 +277,8 @@ def _require_possible(wanted: Restore, found: Continuation, end: ClusterHandle) 
     if found.is_copied_again(wanted.tails):
         if not wanted.may_delete and not found.is_empty:
             text = (
-                f"{topic} cannot continue as the preview has said, because {why}. Repeat the command to see what it "
-                "does now."
+                f"{topic} cannot continue, because {why}, and no confirmed preview says that it is deleted. Repeat the "
+                "command to see what it does now."
             )
             raise FailedPreconditionError(text, field="name", reason="NOT_CONFIRMED")
     elif why:

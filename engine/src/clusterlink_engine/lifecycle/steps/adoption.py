@@ -14,6 +14,7 @@ from clusterlink_engine.lifecycle.verifications import Verification, Verificatio
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.printable import counted
+from clusterlink_engine.state.records import key_of
 
 log = logging.getLogger(__name__)
 
@@ -91,7 +92,8 @@ class Adoption:
         ):
             why = "another client has changed it during the comparison"
         if not why:
-            await store_step(self._state, mirror, transitions.compared)
+            earlier = [key for kind in ("detached", "former") if self._state.get(key := key_of(kind, mirror.name))]
+            await store_step(self._state, mirror, transitions.compared, others=dict.fromkeys(earlier))
             self._refused.pop(mirror.name, None)
             return None
         self._refused[mirror.name] = mirror, why

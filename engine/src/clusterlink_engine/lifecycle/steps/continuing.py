@@ -33,6 +33,7 @@ class Continuing:
     def __init__(self, parts: Parts, groups: GroupRestore) -> None:
         self._parts, self._groups = parts, groups
         self._state, self._local_worker, self._coordinator = parts
+        self._fill_until: dict[str, float] = {}
 
     async def prepare(self, mirror: MirrorTopic) -> str | None:
         """Give the topic the settings of a mirror topic, lower the offsets of its groups, and start mirroring.
@@ -61,14 +62,19 @@ class Continuing:
     async def _fill_source(self, mirror: MirrorTopic) -> None:
         """Fill the source of a restore with markers up to the end of a kept tail, so that its next records are copied."""
         ends = mirror.origin.start_offsets if mirror.replacement.fills_source else {}
-        wanted = {index: end for index, end in ends.items() if 0 < end - mirror.end_offsets[index] <= MAX_SKIP_OFFSETS}
+        short = {index: end for index, end in ends.items() if end > mirror.end_offsets[index]}
+        wanted = {index: end for index, end in short.items() if end - mirror.end_offsets[index] <= MAX_SKIP_OFFSETS}
+        problem = None
         if wanted:
             former = mirror.model_copy(update={"direction": mirror.direction.reversed})
-            if await advance_ends(self._parts, former, wanted, may_retry=False, until=monotonic() + _FILL_SECONDS):
-                log.warning(
-                    "the source of %s was not filled up to its diverged range, so its next records are not copied",
-                    mirror.name,
-                )
+            until = self._fill_until.setdefault(mirror.name, monotonic() + _FILL_SECONDS)
+            problem = await advance_ends(self._parts, former, wanted, may_retry=monotonic() < until, until=until)
+        self._fill_until.pop(mirror.name, None)
+        if problem or wanted != short:
+            log.warning(
+                "the source of %s was not filled up to its diverged range, so its next records are not copied",
+                mirror.name,
+            )
 
 
 async def settings_to_continue(

@@ -102,15 +102,24 @@ class GroupRestore:
                 mirror.name,
                 refusals,
             )
-        unknown, is_kept = _without_end(mirror), mirror.phase is Phase.CONTINUING
+        unknown, is_continuing = _without_end(mirror), mirror.phase is Phase.CONTINUING
+
+        def is_due(now: Committed | None, offset: int) -> bool:
+            # A failover can come before the offsets on a topic that continues were lowered.
+            return now is None or is_continuing or (mirror.origin.has_stale_groups and now.offset > offset)
+
         wanted: dict[str, Offsets] = {}
         for group, offsets in saved.items():
             missing = {
                 (mirror.name, index): Committed(
-                    *(offset if is_kept else clamped(Committed(*offset), mirror.end_offsets.get(index, offset[0])))
+                    *(
+                        offset
+                        if is_continuing
+                        else clamped(Committed(*offset), mirror.end_offsets.get(index, offset[0]))
+                    )
                 )
                 for index, offset in offsets.items()
-                if ((mirror.name, index) not in present.get(group, {}) or is_kept) and index not in unknown
+                if is_due(present.get(group, {}).get((mirror.name, index)), offset[0]) and index not in unknown
             }
             if missing and group not in refusals:
                 wanted[group] = missing

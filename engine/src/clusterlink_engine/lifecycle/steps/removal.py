@@ -1,6 +1,8 @@
 """Delete or detach a mirror topic: the steps of the phases DELETING and DETACHING."""
 
 import logging
+from collections.abc import Mapping
+from contextlib import suppress
 
 from clusterlink_engine.admin.destruction import Accepted
 from clusterlink_engine.coordination.assignment import ASSIGNMENT
@@ -10,6 +12,7 @@ from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
 from clusterlink_engine.lifecycle.status.log_ends import copied_ends
 from clusterlink_engine.lifecycle.steps.storing import link_of, record_keys, removal_changes, store_step, undo_step
 from clusterlink_engine.model import transitions
+from clusterlink_engine.model.diverged import above
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import DetachedMirror, MirrorTopic
 from clusterlink_engine.state.records import key_of
@@ -101,6 +104,9 @@ class Removal:
             index: mirror.origin.start_offsets.get(index, 0) for index in present.partitions.keys() - log_ends.keys()
         }
         failures = [f"{failure.error}: {failure.message}" for failure in self._state.failures(mirror).values()]
+        starts: Mapping[int, int] = {}
+        with suppress(KafkaError):  # A trim may not have happened yet. In doubt, its ranges stay.
+            starts = await topics.log_starts(present) if mirror.diverged else {}
         record = DetachedMirror(
             name=mirror.name,
             source_topic=mirror.source_topic,
@@ -112,7 +118,7 @@ class Removal:
             log_ends=log_ends,
             unread=unread,
             with_link=mirror.with_link,
-            diverged=dict(mirror.visible_ranges),
+            diverged=above(mirror.diverged, starts),
             producer_ids=(link.producer_id, *(assignment.gap_producer_ids if assignment is not None else ()))
             if unread
             else (),
