@@ -458,6 +458,31 @@ def _(s: Scene) -> None:
     s.show("plan")
 
 
+@scene("A mirror topic that has failed, and cannot be repaired")
+def _(s: Scene) -> None:
+    s.engine.create_source_topic("orders")
+    s.make(link() + mirror('on_failed = "REPAIR"', link_name="clusterlink_link.x.name"))
+    s.engine.fail_mirror_topic("orders")
+    s.show("apply")
+
+
+@scene("An adoption that takes longer than the apply")
+def _(s: Scene) -> None:
+    def comparing(topic: v1.MirrorTopic) -> v1.MirrorTopic:
+        topic.state, topic.state_detail = (
+            v1.MIRROR_TOPIC_STATE_CREATING,
+            "comparing it with its source: 7 records of at most 90",
+        )
+
+        return topic
+
+    s.engine.create_source_topic("orders")
+    s.make(link())
+    s.engine.always["CreateMirrorTopic"] = Fault(change=comparing)
+    s.write(link() + mirror('adopt = true\n  timeouts = { create = "10s" }', link_name="clusterlink_link.x.name"))
+    s.show("apply")
+
+
 @scene("A mirror topic that has failed, and may be the only copy")
 def _(s: Scene) -> None:
     s.engine.create_source_topic("orders")

@@ -549,6 +549,10 @@ class FakeEngine:
             )
         return topic
 
+    def _repair_mirror_topic(self, request: Any) -> None:
+        text = f'The mirror topic "{request.name}" was not repaired, because it is compacted.'
+        raise RefusedError(grpc.StatusCode.FAILED_PRECONDITION, "TOPIC_DIFFERS", text)
+
     def _truncate_and_restore_mirror_topic(self, request: Any) -> v1.TruncateAndRestoreMirrorTopicResponse:
         topic = self._topic(request.name, request.link)
         if topic.state in (v1.MIRROR_TOPIC_STATE_PENDING_SETUP_FOR_RESTORE, v1.MIRROR_TOPIC_STATE_PENDING_RESTORE):
