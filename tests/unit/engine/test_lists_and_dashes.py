@@ -41,7 +41,7 @@ def test_only_a_stored_link_may_begin_with_a_dash() -> None:
 
 def test_a_suggested_command_means_the_topic() -> None:
     (command,) = re.findall(r"`clusterlink (.*?)`", str(foreign_records("--all-0", 1, 2)))
-    assert make_parser().parse_args(shlex.split(command)).name == "--all"
+    assert make_parser().parse_args(shlex.split(command)).names == ["--all"]
 
 
 def test_names_get_into_commands_only_by_command_line() -> None:
