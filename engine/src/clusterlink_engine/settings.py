@@ -35,6 +35,7 @@ ENVIRONMENT_PREFIX = "CLUSTERLINK_"
 
 # Other programs of the project read these, so they are not settings of the engine.
 _FOREIGN_VARIABLES = (
+    "CLUSTERLINK_CA_FILE",
     *("CLUSTERLINK_ENDPOINT", "CLUSTERLINK_TOKEN", "CLUSTERLINK_REMOTE_PASSWORD", "CLUSTERLINK_OUTPUT_VERSION"),
     *("CLUSTERLINK_BUILD", "CLUSTERLINK_TERRAFORM_", "CLUSTERLINK_TEST_"),
 )
@@ -136,6 +137,26 @@ class Peers(Section):
             raise ValueError(
                 f"advertised is required, because other processes cannot connect to {self.listen}; set peers.advertised"
             )
+        return self
+
+
+class RemoteSite(Section):
+    """Settings of a process that runs near the remote cluster of a link, to write the reversed mirror topics from there."""
+
+    link: str = ""
+    """Name of the link at whose remote site this process runs. The process then never leads, gets only the partitions
+    that are written to the remote cluster of this link, and needs no `state.key_file`. Default: none, so the process
+    runs near the local cluster."""
+
+    bootstrap_servers: tuple[str, ...] = ()
+    """Addresses `host:port` at which this process reaches the remote cluster, if they differ from those of the link."""
+
+    @model_validator(mode="after")
+    def _names_its_link(self) -> Self:
+        if self.bootstrap_servers and not self.link:
+            raise ValueError("link is required with bootstrap_servers; set remote_site.link")
+        if self.bootstrap_servers:
+            bootstrap_addresses(self.bootstrap_servers, "")
         return self
 
 
@@ -247,6 +268,7 @@ class Settings(Section):
     local_cluster: LocalCluster
     api: Api = Api()
     peers: Peers = Peers()
+    remote_site: RemoteSite = RemoteSite()
     http: Http = Http()
     limits: Limits = Limits()
     state: State = State()

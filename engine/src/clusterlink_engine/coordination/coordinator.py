@@ -161,6 +161,10 @@ class Coordinator:
         }
         return [(worker, counts[member]) for member, worker in assignment.workers.items()]
 
+    def remote_sites(self) -> set[str]:
+        """Return the links at whose remote site a process works."""
+        return {member.site for member in self._members.values()} - {""}
+
     def lost_processes(self) -> list[LostProcess]:
         """Return the engine processes that are gone without a shutdown and were not replaced."""
         return self._lost.gone(datetime.now(UTC))

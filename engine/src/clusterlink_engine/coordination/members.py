@@ -35,6 +35,7 @@ class MemberProcess:
     def __init__(self, report: WorkerReport, send: Callable[[Command], None]) -> None:
         self.about = Worker(slot=-1, host=report.host, pid=report.pid, process=report.process)
         self.member_id = report.member_id
+        self.site = report.site
         self.sent = 0
         self.applied = -1
         self.grants: dict[int, ShardGrant] = {}

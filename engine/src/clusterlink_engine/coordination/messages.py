@@ -146,6 +146,7 @@ class WorkerReport:
     recently: Mapping[str, int] = field(default_factory=dict)
     usage: Usage = field(default_factory=Usage)
     certificates: tuple[Expiry, ...] = ()
+    site: str = ""
 
     def encode(self) -> bytes:
         """Encode the report for another process."""
