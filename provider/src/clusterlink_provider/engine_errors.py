@@ -7,7 +7,7 @@ from typing import Any, Final, TypeVar
 import grpc
 
 from clusterlink_proto import rpc
-from clusterlink_proto.channel import Tls, is_tls_failure, why_refused, why_unreachable
+from clusterlink_proto.channel import NoAddressError, Tls, is_tls_failure, why_refused, why_unreachable
 from clusterlink_provider.framework import paths
 from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics, sentence
 from clusterlink_provider.framework.paths import Path
@@ -89,7 +89,13 @@ def explain(
     code, message = call.code(), call.details() or ""
     reason, command, fields = _details(call.trailing_metadata())
     diagnostics = Diagnostics()
-    if code is grpc.StatusCode.UNAVAILABLE and not reason:
+    if isinstance(failure, NoAddressError) and not reason:
+        diagnostics.error(
+            "Cannot reach the engine",
+            f"The provider could not {action}: {message}. Check that the engine runs (`clusterlink serve`), and the "
+            "provider's `endpoint` or CLUSTERLINK_ENDPOINT, and `tls`.",
+        )
+    elif code is grpc.StatusCode.UNAVAILABLE and not reason:
         message = message.rsplit("last error: ", 1)[-1]
         if refused := why_refused(message, tls):
             diagnostics.error(

@@ -1,11 +1,12 @@
 """The provider's own configuration: the connection to the engine, and the check of its version."""
 
 import os
+import pathlib
 import re
 from collections.abc import Mapping
 from typing import Final
 
-from clusterlink_proto.channel import CredentialsError, Tls
+from clusterlink_proto.channel import CredentialsError, Tls, addresses
 from clusterlink_proto.link.addresses import quoted
 from clusterlink_provider import __version__
 from clusterlink_provider.engine_client import EngineClient
@@ -41,18 +42,18 @@ from clusterlink_provider.resources.session import Session
 
 DEFAULT_ENDPOINT: Final = "127.0.0.1:7171"
 ENDPOINT_VARIABLE: Final = "CLUSTERLINK_ENDPOINT"
+CA_VARIABLE: Final = "CLUSTERLINK_CA_FILE"
 TOKEN_VARIABLE: Final = "CLUSTERLINK_TOKEN"  # noqa: S105 - the name of the variable
 # Long enough for an engine that is starting, and short enough to report a missing one soon.
 _CONNECT_SECONDS = 10.0
-_ENDPOINT = re.compile(r"^(unix:.+|[^\s/:]+:\d{1,5}|\[[0-9a-fA-F:]+\]:\d{1,5})$")
+_ENDPOINT = re.compile(r"^(unix:.+|[^\s/:,]+:\d{1,5}|\[[0-9a-fA-F:]+\]:\d{1,5})$")
 
 
 def _valid_endpoint(value: Value, path: Path, diagnostics: Diagnostics) -> None:
-    if not _ENDPOINT.match(value) or ("@" in value and not value.startswith("unix:")):
+    if not all(map(_ENDPOINT.match, addresses(value))) or ("@" in value and not value.startswith("unix:")):
         shown = quoted(value).replace("An address", "another address")
-        diagnostics.error(
-            "Invalid endpoint", f'Expected host:port, for example "{DEFAULT_ENDPOINT}", got {shown}.', path
-        )
+        form = "host:port for each address, with commas between" if re.search(r"[\s,]", value) else "host:port"
+        diagnostics.error("Invalid endpoint", f'Expected {form}, for example "{DEFAULT_ENDPOINT}", got {shown}.', path)
 
 
 def _pem(description: str, *, sensitive: bool = False) -> Attribute:
@@ -66,7 +67,8 @@ class ClusterlinkProvider:
         description="Manages the links, mirror topics and routes of a clusterlink engine.",
         attributes={
             "endpoint": optional(
-                f"Address of the engine's API (`host:port`). Default: the environment variable "
+                f"Address of the engine's API (`host:port`), or several with commas between. The provider goes on to "
+                "the next if one does not respond or has no leader. Default: the environment variable "
                 f"`{ENDPOINT_VARIABLE}`, or `{DEFAULT_ENDPOINT}` if that is not set.",
                 cty.STRING,
                 _valid_endpoint,
@@ -79,17 +81,18 @@ class ClusterlinkProvider:
                 sensitive=True,
             ),
             "tls": Attribute(
-                description="TLS settings for the connection to the engine. `{}` enables TLS with the CA certificates that the "
-                "system trusts. Default: no TLS.",
+                description="TLS settings for the connection to the engine. `{}` enables TLS with the defaults below. "
+                f"Default: no TLS, unless the environment variable `{CA_VARIABLE}` is set.",
                 optional=True,
                 nested={
                     "ca_pem": _pem(
-                        "CA certificates (PEM) to trust for the engine. Default: those that the system trusts."
+                        "CA certificates (PEM) to trust for the engine. Default: those in the file that the environment "
+                        f"variable `{CA_VARIABLE}` names, or else those that the system trusts."
                     ),
                     "certificate_pem": _pem("Client certificate (PEM) for the engine. Default: none."),
                     "key_pem": _pem("Private key (PEM) of `certificate_pem`. Required with it.", sensitive=True),
                     "server_name": optional(
-                        "Host name that the engine's certificate must have. Default: the host of `endpoint`.",
+                        "Host name that the engine's certificate must have. Default: the host of each address in `endpoint`.",
                         cty.STRING,
                     ),
                 },
@@ -144,7 +147,7 @@ class ClusterlinkProvider:
                 return None
         token = config.get("token") or self._environment.get(TOKEN_VARIABLE, "")
         try:
-            client = EngineClient(endpoint, token=token, tls=None if tls is None else Tls(**tls))
+            client = EngineClient(endpoint, token=token, tls=self._tls(tls))
         except CredentialsError as error:
             diagnostics.error(
                 "Invalid credentials", f"{error} Check the provider's `endpoint`, `token` and `tls` settings."
@@ -160,6 +163,16 @@ class ClusterlinkProvider:
             )
             return None
         return Session(client, engine)
+
+    def _tls(self, given: Object | None) -> Tls | None:
+        name = self._environment.get(CA_VARIABLE)
+        if not name or (given or {}).get("ca_pem") is not None:
+            return None if given is None else Tls(**given)
+        try:
+            ca_pem = pathlib.Path(name).read_text(encoding="utf-8", errors="replace")
+        except OSError as error:
+            raise CredentialsError(f'{CA_VARIABLE} is "{name}", which cannot be read: {error.strerror}.') from error
+        return Tls(**{**(given or {}), "ca_pem": ca_pem})
 
     def stop(self, session: Session) -> None:
         """Stop retrying. Calls that are in progress continue."""

@@ -12,7 +12,7 @@ from uuid import uuid4
 import grpc
 
 from clusterlink_engine.cli.serve import set_process_limits
-from clusterlink_engine.cli.shared.call import connect
+from clusterlink_engine.cli.shared.call import ca_file, connect
 from clusterlink_engine.cli.shared.output import print_error
 from clusterlink_engine.cli.shared.parser import EXIT_BAD_ARGUMENTS, EXIT_FAILURE, GLOBAL, Parser, add_global_options
 from clusterlink_engine.configs.errors import ConfigError
@@ -104,7 +104,7 @@ def _run(settings: "GatewaySettings", channel: grpc.Channel, options: argparse.N
     from clusterlink_engine.observability import logging
     from clusterlink_engine.security.renewal import CertificateFiles
 
-    files = CertificateFiles("engine", options.ca_file, options.certificate_file, options.key_file)
+    files = CertificateFiles("engine", ca_file(options), options.certificate_file, options.key_file)
     engine = EngineChannel(channel, files, partial(_reconnect, options))
     incarnation, number, connection = options.worker or ("", 0, 0)
     logging.configure(options.log_level, int(number))

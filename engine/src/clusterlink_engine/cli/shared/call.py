@@ -3,6 +3,7 @@
 import argparse
 import os
 import re
+from pathlib import Path
 
 import grpc
 
@@ -11,6 +12,7 @@ from clusterlink_engine.cli.shared import confluent
 from clusterlink_engine.cli.shared.common import UsageError, suggestion
 from clusterlink_engine.cli.shared.output import print_error
 from clusterlink_engine.cli.shared.parser import (
+    CA_VARIABLE,
     DEFAULT_ENDPOINT,
     DEFAULT_PORT,
     ENDPOINT_VARIABLE,
@@ -20,7 +22,16 @@ from clusterlink_engine.cli.shared.parser import (
 )
 from clusterlink_engine.configs import text
 from clusterlink_engine.configs.errors import ConfigError
-from clusterlink_proto.channel import COMMAND_LINE, CredentialsError, Tls, open_channel, why_refused, why_unreachable
+from clusterlink_proto.channel import (
+    COMMAND_LINE,
+    CredentialsError,
+    NoAddressError,
+    Tls,
+    addresses,
+    open_channel,
+    why_refused,
+    why_unreachable,
+)
 from clusterlink_proto.link.addresses import quoted
 from clusterlink_proto.rpc import DETAILS_KEY
 
@@ -77,10 +88,10 @@ def connect(options: argparse.Namespace) -> grpc.Channel:
 
 
 def endpoint(options: argparse.Namespace) -> str:
-    """Return the address of the engine. A port that is missing is the default port of the API.
+    """Return the addresses of the engine, with commas between. A port that is missing is the default port of the API.
 
     Raises:
-        UsageError: The address is a URL.
+        UsageError: An address is a URL, or the list is malformed.
     """
     given: str = options.engine or os.environ.get(ENDPOINT_VARIABLE) or DEFAULT_ENDPOINT
     if given.startswith("unix:"):
@@ -89,6 +100,15 @@ def endpoint(options: argparse.Namespace) -> str:
         raise UsageError(
             f"{quoted(given)} is not an address of the API; write it as HOST:PORT, for example {DEFAULT_ENDPOINT}"
         )
+    each = addresses(given)
+    if any(re.search(r"[\s,]", address) for address in each):
+        raise UsageError(
+            f"{quoted(given)} is not a list of addresses; write it as HOST:PORT,HOST:PORT, with commas between"
+        )
+    return ",".join(map(_with_port, each))
+
+
+def _with_port(given: str) -> str:
     if given.count(":") > 1 and not given.startswith("["):
         given = f"[{given}]"
     return f"{given}:{DEFAULT_PORT}" if _HOST.fullmatch(given) else given
@@ -100,6 +120,8 @@ def explain(error: grpc.RpcError, options: argparse.Namespace) -> str:
     address = endpoint(options)
     if any(entry.key == DETAILS_KEY for entry in error.trailing_metadata() or ()):
         return str(details)
+    if isinstance(error, NoAddressError):
+        return f"{details}; check that the engine runs, and that --engine or ${ENDPOINT_VARIABLE} has its addresses"
     if code is grpc.StatusCode.UNAVAILABLE:
         refused = why_refused(details, _tls(options))
         if refused:
@@ -145,9 +167,19 @@ def _token(options: argparse.Namespace) -> str:
     return os.environ.get(TOKEN_VARIABLE, "")
 
 
+def ca_file(options: argparse.Namespace) -> Path | None:
+    """Return the file with the CAs of the engine. Both --ca-file and --tls override the environment."""
+    given: Path | None = options.ca_file
+    if given is not None or options.tls or not (name := os.environ.get(CA_VARIABLE)):
+        return given
+    return Path(name)
+
+
 def _tls(options: argparse.Namespace) -> Tls | None:
+    file = ca_file(options)
+    if file is not None and options.ca_file is None and not os.access(file, os.R_OK):
+        raise CredentialsError(f'${CA_VARIABLE} is "{file}", which cannot be read; correct or remove it')
     ca, certificate, key = (
-        None if path is None else text.read(path)
-        for path in (options.ca_file, options.certificate_file, options.key_file)
+        None if path is None else text.read(path) for path in (file, options.certificate_file, options.key_file)
     )
     return Tls(ca, certificate, key) if options.tls or ca or certificate or key else None

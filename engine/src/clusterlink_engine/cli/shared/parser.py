@@ -14,6 +14,7 @@ from clusterlink_proto import stray_secrets
 DEFAULT_PORT = 7171
 DEFAULT_ENDPOINT = f"127.0.0.1:{DEFAULT_PORT}"
 ENDPOINT_VARIABLE = "CLUSTERLINK_ENDPOINT"
+CA_VARIABLE = "CLUSTERLINK_CA_FILE"
 TOKEN_VARIABLE = "CLUSTERLINK_TOKEN"  # noqa: S105 - the name of the variable
 FORMS = ("table", "json", "yaml")
 OUTPUT_VERSION_VARIABLE = "CLUSTERLINK_OUTPUT_VERSION"
@@ -193,7 +194,7 @@ def add_global_options(parser: Parser, *, is_root: bool = False, is_shown: bool 
     add(
         "--engine",
         metavar="HOST[:PORT]",
-        text=f"address of the engine; default ${ENDPOINT_VARIABLE}, or {DEFAULT_ENDPOINT}",
+        text=f"address of the engine, or several with commas; default ${ENDPOINT_VARIABLE}, or {DEFAULT_ENDPOINT}",
     )
     add(
         "--token-file",
@@ -202,7 +203,12 @@ def add_global_options(parser: Parser, *, is_root: bool = False, is_shown: bool 
         text=f"file with the API token; default: the token in ${TOKEN_VARIABLE}",
     )
     add("--tls", action="store_true", text="use TLS and trust the CAs of this system")
-    add("--ca-file", type=Path, metavar="FILE", text="use TLS and trust the CAs in this file (PEM)")
+    add(
+        "--ca-file",
+        type=Path,
+        metavar="FILE",
+        text=f"use TLS and trust the CAs in this file (PEM); default ${CA_VARIABLE}",
+    )
     add("--certificate-file", type=Path, metavar="FILE", text="client certificate (PEM)")
     add("--key-file", type=Path, metavar="FILE", text="private key of the client certificate (PEM)")
     parser.accepted.update(GLOBAL)
