@@ -21,6 +21,7 @@ from benchmarks.cases.peer import peer
 from benchmarks.cases.pipelining import pipelining
 from benchmarks.cases.provider import provider
 from benchmarks.cases.proxies import proxies
+from benchmarks.cases.remote_site import remote_site
 from benchmarks.cases.round_trip import far
 from benchmarks.cases.scale import scale
 from benchmarks.cases.switchover import disaster, switchover
@@ -52,6 +53,7 @@ CASES: dict[str, Callable[[Options], Result]] = {
     "cutover": cutover,
     "failover": failover,
     "failback": failback,
+    "remote_site": remote_site,
     "scale": scale,
     "gateway": gateway,
     "pipelining": pipelining,

@@ -270,6 +270,12 @@ class NotLeadingError(ClusterlinkError):
     reason = "NO_LEADER"
 
 
+class CutOffError(ClusterlinkError):
+    """The leader gives up the lead, because another process reaches more of the remote clusters."""
+
+    reason = "CUT_OFF"
+
+
 class StateTooNewError(StateError):
     """The state contains records of a newer engine version, which this version must not change."""
 

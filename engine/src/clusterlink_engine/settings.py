@@ -14,7 +14,6 @@ from typing import Any, Literal, Self
 
 from pydantic import Field, ValidationError, ValidationInfo, field_validator, model_validator
 
-from clusterlink_engine.address import parse_address
 from clusterlink_engine.configs import text
 from clusterlink_engine.configs.errors import ConfigError, refuse_stray_secrets
 from clusterlink_engine.errors import ClusterlinkError
@@ -122,7 +121,8 @@ class Peers(Section):
 
     advertised: str = ""
     """Host name or IP address at which the other processes reach this one, without a port. Default:
-    the host of `peers.listen`."""
+    the host of `peers.listen`, or the name of this machine if that is 0.0.0.0 or `::`. So all machines can
+    have the same settings."""
 
     tls: PeerTls | None = None
     """TLS settings. Required if `peers.listen` is set."""
@@ -132,10 +132,6 @@ class Peers(Section):
         if self.listen and self.tls is None:
             raise ValueError(
                 "tls is required with listen, because processes exchange the secrets of links; set peers.tls"
-            )
-        if self.listen and not self.advertised and parse_address(self.listen)[0] in ("0.0.0.0", "::"):  # noqa: S104
-            raise ValueError(
-                f"advertised is required, because other processes cannot connect to {self.listen}; set peers.advertised"
             )
         return self
 

@@ -31,9 +31,15 @@ Result = TypeVar("Result")
 
 
 class StartRetries:
-    """Repeats the first steps of an engine process while the local cluster does not permit them."""
+    """Repeats the first steps of an engine process while the local cluster does not permit them.
+
+    Attributes:
+        error: Why the last attempt has failed.
+        has_failed: Set at the first such failure.
+    """
 
     def __init__(self, settings: Settings) -> None:
+        self.error, self.has_failed = "", asyncio.Event()
         grantee = Grantee.of(settings.local_cluster.bootstrap_servers, settings.local_cluster)
         rights = [right for right in RIGHTS if right.side is Side.LOCAL and right.feature in _NEEDED]
         self._commands = [grantee.command(right, [settings.state.topic]) for right in rights]
@@ -54,6 +60,8 @@ class StartRetries:
             except UnsupportedClusterError:
                 raise  # An upgrade of the brokers takes longer than this wait.
             except ClusterlinkError as error:
+                self.error = str(error)
+                self.has_failed.set()
                 if lacks_permission(error):
                     if str(error) != logged:
                         self.tell(error)

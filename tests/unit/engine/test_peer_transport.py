@@ -7,6 +7,7 @@ import tempfile
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from pathlib import Path
+from unittest.mock import Mock
 
 import grpc
 import pytest
@@ -233,10 +234,16 @@ async def test_each_process_of_a_machine_takes_a_port_of_its_own(directory: Path
     [
         ({"listen": "127.0.0.1:7173"}, "tls is required with listen"),
         ({"listen": "nowhere"}, '"nowhere" is not a valid address; write it as host:port'),
-        ({"listen": "0.0.0.0:7173", "tls": dict.fromkeys(PeerTls.model_fields, "x")}, "advertised is required"),
         ({"listen": "a:1", "tls": {"certificate_file": "x", "key_file": "x"}}, "tls.ca_file"),
     ],
 )
 def test_what_would_let_strangers_in_or_no_client_is_refused(given: dict[str, object], said: str) -> None:
     with pytest.raises(ValueError, match=re.escape(said)):
         Settings.model_validate(given)
+
+
+def test_a_process_that_listens_on_all_addresses_advertises_its_host_name(tmp_path):
+    server = Mock(add_secure_port=Mock(return_value=7173))
+    found = PeerTransport("", peers(tmp_path, PEERS.issue("one"), "0.0.0.0:7173"))
+    found.listen(server)
+    assert found.address == f"{socket.gethostname()}:7173"

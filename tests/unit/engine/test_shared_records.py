@@ -36,3 +36,9 @@ def test_each_record_is_encoded_once_for_all_processes(monkeypatch):
     for process in range(16):
         shared.snapshot(range(process, SHARDS, 16))
     assert encode.call_count == len(records)
+
+
+def test_a_process_at_a_remote_site_gets_nothing_of_other_links():
+    links = {f"link/{name}": LINK.model_copy(update={"name": name}) for name in ("near", "other")}
+    mirrors = {f"mirror/{name}": mirror_topic(name=name, link=name) for name in ("near", "other")}
+    assert SharedRecords(links | mirrors).snapshot((), "near").keys() == {"link/near", "mirror/near"}

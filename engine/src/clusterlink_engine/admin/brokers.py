@@ -9,9 +9,12 @@ from kafka.protocol.admin import (
     DescribeQuorumRequest,
     DescribeQuorumResponse,
 )
+from kafka.protocol.metadata.api_versions import ApiVersionsRequest, ApiVersionsResponse
 
 from clusterlink_engine.errors import ProtocolViolationError
+from clusterlink_engine.wire import rpc
 from clusterlink_engine.wire.cluster import Cluster, as_many
+from clusterlink_engine.wire.connection import Connection
 from clusterlink_engine.wire.error_codes import broker_error
 from clusterlink_engine.wire.last_result import LastResult
 
@@ -123,3 +126,12 @@ def by_name(cluster: Cluster, what: str, results: Sequence[Any], names: Collecti
     found = {result.resource_name: result for result in as_many(cluster, what, results, len(names))}
     as_many(cluster, what, list(set(names) & found.keys()), len(names))
     return {name: found[name] for name in names}
+
+
+async def ping(connection: Connection) -> None:
+    """Send the cheapest request that a broker responds to.
+
+    Raises:
+        KafkaError: It does not respond.
+    """
+    await rpc.call(connection, ApiVersionsRequest(), ApiVersionsResponse, 0)

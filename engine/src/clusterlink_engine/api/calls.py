@@ -2,16 +2,18 @@
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Mapping
-from typing import Any
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+from typing import Any, NamedTuple
 
 from google.protobuf.message import Message
 from grpc import StatusCode, aio
 
-from clusterlink_engine.api.access import is_command
+from clusterlink_engine.api.access import is_command, is_of_gateway
 from clusterlink_engine.api.audit import caller_metadata
-from clusterlink_engine.api.errors import FailedCall, refusal_of
-from clusterlink_engine.api.peers.transport import PeerTransport
+from clusterlink_engine.api.convert_problems import status_without_leader
+from clusterlink_engine.api.errors import FailedCall, plain_error, refusal_of
+from clusterlink_engine.api.peers.transport import PeerTransport, no_connection
 from clusterlink_engine.errors import ClusterlinkError, NotLeadingError
 from clusterlink_proto import rpc, v1
 
@@ -20,29 +22,55 @@ log = logging.getLogger(__name__)
 Method = Callable[[Any], Awaitable[Any]]
 
 FORWARDED = "clusterlink-forwarded"
+RELAYED = "clusterlink-relayed"
 _FORWARD_SECONDS = 300.0  # Applies to callers that set no deadline.
+_CONNECT_SECONDS = 1.0
+_STATUS = "GetStatus"
+_LOOK_SECONDS = 0.25
+
+
+class Standing(NamedTuple):
+    """What a process knows about its place in the engine.
+
+    Attributes:
+        why_no_lease: Returns why it has no valid lease, as a sentence. Empty if it has one.
+        other_hosts: Returns the addresses of the processes on other machines that can lead.
+    """
+
+    why_no_lease: Callable[[], str] = str
+    other_hosts: Callable[[], Sequence[str]] = tuple
 
 
 class Calls:
     """Methods of the API. Callers must be authenticated and authorized before.
 
-    Only the leader executes methods. Other processes forward the calls to it. A method never raises
+    Only the leader executes methods. Other processes forward the calls to it. A process without
+    a lease does not know who leads, so it relays them to the other hosts first. A method never raises
     an exception: it returns a `FailedCall`, because the traceback of an exception would keep the
     request in memory.
     """
 
-    def __init__(self, transport: PeerTransport, place: Callable[[], str], *, is_leader: bool = True) -> None:
+    def __init__(
+        self,
+        transport: PeerTransport,
+        place: Callable[[], str],
+        standing: Standing | None = None,
+        *,
+        is_leader: bool = True,
+    ) -> None:
         """Configure forwarding to the leader.
 
         Args:
             transport: Connections between the processes.
             place: Returns the address of the process to which calls are forwarded, or an empty text
                 if there is none.
+            standing: See there.
             is_leader: Whether the process at that address is the leader. Otherwise it may forward
                 the calls once more.
         """
         self._transport = transport
         self._place = place
+        self._standing = standing or Standing()
         self._marks = ((FORWARDED, "1"),) if is_leader else ()
         # Methods by service and name. Empty until this process becomes the leader.
         self._methods: Mapping[str, Mapping[str, Method]] = {}
@@ -50,6 +78,7 @@ class Calls:
         self._running: set[asyncio.Task[Any]] = set()
         # Calls that wait for something to happen, here or in the leader.
         self._waiting: set[Any] = set()
+        self._ended: set[Any] = set()
 
     def lead(self, methods: Mapping[str, Mapping[str, Method]]) -> None:
         """Execute calls in this process from now on, because it is the leader."""
@@ -58,6 +87,20 @@ class Calls:
     def refuse(self) -> None:
         """Execute no further calls, because this process stops."""
         self._refuses = True
+        self._end_waiting()
+
+    async def watch_lease(self) -> None:
+        """End the waiting calls whenever the lease expires, so that gateways ask again and reach the next leader."""
+        had_lease = False
+        while True:
+            has_lease = not self._standing.why_no_lease()
+            if had_lease and not has_lease and self._standing.other_hosts():
+                self._end_waiting()
+            had_lease = has_lease
+            await asyncio.sleep(_LOOK_SECONDS)
+
+    def _end_waiting(self) -> None:
+        self._ended |= self._waiting
         for call in self._waiting:
             call.cancel()
 
@@ -66,7 +109,7 @@ class Calls:
         await asyncio.gather(*self._running, return_exceptions=True)
 
     async def execute(
-        self, service: str, method: str, request: Message, *, timeout: float | None = None, was_forwarded: bool = False
+        self, service: str, method: str, request: Message, *, timeout: float | None = None, came_by: str = ""
     ) -> Message | FailedCall:
         """Execute a method here, or forward the call to the leader.
 
@@ -79,21 +122,34 @@ class Calls:
             method: Name of the method.
             request: Request of the method.
             timeout: Seconds that remain for a forwarded call.
-            was_forwarded: Whether another process has forwarded the call. It is not forwarded again.
+            came_by: FORWARDED or RELAYED if another process has passed the call on.
         """
         task = None
         try:
+            if (why := self._standing.why_no_lease()) and (others := self._standing.other_hosts()):
+                if (
+                    not came_by
+                    and (relayed := await self._relay(others, service, method, request, timeout)) is not None
+                ):
+                    return relayed
+                # Other callers can use what this process knew last. A gateway has to find the next leader.
+                if came_by or method == _STATUS or is_of_gateway(_full_name(service, method)):
+                    raise NotLeadingError(f"{why} No other process leads that it reaches.")
             if not self._methods or self._refuses:
-                place = "" if was_forwarded else self._place()
+                place = "" if came_by == FORWARDED else self._place()
                 if not place:
-                    raise NotLeadingError("There is no leader at the moment; try again in a few seconds.")
-                return await self._forward(place, service, method, request, timeout)
+                    raise NotLeadingError(why or "There is no leader at the moment; try again in a few seconds.")
+                return await self._forward(place, self._marks, service, method, request, timeout)
             task = asyncio.ensure_future(self._methods[service][method](request))
             self._running.add(task)
             task.add_done_callback(self._running.discard)
-            is_change = is_command(f"/{v1.DESCRIPTOR.package}.{service}/{method}", request)
+            is_change = is_command(_full_name(service, method), request)
             response: Message = await (asyncio.shield(task) if is_change else self._unless_stopping(task, request))
             return response
+        except NotLeadingError as error:
+            # Between two leaders, callers wait. If this process has no lease, that can last, so they learn why.
+            is_told = method == _STATUS and not came_by and self._standing.why_no_lease()
+            return status_without_leader(str(error)) if is_told else refusal_of(error)
         except ClusterlinkError as error:
             return refusal_of(error)
         except Exception:
@@ -102,33 +158,68 @@ class Calls:
         finally:
             del request, task  # see `FailedCall`
 
+    async def _relay(
+        self, places: Sequence[str], service: str, method: str, request: Message, timeout: float | None
+    ) -> Message | FailedCall | None:
+        """Return the response of the first other host that knows a leader, or None."""
+        channels = {place: self._transport.channel(place) for place in places}
+        waits = (asyncio.wait_for(channel.channel_ready(), _CONNECT_SECONDS) for channel in channels.values())
+        for place, error in zip(channels, await asyncio.gather(*waits, return_exceptions=True), strict=True):
+            with suppress(NotLeadingError):
+                found = (
+                    None if error else await self._forward(place, ((RELAYED, "1"),), service, method, request, timeout)
+                )
+                if found is not None and not (isinstance(found, FailedCall) and _lacks_leader(found)):
+                    return found
+        return None
+
     async def _forward(
-        self, place: str, service: str, method: str, request: Message, timeout: float | None
+        self,
+        place: str,
+        marks: Sequence[tuple[str, str]],
+        service: str,
+        method: str,
+        request: Message,
+        timeout: float | None,
     ) -> Message | FailedCall:
         stub = rpc.Stub(self._transport.channel(place), v1.DESCRIPTOR, service)
         call = getattr(stub, method)(
-            request, metadata=(*self._marks, *caller_metadata()), timeout=timeout or _FORWARD_SECONDS
+            request, metadata=(*marks, *caller_metadata()), timeout=timeout or _FORWARD_SECONDS
         )
         try:
             return await self._unless_stopping(call, request)
         except aio.AioRpcError as error:
             # The type stubs do not know that this is the type that `abort` accepts.
             metadata: Any = error.trailing_metadata()
+            if error.code() is StatusCode.UNAVAILABLE and not metadata:
+                # Otherwise the caller would take it for a fault of its own connection.
+                raise NotLeadingError(no_connection(place, error.details() or "")) from None
             return FailedCall(error.code(), error.details() or "", tuple(metadata or ()))
         finally:
             del request, call  # see `FailedCall`
 
     async def _unless_stopping(self, call: Any, request: Message) -> Message:
-        """Await a call. A long poll is cancelled when this process stops, so that the next one can take over."""
+        """Await a call. A long poll is cancelled when this process stops or loses its lease, so that its caller moves on."""
         if getattr(request, "wait_ms", 0):
             self._waiting.add(call)
         try:
             response: Message = await call
             return response
         except asyncio.CancelledError:
-            if not self._refuses or call not in self._waiting:
+            if call not in self._ended:
                 raise
-            raise NotLeadingError("The engine process stops; try again in a few seconds.") from None
+            raise NotLeadingError(
+                "The engine process stops, or has lost its lease; try again in a few seconds."
+            ) from None
         finally:
             self._waiting.discard(call)
+            self._ended.discard(call)
             del request, call  # see `FailedCall`
+
+
+def _full_name(service: str, method: str) -> str:
+    return f"/{v1.DESCRIPTOR.package}.{service}/{method}"
+
+
+def _lacks_leader(call: FailedCall) -> bool:
+    return plain_error(call)["reason"] == NotLeadingError.reason

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 
+from clusterlink_engine import __version__
 from clusterlink_engine.checks.actions import Action, advice, command_for_all
 from clusterlink_engine.checks.advice import AFTER_THE_OUTAGE, KINDS, NEED_BOTH_CLUSTERS, RUNBOOKS
 from clusterlink_engine.checks.facts.described import Described
@@ -78,6 +79,14 @@ def problem(found: Problem) -> v1.Problem:
     else:
         add_advice(message, facts.described.allowed_actions if isinstance(facts, TopicStatus) else None)
     return message
+
+
+def status_without_leader(why: str) -> v1.Status:
+    """Return the status of an engine of which only this is known."""
+    found = problem(Problem(Finding("NO_LEADER", Severity.ERROR, why, state="NO_LEADER"), None, "engine"))
+    return v1.Status(
+        engine=v1.Engine(version=__version__), problems=[found], problem_count=1, causes=[found], cause_count=1
+    )
 
 
 def add_advice(message: v1.Problem, allowed: Container[str] | None = None) -> None:

@@ -182,7 +182,15 @@ class OverviewMethods:
 async def all_problems(leader: Leader, snapshot: Snapshot, routes: Sequence[RouteNow]) -> list[Problem]:
     """Return all problems in an overview and on routes."""
     turns, found = Turns(), list(leader.certificates.problems())
-    engine = EngineStatus(snapshot, _warnings(leader), leader.coordinator.lost_processes())
+    coordinator = leader.coordinator
+    engine = EngineStatus(
+        snapshot,
+        _warnings(leader),
+        coordinator.lost_processes(),
+        coordinator.not_joined(),
+        coordinator.cut_off(),
+        leader.why_no_lease(),
+    )
     for problem in find(engine, leader.permissions.missing, routes):
         await turns.share()
         if problem is not None:
@@ -192,7 +200,11 @@ async def all_problems(leader: Leader, snapshot: Snapshot, routes: Sequence[Rout
 
 def _warnings(leader: Leader) -> list[str]:
     problems = (leader.state.problem, leader.coordinator.problem, leader.events.problem, leader.guard.problem)
-    return [text for text in problems if text]
+    unknown = sorted(leader.coordinator.remote_sites() - leader.state.links.keys())
+    sites = (
+        f'A process has remote_site.link = "{name}", but there is no such link, so it gets no work.' for name in unknown
+    )
+    return [*filter(None, problems), *sites]
 
 
 async def _groups_on(

@@ -14,13 +14,13 @@ from clusterlink_engine.api import convert
 from clusterlink_engine.api.access import is_of_gateway
 from clusterlink_engine.api.admission import Admission
 from clusterlink_engine.api.audit import Method, accept_caller, audited
-from clusterlink_engine.api.calls import FORWARDED, Calls
+from clusterlink_engine.api.calls import FORWARDED, RELAYED, Calls, Standing
 from clusterlink_engine.api.certificates import Certificates
 from clusterlink_engine.api.errors import FailedCall
 from clusterlink_engine.api.listeners import add_address
 from clusterlink_engine.api.methods import methods_of
 from clusterlink_engine.api.peers.service import Peers
-from clusterlink_engine.api.peers.transport import PeerTransport
+from clusterlink_engine.api.peers.transport import KEEPALIVE, PeerTransport
 from clusterlink_engine.api.request_limits import check_secrets
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.leader.wiring import Leader
@@ -35,6 +35,10 @@ _FOR_USERS = [
     ("grpc.max_allowed_incoming_connections", 500),
     ("grpc.server_handshake_timeout_ms", 5_000),
 ]
+
+
+# Clients send pings to notice a machine that has vanished.
+_PINGS = ("grpc.http2.min_ping_interval_without_data_ms", 500)
 
 
 class Server:
@@ -54,6 +58,7 @@ class Server:
         peers: Peers,
         leader_place: Callable[[], str],
         journal: Journal,
+        standing: Standing | None = None,
     ) -> None:
         """Configure the servers.
 
@@ -64,12 +69,13 @@ class Server:
             leader_place: Returns the address of the leader if it is another process, otherwise an
                 empty text.
             journal: Takes the events of commands.
+            standing: See there.
 
         Raises:
             SettingsError: A certificate is invalid.
         """
         self.address = ""
-        self.calls = Calls(peer_transport, leader_place)
+        self.calls = Calls(peer_transport, leader_place, standing)
         self._api = api
         self._peer_transport = peer_transport
         self._certificates = Certificates(api.tls, "api.tls") if api.tls is not None else None
@@ -85,7 +91,7 @@ class Server:
         Raises:
             SettingsError: The settings allow no connection between the processes.
         """
-        server = self._for_processes = self._make()
+        server = self._for_processes = self._make(options=KEEPALIVE)
         server.add_generic_rpc_handlers((self._peers.handler(),))
         self._peer_transport.listen(server)
         await server.start()
@@ -142,7 +148,7 @@ class Server:
         await self._peer_transport.close()
 
     def _make(self, *, interceptors: Sequence[Admission] = (), options: Sequence[tuple[str, int]] = ()) -> aio.Server:
-        server = aio.server(interceptors=interceptors, options=[("grpc.so_reuseport", 0), *options])
+        server = aio.server(interceptors=interceptors, options=[("grpc.so_reuseport", 0), _PINGS, *options])
         for service in v1.DESCRIPTOR.services_by_name.values():
             methods = {name: self._handler(service.name, name) for name in service.methods_by_name}
             server.add_generic_rpc_handlers((rpc.handlers(service, methods),))
@@ -153,9 +159,9 @@ class Server:
 
         async def call(request: Any, context: aio.ServicerContext[Any, Any]) -> Any:
             accept_caller(context.invocation_metadata() or ())
-            was_forwarded = any(key == FORWARDED for key, _ in context.invocation_metadata() or ())
+            came_by = next((key for key, _ in context.invocation_metadata() or () if key in (FORWARDED, RELAYED)), "")
             response = await self.calls.execute(
-                service, method, request, timeout=context.time_remaining(), was_forwarded=was_forwarded
+                service, method, request, timeout=context.time_remaining(), came_by=came_by
             )
             del request  # see `FailedCall`
             return await context.abort(*response) if isinstance(response, FailedCall) else response

@@ -26,10 +26,13 @@ class Follower:
 
     Attributes:
         following: Connection to the leader, over which this process gets its work and reports.
+        problem: Why that connection keeps failing. Empty if it does not.
     """
 
     def __init__(self, membership: Membership, transport: PeerTransport, following: Following) -> None:
         self._membership, self._transport, self.following = membership, transport, following
+        self.problem = ""
+        self._failing_since: float | None = None
 
     def leader_place(self) -> str:
         """Return the address of the leader. Empty if the leader is this process, unknown, or unreachable from here."""
@@ -44,7 +47,25 @@ class Follower:
 
     def _other_leader(self) -> Member | None:
         group_view = self._membership.group_view
-        return None if self._membership.leads else group_view.members.get(group_view.leader)
+        return None if group_view.leader == self._membership.member_id else group_view.members.get(group_view.leader)
+
+    def other_hosts(self) -> list[str]:
+        """Return the addresses of the processes on other machines that can lead, as this one has last known them."""
+        members = [
+            member for member in self._membership.group_view.members.values() if member.remote and not member.site
+        ]
+        return [member.remote for member in members if self._transport.place_of(member) == member.remote]
+
+    def _note(self, problem: str) -> None:
+        """Tell the other members when the connection to the leader has failed for some time."""
+        now = asyncio.get_running_loop().time()
+        self._failing_since = (self._failing_since or now) if problem else None
+        if not problem:
+            self.problem = ""
+        elif not self.problem and now - (self._failing_since or now) >= _HANDOVER_SECONDS:
+            log.warning("this engine process gets no work: %s", problem)
+            self.problem = problem
+            self._membership.describe_again()
 
     async def run(self, group_view: GroupView, lead: Callable[[], Awaitable[None]]) -> None:
         """Follow the leader. When this process must lead, try until the local cluster permits it."""
@@ -68,7 +89,7 @@ class Follower:
             if not place:
                 group_view = await self._wait_for_reachable_leader(group_view)
                 continue
-            following = asyncio.ensure_future(self.following.follow(place))
+            following = asyncio.ensure_future(self.following.follow(place, lambda: self._note("")))
             moving = asyncio.ensure_future(self._membership.change(group_view))
             try:
                 await asyncio.wait([following, moving], return_when=asyncio.FIRST_COMPLETED)
@@ -82,6 +103,7 @@ class Follower:
                 self._membership.look_now()  # A leader that stops has left the group already.
                 log.log(logging.DEBUG if logged == str(ended) else logging.INFO, "%s", ended)
                 logged = str(ended)
+                self._note("" if self.following.refused_by == place else logged)
             elif isinstance(ended, Exception):
                 raise ended
             await backoff.wait()
@@ -92,6 +114,11 @@ class Follower:
             async with asyncio.timeout(_HANDOVER_SECONDS):
                 return await self._membership.change(group_view)
         _warn_of_an_unreachable_leader(group_view)
+        leader = self._other_leader()
+        # If neither has `peers`, this process stands by on purpose.
+        if leader is not None and (leader.remote or self._transport.address) and not self.problem:
+            self.problem = f"{'The leader' if self._transport.address else 'It'} lacks the settings `peers`."
+            self._membership.describe_again()
         return await self._membership.change(group_view)
 
 

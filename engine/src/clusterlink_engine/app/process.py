@@ -18,6 +18,7 @@ from clusterlink_engine.admin.topic_admin import TopicAdmin
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.aio import CallerTurns, FatalHandler, Tasks
 from clusterlink_engine.api.audit import current_caller
+from clusterlink_engine.api.calls import Standing
 from clusterlink_engine.api.listeners import is_taken
 from clusterlink_engine.api.peers.service import Following, Peers
 from clusterlink_engine.api.peers.transport import PeerTransport
@@ -32,7 +33,7 @@ from clusterlink_engine.coordination.messages import WorkerReport
 from clusterlink_engine.coordination.progress import ProgressKeeper
 from clusterlink_engine.coordination.takeover_watch import TakeoverWatch
 from clusterlink_engine.coordination.worker import LocalWorker
-from clusterlink_engine.errors import Side
+from clusterlink_engine.errors import CutOffError, Side
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.events.topic import EventTopic
 from clusterlink_engine.leader.access import LeaderAccess
@@ -63,6 +64,7 @@ from clusterlink_engine.supervisor.child import Supervised
 from clusterlink_engine.supervisor.process_identity import identity
 from clusterlink_engine.web.server import listen_when_free
 from clusterlink_engine.web.site import Site, web_server
+from clusterlink_engine.wire import given_up
 from clusterlink_engine.wire.capabilities import Use
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.metadata import Metadata
@@ -81,7 +83,7 @@ _RELEASE_SECONDS = 2.0
 
 
 async def serve(settings: Settings, supervised: Supervised | None = None) -> None:
-    """Run the engine until SIGTERM or SIGINT.
+    """Run the engine until SIGTERM or SIGINT. A leader that has given up the lead goes on as a follower.
 
     Args:
         settings: Settings of the engine.
@@ -91,6 +93,15 @@ async def serve(settings: Settings, supervised: Supervised | None = None) -> Non
     Raises:
         ClusterlinkError: The engine cannot start or must not continue. The text contains the reason.
     """
+    while True:
+        try:
+            return await _run(settings, supervised)
+        except CutOffError:
+            if supervised is not None:  # Its supervisor starts it again.
+                raise
+
+
+async def _run(settings: Settings, supervised: Supervised | None) -> None:
     stop: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
     def end(error: BaseException | None = None) -> None:
@@ -135,6 +146,8 @@ class Process:
         self._supervised = supervised
         self._leads_now = asyncio.Event()
         self._leaving = False
+        self._site = settings.remote_site.link
+        self._listening = asyncio.Lock()
         self._tasks = Tasks(end)
         self._members = Tasks(end)
         msk_iam.allow_for_links(settings.limits.aws_role_arns)
@@ -169,6 +182,8 @@ class Process:
             limit=Bucket(),
             splitter=splitter(compiled=replication.record_code == "auto"),
             settings=replication,
+            has_other_hosts=bool(settings.peers.listen),
+            remote_servers=settings.remote_site.bootstrap_servers,
         )
         self._local_worker = LocalWorker(self._make_runtime, lease, gaps, self._limit, self._tasks)
         self._topic_watcher = TopicWatcher(self._local_worker, self._leader_access.state, self._tasks)
@@ -179,7 +194,7 @@ class Process:
         self._membership = Membership(
             self._cluster,
             f"clusterlink-{settings.state.topic}",
-            lambda: Member(socket.gethostname(), os.getpid(), self._transport.socket, self._transport.address),
+            self._as_member,
             end,
             session_seconds=replication.session_ms / 1000,
             lease=lease,
@@ -190,7 +205,10 @@ class Process:
         self._follower = Follower(self._membership, self._transport, following)
         self._journal.write_to(following.report_events)
         peers = Peers(lambda: self.leader.coordinator if self.leader is not None else None, self._journal.add)
-        self._server = Server(settings.api, self._transport, peers, self._follower.leader_place, self._journal)
+        standing = Standing(self._why_no_lease, self._follower.other_hosts)
+        self._server = Server(
+            settings.api, self._transport, peers, self._follower.leader_place, self._journal, standing
+        )
         site = Site(settings, self._server.calls.execute, self._metrics, self._is_ready, self._journal.add)
         self._web = web_server(settings, site.app)
 
@@ -206,18 +224,25 @@ class Process:
         if self._supervised is None and self._settings.http.listen:
             # Health checks need a response while the engine waits for the local cluster.
             self._tasks.start("listen for http", listen_when_free(self._web.start))
+        if self._supervised is None:
+            self._tasks.start("listen while waiting", self._listen_while_waiting())
+        self._members.start("ending lost connections", given_up.watch(self._membership.lease.is_valid))
+        self._tasks.start("watching the lease", self._server.calls.watch_lease())
         (await self._retries.repeat(self._cluster.capabilities)).require(Use.DESTINATION)
-        await self._retries.repeat(self._provisioner.ensure)
+        if not self._site:
+            await self._retries.repeat(self._provisioner.ensure)
         await self._server.start()
-        records = await self._retries.repeat(lambda: self._state_topic.read(_STATE_SECONDS))
-        await remove_dead_members(records, self._membership)
+        if not self._site:  # The state has the secrets of all links.
+            records = await self._retries.repeat(lambda: self._state_topic.read(_STATE_SECONDS))
+            await remove_dead_members(records, self._membership)
         self._members.start("membership in the group of engine processes", self._membership.run())
         takeover_watch = TakeoverWatch(self._cluster, self._settings.state.topic, self._membership.lease)
         self._members.start("watching the state topic", takeover_watch.run())
         group_view = await self._membership.change(self._membership.group_view)
         self._tasks.start("events", self._journal.run())
         self._local.destination.start()
-        self._tasks.start("choosing how to fill gaps", self._local_worker.gaps.run())
+        if not self._site:
+            self._tasks.start("choosing how to fill gaps", self._local_worker.gaps.run())
         self._tasks.start("watching for silent sources", self._local_worker.watch_silent_sources())
         if self._supervised is not None:
             self._tasks.start("listen", self._listen_when_allowed(self._supervised))
@@ -247,11 +272,18 @@ class Process:
         await self._listen_when_free()
 
     async def _listen_when_free(self) -> None:
-        await listen_when_free(self._listen, lambda: is_taken(self._settings.api))
+        await listen_when_free(self._listen, lambda: not self._server.address and is_taken(self._settings.api))
+
+    async def _listen_while_waiting(self) -> None:
+        """Listen as soon as the local cluster delays the start, so that `status` can say why."""
+        await self._retries.has_failed.wait()
+        await self._listen_when_free()
 
     async def _listen(self) -> None:
-        await self._server.listen()
-        log.info("the API listens on %s", self._server.address)
+        async with self._listening:
+            if not self._server.address:
+                await self._server.listen()
+                log.info("the API listens on %s", self._server.address)
 
     async def _lead(self) -> None:
         """Claim the state topic, and become the leader."""
@@ -305,7 +337,11 @@ class Process:
     async def _is_ready(self) -> bool:
         # A rolling upgrade replaces the next process only when this one is ready. It gets no work before
         # the last process with the old version, or without `peers`, has stopped.
-        return self._local_worker.has_grants or self._follower.gets_no_work()
+        is_at_work = self._local_worker.has_grants or self._follower.gets_no_work()
+        return is_at_work and self._membership.lease.is_valid()
+
+    def _why_no_lease(self) -> str:
+        return self._membership.why_no_lease(self._retries.error)
 
     async def _leads(self) -> bool:
         return self._leads_now.is_set()
@@ -353,9 +389,21 @@ class Process:
     def _report_soon(self) -> None:
         self._local_worker.on_change()
 
+    def _as_member(self) -> Member:
+        misses = sum(len(sight.missed) for sight in self._local_worker.sights().values())
+        place = socket.gethostname(), os.getpid(), self._transport.socket, self._transport.address
+        return Member(*place, site=self._site, misses=misses, problem=self._follower.problem)
+
     def _about(self) -> WorkerReport:
-        due = to_report(self._certificates.current())
-        return WorkerReport(self._membership.member_id, socket.gethostname(), os.getpid(), identity(), certificates=due)
+        return WorkerReport(
+            self._membership.member_id,
+            socket.gethostname(),
+            os.getpid(),
+            identity(),
+            certificates=to_report(self._certificates.current()),
+            site=self._site,
+            sights=self._local_worker.sights() if self._local.has_other_hosts else None,
+        )
 
     # Stopping.
 

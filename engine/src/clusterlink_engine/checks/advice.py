@@ -58,6 +58,15 @@ KINDS: Mapping[str, Kind] = {
     # The engine.
     "ENGINE_WARNING": Kind("The engine does not work normally", ""),
     "PROCESS_GONE": Kind("An engine process is gone", ""),
+    "NO_LEADER": Kind(
+        "No engine process can lead",
+        "Nothing is copied. The engine continues by itself when it reaches the local cluster again.",
+    ),
+    "PROCESS_NOT_JOINED": Kind("An engine process cannot connect to the leader", "The other processes do its work."),
+    "PROCESS_CUT_OFF": Kind(
+        "An engine host cannot reach a remote cluster",
+        "The cluster works, and other hosts take over within 30 seconds. Repair the network of this host.",
+    ),
     "ENGINE_RETRYING": Kind("The engine cannot do some of its work", _BY_ITSELF),
     "CERTIFICATE_EXPIRES": Kind(
         "A certificate must be renewed",
@@ -241,7 +250,10 @@ KINDS: Mapping[str, Kind] = {
 """All kinds of problems, by their codes."""
 
 _RUNBOOKS: Mapping[str, tuple[str, ...]] = {
-    "engine-is-down": ("ENGINE_WARNING", "PROCESS_GONE", "ENGINE_RETRYING"),
+    "engine-is-down": (
+        *("ENGINE_WARNING", "PROCESS_GONE", "ENGINE_RETRYING"),
+        *("NO_LEADER", "PROCESS_NOT_JOINED", "PROCESS_CUT_OFF"),
+    ),
     "source-is-down": (
         *("SOURCE_DOWN", "REMOTE_DOWN", "SOURCE_PARTLY_DOWN", "MIRROR_CLUSTER_DOWN", "SOURCE_UNREADABLE"),
         *("LINK_FAILED", "LOGIN_REFUSED"),

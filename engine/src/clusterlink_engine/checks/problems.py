@@ -14,6 +14,8 @@ from clusterlink_engine.model.states import MirrorTopicState
 _FOLLOWS_LINK = (MirrorTopicState.ACTIVE, MirrorTopicState.SOURCE_UNAVAILABLE, MirrorTopicState.LINK_FAILED)
 _FOLLOWS_REMOTE = ("LOGIN_REFUSED", "LINK_RETRYING", "TASK_FAILING", "QUOTA_EXCEEDED", "TOPICS_NOT_COPIED")
 
+_FOLLOWS_HOST = ("SOURCE_DOWN", "SOURCE_PARTLY_DOWN", "FORMER_SOURCE_DOWN", "REMOTE_DOWN", "MIRROR_CLUSTER_DOWN")
+
 # A cluster that mirror topics need cannot be used.
 _OUTAGES = ("SOURCE_DOWN", "LINK_FAILED", "MIRROR_CLUSTER_DOWN")
 
@@ -66,7 +68,9 @@ def find(
         is_cut_off = any(finding.code in remote_responds.codes for finding in findings)
         is_down = link.error is not None or any(finding.code in _OUTAGES for finding in findings)
         for finding in findings:
-            if not (is_cut_off and finding.code in _FOLLOWS_REMOTE):
+            # If another host reaches the remote cluster, that is no outage, and a failover would be wrong.
+            is_of_host = finding.code in _FOLLOWS_HOST and any(each.link == name for each in engine.cut_off)
+            if not (is_of_host or (is_cut_off and finding.code in _FOLLOWS_REMOTE)):
                 kind, subject = ("task", finding.subject[0]) if finding.subject else ("link", name)
                 yield Problem(finding, facts, kind, name, subject, rank)
         for topic in link.topics:

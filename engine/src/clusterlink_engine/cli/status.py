@@ -109,7 +109,8 @@ def _print(options: argparse.Namespace, status: v1.Status) -> int:
             for process in status.engine.processes
         )
         modules = describe_build(status.engine.modules)
-        print(f"Engine {status.engine.version} (modules: {modules}), processes: {processes or 'none'}")
+        if status.links or not any(problem.code == "NO_LEADER" for problem in status.problems):
+            print(f"Engine {status.engine.version} (modules: {modules}), processes: {processes or 'none'}")
     return EXIT_ATTENTION if status.problem_count else EXIT_HEALTHY
 
 

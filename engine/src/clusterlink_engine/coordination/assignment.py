@@ -1,13 +1,17 @@
 """Assignment of shards to engine processes: calculate the next one from the current one and from the reports.
 
-The mirror partitions are divided into shards, so that several processes can share the work. This
-module is pure.
+The mirror partitions are divided into shards, so that several processes can share the work. All
+links use the same shards, until only some processes can take a direction of a link: those that reach its
+remote cluster, or run at its remote site. That direction then becomes a *lane*, with shards of its own.
+This module is pure.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from zlib import crc32
 
+from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.shards import Grant, ShardAssignment, Worker
 
 # Name of the only assignment in the state.
@@ -29,6 +33,9 @@ class MemberStatus:
         leaving: Whether the process is stopping.
         outranked_by: Highest generation that a partition remembers, if it is above the grants of
             the process; else 0.
+        site: Link at whose remote site it runs. Empty for a process near the local cluster.
+        cut_off: Links whose remote clusters other processes reach better.
+        is_on_trial: Whether it is new, and it is not known yet what it reaches.
     """
 
     worker: Worker
@@ -37,11 +44,44 @@ class MemberStatus:
     undrained: Collection[int] = ()
     leaving: bool = False
     outranked_by: int = 0
+    site: str = ""
+    cut_off: Collection[str] = ()
+    is_on_trial: bool = False
 
 
 def shard_of(topic: str, index: int) -> int:
-    """Return the shard of a mirror partition. It never changes and is the same in every process."""
+    """Return the shard of a mirror partition, counted from the `first_shard` of its topic. It never changes."""
     return crc32(f"{topic}/{index}".encode()) % SHARDS
+
+
+def first_shard(lanes: Sequence[str], mirror: MirrorTopic | None) -> int:
+    """Return the number of the first shard that a mirror topic uses."""
+    lane = _lane(mirror.link, mirror.direction) if mirror is not None and lanes else ""
+    return SHARDS * (lanes.index(lane) + 1) if lane in lanes else 0
+
+
+def _lane(link: str, direction: Direction) -> str:
+    return f"{link}/{direction}"
+
+
+def _takers(lane: str, present: Mapping[str, MemberStatus]) -> list[str]:
+    """Return the processes that share the partitions of a lane. The empty name stands for all other partitions."""
+    link, _, direction = lane.rpartition("/")
+    staying = {member: process for member, process in present.items() if not process.leaving}
+    local = [member for member, process in staying.items() if not process.site]
+    tried = [member for member in local if not staying[member].is_on_trial] or local
+    able = {member for member, process in staying.items() if link not in process.cut_off and not process.is_on_trial}
+    # Each transaction costs two round trips to the destination, so its partitions are written from near it.
+    near = [
+        member for member in sorted(able) if staying[member].site == link and direction == Direction.LOCAL_TO_REMOTE
+    ]
+    return near or [member for member in tried if member in able] or tried
+
+
+def _missing_lanes(lanes: Sequence[str], present: Mapping[str, MemberStatus]) -> list[str]:
+    links = {link for process in present.values() for link in (process.site, *process.cut_off) if link}
+    possible = (_lane(link, direction) for link in sorted(links) for direction in Direction)
+    return [lane for lane in possible if lane not in lanes and _takers(lane, present) != _takers("", present)]
 
 
 def distribute(owners: Mapping[int, str], members: Collection[str]) -> dict[int, str]:
@@ -70,9 +110,31 @@ def distribute(owners: Mapping[int, str], members: Collection[str]) -> dict[int,
 
 
 def planned_owners(assignment: ShardAssignment, present: Mapping[str, MemberStatus]) -> dict[int, str]:
-    """Return the owner that each shard should have, among the processes that report and are not leaving."""
-    staying = [member for member, process in present.items() if not process.leaving]
-    return distribute({shard: grant.member_id for shard, grant in assignment.grants.items()}, staying)
+    """Return the owner that each shard should have, among the processes that report and are not leaving.
+
+    Before partitions move to a new lane, the common shards have none. So no partition ever has two writers.
+    """
+    plan: dict[int, str] = {}
+    for number, lane in enumerate(("", *assignment.lanes)):
+        first = number * SHARDS
+        owners = {
+            shard - first: grant.member_id for shard, grant in assignment.grants.items() if shard // SHARDS == number
+        }
+        # While an owner does not report, its shards cannot be released, so the others would only pause.
+        if lane or not (_missing_lanes(assignment.lanes, present) and present.keys() >= set(owners.values())):
+            plan |= {first + shard: member for shard, member in distribute(owners, _takers(lane, present)).items()}
+    return plan
+
+
+def _with_lanes(assignment: ShardAssignment, present: Mapping[str, MemberStatus]) -> ShardAssignment:
+    """Add the missing lanes if no common shard has an owner. Lanes end only when no shard has one, as after a stop."""
+    if any(shard < SHARDS for shard in assignment.grants):
+        return assignment
+    kept = assignment.lanes if assignment.grants else ()
+    lanes = (*kept, *_missing_lanes(kept, present))
+    unsettled = {shard if kept else shard % SHARDS for shard in assignment.unsettled}
+    unsettled.update(range(SHARDS * (len(kept) + 1), SHARDS * (len(lanes) + 1)))
+    return assignment.model_copy(update={"lanes": lanes, "unsettled": tuple(unsettled)})
 
 
 def next_assignment(
@@ -116,8 +178,9 @@ def next_assignment(
             workers[member] = process.worker.model_copy(
                 update={"slot": min(slot for slot in range(len(taken) + 1) if slot not in taken)}
             )
-    for shard in range(SHARDS):
-        member = plan.get(shard, "")
+    assignment = _with_lanes(assignment.model_copy(update={"grants": grants, "unsettled": tuple(unsettled)}), present)
+    unsettled = set(assignment.unsettled)
+    for shard, member in sorted(planned_owners(assignment, present).items()):
         if shard not in grants and member in workers and member not in gone:
             generation += 1
             grants[shard] = Grant(member_id=member, generation=generation, settled=shard not in unsettled)

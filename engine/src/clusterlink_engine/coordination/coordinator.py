@@ -8,7 +8,7 @@ fenced.
 
 import asyncio
 import logging
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -18,19 +18,36 @@ from clusterlink_engine.admin.transactions import init_producer
 from clusterlink_engine.aio import wait_for
 from clusterlink_engine.coordination.assignment import (
     ASSIGNMENT,
+    SHARDS,
     MemberStatus,
+    first_shard,
     next_assignment,
     planned_owners,
     shard_of,
 )
-from clusterlink_engine.coordination.group import Membership
+from clusterlink_engine.coordination.group import Member, Membership
 from clusterlink_engine.coordination.lost_processes import LostProcess, LostProcesses
 from clusterlink_engine.coordination.members import MemberProcess, ThisProcess
 from clusterlink_engine.coordination.messages import Command, Key, ShardGrant, Usage, WorkerReport
 from clusterlink_engine.coordination.mirror_ends import MirrorEnds
-from clusterlink_engine.coordination.shared_records import SharedRecords, encoded, is_for_all, shard_of_progress
+from clusterlink_engine.coordination.shared_records import (
+    SharedRecords,
+    encoded,
+    is_for_all,
+    of_link,
+    shard_of_progress,
+)
 from clusterlink_engine.coordination.worker import LocalWorker
-from clusterlink_engine.errors import ClusterlinkError, KafkaError, NotLeadingError, StateFencedError, is_retriable
+from clusterlink_engine.errors import (
+    ClusterlinkError,
+    CutOffError,
+    KafkaError,
+    NotLeadingError,
+    StateFencedError,
+    is_retriable,
+)
+from clusterlink_engine.model import reach
+from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, PartitionProgress
 from clusterlink_engine.model.shards import ShardAssignment, Worker
 from clusterlink_engine.model.stored import Stored
@@ -110,6 +127,7 @@ class Coordinator:
         self._heard: dict[str, float] = {}
         self._expelled: dict[str, float] = {}
         self._awaited = set(self._assignment.workers)  # Processes of the former leader that have not joined yet.
+        self._reach = reach.Reach()
         self._lost = LostProcesses()
         self._lost.start(self._assignment.workers, self._self.member_id, self._self.about, datetime.now(UTC))
         self._updating = asyncio.Lock()
@@ -153,12 +171,10 @@ class Coordinator:
         return [expiry for member in self._members.values() for expiry in member.certificates]
 
     def processes(self) -> list[tuple[Worker, int]]:
-        """Return the engine processes, each with its number of shards."""
+        """Return the engine processes, each with its number of shards. A shard counts once, in however many lanes."""
         assignment = self._assignment
-        counts = {
-            member: sum(grant.member_id == member for grant in assignment.grants.values())
-            for member in assignment.workers
-        }
+        shards = {(grant.member_id, shard % SHARDS) for shard, grant in assignment.grants.items()}
+        counts = Counter(member for member, _ in shards)
         return [(worker, counts[member]) for member, worker in assignment.workers.items()]
 
     def remote_sites(self) -> set[str]:
@@ -167,7 +183,28 @@ class Coordinator:
 
     def lost_processes(self) -> list[LostProcess]:
         """Return the engine processes that are gone without a shutdown and were not replaced."""
-        return self._lost.gone(datetime.now(UTC))
+        hosts = {member.host for member in self.not_joined()}
+        return [process for process in self._lost.gone(datetime.now(UTC)) if process.worker.host not in hosts]
+
+    def not_joined(self) -> list[Member]:
+        """Return the members of the group that say why they cannot connect to this process."""
+        members = self._membership.group_view.members
+        return [member for name, member in members.items() if member.problem and name not in self._members]
+
+    def cut_off(self) -> list[reach.CutOff]:
+        """Return for each host the links whose remote clusters another one reaches better at this moment."""
+        self._self.refresh()
+        sights, hosts = self._sights(), {name: member.about.host for name, member in self._members.items()}
+        found = {
+            (hosts[name], link): reach.CutOff(hosts[name], link, sight, hosts[others[0]])
+            for name, own in sights.items()
+            for link, sight in own.items()
+            if (others := reach.better(sight, link, sights))
+        }
+        return list(found.values())
+
+    def _sights(self) -> dict[str, reach.Sights]:
+        return {name: member.sights for name, member in self._members.items() if member.sights is not None}
 
     async def wait_until_stopped(self, topic: str, unless: Callable[[MirrorTopic], bool] = lambda _: False) -> None:
         """Wait until no process writes to a mirror topic any more. The state must already say that it is stopped.
@@ -183,13 +220,18 @@ class Coordinator:
     def _is_stopped(self, topic: str, waited_for: Mapping[str, int]) -> bool:
         mirror = self._state.mirrors.get(topic)
         count = mirror.partition_count if mirror is not None else 0
-        for shard in {shard_of(topic, index) for index in range(count)}:
+        first = first_shard(self._assignment.lanes, mirror)
+        for shard in {first + shard_of(topic, index) for index in range(count)}:
             grant = self._assignment.grants.get(shard)
             if grant is not None and grant.member_id not in self._members:
                 return False  # It is disconnected, and will come back or be removed from the group.
+        # A failover must not wait for a process that is lost with the remote site.
         return all(
             member.applied >= waited_for.get(member.member_id, 0) and not member.statuses(topic)
             for member in self._members.values()
+            if not member.site
+            or mirror is None
+            or (mirror.link, mirror.direction) == (member.site, Direction.LOCAL_TO_REMOTE)
         )
 
     async def wait_until_settled(self, mirror: MirrorTopic) -> None:
@@ -263,9 +305,10 @@ class Coordinator:
         # the partitions that it got from an earlier leader.
         member.grants = own
         member.send(
-            records=self._shared.snapshot(own),
+            records=self._shared.snapshot(own, member.site),
             is_snapshot=True,
             grants=own,
+            lanes=self._assignment.lanes,
             gap_producer_ids=self._assignment.gap_producer_ids,
         )
         member.gap_producer_ids_sent = self._assignment.gap_producer_ids
@@ -314,20 +357,27 @@ class Coordinator:
             await self._state.write(*present, guard=check)
 
     def _owner_of(self, progress: PartitionProgress) -> str:
-        grant = self._assignment.grants.get(shard_of_progress(progress.name))
+        first = first_shard(self._assignment.lanes, self._state.mirrors.get(progress.name.rpartition("/")[0]))
+        grant = self._assignment.grants.get(first + shard_of_progress(progress.name))
         return grant.member_id if grant is not None else ""
 
     def _send_changes(self, changes: Mapping[str, Stored | None]) -> None:
         self._shared.put(changes)
         if not (others := [member for member in self._members.values() if member is not self._self]):
             return
-        common = encoded({key: value for key, value in changes.items() if is_for_all(key, value)})
+        for_all = {key: value for key, value in changes.items() if is_for_all(key, value)}
+        common = {
+            site: encoded(of_link(for_all, site) if site else for_all) for site in {member.site for member in others}
+        }
+        grants, firsts = self._assignment.grants, range(0, SHARDS * (len(self._assignment.lanes) + 1), SHARDS)
         owned: defaultdict[str, dict[str, Stored]] = defaultdict(dict)
         for key, value in changes.items():
             if isinstance(value, PartitionProgress):
-                owned[self._owner_of(value)][key] = value
+                # A reverse moves a partition to another lane, without a new grant.
+                for grant in filter(None, (grants.get(first + shard_of_progress(value.name)) for first in firsts)):
+                    owned[grant.member_id][key] = value
         for member in others:
-            if records := {**common, **encoded(owned[member.member_id])}:
+            if records := {**common[member.site], **encoded(owned[member.member_id])}:
                 member.send(records=records)
 
     # Assignment of shards.
@@ -337,7 +387,11 @@ class Coordinator:
         return self._state.allocations.get(ASSIGNMENT, self._initial)
 
     async def run(self) -> None:
-        """Keep the assignment up to date. After a refusal of the cluster, try again until its cause is repaired."""
+        """Keep the assignment up to date. After a refusal of the cluster, try again until its cause is repaired.
+
+        Raises:
+            CutOffError: Another process should lead.
+        """
         backoff = Backoff(0.1, 5.0)
         while True:
             self._wake.clear()
@@ -350,7 +404,16 @@ class Coordinator:
                 await backoff.wait()
                 continue
             backoff.reset()
+            self._require_best_reach()
             await wait_for(self._wake, _LOOK_SECONDS)
+
+    def _require_best_reach(self) -> None:
+        """Give up the lead if another process reaches more, because the syncs and all commands run in the leader."""
+        local = {name: sights for name, sights in self._sights().items() if not self._members[name].site}
+        if other := reach.better_leader(self._self.sights or {}, local):
+            raise CutOffError(
+                f"The process on {self._members[other].about.host} reaches remote brokers that this one misses."
+            )
 
     async def leave(self, timeout: float) -> None:
         """Release all shards of this process, and store that. Give up after `timeout` seconds."""
@@ -379,7 +442,11 @@ class Coordinator:
     async def _update(self) -> None:
         self._self.refresh()
         gone = await self._gone()
-        present = {name: self._status_of(member) for name, member in self._members.items() if name not in gone}
+        members = {name: member for name, member in self._members.items() if name not in gone}
+        sights = {name: found for name, found in self._sights().items() if name in members}
+        local = [name for name, member in members.items() if not (member.site or member.leaving)]
+        cut_off = self._reach.cut_off(sights, local, clock())
+        present = {name: self._status_of(member, sights, cut_off) for name, member in members.items()}
         self._check_generation(present.values())
         following = next_assignment(self._assignment, present, gone)
         if following != self._state.allocations.get(ASSIGNMENT):
@@ -387,7 +454,9 @@ class Coordinator:
         for name in gone:
             self._expelled.pop(name, None)
             self._heard.pop(name, None)
-            self._members.pop(name, None)
+            # Its connection can outlast its membership, for example if it has lost only the local cluster.
+            if (member := self._members.pop(name, None)) is not None and not member.leaving:
+                self._lost.lose(name, member.about, datetime.now(UTC))
         self._send_commands(present)
 
     def _check_generation(self, present: Iterable[MemberStatus]) -> None:
@@ -401,13 +470,19 @@ class Coordinator:
             )
             log.error("%s", self.problem)
 
-    def _status_of(self, member: MemberProcess) -> MemberStatus:
+    def _status_of(
+        self, member: MemberProcess, sights: Mapping[str, reach.Sights], cut_off: Iterable[tuple[str, str]]
+    ) -> MemberStatus:
         owned = {shard for shard, grant in self._assignment.grants.items() if grant.member_id == member.member_id}
         released: set[int] = set()
         if member.applied >= member.grants_sent_in > 0:
             released = owned - member.grants.keys()
-            if released:
-                released -= {shard_of(*key) for key in member.partitions()}
+            for topic, index in member.partitions() if released else ():
+                if (mirror := self._state.mirrors.get(topic)) is not None:
+                    released.discard(first_shard(self._assignment.lanes, mirror) + shard_of(topic, index))
+                else:  # Its lane is not known any more.
+                    released = {shard for shard in released if shard % SHARDS != shard_of(topic, index)}
+        links = self._state.links.keys() & {member.site} if member.site else self._state.links.keys()
         return MemberStatus(
             worker=member.about,
             claimed=member.claimed,
@@ -415,6 +490,11 @@ class Coordinator:
             undrained=member.undrained,
             leaving=member.leaving,
             outranked_by=member.outranked_by,
+            site=member.site,
+            cut_off=[link for name, link in cut_off if name == member.member_id],
+            is_on_trial=not owned
+            and member.sights is not None
+            and ((not links and bool(member.site)) or reach.is_undecided(member.sights, links, sights)),
         )
 
     def _send_commands(self, present: Mapping[str, MemberStatus]) -> None:
@@ -437,7 +517,7 @@ class Coordinator:
             if not member.has_slot:
                 parts["slot"] = worker.slot
             if grants != member.grants or not member.grants_sent_in:
-                parts["grants"] = grants
+                parts["grants"], parts["lanes"] = grants, assignment.lanes
             if member is not self._self and (new := grants.keys() - member.grants.keys()):
                 parts["records"] = self._shared.progress_in(new)
             if assignment.gap_producer_ids != member.gap_producer_ids_sent:

@@ -20,6 +20,7 @@ from clusterlink_engine.errors import BrokerRefusedError, KafkaError, StateFence
 from clusterlink_engine.replication.lease import Lease, Moment, now
 from clusterlink_engine.retries import Backoff
 from clusterlink_engine.wire.cluster import Cluster
+from clusterlink_engine.wire.connection import Connection
 from clusterlink_engine.wire.error_codes import Code, broker_error
 
 log = logging.getLogger(__name__)
@@ -45,6 +46,8 @@ _REJOIN = frozenset({Code.ILLEGAL_GENERATION, Code.UNKNOWN_MEMBER_ID, Code.REBAL
 # from its next heartbeat that it was replaced. So the time between two heartbeats is short.
 _HEARTBEATS_PER_SESSION = 12
 
+_ASK_AGAIN_SECONDS = 1.0
+
 
 class Member(NamedTuple):
     """Description of a process for the other members of the group.
@@ -59,6 +62,9 @@ class Member(NamedTuple):
             removed from the group. Engines of earlier versions do not send the value, so the
             default is the longest session that is allowed.
         works: Whether it has shards. During an upgrade only processes with the leader's version do.
+        site: Link at whose remote site it runs. Such a process never leads.
+        misses: Number of remote brokers that it does not reach.
+        problem: Why it cannot connect to the leader. Empty if it can, or stands by on purpose.
     """
 
     host: str
@@ -68,6 +74,9 @@ class Member(NamedTuple):
     leads: bool = False
     session_seconds: float = LONGEST_SESSION_SECONDS
     works: bool = False
+    site: str = ""
+    misses: int = 0
+    problem: str = ""
 
     def to_json(self, protocol: str) -> dict[str, Any]:
         """Return the fields that a protocol contains, as JSON values."""
@@ -84,7 +93,7 @@ class GroupView(NamedTuple):
     """The group as a member knows it.
 
     Attributes:
-        leader: Member id of the leader. Empty before this process has joined.
+        leader: Member id of the leader. Empty before this process has joined, or if no member can lead.
         members: Descriptions of all members, by member id.
     """
 
@@ -100,6 +109,7 @@ class Membership:
         lease: Write lease of this process. It is valid only while the process is a member.
         group_view: The group as of the last rebalance.
         member_id: Id that the coordinator assigned. Empty before.
+        error: Why the last request has failed. Empty after a successful heartbeat.
     """
 
     def __init__(
@@ -130,7 +140,8 @@ class Membership:
         """
         self.lease = lease
         self.group_view = GroupView()
-        self.member_id = ""
+        self.member_id = self.error = ""
+        self._has_news = False  # Whether the other members should get a new description of this process.
         self.cluster = cluster
         self._has_work = has_work
         self._moved = asyncio.Event()
@@ -157,7 +168,19 @@ class Membership:
     @property
     def leads(self) -> bool:
         """Whether this process is the leader."""
-        return bool(self.member_id) and self.group_view.leader == self.member_id
+        # A member of an earlier version can choose a process at a remote site.
+        return bool(self.member_id) and self.group_view.leader == self.member_id and not self._me().site
+
+    def why_no_lease(self, earlier_error: str = "") -> str:
+        """Return a sentence if the lease is not valid, or no member can lead. `earlier_error` is one from before the join."""
+        if self.lease.is_valid():
+            return (
+                ""
+                if self.group_view.leader
+                else "Only processes at remote sites run. Start one near the local cluster."
+            )
+        error = self.error or ("" if self.member_id else earlier_error) or "Its heartbeats get no response."
+        return f"The engine process on {self._me().host} cannot lead or copy, because it has lost the local cluster: {error}"
 
     async def change(self, seen: GroupView) -> GroupView:
         """Wait until the view of the group is no longer `seen`, and return the new one."""
@@ -169,6 +192,10 @@ class Membership:
     def look_now(self) -> None:
         """Send the next heartbeat at once, because its response shows a change of the group."""
         self.lease.doubted.set()
+
+    def describe_again(self) -> None:
+        """Join again soon, because that is the only way to tell a leader something without a connection to it."""
+        self._has_news = True
 
     async def leave(self) -> None:
         """End the lease and leave the group, so that other processes can take over at once. Errors are only logged."""
@@ -191,6 +218,7 @@ class Membership:
                     group.close()
             except KafkaError as error:
                 backoff.failed(error)
+                self.error = str(error)
                 if lacks_permission(error):
                     if str(error) != self._denied:
                         self._on_denied(error)
@@ -202,13 +230,28 @@ class Membership:
             await backoff.wait()
 
     async def _open(self) -> GroupConnection:
+        """Connect to the coordinator. If its machine is lost, its successor must be found before the session ends."""
+        node = await self._coordinator()
+        opening = asyncio.ensure_future(self.cluster.open(node))
+        try:
+            while not (await asyncio.wait([opening], timeout=_ASK_AGAIN_SECONDS))[0]:
+                if (newer := await self._coordinator()) != node:
+                    _discard(opening)
+                    node, opening = newer, asyncio.ensure_future(self.cluster.open(newer))
+        except BaseException:
+            _discard(opening)
+            raise
+        return GroupConnection(opening.result(), self._group, _PROTOCOL_TYPE)
+
+    async def _coordinator(self) -> int:
         node = await find_coordinator(self.cluster, self._group, GROUP)
-        await self.cluster.metadata([])  # The coordinator's address may be new.
-        return GroupConnection(await self.cluster.open(node), self._group, _PROTOCOL_TYPE)
+        await self.cluster.metadata([])  # Its address may be new.
+        return node
 
     async def _belong(self, group: GroupConnection, backoff: Backoff) -> None:
         """Join if necessary, and send heartbeats until the process must join again."""
         if self._joined is None:
+            self._has_news = False
             me = self._me()._replace(session_seconds=self._session_seconds, leads=self.leads, works=self._has_work())
             joined = await group.join(
                 self.member_id,
@@ -235,19 +278,21 @@ class Membership:
                 return
             self._extend(sent_at)
             await wait_for(self.lease.doubted, self._session_seconds / _HEARTBEATS_PER_SESSION)
+            if self._has_news:
+                self._joined = None
 
     def _assigned(self, assignment: Mapping[str, Any], sent_at: Moment) -> None:
         self._extend(sent_at)
         members = {member_id: Member.from_json(about) for member_id, about in assignment["members"].items()}
         before = self.group_view.leader
         self.group_view = GroupView(assignment["leader"], members)
-        if self.group_view.leader not in (self.member_id, before):
+        if self.group_view.leader not in (self.member_id, before, ""):
             leader = members[self.group_view.leader]
             log.info("the engine process with pid %d on %s leads, and this one follows it", leader.pid, leader.host)
         self._moved.set()
 
     def _extend(self, sent_at: Moment) -> None:
-        self._denied = ""
+        self._denied = self.error = ""
         self.lease.extend(sent_at, self._session_seconds - _MARGIN_SECONDS)
 
     def _refused(self, code: int) -> None:
@@ -271,20 +316,26 @@ class Membership:
             )
 
 
+def _discard(opening: asyncio.Future[Connection]) -> None:
+    if not opening.cancel() and not opening.cancelled() and opening.exception() is None:
+        opening.result().close()
+
+
 def choose_leader(members: Mapping[str, Member]) -> str:
-    """Return the member id of the process that leads the engine.
+    """Return the member id of the process that leads the engine. Empty if all are at remote sites.
 
     The current leader stays. Otherwise a process that other machines can reach is preferred, because
-    the others cannot follow a leader that they cannot reach. Then a process with shards is preferred.
+    the others cannot follow a leader that they cannot reach. Then one that misses the fewest remote
+    brokers is preferred, and then one with shards.
     During an upgrade it has the version of the former leader, so the other processes with shards can
     follow it. They would lose their shards under a leader of another version.
     """
 
-    def rank(member_id: str) -> tuple[bool, bool, bool, str]:
+    def rank(member_id: str) -> tuple[bool, bool, int, bool, str]:
         member = members[member_id]
-        return not member.leads, not member.remote, not member.works, member_id
+        return not member.leads, not member.remote, member.misses, not member.works, member_id
 
-    return min(members, key=rank)
+    return min((name for name, member in members.items() if not member.site), key=rank, default="")
 
 
 def _assign(joined: Joined) -> dict[str, bytes]:

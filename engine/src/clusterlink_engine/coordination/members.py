@@ -26,6 +26,8 @@ class MemberProcess:
 
     Attributes:
         about: Description of the process.
+        site: Link at whose remote site it runs, or empty.
+        sights: See `WorkerReport`.
         sent: Number of the last command that was sent.
         applied: Number of the last command that it has applied.
         grants: Newest grants that were sent to it.
@@ -36,6 +38,7 @@ class MemberProcess:
         self.about = Worker(slot=-1, host=report.host, pid=report.pid, process=report.process)
         self.member_id = report.member_id
         self.site = report.site
+        self.sights = report.sights
         self.sent = 0
         self.applied = -1
         self.grants: dict[int, ShardGrant] = {}
@@ -70,7 +73,7 @@ class MemberProcess:
             self._statuses.setdefault(topic, {})[index] = status
         for topic, index in report.gone:
             self._statuses.get(topic, {}).pop(index, None)
-        self._recently, self._usage = report.recently, report.usage
+        self._recently, self._usage, self.sights = report.recently, report.usage, report.sights
         self.applied, self.leaving, self.stalls = report.number, report.leaving, report.stalls
         self.certificates = [expiry._replace(holder=f"the engine on {report.host}") for expiry in report.certificates]
         self.claimed, self.undrained, self.outranked_by = report.claimed, report.undrained, report.outranked_by
@@ -144,6 +147,7 @@ class ThisProcess(MemberProcess):
     def refresh(self) -> None:
         """Update the attributes that a report of another process would contain."""
         self.applied = self._local_worker.number
+        self.sights = None if self.sights is None else self._local_worker.sights()
         self.claimed = tuple(sorted(self._local_worker.gaps.claimed))
         self.undrained = self._local_worker.undrained
         self.outranked_by = self._local_worker.outranked_by

@@ -1,12 +1,13 @@
 """Messages between the leader and the other engine processes: commands one way, reports the other, encoded as JSON."""
 
 import json
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from clusterlink_engine.model.lag import silence_ms
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.model.reach import Sight, Sights
 from clusterlink_engine.replication.status import RECENTLY, PartitionStatus
 from clusterlink_engine.retries import Stall
 from clusterlink_engine.security.validity import Expiry
@@ -72,6 +73,7 @@ class Command:
         is_snapshot: Whether `records` is all that the process needs, and replaces what it knows.
         slot: Slot of the process. It never changes.
         grants: Grants of all shards of the process.
+        lanes: See `ShardAssignment`. They come with the grants.
         gap_producer_ids: All producer ids that fill gaps, or may have filled some.
         write_limits: By partition, the offset up to which batches may be written.
         goodbye: Whether the process may end, because it has no shards left and that is stored.
@@ -82,6 +84,7 @@ class Command:
     is_snapshot: bool = False
     slot: int | None = None
     grants: Mapping[int, ShardGrant] | None = None
+    lanes: Sequence[str] | None = None
     gap_producer_ids: tuple[int, ...] | None = None
     write_limits: Mapping[Key, int] | None = None
     goodbye: bool = False
@@ -129,6 +132,8 @@ class WorkerReport:
         recently: By topic, the time for which `RECENTLY` stands in its statuses, also in unchanged ones.
         usage: What limits its copies.
         certificates: Its certificates that expire soon.
+        site: Link at whose remote site it runs, or empty.
+        sights: Remote brokers that it reaches. None if it shares no work with other machines.
     """
 
     member_id: str
@@ -147,6 +152,7 @@ class WorkerReport:
     usage: Usage = field(default_factory=Usage)
     certificates: tuple[Expiry, ...] = ()
     site: str = ""
+    sights: Sights | None = None
 
     def encode(self) -> bytes:
         """Encode the report for another process."""
@@ -164,4 +170,6 @@ class WorkerReport:
         values["stalls"] = tuple(Stall(*stall) for stall in values["stalls"])
         values["usage"] = Usage(*values["usage"])
         values["certificates"] = tuple(Expiry(*expiry) for expiry in values["certificates"])
+        if values["sights"] is not None:
+            values["sights"] = {link: Sight(*sight) for link, sight in values["sights"].items()}
         return WorkerReport(**values)

@@ -2,12 +2,14 @@
 
 Every process gets all links and mirror topics, and the topics of each route. Only the owner of a partition gets its
 progress, together with the grant of its shard. Otherwise each process would keep a record for every partition of the engine.
+A process at the remote site of a link gets nothing of the other links, because they have secrets.
 """
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 
-from clusterlink_engine.coordination.assignment import shard_of
+from clusterlink_engine.coordination.assignment import SHARDS, shard_of
+from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import PartitionProgress
 from clusterlink_engine.model.routes import Route, RouteSpec
 from clusterlink_engine.model.stored import Stored
@@ -49,10 +51,12 @@ class SharedRecords:
 
     def progress_in(self, shards: Iterable[int]) -> Encoded:
         """Return the progress of all partitions in some shards."""
-        return encoded({key: value for shard in shards for key, value in self._progress[shard].items()})
+        return encoded({key: value for shard in shards for key, value in self._progress[shard % SHARDS].items()})
 
-    def snapshot(self, shards: Iterable[int]) -> Encoded:
-        """Return all that a process with these shards needs."""
+    def snapshot(self, shards: Iterable[int], site: str = "") -> Encoded:
+        """Return all that a process with these shards needs. `site` is the link at whose remote site it runs."""
+        if site:
+            return encoded(of_link(self._common, site)) | self.progress_in(shards)
         if self._encoded_common is None:
             self._encoded_common = encoded(self._common)
         return self._encoded_common | self.progress_in(shards)
@@ -63,6 +67,15 @@ def is_for_all(key: str, value: Stored | None) -> bool:
     if isinstance(value, PartitionProgress):
         return value.failure is not None  # A failed partition does not count when the read limits are shared.
     return key.startswith(("link/", "mirror/", "route/", _PROGRESS))
+
+
+def of_link(records: Mapping[str, Stored | None], link: str) -> dict[str, Stored | None]:
+    """Return some records without those of other links."""
+
+    def owner(value: Stored | None) -> str:
+        return value.name if isinstance(value, Link) else getattr(value, "link", link)
+
+    return {key: value for key, value in records.items() if owner(value) == link}
 
 
 def shard_of_progress(name: str) -> int:

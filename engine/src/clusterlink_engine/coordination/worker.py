@@ -1,11 +1,11 @@
 """Local worker: the links and partitions that this process mirrors, kept in line with the state and its grants."""
 
 import asyncio
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from time import process_time
 
 from clusterlink_engine.aio import Tasks, now_ms
-from clusterlink_engine.coordination.assignment import shard_of
+from clusterlink_engine.coordination.assignment import first_shard, shard_of
 from clusterlink_engine.coordination.messages import Command, Key, ShardGrant, Usage
 from clusterlink_engine.coordination.mirror_ends import OwnEnds
 from clusterlink_engine.coordination.partition_counts import PartitionCounts
@@ -14,6 +14,7 @@ from clusterlink_engine.errors import KafkaError, Side
 from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, PartitionProgress, Phase, Stop
 from clusterlink_engine.model.protection import is_synchronous
+from clusterlink_engine.model.reach import Sights
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.gap_strategy import LocalGapStrategy
@@ -76,6 +77,7 @@ class LocalWorker:
         self._leaving: set[LinkRuntime] = set()
         self._grants: dict[int, WriteGrant] = {}
         self._former: dict[int, WriteGrant] = {}
+        self._lanes: Sequence[str] = ()
         self._stopped = False
         self._counts = PartitionCounts()
         # The mirror topics whose metadata the leader watches, each with its link, direction and source topic.
@@ -132,6 +134,8 @@ class LocalWorker:
             self.gaps.use_slot(command.slot)
         if command.gap_producer_ids is not None:
             self.gaps.know(command.gap_producer_ids)
+        if command.lanes is not None:
+            self._lanes = command.lanes
         if command.grants is not None:
             self._grant(command.grants)
         if command.records is not None:
@@ -163,6 +167,9 @@ class LocalWorker:
                 # An earlier leader may have taken the shard back without being able to store that.
                 drained = former is None or former.is_drained
                 self._grants[shard] = WriteGrant(self._lease, generation, settled=settled and drained)
+
+    def _grant_of(self, mirror: MirrorTopic, index: int) -> WriteGrant | None:
+        return self._grants.get(first_shard(self._lanes, mirror) + shard_of(mirror.name, index))
 
     def _raise_limit(self, topic: str, index: int, write_limit: int) -> None:
         for cursor in self.cursors(topic):
@@ -309,7 +316,7 @@ class LocalWorker:
             failures = self.view.failures(mirror)
             present = {cursor.index for cursor in runtime.cursors(mirror.name)}
             for index in range(mirror.partition_count):
-                grant = self._grants.get(shard_of(mirror.name, index))
+                grant = self._grant_of(mirror, index)
                 # A partition that fails while it is mirrored keeps its cursor, which shows its status.
                 if grant is not None and (index not in failures or index in present):
                     grants[index] = grant
@@ -365,7 +372,7 @@ class LocalWorker:
         self.ends.forget(cursor)
         mirror = self.view.mirrors.get(cursor.topic)
         if mirror is not None and not self._stopped:
-            if shard_of(*cursor.key) in self._grants:
+            if self._grant_of(mirror, cursor.index):
                 self._align_mirror(mirror)  # The partition may have been assigned to this process again.
             self._count(mirror)
             self._share_limits()
@@ -392,6 +399,10 @@ class LocalWorker:
     def usage(self) -> Usage:
         """Return the counters of this process."""
         return Usage(process_time(), {name: link.throttle.waited_seconds for name, link in self._runtimes.items()})
+
+    def sights(self) -> Sights:
+        """Return which remote brokers this process reaches."""
+        return {name: sight for name, runtime in self._runtimes.items() if (sight := runtime.probe.sight)}
 
     def statuses(self) -> dict[Key, PartitionStatus]:
         """Return the status of all partitions that the process has."""
@@ -420,7 +431,7 @@ class LocalWorker:
             for mirror in self.view.mirrors.values()
             if mirror.phase is not Phase.STOPPED
             for index in self.view.failures(mirror)
-            if shard_of(mirror.name, index) in self._grants
+            if self._grant_of(mirror, index)
         ]
 
     def partitions(self) -> set[Key]:

@@ -1,5 +1,6 @@
 """Leader: the commands of users, and the loops that carry them out. They exist only in the process that leads."""
 
+import logging
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -20,7 +21,7 @@ from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.group import Membership
 from clusterlink_engine.coordination.messages import WorkerReport
 from clusterlink_engine.coordination.worker import LocalWorker
-from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.errors import CutOffError, KafkaError
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.events.reader import EventReader, Query
 from clusterlink_engine.events.topic import EventTopic
@@ -66,6 +67,8 @@ from clusterlink_engine.routes.stage import RouteParts
 from clusterlink_engine.routes.switchover import Switchovers
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.state.store import StateStore
+
+log = logging.getLogger(__name__)
 
 # Time to write the last events when the process stops.
 _EVENTS_SECONDS = 2.0
@@ -182,7 +185,7 @@ class Leader:
         self.state, self.local_worker, self.journal, self.turns = state, local_worker, journal, turns
         self.events = EventReader(journal, event_topic, instance_id)
         journal.write_to(self._write_events)
-        self._event_topic = event_topic
+        self._event_topic, self._end, self.why_no_lease = event_topic, end, membership.why_no_lease
         self._process = f"The engine process {about.pid} on {about.host}"
         self._tasks = tasks = Tasks(end)
 
@@ -281,7 +284,7 @@ class Leader:
         self._report("LEADING", f"{self._process} leads now. Its version is {__version__}.")
         self._tasks.start("catch up with the history", self._catch_up())
         self.reconciler.start()
-        self._tasks.start("assigning shards", self.coordinator.run())
+        self._tasks.start("assigning shards", self._assign())
         self.status.start(self._tasks)
         self._tasks.start("comparing the clusters of links", self.readiness.run())
         self._tasks.start("listing older source topics", older_sources.add_missing(self.state))
@@ -301,6 +304,13 @@ class Leader:
         self._report("STOPPED", f"{self._process} stops leading.")
         await self.journal.flush(_EVENTS_SECONDS)
         self._event_topic.close()
+
+    async def _assign(self) -> None:
+        try:
+            await self.coordinator.run()
+        except CutOffError as error:
+            log.warning("this process gives up the lead: %s", error)
+            self._end(error)
 
     async def _catch_up(self) -> None:
         """Add the events that an earlier leader may not have written."""

@@ -40,6 +40,8 @@ class ShardAssignment(Named):
     """Grants by shard. No process writes to a shard without a grant."""
     unsettled: tuple[int, ...] = ()
     """Shards without a grant whose last owner may have a write pending in a broker."""
+    lanes: tuple[str, ...] = ()
+    """Directions of links whose partitions have shards of their own, because only some processes can take them."""
     workers: dict[str, Worker] = Field(default_factory=dict)
     """Processes by member id: all that have grants, and candidates for new grants."""
     gap_producer_ids: tuple[int, ...] = Field(

@@ -31,6 +31,7 @@ from clusterlink_engine.replication.lease import WriteGrant
 from clusterlink_engine.replication.memory_budget import Budget
 from clusterlink_engine.replication.replicator import DRAIN_SECONDS, Replicator
 from clusterlink_engine.replication.throttle import Bucket, Throttle
+from clusterlink_engine.runtime.broker_probe import BrokerProbe
 from clusterlink_engine.runtime.flow import ClusterHandle, ReplicationFlow
 from clusterlink_engine.runtime.roles import Listeners
 from clusterlink_engine.settings import Replication
@@ -58,6 +59,8 @@ class Local:
         limit: Read limit of this process.
         splitter: Function that splits fetched records into batches.
         settings: Settings of the replication.
+        has_other_hosts: Whether processes on other machines can share the work.
+        remote_servers: Bootstrap servers of the remote cluster at whose site the process runs, if they differ from the link's.
     """
 
     end: ClusterHandle
@@ -67,6 +70,8 @@ class Local:
     limit: Bucket
     splitter: Splitter
     settings: Replication
+    has_other_hosts: bool = False
+    remote_servers: tuple[str, ...] = ()
 
 
 def open_remote(remote: RemoteCluster, config: dict[str, str], max_seconds: float = inf) -> Cluster:
@@ -91,6 +96,7 @@ class LinkRuntime:
         inbound: Flow from the remote cluster to the local one.
         outbound: Flow from the local cluster to the remote one. None unless the link is
             BIDIRECTIONAL.
+        probe: Tells which remote brokers this process reaches.
         acl_sync: ACL sync.
         discoveries: Tasks that create mirror topics automatically, one for each flow.
         throttle: Read limit of the link.
@@ -125,12 +131,14 @@ class LinkRuntime:
         self._tasks = Tasks(lambda _: on_failure(self), link.name)
         self._leads = False
         self.throttle = Throttle(local.limit, self._client_budget)
-        cluster = open_remote(link.remote, link.config)
+        servers = local.remote_servers or link.remote.bootstrap_servers
+        cluster = open_remote(link.remote.model_copy(update={"bootstrap_servers": servers}), link.config)
         admin = TopicAdmin(cluster)
         self._remote = ClusterHandle(cluster, admin, Topics(cluster, admin))
         self._remote_destination: Destination | None = None
         self.inbound = self._flow(Direction.REMOTE_TO_LOCAL, self._remote, local.end, local.destination, lambda: None)
         self.outbound = self._return_flow() if link.mode is LinkMode.BIDIRECTIONAL else None
+        self.probe = BrokerProbe(self.inbound.replication.watch, lambda: self._now().paused)
         self.acl_sync = AclSync(
             cluster,
             local.end.cluster,
@@ -271,6 +279,8 @@ class LinkRuntime:
         """Start the flow to the local cluster. The other one starts when it has partitions."""
         self.is_started = True
         self.inbound.start()
+        if self._local.has_other_hosts:
+            self._tasks.start(f"probing the brokers of link {self.name}", self.probe.run())
 
     def mirror(self, mirror: MirrorTopic, grants: Mapping[int, WriteGrant]) -> None:
         """Mirror exactly these partitions of a topic, in its direction."""

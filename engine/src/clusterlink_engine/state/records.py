@@ -82,6 +82,7 @@ _LATER_FIELDS: Mapping[str, tuple[int, object]] = {
     "repairs": (13, {}),
     "repairs_itself": (13, False),
     "restored_at": (13, 0),
+    "lanes": (13, []),
 }
 _LATER_KINDS: Mapping[type[Stored], int] = {Route: 10, OlderTopics: 11, Operation: 13}
 
@@ -166,7 +167,7 @@ def encode(key: str, value: Stored, keyring: Keyring = _NO_KEYS) -> bytes:
     content = value.model_dump(mode="json")
     if isinstance(value, MirrorTopic):
         content = _flat(content)
-    elif isinstance(value, DetachedMirror | PartitionProgress | Route):
+    elif isinstance(value, DetachedMirror | PartitionProgress | Route | ShardAssignment):
         content = _without_unused(content)
     versions = _shorten_link(value, content) if isinstance(value, Link) else _versions_in(content)
     version = max([_LATER_KINDS.get(type(value), PLAIN_VERSION), *versions])

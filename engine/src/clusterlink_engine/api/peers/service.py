@@ -16,6 +16,7 @@ from grpc import aio
 
 from clusterlink_engine import __version__
 from clusterlink_engine.aio import now_ms, wait_for
+from clusterlink_engine.api.peers.transport import no_connection
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.messages import Command, Key, WorkerReport, for_report, report_pauses
 from clusterlink_engine.coordination.mirror_ends import End
@@ -172,8 +173,8 @@ class Following:
         self._reported: dict[Key, PartitionStatus] = {}
         self.refused_by = self._refusal = ""
 
-    async def follow(self, place: str) -> None:
-        """Work for the leader at an address until the connection breaks.
+    async def follow(self, place: str, on_command: Callable[[], None] = lambda: None) -> None:
+        """Work for the leader at an address until the connection breaks. `on_command` is called whenever it works.
 
         Raises:
             NotLeadingError: The connection broke. This process keeps its partitions until its write
@@ -188,6 +189,7 @@ class Following:
             try:
                 async for data in stream:
                     self.refused_by = self._refusal = ""
+                    on_command()
                     self._local_worker.apply(Command.decode(data))
             except aio.AioRpcError as error:
                 if error.code() is _OTHER_VERSION:
@@ -195,7 +197,7 @@ class Following:
                 # gRPC often loses the status of a call that ends while the request is being sent.
                 refused = self.refused_by == place
                 raise NotLeadingError(
-                    self._refusal if refused else f"The leader does not respond: {error.details()}"
+                    self._refusal if refused else no_connection(place, error.details() or "")
                 ) from error
             finally:
                 ends.cancel()

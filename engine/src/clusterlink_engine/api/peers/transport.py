@@ -2,6 +2,7 @@
 
 import os
 import secrets
+import socket
 import stat
 import tempfile
 from pathlib import Path
@@ -14,18 +15,25 @@ from clusterlink_engine.api.listeners import is_listened_on
 from clusterlink_engine.coordination.group import Member
 from clusterlink_engine.errors import NotLeadingError
 from clusterlink_engine.settings import Peers, SettingsError
+from clusterlink_proto.channel import why_refused, why_unreachable
 
 # A message can contain all links and mirror topics. Keepalive pings detect a machine that has
 # vanished.
+KEEPALIVE = [
+    ("grpc.keepalive_time_ms", 2000),
+    ("grpc.keepalive_timeout_ms", 4000),
+    ("grpc.http2.ping_timeout_ms", 4000),
+    ("grpc.http2.max_pings_without_data", 0),
+]
 _OPTIONS = [
     ("grpc.enable_http_proxy", 0),
     ("grpc.max_reconnect_backoff_ms", 500),
+    ("grpc.min_reconnect_backoff_ms", 4000),  # Despite its name, this is the time limit for connecting.
     ("grpc.max_receive_message_length", 256 * 1024 * 1024),
-    ("grpc.keepalive_time_ms", 2000),
-    ("grpc.keepalive_timeout_ms", 4000),
-    ("grpc.http2.max_pings_without_data", 0),
+    *KEEPALIVE,
 ]
 
+_ANY = ("0.0.0.0", "::")  # noqa: S104 - nothing is bound to them here
 _PORTS = 64
 _SOCKET = "unix:"
 # The name of a socket for a process id with one digit. Longer names are shortened if necessary, so the choice of the
@@ -72,7 +80,9 @@ class PeerTransport:
         if self._peers.listen and self._certificates is not None:
             host, _ = parse_address(self._peers.listen)
             port = self._bind_port(server, self._certificates)
-            self.address = format_address(self._peers.advertised or host, port)
+            self.address = format_address(
+                self._peers.advertised or (socket.gethostname() if host in _ANY else host), port
+            )
 
     def _bind_port(self, server: aio.Server, certificates: Certificates) -> int:
         host, first = parse_address(self._peers.listen)
@@ -140,6 +150,15 @@ class PeerTransport:
         """Close the shared channels."""
         for _, channel in self._channels.values():
             await channel.close(None)
+
+
+def no_connection(place: str, details: str) -> str:
+    """Return why this process has no connection to the leader. `details` is the message of gRPC."""
+    if "Socket closed" in details or "onnection reset" in details:
+        why = "it closed the connection; check that this host's certificate is of peers.tls.ca_file, and valid for clientAuth"
+    else:
+        why = why_refused(details, None) or why_unreachable(details) or details
+    return f"The leader at {place} does not respond to this process: {why}."
 
 
 def _private(directory: str) -> Path:

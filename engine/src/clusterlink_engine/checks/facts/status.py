@@ -6,22 +6,27 @@ from typing import NamedTuple
 from clusterlink_engine.checks.facts.certificates import of_route
 from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.checks.finding import Finding, Requirement
+from clusterlink_engine.coordination.group import Member
 from clusterlink_engine.coordination.lost_processes import LostProcess
 from clusterlink_engine.errors import Side
 from clusterlink_engine.lifecycle.status.overview import LinkNow, Snapshot, TopicNow
 from clusterlink_engine.model import failovers, switchovers
 from clusterlink_engine.model.protection import Protection
+from clusterlink_engine.model.reach import CutOff
 from clusterlink_engine.model.routes import Route, other_side
 from clusterlink_engine.routes.gateways import Gateways
 from clusterlink_engine.security.validity import Expiry
 
 
 class EngineStatus(NamedTuple):
-    """The engine, with its `warnings` as sentences and its processes that are gone."""
+    """The engine, with its `warnings` as sentences, and its processes that cannot do their work."""
 
     snapshot: Snapshot
     warnings: Sequence[str] = ()
     lost: Sequence[LostProcess] = ()
+    not_joined: Sequence[Member] = ()
+    cut_off: Sequence[CutOff] = ()
+    why_no_lease: str = ""
 
 
 class LinkStatus(NamedTuple):

@@ -14,12 +14,18 @@ from clusterlink_engine.model.lag_text import missing_records
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.quotas import READ_QUOTA, quota_text
 from clusterlink_engine.model.states import PARTLY_SILENT, LinkState, MirrorTopicState
-from clusterlink_engine.printable import counted, duration, some_of
+from clusterlink_engine.printable import counted, duration, printable, some_of
 from clusterlink_engine.retries import Stall
 from clusterlink_engine.sync.task import AUTHORIZATION_ERROR
 
 # An idle source responds every half second, and a slow one within a few seconds.
 _SILENT_MS = 10_000
+
+# When a broker stops, the processes notice that a moment apart.
+_CUT_OFF_SECONDS = 2.0
+
+# Every member of the group can publish such a text.
+_LONGEST_CAUSE = 400
 
 _COPIED = (MirrorTopicState.ACTIVE, MirrorTopicState.DEGRADED, MirrorTopicState.SOURCE_UNAVAILABLE)
 
@@ -39,6 +45,24 @@ def engine_works(facts: EngineStatus) -> Iterator[Finding]:
         )
     if facts.snapshot.stalls:
         yield _retrying("ENGINE_RETRYING", facts.snapshot.stalls, facts.snapshot.at)
+
+
+@rule(EngineStatus, "NO_LEADER", "PROCESS_NOT_JOINED", "PROCESS_CUT_OFF")
+def processes_are_connected(facts: EngineStatus) -> Iterator[Finding]:
+    """Check that each engine process reaches the local cluster, the leader, and the remote brokers that the others reach."""
+    if facts.why_no_lease:
+        yield Finding("NO_LEADER", Severity.ERROR, facts.why_no_lease, state="NO_LEADER")
+    for member in facts.not_joined:
+        text = (
+            f"The engine process with pid {member.pid} on {member.host} gets no work. {member.problem[:_LONGEST_CAUSE]}"
+        )
+        yield Finding("PROCESS_NOT_JOINED", Severity.ERROR, printable(text), state="PROCESS_NOT_JOINED")
+    for host, link, sight, other in facts.cut_off:
+        if sight.seconds >= _CUT_OFF_SECONDS:
+            what = f"the brokers {some_of(sorted(sight.missed))} of " * bool(sight.reached)
+            text = f'The host {host} cannot reach {what}the remote cluster of the link "{link}", but {other} can. {sight.error}'
+            since = facts.snapshot.at - sight.seconds * 1000
+            yield Finding("PROCESS_CUT_OFF", Severity.ERROR, text, state="PROCESS_CUT_OFF", since=since)
 
 
 @rule(
