@@ -139,7 +139,7 @@ gatewayDefaults:
     # Required, unless `settings.api.certificates` gives that role to the client certificate.
     tokenSecret: ""
     # Address `host:port` of the API. Default: the Service, as `RELEASE.NAMESPACE.svc:7171`. The
-    # certificate of the API must be valid for the host.
+    # certificate of the API must be valid for the host. Put commas between several addresses.
     address: ""
     # Secret whose key `ca.crt` is the CA of the API. Default: the Secret of the API, of which the
     # gateways get only this key.

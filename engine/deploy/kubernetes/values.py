@@ -253,7 +253,7 @@ class GatewayEngine(Values):
 
     address: str = ""
     """Address `host:port` of the API. Default: the Service, as `RELEASE.NAMESPACE.svc:7171`. The
-    certificate of the API must be valid for the host."""
+    certificate of the API must be valid for the host. Put commas between several addresses."""
 
     ca_secret: str = ""
     """Secret whose key `ca.crt` is the CA of the API. Default: the Secret of the API, of which the

@@ -170,14 +170,15 @@ ALERTS = [
         "ClusterlinkEngineDown",
         "critical",
         "1m",
-        # Without any target there is nothing but the absence. With several engines, the job says which one is down.
+        # A removed pod has no `up`, so each job that had an engine in the last day counts. Without one, only the absence does.
         """
-        count by (job) (up == 0 and on (job, instance) count_over_time(clusterlink_leads[1d]))
+        count by (job) (count_over_time(clusterlink_leads[1d]))
           unless on (job) clusterlink_leads
         or on () absent(clusterlink_leads)
         """,
         "No engine process responds{{ with $labels.job }} in job {{ . }}{{ end }}.",
-        "Nothing is copied. The mirror topics continue where they are as soon as a process runs.",
+        "Nothing is copied. The mirror topics continue where they are as soon as a process runs. "
+        "If you have removed this engine, silence the alert for a day.",
         "engine-is-down",
     ),
     Alert(

@@ -25,6 +25,7 @@ _HEALTHY = {
     f"up{{{_EACH}}}" % "b": "1x180",
     f"clusterlink_leads{{{_EACH}}}" % "a": "1x180",
     f"clusterlink_leads{{{_EACH}}}" % "b": "0x180",
+    'clusterlink_leads{job="other",instance="o"}': "",
     f"clusterlink_state_writable{{{_EACH}}}" % "a": "1x180",
     f"clusterlink_buffer_used_bytes{{{_EACH}}}" % "a": "50x180",
     f"clusterlink_buffer_limit_bytes{{{_EACH}}}" % "a": "100x180",
@@ -266,6 +267,14 @@ _CASES = [
         "2m",
         "No engine process responds in job clusterlink.",
         _OF_ENGINE,
+    ),
+    _Case(
+        {"clusterlink_leads o": "1x3 stale"},  # Another release loses all pods, so its targets vanish.
+        "ClusterlinkEngineDown",
+        "1m45s",
+        "2m",
+        "No engine process responds in job other.",
+        {"job": "other"},
     ),
     _Case(
         {name.partition("{")[0] + " " + process: "" for name in _HEALTHY for process in "ab"},

@@ -111,7 +111,7 @@ groups:
       runbook_url: docs/operations/runbooks/sync-has-errors.md
   - alert: ClusterlinkEngineDown
     expr: |
-      count by (job) (up == 0 and on (job, instance) count_over_time(clusterlink_leads[1d]))
+      count by (job) (count_over_time(clusterlink_leads[1d]))
         unless on (job) clusterlink_leads
       or on () absent(clusterlink_leads)
     for: 1m
@@ -119,7 +119,7 @@ groups:
       severity: critical
     annotations:
       summary: No engine process responds{{ with $labels.job }} in job {{ . }}{{ end }}.
-      description: Nothing is copied. The mirror topics continue where they are as soon as a process runs.
+      description: Nothing is copied. The mirror topics continue where they are as soon as a process runs. If you have removed this engine, silence the alert for a day.
       runbook_url: docs/operations/runbooks/engine-is-down.md
   - alert: ClusterlinkProcessDown
     expr: |
