@@ -13,7 +13,7 @@ from weakref import WeakValueDictionary
 from clusterlink_engine.admin.topic_admin import TopicAdmin
 from clusterlink_engine.admin.topic_limits import Candidate, TopicLimits
 from clusterlink_engine.aio import all_of
-from clusterlink_engine.checks.facts.copy.source import SourceFacts
+from clusterlink_engine.checks.facts.copy.source import SourceFacts, ping
 from clusterlink_engine.errors import KafkaError, Side
 from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.steps.start_plan import removes_fillers
@@ -41,9 +41,6 @@ _READING = 0.8
 
 # Maximum number of concurrent estimates for each link, and for all new ones. So a cluster that hangs delays no other link.
 _AT_ONCE = 4
-
-# A round trip is the shortest of this many, because this process or the broker can be busy.
-_PINGS = 3
 
 
 class PlannedCopy(NamedTuple):
@@ -150,7 +147,7 @@ class CopyEstimates:
         return []
 
     async def _path(self, link: Link, source: Cluster, destination: Cluster) -> CopyPath:
-        (to_source, _), (to_destination, brokers) = await all_of(map(_ping, (source, destination)))
+        (to_source, _), (to_destination, brokers) = await all_of(map(ping, (source, destination)))
         settings = self._settings.replication
         limits = settings.max_bytes_per_second, value_of(link.config, MAX_BYTES_PER_SECOND)
         has_transactions = self._local_worker.gaps.method is GapFillingMethod.TRANSACTIONS
@@ -170,14 +167,3 @@ class CopyEstimates:
 async def _selected(link: Link, source: Cluster) -> list[str]:
     names = (name for name in await source.topic_names() if not is_internal(name))
     return await asyncio.to_thread(select, link.auto_create_mirror_topics.filters, names)
-
-
-async def _ping(cluster: Cluster) -> tuple[float, int]:
-    """Return the round trip to a cluster in seconds, and the number of its brokers."""
-    await cluster.capabilities()  # This connects.
-    clock, times = asyncio.get_running_loop().time, []
-    for _ in range(_PINGS):
-        began = clock()
-        metadata = await cluster.metadata([])
-        times.append(clock() - began)
-    return min(times), len(metadata.brokers)

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from clusterlink_engine.aio import CallerTurns, Tasks, now_ms
 from clusterlink_engine.checks.facts.certificates import Certificates
-from clusterlink_engine.checks.facts.move import Access, Coverage, Cutover, Failover, MaxLag, Topic
+from clusterlink_engine.checks.facts.move import Access, Commits, Coverage, Cutover, Failover, MaxLag, Topic
 from clusterlink_engine.checks.facts.survey import Survey, mirrored_topics, own_users
 from clusterlink_engine.checks.finding import MAX_TEXT, Finding, Severity, one_for_each_code
 from clusterlink_engine.checks.selection import judge
@@ -233,4 +233,6 @@ class Readiness:
             failback_needs=failback,
             routes=routes,
             protections={route.name: self._protection(route) for route in routes},
+            commits=survey.known(Side.REMOTE, "commits").value or Commits(),
+            has_remote_site=name in self._coordinator.remote_sites(),
         )

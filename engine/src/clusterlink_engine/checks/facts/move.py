@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
+from math import inf
 from typing import NamedTuple
 
 from clusterlink_engine.checks.facts.known import Known
@@ -16,12 +17,32 @@ from clusterlink_engine.model.routes import Route, other_side
 
 Pairs = frozenset[tuple[str, str]]
 
+# Below this round trip, a process at the other site would gain little.
+_NEARBY_SECONDS = 0.005
+
 
 class Acls(NamedTuple):
     """ACLs of a cluster."""
 
     has_authorizer: bool
     acls: frozenset[Acl] = frozenset()
+
+
+class Commits(NamedTuple):
+    """Transactions of source topics, and the distance that each would have to cover after a failback.
+
+    Attributes:
+        round_trip: Seconds from the engine to the remote cluster and back.
+        rates: Commits a second in the busiest partition, by source topic. Only busy topics are measured.
+    """
+
+    round_trip: float = 0.0
+    rates: Mapping[str, float] = {}
+
+    @property
+    def limit(self) -> float:
+        """Commits a second that a partition can copy. Each takes two round trips."""
+        return 1 / (2 * self.round_trip) if self.round_trip >= _NEARBY_SECONDS else inf
 
 
 class ClusterAccess(NamedTuple):
@@ -171,6 +192,8 @@ class Failover:
         failback_needs: Permissions that a failback lacks.
         routes: Routes of the link.
         protections: State of their acknowledgements, by name.
+        commits: Last measurement of the transactions in the remote cluster.
+        has_remote_site: Whether a process of the engine runs at the remote site.
     """
 
     link: Link
@@ -183,3 +206,5 @@ class Failover:
     failback_needs: Known[Sequence[str]] = field(default_factory=Known)
     routes: Sequence[Route] = ()
     protections: Mapping[str, Protection] = field(default_factory=dict)
+    commits: Commits = field(default_factory=Commits)
+    has_remote_site: bool = False

@@ -4,6 +4,7 @@ import asyncio
 import logging
 import time
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from contextlib import closing
 from functools import partial
 from math import inf
 from typing import Any
@@ -16,8 +17,9 @@ from clusterlink_engine.admin.markers import may_write_markers
 from clusterlink_engine.admin.open_transactions import sees_all_transactions
 from clusterlink_engine.admin.permission_probe import cluster_operations
 from clusterlink_engine.aio import all_of, both
+from clusterlink_engine.checks.facts.copy.source import CommitRates, ping
 from clusterlink_engine.checks.facts.known import Known
-from clusterlink_engine.checks.facts.move import Acls, ClusterAccess, SourceGroup, SourceGroups, SourceTopics
+from clusterlink_engine.checks.facts.move import Acls, ClusterAccess, Commits, SourceGroup, SourceGroups, SourceTopics
 from clusterlink_engine.errors import BrokerRefusedError, KafkaError, Side, UnsupportedClusterError
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.links import Direction, Link
@@ -26,7 +28,7 @@ from clusterlink_engine.model.names import is_internal
 from clusterlink_engine.model.topic_settings import is_mirror
 from clusterlink_engine.printable import counted
 from clusterlink_engine.runtime.flow import ReplicationFlow
-from clusterlink_engine.runtime.link import LinkRuntime
+from clusterlink_engine.runtime.link import LinkRuntime, open_remote
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.state.view import View
 from clusterlink_engine.sync.discovery import copies_of_ours, is_named_after
@@ -38,6 +40,9 @@ from clusterlink_engine.wire.error_codes import Code
 log = logging.getLogger(__name__)
 
 _PART_SECONDS = 30.0
+
+# Samples cost megabytes, so callers share them for a while. The second value is the time for reading them.
+_COMMITS_FRESH_SECONDS, _COMMITS_SECONDS = 30.0, 10.0
 
 # Limits of what is read and kept, because the remote cluster determines the numbers: the groups of one coordinator,
 # the topics of a group that are not mirrored, and the settings of selected topics without a mirror.
@@ -93,6 +98,9 @@ class Survey:
         if runtime.outbound is not None:
             remote = runtime.inbound.source.cluster
             parts[Side.REMOTE, "failback"] = partial(_failback_needs, remote, min(sources, default="topic"))
+            _, measured_at = self._values.get((Side.REMOTE, "commits"), (None, -inf))
+            if source.side is Side.REMOTE and time.monotonic() - measured_at > _COMMITS_FRESH_SECONDS:
+                parts[Side.REMOTE, "commits"] = partial(_commits, link, sources)
         for part in [part for part in parts if part[0] is Side.REMOTE and runtime.error is not None]:
             self._errors[part] = "The remote cluster is unavailable."
             del parts[part]
@@ -240,6 +248,17 @@ async def _failback_needs(cluster: Cluster, topic: str) -> Sequence[str]:
     (await cluster.capabilities()).require(Use.FAILBACK)
     needs = [] if await may_write_markers(cluster, topic) else ["ALTER on the cluster"]
     return needs if await sees_all_transactions(cluster) else [*needs, "DESCRIBE on the transactional id *"]
+
+
+async def _commits(link: Link, topics: Collection[str]) -> Commits:
+    # On the link's connections, other requests would distort the round trip, and would wait behind the samples.
+    with closing(open_remote(link.remote, link.config)) as remote:
+        found = Commits((await ping(remote))[0])
+        if found.limit == inf or not topics:
+            return found
+        rates = CommitRates(remote, topics, found.limit)
+        await rates.read(asyncio.get_running_loop().time() + _COMMITS_SECONDS)
+        return found._replace(rates=rates.rates())
 
 
 _ACCESS: Mapping[str, Callable[[Cluster], Awaitable[object]]] = {

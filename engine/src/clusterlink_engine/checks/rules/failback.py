@@ -10,7 +10,7 @@ from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
 from clusterlink_engine.errors import Side
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action
-from clusterlink_engine.model.links import Link, LinkMode
+from clusterlink_engine.model.links import Direction, Link, LinkMode
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.protection import Protection, ProtectionState
 from clusterlink_engine.printable import command_line, some_of
@@ -42,6 +42,28 @@ def failback_would_work(facts: Failover) -> Iterator[Finding]:
     else:
         text = "The link is BIDIRECTIONAL, and no permission is known to be missing."
         yield dated(Finding(code, Severity.OK, text), known)
+
+
+@rule(Failover, "FAILBACK_SPEED")
+def failback_would_keep_up(facts: Failover) -> Iterator[Finding]:
+    """Check that a failback could copy transactions to a distant remote cluster as fast as producers commit them."""
+    commits = facts.commits
+    inbound = (topic.mirror for topic in facts.topics if topic.mirror.direction is Direction.REMOTE_TO_LOCAL)
+    rates = {each.name: commits.rates.get(each.source_topic, 0.0) for each in inbound}
+    names = sorted((name for name in rates if rates[name] > commits.limit), key=lambda name: (-rates[name], name))
+    if not names or facts.link.topic_prefix:  # With a prefix there is no failback.
+        return
+    if facts.has_remote_site:
+        text = "A process runs at the remote site, so the distance does not slow down the transactions of a failback."
+        yield Finding("FAILBACK_SPEED", Severity.OK, text)
+        return
+    text = (
+        f"A failback could not keep up with these topics: {some_of([f'{name} ({rates[name]:,.1f})' for name in names])}. "
+        "The numbers estimate the commits a second in one partition. With a round trip of "
+        f"{commits.round_trip * 1000:,.0f} ms to the remote cluster, a partition can copy {commits.limit:,.1f}. "
+        "Run a process of the engine at the remote site: see docs/how-to/run-on-several-hosts.md."
+    )
+    yield Finding("FAILBACK_SPEED", Severity.WARNING, text, subject=names)
 
 
 @rule(Failover, "ROUTE_NOT_PROTECTED")

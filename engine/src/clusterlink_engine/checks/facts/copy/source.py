@@ -37,6 +37,7 @@ _MAX_PARTITIONS = 50_000
 
 # Number of the largest topics that are sampled, and also of the busiest. The others count as their average.
 _SAMPLED_TOPICS = 32
+_TOPICS_WITH_COMMIT_RATES = 128
 _SAMPLE_BYTES, _SAMPLES_AT_ONCE = 64 * 1024, 8
 
 # A broker returns a whole batch, even if it is larger than a sample.
@@ -44,6 +45,9 @@ _MAX_BYTES = 16 * 1024 * 1024
 
 # Sample of a tiered log. Older offsets may be in remote storage, which is slow, and can cost money.
 _LAST_OFFSETS = 200
+
+# A round trip is the shortest of this many, because this process or the broker can be busy.
+_PINGS = 3
 
 # The rate of producers is their average over this time. If they began later, it is shorter, down to the second value.
 _RATE_MS, _MIN_RATE_MS = 300_000, 10_000
@@ -225,6 +229,45 @@ class SourceFacts:
                         if headers := [each.header for each in whole]:
                             density = density_of(offset, headers, found.aborted)
                             samples[topic.name] = _Sample(density, first.max_timestamp)
+
+
+class CommitRates(SourceFacts):
+    """How often producers end transactions in the busiest topics. It reads only offsets and recent samples."""
+
+    def __init__(self, cluster: Cluster, names: Collection[str], least: float) -> None:
+        """Set the topics. One that cannot have `least` commits a second in a partition is not sampled."""
+        super().__init__(cluster, names, LATEST, {})
+        self._least = least
+
+    def rates(self) -> dict[str, float]:
+        """Return the commits a second in the busiest partition of each sampled topic. Adjacent markers count once."""
+        return {
+            name: self._rate(max(self._partitions[name], key=_arrived), sample) * sample.density.gaps
+            for name, sample in self._new.items()
+        }
+
+    async def _read_settings(self) -> None:
+        """Read nothing."""
+
+    async def _read_sizes(self, node: int, keys: Sequence[TopicPartition]) -> None:
+        """Read nothing."""
+
+    def _wanted_samples(self) -> Iterator[tuple[_Partition, int, dict[str, _Sample]]]:
+        busiest = (max(some, key=_arrived) for some in self._partitions.values())
+        for busy in nlargest(_TOPICS_WITH_COMMIT_RATES, busiest, key=_arrived):
+            if _arrived(busy) * 1000 / _MIN_RATE_MS > self._least:
+                yield busy, busy.recent, self._new
+
+
+async def ping(cluster: Cluster) -> tuple[float, int]:
+    """Return the round trip to a cluster in seconds, and the number of its brokers."""
+    await cluster.capabilities()  # This connects.
+    clock, times = asyncio.get_running_loop().time, []
+    for _ in range(_PINGS):
+        began = clock()
+        metadata = await cluster.metadata([])
+        times.append(clock() - began)
+    return min(times), len(metadata.brokers)
 
 
 def _since(timestamp: int) -> OffsetReader:
