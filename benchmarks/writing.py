@@ -3,7 +3,7 @@
 import os
 import struct
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
@@ -141,30 +141,6 @@ def requests_per_second(bootstrap: str, topic: str, in_flight: int, batch_bytes:
         count += 1
     producer.finish()
     return count / (time.monotonic() - began)
-
-
-def commit_steadily(bootstrap: str, topics: Sequence[str], rate: float, seconds: float) -> int:
-    """Commit transactions with one record for the first partition of each topic at a steady rate, and return their number."""
-    producer = Producer(
-        {
-            "bootstrap.servers": bootstrap,
-            "log_level": 0,
-            "transactional.id": topics[0],
-            "linger.ms": 0,
-            "retry.backoff.ms": 2,
-            "socket.nagle.disable": True,
-        }
-    )
-    producer.init_transactions(TIMEOUT)
-    producer.list_topics(timeout=TIMEOUT)
-    began, count = time.monotonic(), round(rate * seconds)
-    for number in range(count):
-        time.sleep(max(began + number / rate - time.monotonic(), 0))
-        producer.begin_transaction()
-        for topic in topics:
-            producer.produce(topic, b"value", partition=0)
-        producer.commit_transaction(TIMEOUT)
-    return count
 
 
 def write_transactions(

@@ -19,7 +19,8 @@ from clusterlink_proto import v1
 
 _LISTENER = "FAR"
 _ROUND_TRIP_SECONDS = 0.06
-_RATE = 50
+_RATE, _BACKLOG_RATE = 50, 400
+_WRITERS = 8
 _MEASURED_SECONDS = 5.0
 
 
@@ -27,7 +28,7 @@ def remote_site(options: Options) -> Result:
     """Measure reversed partitions at 60 ms, with and without a process at the remote site."""
     what = (
         f"one partition, a round trip of {_ROUND_TRIP_SECONDS * 1000:.0f} ms between the sites, {_RATE} commits a second for "
-        f"{options.seconds:.0f} s; a backlog is what was written meanwhile to a paused mirror, timed from its first record on"
+        f"{options.seconds:.0f} s; the backlog of a paused mirror is timed from its first record on"
     )
     result = options.result("remote_site", "A process at the remote site", what)
     with _two_sites(options.kafka) as (clusters, far_remote, far_local):
@@ -94,16 +95,19 @@ def _measure(
     def end(cluster: kafka.KafkaCluster, name: str) -> int:
         return clusters.present_ends(cluster, {name: 1})[name, 0]
 
+    def write(name: str, rate: float) -> int:
+        return writing.write_transactions(source.bootstrap_servers, {name: 1}, rate, options.seconds, 100, 1, _WRITERS)
+
     writing.write_one_each(source.bootstrap_servers, topics, b"first")
     wait(lambda: clusters.ends(copy, topics) == clusters.ends(source, topics), "both mirrors copy")
     api.mirror_topics.PauseMirrorTopic(v1.PauseMirrorTopicRequest(name=paused), timeout=TIMEOUT)
-    began = time.monotonic()
-    commits = writing.commit_steadily(source.bootstrap_servers, names, _RATE, options.seconds)
-    rate = commits / (time.monotonic() - began)
+    commits = write(live, _RATE)
+    rate = commits / options.seconds
     per_offset = commits / (end(source, live) - 1)
     behind = (end(source, live) - end(copy, live)) * per_offset
     api.mirror_topics.PauseMirrorTopic(v1.PauseMirrorTopicRequest(name=live), timeout=TIMEOUT)
 
+    write(paused, _BACKLOG_RATE)
     api.mirror_topics.ResumeMirrorTopic(v1.ResumeMirrorTopicRequest(name=paused), timeout=TIMEOUT)
     wait(lambda: end(copy, paused) > 1, "the backlog begins", pause=0.005)
     began, first, last = time.monotonic(), end(copy, paused), end(source, paused)

@@ -1,6 +1,6 @@
 """Work moves only for a lasting difference in what processes reach, and does not move to and fro."""
 
-from clusterlink_engine.model.reach import ALL_BROKERS, Reach, Sight, better_leader, is_undecided
+from clusterlink_engine.model.reach import ALL_BROKERS, Reach, Sight, better_leader, differences, is_undecided, misses
 
 _ALL, _NONE = Sight((1, 2), (), 30), Sight((), (1, 2), 30)
 
@@ -41,3 +41,21 @@ def test_a_new_process_gets_no_work_that_it_would_lose_at_once():
     assert is_undecided({"l": _NONE._replace(seconds=1)}, ["l"], others)
     assert not is_undecided({"l": _NONE}, ["l"], others)
     assert not is_undecided({"l": _ALL._replace(seconds=1)}, ["l"], others)
+
+
+def test_a_cluster_counts_as_up_only_if_a_process_reaches_all_of_it():
+    def shown(**sights):
+        found = differences({name: {"l": sight} for name, sight in sights.items()}, {name: name for name in sights})
+        return [(each.host, each.reached_from, each.is_up) for each in found]
+
+    assert shown(a=_NONE, b=_ALL) == [("a", "b", True)]
+    assert shown(a=_NONE, b=Sight((1,), (2,), 30)) == [("a", "b", False)]
+    assert not shown(a=_NONE._replace(seconds=1), b=_ALL)
+
+
+def test_a_process_that_has_just_given_up_the_lead_is_not_chosen_again():
+    assert (
+        misses({}, has_looked=False)
+        > misses({"l": Sight((), (ALL_BROKERS,))}, has_looked=True)
+        > misses({"l": _NONE}, has_looked=True)
+    )

@@ -3,13 +3,12 @@
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import suppress
 from typing import Any, NamedTuple
 
 from google.protobuf.message import Message
 from grpc import StatusCode, aio
 
-from clusterlink_engine.api.access import is_command, is_of_gateway
+from clusterlink_engine.api.access import is_command
 from clusterlink_engine.api.audit import caller_metadata
 from clusterlink_engine.api.convert_problems import status_without_leader
 from clusterlink_engine.api.errors import FailedCall, plain_error, refusal_of
@@ -132,9 +131,7 @@ class Calls:
                     and (relayed := await self._relay(others, service, method, request, timeout)) is not None
                 ):
                     return relayed
-                # Other callers can use what this process knew last. A gateway has to find the next leader.
-                if came_by or method == _STATUS or is_of_gateway(_full_name(service, method)):
-                    raise NotLeadingError(f"{why} No other process leads that it reaches.")
+                raise NotLeadingError(f"{why} No other process leads that it reaches.")
             if not self._methods or self._refuses:
                 place = "" if came_by == FORWARDED else self._place()
                 if not place:
@@ -143,7 +140,7 @@ class Calls:
             task = asyncio.ensure_future(self._methods[service][method](request))
             self._running.add(task)
             task.add_done_callback(self._running.discard)
-            is_change = is_command(_full_name(service, method), request)
+            is_change = is_command(f"/{v1.DESCRIPTOR.package}.{service}/{method}", request)
             response: Message = await (asyncio.shield(task) if is_change else self._unless_stopping(task, request))
             return response
         except NotLeadingError as error:
@@ -165,12 +162,10 @@ class Calls:
         channels = {place: self._transport.channel(place) for place in places}
         waits = (asyncio.wait_for(channel.channel_ready(), _CONNECT_SECONDS) for channel in channels.values())
         for place, error in zip(channels, await asyncio.gather(*waits, return_exceptions=True), strict=True):
-            with suppress(NotLeadingError):
-                found = (
-                    None if error else await self._forward(place, ((RELAYED, "1"),), service, method, request, timeout)
-                )
-                if found is not None and not (isinstance(found, FailedCall) and _lacks_leader(found)):
-                    return found
+            # Only a refusal proves that the call had no effect. So a broken connection ends the search.
+            found = None if error else await self._forward(place, ((RELAYED, "1"),), service, method, request, timeout)
+            if found is not None and not (isinstance(found, FailedCall) and _lacks_leader(found)):
+                return found
         return None
 
     async def _forward(
@@ -215,10 +210,6 @@ class Calls:
             self._waiting.discard(call)
             self._ended.discard(call)
             del request, call  # see `FailedCall`
-
-
-def _full_name(service: str, method: str) -> str:
-    return f"/{v1.DESCRIPTOR.package}.{service}/{method}"
 
 
 def _lacks_leader(call: FailedCall) -> bool:

@@ -39,6 +39,7 @@ from clusterlink_engine.events.topic import EventTopic
 from clusterlink_engine.leader.access import LeaderAccess
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.lifecycle.topic_watcher import TopicWatcher
+from clusterlink_engine.model import reach
 from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import PartitionProgress
 from clusterlink_engine.model.shards import ShardAssignment
@@ -93,18 +94,21 @@ async def serve(settings: Settings, supervised: Supervised | None = None) -> Non
     Raises:
         ClusterlinkError: The engine cannot start or must not continue. The text contains the reason.
     """
-    while True:
+    signalled = asyncio.Event()
+    while not signalled.is_set():
         try:
-            return await _run(settings, supervised)
+            return await _run(settings, supervised, signalled)
         except CutOffError:
             if supervised is not None:  # Its supervisor starts it again.
                 raise
 
 
-async def _run(settings: Settings, supervised: Supervised | None) -> None:
+async def _run(settings: Settings, supervised: Supervised | None, signalled: asyncio.Event) -> None:
     stop: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
     def end(error: BaseException | None = None) -> None:
+        if error is None:
+            signalled.set()
         if stop.done():
             return
         if error is None:
@@ -390,8 +394,11 @@ class Process:
         self._local_worker.on_change()
 
     def _as_member(self) -> Member:
-        misses = sum(len(sight.missed) for sight in self._local_worker.sights().values())
-        place = socket.gethostname(), os.getpid(), self._transport.socket, self._transport.address
+        misses = reach.misses(
+            self._local_worker.sights(), has_looked=self._local_worker.has_grants or not self._local.has_other_hosts
+        )
+        # Without an address and shards, members of earlier versions choose a process at a remote site last.
+        place = socket.gethostname(), os.getpid(), self._transport.socket, "" if self._site else self._transport.address
         return Member(*place, site=self._site, misses=misses, problem=self._follower.problem)
 
     def _about(self) -> WorkerReport:

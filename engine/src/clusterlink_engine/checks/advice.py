@@ -65,7 +65,7 @@ KINDS: Mapping[str, Kind] = {
     "PROCESS_NOT_JOINED": Kind("An engine process cannot connect to the leader", "The other processes do its work."),
     "PROCESS_CUT_OFF": Kind(
         "An engine host cannot reach a remote cluster",
-        "The cluster works, and other hosts take over within 30 seconds. Repair the network of this host.",
+        "Hosts near the local cluster that reach it take over within 30 seconds. Repair the network of this host.",
     ),
     "ENGINE_RETRYING": Kind("The engine cannot do some of its work", _BY_ITSELF),
     "CERTIFICATE_EXPIRES": Kind(

@@ -69,7 +69,9 @@ def find(
         is_down = link.error is not None or any(finding.code in _OUTAGES for finding in findings)
         for finding in findings:
             # If another host reaches the remote cluster, that is no outage, and a failover would be wrong.
-            is_of_host = finding.code in _FOLLOWS_HOST and any(each.link == name for each in engine.cut_off)
+            is_of_host = finding.code in _FOLLOWS_HOST and any(
+                each.link == name and each.is_up for each in engine.cut_off
+            )
             if not (is_of_host or (is_cut_off and finding.code in _FOLLOWS_REMOTE)):
                 kind, subject = ("task", finding.subject[0]) if finding.subject else ("link", name)
                 yield Problem(finding, facts, kind, name, subject, rank)

@@ -192,16 +192,9 @@ class Coordinator:
         return [member for name, member in members.items() if member.problem and name not in self._members]
 
     def cut_off(self) -> list[reach.CutOff]:
-        """Return for each host the links whose remote clusters another one reaches better at this moment."""
+        """Return for each host the links whose remote clusters another one reaches better."""
         self._self.refresh()
-        sights, hosts = self._sights(), {name: member.about.host for name, member in self._members.items()}
-        found = {
-            (hosts[name], link): reach.CutOff(hosts[name], link, sight, hosts[others[0]])
-            for name, own in sights.items()
-            for link, sight in own.items()
-            if (others := reach.better(sight, link, sights))
-        }
-        return list(found.values())
+        return reach.differences(self._sights(), {name: member.about.host for name, member in self._members.items()})
 
     def _sights(self) -> dict[str, reach.Sights]:
         return {name: member.sights for name, member in self._members.items() if member.sights is not None}
@@ -386,15 +379,17 @@ class Coordinator:
     def _assignment(self) -> ShardAssignment:
         return self._state.allocations.get(ASSIGNMENT, self._initial)
 
-    async def run(self) -> None:
+    async def run(self, give_up: Callable[[CutOffError], None] = lambda _: None) -> None:
         """Keep the assignment up to date. After a refusal of the cluster, try again until its cause is repaired.
 
-        Raises:
-            CutOffError: Another process should lead.
+        `give_up` is called if another process should lead. Until this one stops, it still assigns the shards.
         """
         backoff = Backoff(0.1, 5.0)
         while True:
             self._wake.clear()
+            if not self._self.leaving and (host := self._better_leader()):
+                self._self.leaving = True
+                give_up(CutOffError(f"The process on {host} reaches remote brokers that this one misses."))
             try:
                 await self.update()
             except ClusterlinkError as error:
@@ -404,16 +399,14 @@ class Coordinator:
                 await backoff.wait()
                 continue
             backoff.reset()
-            self._require_best_reach()
             await wait_for(self._wake, _LOOK_SECONDS)
 
-    def _require_best_reach(self) -> None:
-        """Give up the lead if another process reaches more, because the syncs and all commands run in the leader."""
+    def _better_leader(self) -> str:
+        """Return the host of a process that reaches more, or nothing. The syncs and all commands run in the leader."""
+        self._self.refresh()
         local = {name: sights for name, sights in self._sights().items() if not self._members[name].site}
-        if other := reach.better_leader(self._self.sights or {}, local):
-            raise CutOffError(
-                f"The process on {self._members[other].about.host} reaches remote brokers that this one misses."
-            )
+        other = reach.better_leader(self._self.sights or {}, local)
+        return other and self._members[other].about.host
 
     async def leave(self, timeout: float) -> None:
         """Release all shards of this process, and store that. Give up after `timeout` seconds."""

@@ -63,7 +63,7 @@ class Member(NamedTuple):
             default is the longest session that is allowed.
         works: Whether it has shards. During an upgrade only processes with the leader's version do.
         site: Link at whose remote site it runs. Such a process never leads.
-        misses: Number of remote brokers that it does not reach.
+        misses: Result of `reach.misses`.
         problem: Why it cannot connect to the leader. Empty if it can, or stands by on purpose.
     """
 
@@ -252,7 +252,10 @@ class Membership:
         """Join if necessary, and send heartbeats until the process must join again."""
         if self._joined is None:
             self._has_news = False
-            me = self._me()._replace(session_seconds=self._session_seconds, leads=self.leads, works=self._has_work())
+            me = self._me()
+            me = me._replace(
+                session_seconds=self._session_seconds, leads=self.leads, works=self._has_work() and not me.site
+            )
             joined = await group.join(
                 self.member_id,
                 {name: json.dumps(me.to_json(name)).encode() for name in (_PROTOCOL, _FORMER_PROTOCOL)},

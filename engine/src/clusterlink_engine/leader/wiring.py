@@ -284,7 +284,7 @@ class Leader:
         self._report("LEADING", f"{self._process} leads now. Its version is {__version__}.")
         self._tasks.start("catch up with the history", self._catch_up())
         self.reconciler.start()
-        self._tasks.start("assigning shards", self._assign())
+        self._tasks.start("assigning shards", self.coordinator.run(self._give_up))
         self.status.start(self._tasks)
         self._tasks.start("comparing the clusters of links", self.readiness.run())
         self._tasks.start("listing older source topics", older_sources.add_missing(self.state))
@@ -305,12 +305,9 @@ class Leader:
         await self.journal.flush(_EVENTS_SECONDS)
         self._event_topic.close()
 
-    async def _assign(self) -> None:
-        try:
-            await self.coordinator.run()
-        except CutOffError as error:
-            log.warning("this process gives up the lead: %s", error)
-            self._end(error)
+    def _give_up(self, error: CutOffError) -> None:
+        log.warning("this process gives up the lead: %s", error)
+        self._end(error)
 
     async def _catch_up(self) -> None:
         """Add the events that an earlier leader may not have written."""

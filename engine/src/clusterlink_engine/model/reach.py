@@ -12,6 +12,11 @@ ALL_BROKERS = -1
 # Processes notice an outage, or its end, up to some seconds apart.
 _STEADY_SECONDS = 8.0
 
+# A broker that stops closes its connections, so all processes notice that within this time.
+_SHOWN_SECONDS = 2.0
+
+_MANY = 1000
+
 # Time after which work returns to a process, so that a network that comes and goes does not move it to and fro.
 _AWAY_SECONDS = 60.0
 
@@ -38,12 +43,13 @@ Sights = Mapping[str, Sight]
 
 
 class CutOff(NamedTuple):
-    """Process that misses brokers of a link's remote cluster which another one reaches."""
+    """Process that misses brokers of a link's remote cluster which another one reaches. `is_up` if that misses none."""
 
     host: str
     link: str
     sight: Sight
     reached_from: str
+    is_up: bool
 
 
 def better(own: Sight, link: str, others: Mapping[str, Sights], *, is_steady: bool = False) -> list[str]:
@@ -51,6 +57,24 @@ def better(own: Sight, link: str, others: Mapping[str, Sights], *, is_steady: bo
     least = _STEADY_SECONDS * is_steady
     found = ((member, sights[link]) for member, sights in others.items() if link in sights)
     return [member for member, other in found if own.is_worse(other) and min(own.seconds, other.seconds) >= least]
+
+
+def differences(all_sights: Mapping[str, Sights], hosts: Mapping[str, str]) -> list[CutOff]:
+    """Return what `status` shows, once for each host and link. `hosts` has the host of each process."""
+    found = {}
+    for member, sights in all_sights.items():
+        for link, sight in sights.items():
+            others = [(len(all_sights[other][link].missed), hosts[other]) for other in better(sight, link, all_sights)]
+            if others and sight.seconds >= _SHOWN_SECONDS:
+                missed, host = min(others)
+                found[hosts[member], link] = CutOff(hosts[member], link, sight, host, is_up=not missed)
+    return list(found.values())
+
+
+def misses(sights: Sights, *, has_looked: bool) -> int:
+    """Return a number that is higher the less a process reaches. One that has not looked yet may reach nothing."""
+    counts = (_MANY if ALL_BROKERS in sight.missed else len(sight.missed) for sight in sights.values())
+    return sum(counts) if has_looked else _MANY**2
 
 
 def is_undecided(own: Sights, links: Collection[str], all_sights: Mapping[str, Sights]) -> bool:

@@ -21,9 +21,6 @@ from clusterlink_engine.sync.task import AUTHORIZATION_ERROR
 # An idle source responds every half second, and a slow one within a few seconds.
 _SILENT_MS = 10_000
 
-# When a broker stops, the processes notice that a moment apart.
-_CUT_OFF_SECONDS = 2.0
-
 # Every member of the group can publish such a text.
 _LONGEST_CAUSE = 400
 
@@ -57,12 +54,11 @@ def processes_are_connected(facts: EngineStatus) -> Iterator[Finding]:
             f"The engine process with pid {member.pid} on {member.host} gets no work. {member.problem[:_LONGEST_CAUSE]}"
         )
         yield Finding("PROCESS_NOT_JOINED", Severity.ERROR, printable(text), state="PROCESS_NOT_JOINED")
-    for host, link, sight, other in facts.cut_off:
-        if sight.seconds >= _CUT_OFF_SECONDS:
-            what = f"the brokers {some_of(sorted(sight.missed))} of " * bool(sight.reached)
-            text = f'The host {host} cannot reach {what}the remote cluster of the link "{link}", but {other} can. {sight.error}'
-            since = facts.snapshot.at - sight.seconds * 1000
-            yield Finding("PROCESS_CUT_OFF", Severity.ERROR, text, state="PROCESS_CUT_OFF", since=since)
+    for host, link, sight, other, _ in facts.cut_off:
+        what = f"the brokers {some_of(sorted(sight.missed))} of " * bool(sight.reached)
+        text = f'The host {host} cannot reach {what}the remote cluster of the link "{link}", but {other} can. {sight.error}'
+        since = facts.snapshot.at - sight.seconds * 1000
+        yield Finding("PROCESS_CUT_OFF", Severity.ERROR, text, state="PROCESS_CUT_OFF", since=since)
 
 
 @rule(
