@@ -97,7 +97,7 @@ async def serve(settings: Settings, supervised: Supervised | None = None) -> Non
     signalled = asyncio.Event()
     while not signalled.is_set():
         try:
-            return await _run(settings, supervised, signalled)
+            await _run(settings, supervised, signalled)
         except CutOffError:
             if supervised is not None:  # Its supervisor starts it again.
                 raise
