@@ -15,6 +15,7 @@ EXTENDED = (
     "console/",
     "faults/",
     "fuzz/",
+    "hosts/",
     "integration/test_comparison.py",
     "integration/test_link_check.py",
     "integration/test_monitoring.py",

@@ -73,6 +73,7 @@ PROGRAMS: dict[str, Debian | Conda | Library] = {
     "kdb5_util": Debian("krb5-kdc"),
     "krb5-config": Debian("libkrb5-dev"),
     "krb5kdc": Debian("krb5-kdc"),
+    "nft": Debian("nftables"),
     "openssl": Debian("openssl"),
     "prometheus": Debian("prometheus"),
     "promtool": Debian("prometheus"),
