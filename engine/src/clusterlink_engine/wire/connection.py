@@ -34,6 +34,7 @@ from clusterlink_engine.wire.arrivals import Arrival, Arrivals, Share
 from clusterlink_engine.wire.dialing import Dialer
 from clusterlink_engine.wire.frames import FrameBuffer, FramePool
 from clusterlink_engine.wire.framing import SIZE, Framing
+from clusterlink_engine.wire.given_up import Guard
 from clusterlink_engine.wire.output import Buffer, Output, output_of
 from clusterlink_engine.wire.protocol.api_names import api_name
 from clusterlink_engine.wire.tls import explained
@@ -157,6 +158,7 @@ class Connection:
         self._timeout = timeout
         self._transport: asyncio.Transport | None = None
         self.output: Output | None = None
+        self._guard: Guard | None = None
         self._readable = select.poll()
         self._error: KafkaError | None = None
         self._correlation = 0
@@ -239,6 +241,7 @@ class Connection:
         connection._transport, connection.output = transport, output_of(transport, connection.writable)
         transport.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         connection._readable.register(transport.get_extra_info("socket").fileno(), select.POLLIN)
+        connection._guard = Guard(transport.get_extra_info("socket"), connection._give_up)
         return connection
 
     @property
@@ -460,6 +463,11 @@ class Connection:
         reason = f" ({cause})" if cause else ""
         self._fail(ClusterUnavailableError(f"{self.address} closed the connection{reason}.", side=self.side))
 
+    def _give_up(self, what: str, waited: float) -> None:
+        """Close the connection, so that its requests cannot arrive later."""
+        text = f"{self.address} {what}; the connection was closed."
+        self._fail(ClusterTimeoutError(text, side=self.side, waited=waited))
+
     def _watch_deadlines(self) -> None:
         """Fail the connection if a request is overdue. Otherwise schedule the next check."""
         if self._timer is not None:
@@ -480,7 +488,7 @@ class Connection:
     def _fail(self, error: KafkaError, *, is_lost: bool = True) -> None:
         if self._error is not None:
             return
-        self._error = error.again()
+        self._error, self._guard = error.again(), None
         self._share.losses += is_lost
         self._end_receiving()
         if self.arrival is not None:

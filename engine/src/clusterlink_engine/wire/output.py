@@ -67,7 +67,7 @@ class Output(ABC):
         """Register that the buffer of the transport has room again."""
 
     def abort(self) -> None:
-        """Close the transport. Nothing more is sent."""
+        """Close the transport. Nothing more is sent, because `given_up.Guard` makes the kernel discard the rest."""
         self._added.clear()
         self._transport.abort()
 
