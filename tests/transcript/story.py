@@ -9,6 +9,7 @@ Events and their words, of which those with a default can be left out:
 
     probed end=N [watermark=end] [log_start=0] [producer=EPOCH/LAST_SEQUENCE] [settled]
         [last=A..B/PRODUCER_ID/SEQUENCE[/EPOCH]] [control]                        of the last batch
+        [markers=PRODUCER_ID,...]                                                 from `markers_from` on; `none` is a record
         [for_good]                                                                what was refused is allowed by the settings
     fetched A..B [records=N] [control] [transactional] [append_time] [magic=2]     a batch of the source arrives,
         [producer=ID] [epoch=LEADER_EPOCH] [aborted=ID/FIRST]                     in a response with an aborted transaction
@@ -42,7 +43,7 @@ from clusterlink_engine.core.batch_header import (
     FailureReason,
 )
 from clusterlink_engine.core.copy_plan import Copy, Filler, Gap, PlanStep, Recode, Tombstones
-from clusterlink_engine.core.events import AppendError, Fetched, PartitionStep, ProbeResult, Producer
+from clusterlink_engine.core.events import NO_MARKER, AppendError, Fetched, PartitionStep, ProbeResult, Producer
 from clusterlink_engine.core.gap_filling import TransactionFilling
 from clusterlink_engine.core.memory import Memory
 from clusterlink_engine.core.partition import Partition
@@ -220,6 +221,9 @@ class Teller:
             settled="settled" in words.bare,
             refused_for_good="for_good" in words.bare,
         )
+        if "markers" in words.values and self.partition.markers_from(result) is not None:
+            ids = [NO_MARKER if word == "none" else int(word) for word in words.values["markers"].split(",")]
+            result = result._replace(marker_ids=frozenset(ids))
         return self._apply(self.partition.probed(result))
 
     def _fetched(self, words: Words) -> str:

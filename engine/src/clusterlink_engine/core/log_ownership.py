@@ -5,7 +5,8 @@ writes of this link. This shows up to which offset the link can have written the
 the last batch in the log does.
 
 A coordinator may repeat the marker of an empty transaction. Such a surplus marker is harmless while it
-lies inside the source's gap, because it fills an offset that has to be filled anyway.
+lies inside the source's gap, because it fills an offset that has to be filled anyway. The same
+holds for the late markers of an earlier owner.
 """
 
 from dataclasses import dataclass
@@ -54,6 +55,7 @@ class LogOwnership:
         certain: Last log end that was read or acknowledged. None before the first one, when only
             earlier owners have written.
         doubtful_fill: Gap that may be partially filled, or None.
+        inherited_end: End of what earlier owners wrote, including their late markers. -1 before the first probe.
         begins_at_zero: Whether the broker requires the first sequence 0 from a producer id that it does
             not remember.
     """
@@ -69,6 +71,7 @@ class LogOwnership:
         self.filling = MarkerFilling()
         self.certain: Certainty | None = None
         self.doubtful_fill: Fill | None = None
+        self.inherited_end = -1
         self.begins_at_zero = False
         self._name = name
         self._producer_id = producer_id
@@ -125,11 +128,7 @@ class LogOwnership:
         if explained == end or end == self._start_offset:
             return self.position(producer, end)
         if (first := self.markers_from(producer, result.log_start, end)) is not None:
-            if result.marker_ids is None:
-                return Probe(settle=in_doubt, later=True)
-            if not result.marker_ids <= self.filling.other_ids:
-                return failures.foreign_records_in_gap(self._name, first, end)
-            return _after_gap(producer, end)
+            return self._judge_markers(result, first, in_doubt=in_doubt)
         if explained is not None and not self.needs_last_batch(explained, end):
             return failures.foreign_records(self._name, explained, end)
         if result.last_batch is None and end > result.log_start:
@@ -143,6 +142,20 @@ class LogOwnership:
         if explained is None:  # The batches before the last one may be foreign, too.
             return failures.foreign_records(self._name, foreign, end)._replace(exact_below=min(self.own_end, foreign))
         return failures.foreign_records(self._name, explained, end)
+
+    def _judge_markers(self, result: ProbeResult, first: int, *, in_doubt: bool) -> Certainty | Probe | FailureReason:
+        """Decide about a log that is too long, but may have only harmless markers from `first` on. See `judge`."""
+        end, producer = result.log_end, result.producer
+        if result.marker_ids is None:
+            return Probe(settle=in_doubt, later=True)
+        if self.may_have_late_markers(producer, result.log_start, end):
+            if result.marker_ids != {self._producer_id}:
+                return failures.foreign_records(self._name, first, end)
+            if not result.settled:
+                return Probe(settle=True)  # More of them may be on their way.
+        elif not result.marker_ids <= self.filling.other_ids:
+            return failures.foreign_records_in_gap(self._name, first, end)
+        return _after_gap(producer, end)
 
     # Which part of the log this link wrote.
 
@@ -236,15 +249,31 @@ class LogOwnership:
         return certain.offset if self.doubtful_fill is None else self.doubtful_fill.end
 
     def markers_from(self, producer: Producer | None, log_start: int, log_end: int) -> int | None:
-        """Return the offset from which a probe has to read the log, if it is too long but ends inside the source's gap.
+        """Return the offset from which a probe has to read the log, if it is too long but may end inside the source's gap.
 
-        All of the gap is read, not only the surplus. A foreign record may have been taken for a marker that
-        came later, and then the surplus is this marker.
+        If this owner is filling the gap, all of it is read, not only the surplus. A foreign record may have been
+        taken for a marker that came later, and then the surplus is this marker.
         """
+        if self.may_have_late_markers(producer, log_start, log_end):
+            return self.inherited_end
         certain = self.certain
         if certain is None or certain.offset < self._gap_first or self._lacks_batches(producer):
             return None
         return max(self._gap_first, log_start) if self._written_end(certain) < log_end <= self._gap_end else None
+
+    def may_have_late_markers(self, producer: Producer | None, log_start: int, log_end: int) -> bool:
+        """Return whether the log has grown before this owner wrote to it, and the producer state shows no new batch.
+
+        An earlier owner's markers are refused only after this owner has filled a gap. Before it continues behind
+        them, it has to compare them with the source.
+        """
+        certain = self.certain
+        if certain is None or producer is None or producer.epoch == 0 or self.doubtful_fill is not None:
+            return False
+        if not log_start <= certain.offset == self.inherited_end < log_end or self._lacks_batches(producer):
+            return False
+        is_unchanged = producer.epoch == certain.epoch and producer.next_sequence == certain.next_sequence
+        return is_unchanged or producer.last_sequence < 0
 
     def run_from(self, last: BatchHeader | None, log_start: int) -> int | None:
         """Return the lowest offset that can have a repeated marker which an earlier owner did not notice, or None.

@@ -127,9 +127,8 @@ class Partition:
         self._window = SendWindow()
         self._late = LateBatches(is_settled=settled)
         self._fill: Fill | None = None  # In flight.
-        self._compare_from = (
-            -1
-        )  # From here to `began_at`, an earlier owner has left markers that the source must confirm.
+        # From here to `LogOwnership.inherited_end`, an earlier owner has left markers that the source must confirm.
+        self._compare_from = -1
         # Newest timestamp in the last source batch before `log_end`, in milliseconds. -1 if unknown.
         self._newest_timestamp = -1
         self._ownership = LogOwnership(name, producer_id, start_offset)
@@ -624,6 +623,11 @@ class Partition:
             self.began_at = result.log_end
         last, is_first = result.last_batch, self._ownership.certain is None
         ends_in_marker = last is not None and bool(last.attributes & CONTROL_BIT)
+        is_inherited = is_first or self._ownership.may_have_late_markers(
+            result.producer, result.log_start, result.log_end
+        )
+        if is_inherited:
+            self._ownership.inherited_end = result.log_end
         if is_first:
             self._compare_from = result.log_end - ends_in_marker if result.run_start is None else result.run_start
         if last is not None and not ends_in_marker and result.log_end > self.gaps.bulk_until:
@@ -632,7 +636,7 @@ class Partition:
         elif result.log_end < self.log_end:
             self._newest_timestamp = -1
         self._source.newest_timestamp = self._newest_timestamp
-        in_doubt = is_first or self.in_doubt or self._ownership.doubtful_fill is not None
+        in_doubt = is_inherited or self.in_doubt or self._ownership.doubtful_fill is not None
         self._window.continue_after_probe(position, result.producer, in_doubt=in_doubt)
         self._ownership.certain, self._ownership.doubtful_fill = position, None
         self._log_start.at, self._log_start.is_moving = result.log_start, False
@@ -651,7 +655,7 @@ class Partition:
             return self._seed(self._first_offset, lost=0)
         else:
             # Only a write shows that the comparison has ended, because a batch can wait for the encoder.
-            self._source.move(self._compare_from if self.log_end == self.began_at else self.log_end)
+            self._source.move(self._compare_from if self.log_end == self._ownership.inherited_end else self.log_end)
         return self._trim_if_due()
 
     # Transitions.
