@@ -183,6 +183,12 @@ def pki(tmp_path: Path) -> Pki:
     return Pki(tmp_path)
 
 
+async def test_a_connection_with_tls_logs_no_error(pki: Pki, caplog: pytest.LogCaptureFixture) -> None:
+    async with serving({"tls": pki.files("certificate_file", "key_file")}) as process:
+        assert (await process.get("/healthz", tls=pki.client())).status == 200
+    assert [record.getMessage() for record in caplog.records if record.levelname == "ERROR"] == []
+
+
 async def test_other_machines_use_the_certificate_of_the_api(pki: Pki) -> None:
     tls = pki.files("certificate_file", "key_file")
     async with serving(REMOTE, tls=tls, tokens=TOKENS) as process:
