@@ -24,9 +24,9 @@ from clusterlink_engine.devkit.child import ChildProcess
 from tests.hosts.network import Network
 from tests.support import compare, groups, offline, topics
 from tests.support.networks import needs_networks
-from tests.support.waiting import wait_until
+from tests.support.waiting import MAX_WAIT, wait_until
 
-MARKS = [needs_networks, pytest.mark.needs("ip", "nft", "openssl"), pytest.mark.kafka]
+MARKS = [needs_networks, pytest.mark.needs("ip", "nft", "openssl"), pytest.mark.kafka, pytest.mark.estimate(80)]
 
 EXAMPLE = Path(__file__).parents[2] / "examples/hosts"
 ENGINES = ("engine-1", "engine-2", "engine-3")
@@ -148,6 +148,13 @@ class Scenario:
         self._logs.mkdir()
         self._committed = 0
         self._tls = ssl.create_default_context(cafile=rig.directory / "ca.pem")
+        self._of_callers = {
+            **os.environ,
+            **offline.WITHOUT_DNS,
+            "CLUSTERLINK_ENDPOINT": ",".join(ENGINES),
+            "CLUSTERLINK_CA_FILE": str(self.rig.directory / "ca.pem"),
+            "CLUSTERLINK_TOKEN": self.rig.token,
+        }
         stack.callback(self.network.repair)
 
     def start(self, name: str, files: Path | None = None) -> None:
@@ -185,17 +192,19 @@ class Scenario:
             self.start(name)
         self.wait_until_healthy()
 
+    def start_gateway(self, route: str, address: str) -> None:
+        """Start a gateway on the host `client`, with the addresses of all engine hosts."""
+        config = self.rig.directory / "gateway.toml"  # The guard finds the process by this path.
+        config.write_text(f'route = "{route}"\nlisten = "{address}"\n')
+        command = self.network["client"].command(*_PROGRAM, "gateway", "serve", "--config", config)
+        self._stack.callback(Process(command, self._logs / "gateway.log", self._of_callers).kill)
+
     def run(self, *arguments: str, code: int = 0) -> str:
         """Run the command line with the addresses of all hosts, and return what it prints."""
-        environment = {
-            **os.environ,
-            **offline.WITHOUT_DNS,
-            "CLUSTERLINK_ENDPOINT": ",".join(ENGINES),
-            "CLUSTERLINK_CA_FILE": str(self.rig.directory / "ca.pem"),
-            "CLUSTERLINK_TOKEN": self.rig.token,
-        }
         command = self.network["client"].command(*_PROGRAM, *arguments)
-        result = subprocess.run(command, env=environment, check=False, capture_output=True, text=True, timeout=120)
+        result = subprocess.run(
+            command, env=self._of_callers, check=False, capture_output=True, text=True, timeout=MAX_WAIT
+        )
         assert result.returncode == code, result.stdout + result.stderr
         return result.stdout
 
@@ -276,9 +285,11 @@ class Scenario:
         self.wait(is_copied, "records and group offsets")
 
     @contextmanager
-    def load(self) -> Iterator[None]:
+    def load(self, gateway: str = "") -> Iterator[None]:
         """Write a transaction to all partitions each second, and abort every third. Compare the mirror at the end."""
-        producer = Producer({"bootstrap.servers": self.source, "transactional.id": self.topic, "log_level": 0})
+        producer = Producer(
+            {"bootstrap.servers": gateway or self.source, "transactional.id": self.topic, "log_level": 0}
+        )
         producer.init_transactions(60)
         is_over = threading.Event()
 
