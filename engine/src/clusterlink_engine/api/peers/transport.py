@@ -156,8 +156,10 @@ def no_connection(place: str, details: str) -> str:
     """Return why this process has no connection to the leader. `details` is the message of gRPC."""
     if "Socket closed" in details or "onnection reset" in details:
         why = "it closed the connection; check that this host's certificate is of peers.tls.ca_file, and valid for clientAuth"
+    elif "tcp handshaker shutdown" in details:  # gRPC has given up an attempt to connect.
+        why = "there was no response; check that this port is open"
     else:
-        why = why_refused(details, None) or why_unreachable(details) or details
+        why = why_refused(details, None) or why_unreachable(details) or details.removesuffix(".")
     return f"The leader at {place} does not respond to this process: {why}."
 
 
