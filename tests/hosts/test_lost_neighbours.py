@@ -132,6 +132,7 @@ def test_a_synchronous_route_goes_on_and_fails_over_without_its_leader(scenario)
         scenario.network.cut(LEADER, scenario.rig.brokers)
         scenario.wait_for_progress(WITNESS)
     scenario.network.cut(SOURCE, scenario.network)
+    scenario.wait_for_problem(WITNESS, "SOURCE_DOWN")
     scenario.run("failover", "dr", "--yes")
     before = topics.log_ends(scenario.destination, scenario.topic)[0]
     produce.write(gateway, scenario.topic, produce.varied(10, 1))

@@ -196,6 +196,11 @@ class Coordinator:
         self._self.refresh()
         return reach.differences(self._sights(), {name: member.about.host for name, member in self._members.items()})
 
+    def reached_by_others(self) -> set[str]:
+        """Return the links of which another process has last reported that it reaches all remote brokers."""
+        others = (member.sights or {} for member in self._members.values() if member is not self._self)
+        return {link for sights in others for link, sight in sights.items() if sight.reached and not sight.missed}
+
     def _sights(self) -> dict[str, reach.Sights]:
         return {name: member.sights for name, member in self._members.items() if member.sights is not None}
 
