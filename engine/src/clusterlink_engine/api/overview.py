@@ -37,9 +37,6 @@ _MAX_OFFSETS = 20_000
 _MAX_OPERATIONS = 100
 _MAX_PROBLEMS = 100  # Further problems are only counted.
 
-# A request of the leader fails some seconds before its probe of the brokers does, and ends later.
-_PROBED_MS = 15_000
-
 
 class OverviewMethods:
     """Methods of the leader."""
@@ -193,18 +190,13 @@ async def all_problems(leader: Leader, snapshot: Snapshot, routes: Sequence[Rout
         coordinator.not_joined(),
         coordinator.cut_off(),
         leader.why_no_lease(),
+        coordinator.reached_by_others(),
     )
-    reached = coordinator.reached_by_others()
     for problem in find(engine, leader.permissions.missing, routes):
         await turns.share()
-        if problem is not None and not (problem.link in reached and _is_new_outage(problem, snapshot.at)):
+        if problem is not None:
             found.append(problem)
     return found
-
-
-def _is_new_outage(problem: Problem, now: int) -> bool:
-    """Return whether the source has failed the leader so recently that the probes may not show a host as cut off yet."""
-    return problem.finding.code == "SOURCE_DOWN" and now - problem.finding.since < _PROBED_MS
 
 
 def _warnings(leader: Leader) -> list[str]:

@@ -51,10 +51,10 @@ class Follower:
 
     def other_hosts(self) -> list[str]:
         """Return the addresses of the processes on other machines that can lead, as this one has last known them."""
-        members = [
-            member for member in self._membership.group_view.members.values() if member.remote and not member.site
+        members = self._membership.group_view.members.values()
+        return [
+            member.remote for member in members if member.remote and self._transport.place_of(member) == member.remote
         ]
-        return [member.remote for member in members if self._transport.place_of(member) == member.remote]
 
     def _note(self, problem: str) -> None:
         """Tell the other members when the connection to the leader has failed for some time."""

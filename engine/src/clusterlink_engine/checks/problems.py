@@ -16,6 +16,9 @@ _FOLLOWS_REMOTE = ("LOGIN_REFUSED", "LINK_RETRYING", "TASK_FAILING", "QUOTA_EXCE
 
 _FOLLOWS_HOST = ("SOURCE_DOWN", "SOURCE_PARTLY_DOWN", "FORMER_SOURCE_DOWN", "REMOTE_DOWN", "MIRROR_CLUSTER_DOWN")
 
+# A request of the leader fails some seconds before its probe of the brokers does, and ends later.
+_PROBED_MS = 15_000
+
 # A cluster that mirror topics need cannot be used.
 _OUTAGES = ("SOURCE_DOWN", "LINK_FAILED", "MIRROR_CLUSTER_DOWN")
 
@@ -68,11 +71,7 @@ def find(
         is_cut_off = any(finding.code in remote_responds.codes for finding in findings)
         is_down = link.error is not None or any(finding.code in _OUTAGES for finding in findings)
         for finding in findings:
-            # If another host reaches the remote cluster, that is no outage, and a failover would be wrong.
-            is_of_host = finding.code in _FOLLOWS_HOST and any(
-                each.link == name and each.is_up for each in engine.cut_off
-            )
-            if not (is_of_host or (is_cut_off and finding.code in _FOLLOWS_REMOTE)):
+            if not (_is_of_host(finding, name, engine) or (is_cut_off and finding.code in _FOLLOWS_REMOTE)):
                 kind, subject = ("task", finding.subject[0]) if finding.subject else ("link", name)
                 yield Problem(finding, facts, kind, name, subject, rank)
         for topic in link.topics:
@@ -82,6 +81,13 @@ def find(
                 found = None
             # The switchover is reported, and the reverse of one of its topics cannot be cancelled alone.
             yield None if found and found.finding.code == "WAITING" and found.name in moving else found
+
+
+def _is_of_host(finding: Finding, link: str, engine: EngineStatus) -> bool:
+    """Return whether a finding blames a remote cluster that another host reaches. A failover would be wrong then."""
+    is_new = finding.code == "SOURCE_DOWN" and engine.snapshot.at - finding.since < _PROBED_MS
+    is_named = any(each.link == link and each.is_up for each in engine.cut_off)
+    return (is_named and finding.code in _FOLLOWS_HOST) or (is_new and link in engine.reached_by_others)
 
 
 def by_cause(found: Iterable[Problem]) -> list[list[Problem]]:

@@ -1,6 +1,6 @@
 """Facts for `status`: what the engine leader knows without asking a cluster. Times are milliseconds since 1970."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
 from clusterlink_engine.checks.facts.certificates import of_route
@@ -27,6 +27,7 @@ class EngineStatus(NamedTuple):
     not_joined: Sequence[Member] = ()
     cut_off: Sequence[CutOff] = ()
     why_no_lease: str = ""
+    reached_by_others: Collection[str] = ()
 
 
 class LinkStatus(NamedTuple):

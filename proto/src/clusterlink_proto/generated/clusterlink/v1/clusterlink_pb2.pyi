@@ -3556,8 +3556,9 @@ class Problem(google.protobuf.message.Message):
     state: builtins.str
     """Short name of the state, such as FAILED, or the error code of a task. Other values are SILENT for
     a link whose source does not respond, PARTLY_SILENT if this applies only to some partitions,
-    PERMISSION_MISSING and LOGIN_REFUSED for a link, DETACHING and DELETING for a mirror topic, and WARNING and
-    PROCESS_GONE for the engine. A route has GATEWAY_SILENT, GATEWAY_CANNOT_CONNECT, NO_GATEWAY, WARNING, or the
+    PERMISSION_MISSING and LOGIN_REFUSED for a link, DETACHING and DELETING for a mirror topic, and WARNING,
+    NO_LEADER, PROCESS_GONE, PROCESS_NOT_JOINED and PROCESS_CUT_OFF for the engine.
+    A route has GATEWAY_SILENT, GATEWAY_CANNOT_CONNECT, NO_GATEWAY, WARNING, or the
     phase of its switchover.
     """
     reason: builtins.str
