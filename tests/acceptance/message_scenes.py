@@ -390,6 +390,14 @@ def _(s: Scene) -> None:
     s.show("plan")
 
 
+@scene("Several addresses of the engine, of which none responds")
+def _(s: Scene) -> None:
+    s.engine.stop()
+    port = s.engine.endpoint.rpartition(":")[2]
+    s.write(link(), provider=f'provider "clusterlink" {{\n  endpoint = "127.0.0.1:{port},127.0.0.2:{port}"\n}}\n')
+    s.show("plan")
+
+
 @scene("A provider configuration with unknown values")
 def _(s: Scene) -> None:
     s.make(

@@ -69,7 +69,9 @@ class Scene:
             ["-auto-approve"] if command[0] in {"apply", "destroy"} and not command[-1].endswith(".tfplan") else []
         )
         output = self.terraform.run(command[0], "-no-color", *options, *command[1:], check=False).output
-        output = output.replace(self.engine.endpoint, "127.0.0.1:7171").replace(program().registry, HOSTS[0])
+        output = output.replace(self.engine.endpoint.removeprefix("127.0.0.1"), ":7171").replace(
+            program().registry, HOSTS[0]
+        )
         printed = messages(output)
         assert printed, output
         self.text += "".join(f"```text\n{message}\n```\n\n" for message in printed)
