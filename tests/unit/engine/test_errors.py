@@ -76,6 +76,7 @@ _TABLE = [
     (errors.StateUnavailableError("x"), True, StatusCode.UNAVAILABLE, "STATE_UNAVAILABLE"),
     (errors.StateFencedError("x"), False, StatusCode.UNAVAILABLE, "TAKEN_OVER"),
     (errors.NotLeadingError("x"), True, StatusCode.UNAVAILABLE, "NO_LEADER"),
+    (errors.CutOffError("x"), False, StatusCode.INTERNAL, "CUT_OFF"),
     (errors.StateTooNewError("x"), False, StatusCode.UNAVAILABLE, "STATE_TOO_NEW"),
     (SettingsError("x"), False, StatusCode.INTERNAL, "INVALID_SETTINGS"),
 ]

@@ -18,7 +18,7 @@ MAX_NAMES: Final = 250_000
 """Maximum number of topics, groups and transactional ids, summed over the open and the remembered connections."""
 
 # A client is reported for this time after its connection has ended, because it may be about to connect again.
-_REMEMBER_SECONDS: Final = 10.0
+_REMEMBER_SECONDS = 10.0  # Not final, because compiled code would not see the value that a test sets.
 # The checks take a transactional producer for active during 30 s after its last write.
 _REMEMBER_TRANSACTIONAL_SECONDS: Final = 35.0
 
