@@ -67,19 +67,14 @@ _SUMMARY = (
     ("**TLS and SCRAM, 3 replicas, 200 partitions, lz4, beside a light client:** MB/s", HEADLINE, "mb_s"),
     ("the same, CPU time, s/GB", HEADLINE, "copier_cpu_gb"),
     ("**Without TLS, one replica:** full batches, MB/s", "w1", "mb_s"),
-    ("added latency, median, ms", "w5", "added_ms"),
-    ("CPU time, s/GB", "w1", "copier_cpu_gb"),
     ("peak memory, MB", "w1", "peak_mb"),
     (
-        "**First copy with lz4, 2 ms away, seconds:** 2,000,000 records in batches of 50",
-        "grown/batches of 50",
+        "**Worst cases, seconds for a first copy:** 400,000 records in transactions of five, 2 ms away",
+        "grown/transactions of five",
         "copy_s",
     ),
-    ("400,000 in batches of one", "grown/batches of one", "copy_s"),
-    ("400,000, compacted to a half, without the last 10,000 offsets", "grown/compacted to a half", "copy_s"),
-    ("400,000 in transactions of five", "grown/transactions of five", "copy_s"),
-    ("**Worst cases:** the same, 60 ms away", "grown_far/transactions of five", "copy_s"),
-    ("200,000 in four logs that start at offset 5 billion", "grown/starts at 5 billion", "copy_s"),
+    ("the same, 60 ms away", "grown_far/transactions of five", "copy_s"),
+    ("200,000 records in four logs that start at offset 5 billion", "grown/starts at 5 billion", "copy_s"),
 )
 _NOT_COMPARED = {FETCH_ONLY, PRODUCE_ONLY, KERNEL, DIRECT, BROKER_LIMIT}
 

@@ -24,6 +24,7 @@ FOLDERS = {
         "consumer-groups",
         "stream-processing",
         "terraform",
+        "limits",
         "comparison",
         "glossary",
     ),
