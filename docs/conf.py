@@ -33,6 +33,8 @@ FOLDERS = {
         "migrate-a-cluster",
         "migrate-without-downtime",
         "fail-over",
+        "fail-over-a-route",
+        "run-a-drill",
         "failback",
         "import",
     ),
