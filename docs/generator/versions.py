@@ -35,8 +35,8 @@ def page() -> tuple[str, list[str]]:
             "Terraform",
             "terraform",
             "1.0",
-            "1.5 for `import` blocks, 1.11 for write-only passwords, 1.12 for import by identity. 1.16.0 to 1.16.2 cannot "
-            "[generate configuration](../how-to/import.md).",
+            "1.5 for `import` blocks, 1.11 for write-only passwords, 1.12 for import by identity, 1.14 for actions and "
+            "`terraform query`. 1.16.0 to 1.16.2 cannot [generate configuration](../how-to/import.md).",
         ),
         ("OpenTofu", "opentofu", "1.6", "1.11 for write-only passwords, 1.12 for import by identity"),
         ("Kubernetes", "kubernetes", "1.25", "tried with its API server, without nodes"),
