@@ -283,6 +283,11 @@ class Settings(Section):
         derived = f"{self.state.topic}-events"
         return self.events.topic or (derived if derived.startswith("_") else f"_{derived}")
 
+    @field_validator("log_level", mode="before")
+    @classmethod
+    def _in_any_case(cls, value: Any) -> Any:
+        return value.lower() if isinstance(value, str) else value
+
     @model_validator(mode="after")
     def _events_have_a_topic(self) -> Self:
         if self.events_topic == self.state.topic:

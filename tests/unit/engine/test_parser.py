@@ -142,3 +142,8 @@ print([name for name in {heavy!r} if name in sys.modules], file=sys.stderr)
         env={"CLUSTERLINK_ENDPOINT": "127.0.0.1:1", "PYTHONPATH": ":".join(sys.path)},
     )
     assert done.stderr.splitlines()[-1] == "[]"
+
+
+@pytest.mark.parametrize("command", ["serve", "gateway serve"])
+def test_the_log_level_is_accepted_in_any_case(command: str) -> None:
+    assert main.make_parser().parse_args([*command.split(), "--log-level", "INFO"]).log_level == "info"

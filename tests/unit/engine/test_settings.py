@@ -305,3 +305,8 @@ def test_what_is_no_address_is_refused_and_shown(text: str) -> None:
 def test_bootstrap_servers_may_be_a_text_with_commas() -> None:
     found = load(None, {"CLUSTERLINK_LOCAL_CLUSTER__BOOTSTRAP_SERVERS": "a:1, PLAINTEXT://b:2/"})
     assert found.local_cluster.bootstrap_servers == ("a:1", "b:2")
+
+
+def test_the_log_level_is_accepted_in_any_case(tmp_path: Path) -> None:
+    assert load(write(tmp_path, 'log_level = "INFO"'), _LOCAL).log_level == "info"
+    assert load(None, {"CLUSTERLINK_LOG_LEVEL": "Debug", **_LOCAL}).log_level == "debug"

@@ -20,7 +20,10 @@ def add(parser: Parser) -> None:
     parser.add_argument("--config", type=Path, metavar="FILE", help="settings in TOML")
     parser.add_argument("--listen", metavar="HOST:PORT", help="address of the API (api.listen)")
     parser.add_argument(
-        "--log-level", choices=["debug", "info", "warning", "error"], help="minimum severity of printed log lines"
+        "--log-level",
+        type=str.lower,
+        choices=["debug", "info", "warning", "error"],
+        help="minimum severity of printed log lines",
     )
     parser.add_argument("--workers", type=int, metavar="N", help="number of processes that share the work (workers)")
     # Number of the worker process, and the file descriptor of its connection to the supervisor.

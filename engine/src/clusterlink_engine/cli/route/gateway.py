@@ -54,6 +54,7 @@ def add(parser: Parser) -> None:
     serve.add_argument("--config", type=Path, metavar="FILE", help="settings in TOML")
     serve.add_argument(
         "--log-level",
+        type=str.lower,
         choices=["debug", "info", "warning", "error"],
         default="info",
         help="minimum severity of printed log lines",
