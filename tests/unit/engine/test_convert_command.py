@@ -317,3 +317,16 @@ def test_no_shape_of_a_document_causes_a_crash(name: str, data: st.DataObject) -
     except (ConvertError, ConfigError):
         return
     assert terraform.render(result.drafts, result.refusals).isascii()
+
+
+@pytest.mark.parametrize("key", ["groups", "groups.exclude"])
+def test_a_comment_behind_groups_is_pointed_out(convert: Convert, key: str) -> None:
+    flow = f"{_FLOW}sync.group.offsets.enabled=true\n{key} = billing"
+    assert f'{key} has a "#"' in convert(f"{flow} # the shop").out
+    assert 'has a "#"' not in convert(f"{flow}#1").out
+
+
+def test_a_refused_value_in_quotes_gets_a_hint(convert: Convert) -> None:
+    printed = convert(f'{_FLOW}a.security.protocol="SSL"')
+    assert printed.code == 1
+    assert "SASL_SSL. Quotes are a part of the value" in printed.err

@@ -7,7 +7,8 @@ from difflib import get_close_matches
 
 from clusterlink_engine.configs import jaas, logins, names, stores
 from clusterlink_engine.configs.errors import UNKNOWN, ConfigError, refuse_stray_secrets
-from clusterlink_engine.configs.link_properties import CAS, CERTIFICATE, KEY, NAMES, SERVER_NAME, UNCHECKED
+from clusterlink_engine.configs.link_properties import CAS, CERTIFICATE, KEY, NAMES, SECRETS, SERVER_NAME, UNCHECKED
+from clusterlink_engine.configs.properties import QUOTES_HINT, is_quoted
 from clusterlink_proto import stray_secrets
 from clusterlink_proto.link.security import AWS_MSK_IAM
 
@@ -47,7 +48,7 @@ class Translation:
     Attributes:
         properties: Properties for `link_properties.put`, with secrets.
         ignored: Names of the settings that have no effect.
-        warnings: Sentences about settings that weaken the security.
+        warnings: Sentences about settings that weaken the security, or are probably mistakes.
         trust_store: File with the trusted certificates.
         key_store: File with the client's certificate and key.
         keytab: Path of the keytab, or empty.
@@ -99,6 +100,9 @@ def translate(properties: Mapping[str, str]) -> Translation:
     _take_certificates(taken, result)
     result.keytab = taken.get(logins.KEYTAB_FILE, "")
     result.properties = {name: value for name, value in taken.items() if name in NAMES}
+    # The engine refuses most of these later, when their spelling is no longer known. A secret may really have quotes.
+    if quoted := [name for name, value in result.properties.items() if name not in SECRETS and is_quoted(value)]:
+        result.warnings.append(f"These settings are in quotes: {', '.join(quoted)}. {QUOTES_HINT}")
     return result
 
 

@@ -10,6 +10,22 @@ from clusterlink_proto import stray_secrets
 # After a broken line, a part of a secret is taken for a key. So errors only show keys that look like settings.
 _SETTING = re.compile(r"[a-z][a-z0-9_>-]{0,40}(\.[A-Za-z0-9_>-]{1,40}){1,12}")
 
+QUOTES_HINT = "Quotes are a part of the value in properties; remove them."
+
+
+def is_quoted(value: str) -> bool:
+    """Return whether a value is enclosed in quotes, which Java does not remove."""
+    return re.fullmatch(r"""(["']).*\1""", value.strip(), re.DOTALL) is not None
+
+
+def with_hint(problem: str, value: str) -> str:
+    """Return the problem of a setting, with a hint if quotes around its value may be the cause."""
+    return (
+        f"{problem.removesuffix('.')}. {QUOTES_HINT}"
+        if is_quoted(value) and not problem.startswith(UNKNOWN)
+        else problem
+    )
+
 
 class Properties(dict[str, str]):
     """Settings that know where they were written."""
@@ -38,7 +54,9 @@ class Properties(dict[str, str]):
         try:
             yield
         except ConfigError as error:
-            raise ConfigError.of([(self._named(key, problem), problem) for key, problem in error.problems]) from error
+            raise ConfigError.of(
+                [(self._named(key, problem), with_hint(problem, self.get(key, ""))) for key, problem in error.problems]
+            ) from error
 
     def _named(self, key: str, problem: str) -> str:
         if problem.startswith(UNKNOWN) and key in stray_secrets.doubtful_names(self):

@@ -235,6 +235,11 @@ def _sync_groups(draft: Draft, groups: _Connector) -> None:
     sync.group_filters.extend(_messages([*patterns.included(include), *patterns.excluded(exclude)]))
     for setting in (include, exclude):
         groups.carry(setting)
+        if re.search(r"\s#", setting.text):  # Not an error, because the name of a group can have any character.
+            draft.notes.append(
+                f'{setting.name} has a "#" after a space. That is a part of the pattern, as it was in MirrorMaker 2. If it '
+                "begins a comment, remove the comment from group_filters, or the filter misses its groups."
+            )
     conditions = ("sync.group.offsets.enabled", "emit.checkpoints.enabled", "emit.checkpoints.interval.seconds")
     _switch_by_variable(draft, "consumer_offset_sync", groups, *conditions)
     _set_interval(draft, "consumer_offset_sync", groups, "sync.group.offsets")

@@ -6,6 +6,7 @@ from operator import attrgetter
 
 from clusterlink_engine.configs import client, jaas, link_properties, names
 from clusterlink_engine.configs.errors import ConfigError
+from clusterlink_engine.configs.properties import with_hint
 from clusterlink_engine.convert import placeholders
 from clusterlink_engine.convert.draft import ConvertError, Draft, Input, Settings
 from clusterlink_engine.model import topic_settings
@@ -70,7 +71,8 @@ def apply(draft: Draft, settings: Settings, defaults: Mapping[str, str]) -> list
         link_properties.put(draft.link, _without_placeholders(draft, properties, settings))
         _check_protocol(draft.link.remote_cluster)
     except ConfigError as error:
-        raise ConvertError("; ".join(_explained(key, text, settings) for key, text in error.problems)) from error
+        problems = (_explained(key, with_hint(text, given.get(key, "")), settings) for key, text in error.problems)
+        raise ConvertError("; ".join(problems)) from error
     if has_open_login and draft.link.remote_cluster.sasl.mechanism in (OAUTHBEARER, AWS_MSK_IAM, GSSAPI):
         draft.notes.append(f"{settings[jaas.KEY].name} is a placeholder. Add its further options, if it has any.")
     draft.notes += found.warnings

@@ -202,3 +202,13 @@ def test_a_regular_expression_may_have_commas(engine):
     assert run("link", "update", "dr", "--include-topics", "regex:a{1,2}", "--include-topics", "b,c*") == 0
     found = [(one.name, one.pattern_type) for one in engine.links["dr"].auto_create_mirror_topics.filters]
     assert found == [("a{1,2}", "REGEX"), ("b", "LITERAL"), ("c", "PREFIXED")]
+
+
+@pytest.mark.parametrize("line", ['acl.sync.ms="5000"', "acl.sync.enable='true' ", 'security.protocol="SSL"'])
+def test_a_value_in_quotes_gets_a_hint(engine, tmp_path, capsys, line):
+    _create(tmp_path, f"bootstrap.servers=b:9092\n{line}")
+    assert capsys.readouterr().err.count("Quotes are a part of the value") == 1
+
+
+def test_a_password_may_have_quotes():
+    assert client.translate({"sasl.password": f'"{SECRET}"'}).warnings == []
