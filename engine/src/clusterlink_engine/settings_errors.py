@@ -37,7 +37,10 @@ def first_problem(error: ValidationError, model: type[BaseModel]) -> str:
     place = first["loc"]
     key = ".".join(str(part) for part in place)
     if first["type"] == _UNKNOWN:
-        close = get_close_matches(str(place[-1]), _keys(model, place[:-1]), 1, 0.7)
+        name, known = str(place[-1]), _keys(model, place[:-1])
+        close = get_close_matches(name, known, 1, 0.7) or get_close_matches(
+            _joined(name, first["input"]), known, 1, 0.8
+        )
         if close:
             return f"{key}: unknown setting; did you mean {'.'.join(map(str, (*place[:-1], close[0])))}?"
         return f"{key}: unknown setting; remove it or correct its name"
@@ -47,6 +50,14 @@ def first_problem(error: ValidationError, model: type[BaseModel]) -> str:
         return f"{key}: is required; set it in a file and use --config FILE, or set {variable}"
     text = _EXPECTED.get(first["type"]) or _in_words(first["msg"])
     return f"{key}: {text}" if key else text  # Errors about several sections contain their keys.
+
+
+def _joined(name: str, value: object) -> str:
+    """Return a key such as `bootstrap.servers`, which TOML reads as nested tables, with underscores."""
+    while isinstance(value, dict) and value:
+        part, value = next(iter(value.items()))
+        name += f"_{part}"
+    return name
 
 
 def _in_words(message: str) -> str:

@@ -153,6 +153,10 @@ def test_what_kubernetes_adds_for_services_is_not_a_setting() -> None:
         ("[api]\ntokens = 'x'", 'api.tokens: expected a list, such as ["a", "b"]'),
         ("workers = 'x'", "workers: expected a whole number"),
         ("workers = 0", "workers: must be greater than or equal to 1"),
+        (
+            "[local_cluster]\nbootstrap.servers = 'a:1'",
+            "local_cluster.bootstrap: unknown setting; did you mean local_cluster.bootstrap_servers?",
+        ),
         ("[somewhere]\nelse = 1", "somewhere: unknown setting"),
         ("[local_cluster]\npassword = 'x'", "local_cluster.password: unknown setting"),
         ("log_level = 'loud'", "log_level: "),

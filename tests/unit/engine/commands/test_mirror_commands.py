@@ -6,7 +6,8 @@ import grpc
 import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from clusterlink_engine.cli.shared import waiting
+from clusterlink_engine.cli.mirror import commands
+from clusterlink_engine.cli.shared import common, waiting
 from clusterlink_proto import v1
 from tests.support.commands import no_terminal, on_sleep, run, terminal
 from tests.support.fake_engine import FakeEngine, Fault
@@ -252,3 +253,22 @@ def test_several_mirror_topics_are_created_only_if_all_can_be(
     assert run("mirror", "create", "a", "--link", "dr", "b", "-o", "json") == 0
     assert [one["name"] for one in json.loads(capsys.readouterr().out)["mirror_topics"]] == ["a", "b"]
     assert set(engine.topics) == {"orders", "a", "b"}
+
+
+@pytest.mark.parametrize("others", [(), ("payments",)])
+def test_a_mistyped_source_topic_gets_a_suggestion(
+    engine: FakeEngine, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, others: tuple[str, ...]
+) -> None:
+    create = ("mirror", "create", "ordrs", *others, "--link", "dr")  # codespell:ignore
+    assert run(*create) == 1  # This engine cannot list topics.
+    refusal = capsys.readouterr().err
+    assert "does not exist" in refusal
+
+    def ask(channel: grpc.Channel, request: object) -> object:
+        if request == v1.ListSourceTopicsRequest(link="dr"):
+            return v1.ListSourceTopicsResponse(names=["orders", "payments"])
+        return common.ask(channel, request)
+
+    monkeypatch.setattr(commands, "ask", ask)
+    assert run(*create) == 1
+    assert capsys.readouterr().err == refusal.replace("cluster.", 'cluster. Did you mean "orders"?')

@@ -9,7 +9,7 @@ import grpc
 
 from clusterlink_engine.api.lag_messages import missing_records_of
 from clusterlink_engine.cli.shared import advice
-from clusterlink_engine.cli.shared.call import explain
+from clusterlink_engine.cli.shared.call import explain, reason_of
 from clusterlink_engine.cli.shared.common import (
     UsageError,
     add_direction_option,
@@ -20,6 +20,7 @@ from clusterlink_engine.cli.shared.common import (
     milliseconds,
     properties,
     require_link,
+    similar,
     verb,
     verbs_of,
 )
@@ -260,7 +261,14 @@ def _create(channel: grpc.Channel, options: argparse.Namespace) -> int:
         print("retention.ms has no effect until a promote or failover; --retention has one now.", file=sys.stderr)
     if not options.others:
         request.estimate_copy = options.dry_run
-        show_mirror(options, _created(channel, request))
+        try:
+            created = _created(channel, request)
+        except grpc.RpcError as error:
+            if not (hint := _similar_source(channel, request, error)):
+                raise
+            print_error(explain(error, options) + hint)
+            return EXIT_FAILURE
+        show_mirror(options, created)
     elif not _create_all(channel, options, request, names):
         return EXIT_FAILURE
     if options.dry_run:
@@ -280,6 +288,22 @@ def _created(channel: grpc.Channel, request: v1.CreateMirrorTopicRequest) -> v1.
             if found is not None:
                 mirror = found.mirror_topics[0] if found.mirror_topics else _refused(channel, request)
     return mirror
+
+
+def _similar_source(channel: grpc.Channel, request: v1.CreateMirrorTopicRequest, error: grpc.RpcError) -> str:
+    """Return a suggestion if the source topic was not found, or an empty text.
+
+    The engine does not do this, because it takes a list of all topics, and Terraform repeats the request every second.
+    """
+    if reason_of(error)[0] != "SOURCE_TOPIC_NOT_FOUND":
+        return ""
+    wanted = request.mirror_topic
+    is_local = request.direction == v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE
+    try:
+        known = ask(channel, v1.ListLocalTopicsRequest() if is_local else v1.ListSourceTopicsRequest(link=wanted.link))
+    except grpc.RpcError:
+        return ""
+    return "" if wanted.source_topic in known.names else similar(wanted.source_topic, list(known.names))
 
 
 def _refused(channel: grpc.Channel, request: v1.CreateMirrorTopicRequest) -> NoReturn:
@@ -305,7 +329,7 @@ def _create_all(
                     if validates or not created
                     else f"Created: {' '.join(names[: len(created)])}."
                 )
-                print_error(f"{name}: {explain(error, options)} {done}")
+                print_error(f"{name}: {explain(error, options)}{_similar_source(channel, request, error)} {done}")
                 return False
     sources = [mirror.source_topic for mirror in created]
     copy = v1.EstimateCopyRequest(link=options.link, source_topics=sources, direction=request.direction)

@@ -151,14 +151,21 @@ def explain(error: grpc.RpcError, options: argparse.Namespace) -> str:
 def _suggestion(channel: grpc.Channel, error: grpc.RpcError) -> str:
     if error.code() is not grpc.StatusCode.NOT_FOUND:
         return ""
+    reason, about = reason_of(error)
+    return (
+        suggestion(channel, about.get("name", ""), about.get("link", "")) if reason == "MIRROR_TOPIC_NOT_FOUND" else ""
+    )
+
+
+def reason_of(error: grpc.RpcError) -> tuple[str, dict[str, str]]:
+    """Return the engine's code for an error, and the names that it is about. Both are empty for other errors."""
     from google.rpc import error_details_pb2, status_pb2  # Needed only for mistakes.
 
     info = error_details_pb2.ErrorInfo()
     for entry in (entry for entry in error.trailing_metadata() or () if entry.key == DETAILS_KEY):
         for detail in status_pb2.Status.FromString(entry.value).details:
             detail.Unpack(info)
-    is_topic = info.reason == "MIRROR_TOPIC_NOT_FOUND"
-    return suggestion(channel, info.metadata["name"], info.metadata["link"]) if is_topic else ""
+    return info.reason, dict(info.metadata)
 
 
 def _token(options: argparse.Namespace) -> str:

@@ -176,11 +176,16 @@ def suggestion(channel: grpc.Channel, name: str, link: str) -> str:
 
     The engine does not do this, because one request can have thousands of wrong names, and the search is slow.
     """
-    from difflib import get_close_matches  # Needed only for mistakes.
-
     try:
         known = ask(channel, v1.ListMirrorTopicsRequest(link=link)).mirror_topics
     except grpc.RpcError:
         return ""
-    close = get_close_matches(name, [mirror.name for mirror in known], 1, 0.7)
+    return similar(name, [mirror.name for mirror in known])
+
+
+def similar(name: str, known: list[str]) -> str:
+    """Return a space and a question with the known name that is most like a wrong one, or an empty text."""
+    from difflib import get_close_matches  # Needed only for mistakes.
+
+    close = get_close_matches(name, known, 1, 0.7)
     return f' Did you mean "{close[0]}"?' if close else ""
