@@ -114,7 +114,9 @@ def test_a_token_and_an_authority_from_files(
     assert run(*trusting, "--token-file", str(tmp_path / "token")) == 0
     capsys.readouterr()
     assert run(*trusting) == 1
-    assert "Authentication required" in capsys.readouterr().err
+    said = capsys.readouterr().err
+    assert "Authentication required" in said
+    assert "set $CLUSTERLINK_TOKEN or use --token-file" in said
     monkeypatch.setenv("CLUSTERLINK_TOKEN", TOKEN)
     assert run(*trusting) == 0
     capsys.readouterr()

@@ -118,6 +118,8 @@ def explain(error: grpc.RpcError, options: argparse.Namespace) -> str:
     """Return why a call failed, and what to do."""
     code, details = error.code(), error.details() or ""
     address = endpoint(options)
+    if code is grpc.StatusCode.UNAUTHENTICATED and details.startswith("Authentication required"):
+        return f"{details} For a token, set ${TOKEN_VARIABLE} or use --token-file."
     if any(entry.key == DETAILS_KEY for entry in error.trailing_metadata() or ()):
         return str(details)
     if isinstance(error, NoAddressError):
