@@ -1,9 +1,12 @@
 """The calls of the protocol with a small provider, including bugs in the provider's own code."""
 
 import json
+import threading
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
+import grpc
 import pytest
 
 from clusterlink_proto.generated import tfplugin6_pb2 as pb
@@ -13,6 +16,7 @@ from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnost
 from clusterlink_provider.framework.identity import Identity, IdentityAttribute
 from clusterlink_provider.framework.provider import ApplyContext, Context, Found, PlanContext, StateContext
 from clusterlink_provider.framework.schema import Attribute, Schema
+from clusterlink_provider.framework.server.service import Service
 from tests.support.provider_calls import ProviderCalls
 
 SCHEMA = Schema(
@@ -539,3 +543,18 @@ def test_action_always_ends_with_one_completed_event(caller: Caller) -> None:
     assert summaries(last.completed) == ["Unknown action type"]
     (last,) = caller.stream("InvokeAction", action_type="test_operation", config=pb.DynamicValue(msgpack=b"\xc1"))
     assert summaries(last.completed) == ["Value does not match the schema"]
+
+
+def test_stop_does_not_wait_for_a_free_thread() -> None:
+    released = threading.Event()
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(released.wait, 30)
+        server = grpc.server(pool, handlers=[Service(TinyProvider(Thing())).handler()])
+        port = server.add_insecure_port("127.0.0.1:0")
+        server.start()
+        try:
+            with grpc.insecure_channel(f"127.0.0.1:{port}") as channel:
+                assert channel.unary_unary("/tfplugin6.Provider/StopProvider")(b"", timeout=10) == b""
+        finally:
+            released.set()
+            server.stop(None).wait()

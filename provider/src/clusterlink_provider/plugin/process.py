@@ -21,8 +21,7 @@ _log = logging.getLogger(__name__)
 
 _HANDSHAKE_VERSION = 1
 _PROTOCOL = 6
-# Terraform makes 10 calls at once, or more with -parallelism. StopProvider needs a free thread even
-# if creates are slow.
+# Terraform makes 10 calls at once, or more with -parallelism. StopProvider has a thread of its own.
 _WORKERS = 64
 _PARENT_CHECK_SECONDS = 2.0
 # Terraform kills the process two seconds after the response to Shutdown.

@@ -2,6 +2,7 @@
 
 import functools
 from collections.abc import Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final
 
 import grpc
@@ -65,5 +66,8 @@ class Service:
         for name, (function, failed) in _STREAMS.items():
             methods[name] = guard_stream(core, functools.partial(function, core), failed)
         # This is the only response that cannot contain messages.
-        methods["StopProvider"] = lambda request, _context: provider_calls.stop(core, request)
+        stop: Any = lambda request, _context: provider_calls.stop(core, request)  # noqa: E731
+        # With a high -parallelism, the calls that it must interrupt occupy all threads of the server.
+        stop.experimental_thread_pool = ThreadPoolExecutor(1, thread_name_prefix="stop")
+        methods["StopProvider"] = stop
         return rpc.handlers(pb.DESCRIPTOR.services_by_name["Provider"], methods)
