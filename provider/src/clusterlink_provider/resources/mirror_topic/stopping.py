@@ -113,7 +113,7 @@ def permanent_stop(prior: Object, found: str, wanted: str) -> str:
     removal = ", or remove the resource (the topic is kept)" if prior["on_destroy"] == "KEEP_TOPIC" else ""
     return (
         f'{prior["id"]} is {found}. It is a normal topic now and cannot become {wanted}. Set status = "{found}"{removal}. '
-        f"{RESTORE_ADVICE}"
+        f"{RESTORE_ADVICE} To return to the remote cluster after a failover, run `clusterlink failback {prior['link']}`."
     )
 
 
