@@ -125,6 +125,8 @@ MIRROR_ELSEWHERE = {"replication_factor"}
 MIRROR_ELSEWHERE |= {"promote.quiet_for", "promote.block_producers", "promote.ignore_groups"}
 # Only a create uses it; see test_recovery.py.
 MIRROR_ELSEWHERE |= {"initial_direction"}
+# The same; see test_in_place.py.
+MIRROR_ELSEWHERE |= {"adopt"}
 ROUTE_UPDATES: Values = {
     "topics": ["orders"],
     "max_pause": "9s",

@@ -252,7 +252,8 @@ def test_version_12_keeps_its_protection_and_its_retention_and_ends_its_failback
     wait_until(lambda: kept()["delete.retention.ms"] == "777777", "a sync of the settings")
     assert kept()["retention.ms"] == str(30 * 86_400_000)
 
-    assert "1 offset that the local cluster lacks" in engine.run("failback", "back", "--dry-run").stdout
+    # The former source has a record after the failover's offset, but `_repeat` has written the same one to both logs.
+    assert "(failed-over) continues where it is" in engine.run("failback", "back", "--dry-run").stdout
     engine.run("failback", "back", "--yes")
     for name in ("restored", "failed-over"):
         assert engine.mirror(name).direction == v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL

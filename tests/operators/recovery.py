@@ -86,5 +86,7 @@ def _advice(problem, scene):
         yield f"clusterlink link update {LINK} --exclude-topics {','.join([*scene.filters(TOPIC_FILTERS, 'EXCLUDE'), *names])}"
     if problem.code == "GATEWAY_SILENT":  # It was stopped while it could not reach the engine.
         yield "start gateway"
-    if problem.code == "NO_GATEWAY":
+    if problem.code == "ROUTE_LEFT_BEHIND" and scene.route and scene.route.gateways:  # The clients are to stay.
+        yield "stop gateway"
+    if problem.code in ("NO_GATEWAY", "ROUTE_LEFT_BEHIND"):
         yield f"clusterlink route delete {problem.name}"

@@ -191,6 +191,7 @@ async def all_problems(leader: Leader, snapshot: Snapshot, routes: Sequence[Rout
         coordinator.cut_off(),
         leader.why_no_lease(),
         coordinator.reached_by_others(),
+        coordinator.is_moving,
     )
     for problem in find(engine, leader.permissions.missing, routes):
         await turns.share()

@@ -19,6 +19,9 @@ _FOLLOWS_HOST = ("SOURCE_DOWN", "SOURCE_PARTLY_DOWN", "FORMER_SOURCE_DOWN", "REM
 # A request of the leader fails some seconds before its probe of the brokers does, and ends later.
 _PROBED_MS = 15_000
 
+# Longest time for which nobody reads the partitions of a host that is lost or cut off.
+_TAKEOVER_MS = 30_000
+
 # A cluster that mirror topics need cannot be used.
 _OUTAGES = ("SOURCE_DOWN", "LINK_FAILED", "MIRROR_CLUSTER_DOWN")
 
@@ -85,7 +88,9 @@ def find(
 
 def _is_of_host(finding: Finding, link: str, engine: EngineStatus) -> bool:
     """Return whether a finding blames a remote cluster that another host reaches. A failover would be wrong then."""
-    is_new = finding.code == "SOURCE_DOWN" and engine.snapshot.at - finding.since < _PROBED_MS
+    age = engine.snapshot.at - finding.since
+    is_new = finding.code == "SOURCE_DOWN" and age < _PROBED_MS
+    is_new |= finding.code == "SOURCE_PARTLY_DOWN" and (age < _TAKEOVER_MS or engine.is_moving)
     is_named = any(each.link == link and each.is_up for each in engine.cut_off)
     return (is_named and finding.code in _FOLLOWS_HOST) or (is_new and link in engine.reached_by_others)
 

@@ -128,6 +128,7 @@ class Coordinator:
         self._expelled: dict[str, float] = {}
         self._awaited = set(self._assignment.workers)  # Processes of the former leader that have not joined yet.
         self._reach = reach.Reach()
+        self._moved_at = clock()
         self._lost = LostProcesses()
         self._lost.start(self._assignment.workers, self._self.member_id, self._self.about, datetime.now(UTC))
         self._updating = asyncio.Lock()
@@ -200,6 +201,11 @@ class Coordinator:
         """Return the links of which another process has last reported that it reaches all remote brokers."""
         others = (member.sights or {} for member in self._members.values() if member is not self._self)
         return {link for sights in others for link, sight in sights.items() if sight.reached and not sight.missed}
+
+    @property
+    def is_moving(self) -> bool:
+        """Whether shards have moved so recently that their new owners may not have read their sources yet."""
+        return clock() - self._moved_at < _SILENT_SECONDS
 
     def _sights(self) -> dict[str, reach.Sights]:
         return {name: member.sights for name, member in self._members.items() if member.sights is not None}
@@ -449,6 +455,7 @@ class Coordinator:
         following = next_assignment(self._assignment, present, gone)
         if following != self._state.allocations.get(ASSIGNMENT):
             await self._state.write(following)
+            self._moved_at = clock()
         for name in gone:
             self._expelled.pop(name, None)
             self._heard.pop(name, None)

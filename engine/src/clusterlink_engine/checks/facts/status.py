@@ -28,6 +28,7 @@ class EngineStatus(NamedTuple):
     cut_off: Sequence[CutOff] = ()
     why_no_lease: str = ""
     reached_by_others: Collection[str] = ()
+    is_moving: bool = False
 
 
 class LinkStatus(NamedTuple):
