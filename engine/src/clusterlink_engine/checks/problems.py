@@ -19,7 +19,7 @@ _FOLLOWS_HOST = ("SOURCE_DOWN", "SOURCE_PARTLY_DOWN", "FORMER_SOURCE_DOWN", "REM
 # A request of the leader fails some seconds before its probe of the brokers does, and ends later.
 _PROBED_MS = 15_000
 
-# Longest time for which nobody reads the partitions of a host that is lost or cut off.
+# Longest time for which no process reads the partitions of a host that is lost or cut off.
 _TAKEOVER_MS = 30_000
 
 # A cluster that mirror topics need cannot be used.
