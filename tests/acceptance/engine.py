@@ -75,6 +75,16 @@ class RealEngine:
 
         wait_until(failed, f"{name} to fail")
 
+    def fail_over(self, link: str) -> None:
+        """Fail over all mirror topics of a link as an operator does, and wait until they are STOPPED."""
+        client = EngineClient(self.endpoint)
+        request = v1.ChangeMirrorTopicsRequest(action=v1.MIRROR_TOPIC_ACTION_FAILOVER, link=link, all=True)
+        client.change_mirror_topics(request, seconds=60)
+        wait_until(
+            lambda: all(topic.state == v1.MIRROR_TOPIC_STATE_STOPPED for topic in client.list_mirror_topics(link)),
+            "the failover",
+        )
+
     def clean_up(self) -> None:
         """Delete what the test has created, on the engine and on both clusters."""
         client = EngineClient(self.endpoint)

@@ -521,6 +521,26 @@ def _(s: Scene) -> None:
     s.show("plan")
 
 
+@scene("Operators own failover and failback")
+def _(s: Scene) -> None:
+    s.terraform.provider_settings = '  failover_managed_by = "OPERATORS"\n'
+    s.engine.create_source_topic("orders")
+    name = "clusterlink_link.x.name"
+    config = link('mode = "DESTINATION"') + mirror(link_name=name)
+    s.make(config)
+    s.write(link() + mirror('status = "FAILED_OVER"', link_name=name))
+    s.show("plan")
+    topic, found = s.engine.topics["orders"], s.engine.links["from-primary"]
+    topic.state, topic.stop = v1.MIRROR_TOPIC_STATE_STOPPED, v1.MIRROR_TOPIC_STOP_FAILOVER
+    found.state = v1.LINK_STATE_UNAVAILABLE
+    s.write(config + mirror(label="payments", topic="payments", link_name=name))
+    s.show("plan")
+    topic.state, topic.stop = v1.MIRROR_TOPIC_STATE_ACTIVE, v1.MIRROR_TOPIC_STOP_UNSPECIFIED
+    found.state, found.mode = v1.LINK_STATE_ACTIVE, v1.LINK_MODE_BIDIRECTIONAL
+    s.write(config)
+    s.show("plan")
+
+
 @scene("A promote while the mirror topic is seeded")
 def _(s: Scene) -> None:
     s.engine.create_source_topic("orders")

@@ -148,6 +148,7 @@ class Terraform:
         self.binary = binary or program().path
         self.directory = directory
         self.endpoint = endpoint
+        self.provider_settings = ""
         home = directory / "home"
         home.mkdir(parents=True)
         settings = directory / "terraform.rc"
@@ -170,7 +171,8 @@ class Terraform:
 
     def write(self, config: str, *, provider: str | None = None) -> None:
         """Replace the configuration."""
-        block = f'provider "clusterlink" {{\n  endpoint = "{self.endpoint}"\n}}\n' if provider is None else provider
+        usual = f'provider "clusterlink" {{\n  endpoint = "{self.endpoint}"\n{self.provider_settings}}}\n'
+        block = usual if provider is None else provider
         (self.directory / "main.tf").write_text(_HEADER + block + config)
         if not (self.directory / ".terraform").exists():
             result = self.run("init", "-no-color", check=False)

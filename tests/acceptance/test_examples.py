@@ -35,13 +35,9 @@ def variables(values: Mapping[str, object]) -> list[str]:
 
 
 @pytest.mark.parametrize(
-    ("example", "servers", "switch"),
-    [
-        ("migration", "old_bootstrap_servers", "cut_over"),
-        ("disaster-recovery", "primary_bootstrap_servers", "primary_is_lost"),
-    ],
+    ("example", "servers"), [("migration", "old_bootstrap_servers"), ("disaster-recovery", "primary_bootstrap_servers")]
 )
-def test_migration(terraform: Terraform, engine: RealEngine, example: str, servers: str, switch: str) -> None:
+def test_migration(terraform: Terraform, engine: RealEngine, example: str, servers: str) -> None:
     local, remote = engine.local_bootstrap, engine.remote_bootstrap
     for name in TOPICS:
         engine.create_source_topic(name, 2)
@@ -54,10 +50,13 @@ def test_migration(terraform: Terraform, engine: RealEngine, example: str, serve
     terraform.refresh(*given)  # An output has the states of the mirror topics.
     assert terraform.plan(*given).code == 0
     ends = {name: topics.log_ends(remote, name) for name in TOPICS}
-    if example == "disaster-recovery":  # it imports existing objects
+    if example == "migration":
+        given.append("-var=cut_over=true")
+    else:
         _wait_until_caught_up(local, ends)
-    terraform.apply(*given, f"-var={switch}=true")
-    assert terraform.plan(*given, f"-var={switch}=true").code == 0
+        engine.fail_over("from-primary")
+    terraform.apply(*given)
+    assert terraform.plan(*given).code == 0
     assert _outputs(terraform)["topics"] == dict.fromkeys(TOPICS, "STOPPED")
     for name in TOPICS:
         assert topics.log_ends(local, name) == ends[name]
@@ -65,7 +64,7 @@ def test_migration(terraform: Terraform, engine: RealEngine, example: str, serve
     if example == "migration":
         _hand_over(terraform, engine)
     else:
-        _destroy(terraform, [*given, f"-var={switch}=true"])  # otherwise the previous plan is an error
+        _destroy(terraform, given)
     assert all(topics.exists(local, name) for name in TOPICS)
 
 
@@ -145,10 +144,11 @@ def test_disaster_recovery_includes_automatic_mirror_topics(terraform: Terraform
     terraform.apply(*given)
     assert _outputs(terraform)["topics"] == dict.fromkeys(names, "ACTIVE")
     assert terraform.plan(*given).code == 0
-    terraform.apply(*given, "-var=primary_is_lost=true")
+    engine.fail_over("from-primary")
+    terraform.apply(*given)
     assert _outputs(terraform)["topics"] == dict.fromkeys(names, "STOPPED")
-    assert terraform.plan(*given, "-var=primary_is_lost=true").code == 0
-    _destroy(terraform, [*given, "-var=primary_is_lost=true"])
+    assert terraform.plan(*given).code == 0
+    _destroy(terraform, given)
 
 
 @pytest.mark.slow

@@ -35,6 +35,7 @@ NOT_PRINTED = {
     "This provider has no ": "Terraform only uses types of the schema",
     "Object is destroyed and created again": "the place depends on the order of planning; see test_changes_around_a_plan.py",
     "Switchover was not started": "only after an interrupt at the right moment; see test_route_resource.py",
+    "Link cannot be destroyed": "only if Terraform has started the provider; see test_many_resources.py",
     "Not all objects are listed": "Terraform 1.11 has no `terraform query`; see test_server.py",
 }
 

@@ -117,6 +117,11 @@ def test_life_of_a_route(drill, tmp_path, resident, binary):
     expect("LOCAL", 4)
     terraform.write(remote)
     terraform.plan().error("Apply would undo a change from outside", 'active = "LOCAL"')
+    terraform.provider_settings = '  failover_managed_by = "OPERATORS"\n'
+    assert _titles(terraform.step(remote, {})) == {f"Operators have changed the link {LINK}"}
+    terraform.step(remote.replace("0.5m", "40s"), {APPS: "update"})
+    expect("LOCAL", 4)
+    terraform.provider_settings = ""
     terraform.step(local, {APPS: "update"})
     expect("LOCAL", 4)
     drill.finish("local")

@@ -1,5 +1,5 @@
-# Keeps a copy of topics on the engine's local cluster. If the primary cluster is lost, change one
-# variable to turn the copies into normal topics.
+# Keeps a copy of topics on the engine's local cluster. If the primary cluster is lost, operators fail
+# over and back with the command line, and this configuration stays as it is.
 
 terraform {
   required_version = ">= 1.7"
@@ -12,11 +12,13 @@ terraform {
 }
 
 provider "clusterlink" {
-  endpoint = var.engine_endpoint
+  endpoint            = var.engine_endpoint
+  failover_managed_by = "OPERATORS"
 }
 
 resource "clusterlink_link" "primary" {
   name = "from-primary"
+  mode = "BIDIRECTIONAL" # allows a failback
 
   remote_cluster = {
     bootstrap_servers = var.primary_bootstrap_servers
@@ -55,7 +57,7 @@ resource "clusterlink_link" "primary" {
   }
 }
 
-# The next apply imports the automatic mirror topics, so that a failover includes them.
+# The next apply imports the automatic mirror topics, so that a plan shows their drift.
 data "clusterlink_mirror_topics" "all" {}
 
 locals {
@@ -78,5 +80,4 @@ resource "clusterlink_mirror_topic" "copy" {
 
   link         = clusterlink_link.primary.name
   source_topic = each.key
-  status       = var.primary_is_lost ? "FAILED_OVER" : "ACTIVE"
 }

@@ -25,9 +25,3 @@ variable "acl_principals" {
   type        = set(string)
   default     = []
 }
-
-variable "primary_is_lost" {
-  description = "Set to true to fail over all topics. Terraform cannot undo this."
-  type        = bool
-  default     = false
-}

@@ -13,6 +13,9 @@ terraform {
 
 provider "clusterlink" {
   endpoint = var.engine_endpoint
+
+  # After `clusterlink failover` and `clusterlink failback`, plan and apply still succeed, and undo nothing.
+  failover_managed_by = "OPERATORS"
 }
 
 resource "clusterlink_link" "primary" {

@@ -8,7 +8,7 @@ The steps are those of Terraform's own framework:
    does not set, except those that keep their value.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -51,6 +51,18 @@ def plan(schema: Schema, prior: Object | None, proposed: Object, config: Object)
 def reset_computed(schema: Schema, prior: Object, state: Object, config: Object) -> Object:
     """Make computed attributes unknown. A resource calls this after it has changed the plan itself."""
     return _with_unknowns(schema.attributes, state, config, prior)
+
+
+def with_prior_values(schema: Schema, prior: Object, planned: Object, config: Object, paths: Iterable[Path]) -> Object:
+    """Return a plan that leaves the attributes at these paths unchanged. If no other one changes, that is the prior state."""
+    for path in paths:
+        planned = _with_value_of(prior, planned, path)
+    return dict(prior) if planned in (prior, reset_computed(schema, prior, prior, config)) else planned
+
+
+def _with_value_of(source: Object, target: Object, path: Path) -> Object:
+    name, rest = str(path[0]), path[1:]
+    return target | {name: _with_value_of(source[name], target[name], rest) if rest else source[name]}
 
 
 def unplanned_changes(

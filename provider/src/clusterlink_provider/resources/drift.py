@@ -2,22 +2,26 @@
 
 A plan sees only the object and the configuration, so it cannot tell which of them has changed. A refresh can tell: it
 stores the earlier value of each changed attribute in the private state, where it stays until the next update. If the
-configuration still asks for that value, and the resource protects the attribute, the plan fails.
+configuration still asks for that value, and the resource protects the attribute, the plan fails. If operators own
+failover and failback, it keeps the current value instead.
 """
 
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
 
-from clusterlink_provider.framework import hcl, planning
+from clusterlink_provider.framework import cty, hcl, planning
 from clusterlink_provider.framework.cty import Value
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import PlanContext, StateContext
 from clusterlink_provider.framework.schema import Attribute, Schema
+from clusterlink_provider.resources import operators
 from clusterlink_provider.resources.session import Session
 
 # Keys in the private data. Their values have the texts of values, by the paths of attributes.
 _EARLIER: Final = "before_drift"
 _EXPECTED: Final = "expected"
+# Key in the private data. Its value has the paths that the plan leaves to operators.
+_KEPT: Final = "kept"
 
 
 def record(context: StateContext[Session], schema: Schema, before: Object) -> None:
@@ -48,9 +52,45 @@ def expect(private: dict[str, Any], name: str, value: Value) -> None:
 
 
 def clear(private: dict[str, Any]) -> None:
-    """Forget all changes, because a configuration is applied that does not undo them."""
-    private.pop(_EARLIER, None)
+    """Forget the changes that the applied configuration does not undo. Those that the plan has left to operators stay."""
+    earlier = private.pop(_EARLIER, {})
+    if kept := {path: earlier[path] for path in private.pop(_KEPT, ()) if path in earlier}:
+        private[_EARLIER] = kept
     private.pop(_EXPECTED, None)
+
+
+def keep(context: PlanContext[Session], schema: Schema, link: str, is_theirs: Callable[[str], bool]) -> None:
+    """Plan no change of what operators have changed, if they own failover and failback.
+
+    Args:
+        context: A planned create, update or destroy.
+        schema: Schema of the resource.
+        link: Name of the link to which the object belongs.
+        is_theirs: Returns whether the attribute at a path is part of a failover or failback now.
+    """
+    prior, planned, config = context.prior, context.planned, context.config
+    context.private.pop(_KEPT, None)
+    if prior is None or planned is None or context.replace or not operators.are_in_charge(context.session):
+        return
+    kept = [
+        path
+        for path, text in context.private.get(_EARLIER, {}).items()
+        if _text(schema, planned, path) == text and _may_keep(schema, prior, config, path) and is_theirs(path)
+    ]
+    if not kept:
+        return
+    context.private[_KEPT] = kept
+    context.planned = planning.with_prior_values(schema, prior, planned, config, (tuple(p.split(".")) for p in kept))
+    if named := [path for path in kept if _find(schema, config, path)[0] is not None]:
+        operators.warn(context, link, [f"{path} = {_text(schema, prior, path)} of {prior['id']}" for path in named])
+
+
+def _may_keep(schema: Schema, prior: Object, config: Object, path: str) -> bool:
+    """Return whether Terraform accepts the prior value of an attribute in a plan."""
+    given, attribute = _find(schema, config, path)
+    if attribute is None or not cty.is_wholly_known(given):
+        return False
+    return attribute.computed if given is None else _find(schema, prior, path)[0] is not None
 
 
 def check(context: PlanContext[Session], schema: Schema, what: str, is_protected: Callable[[str], bool]) -> bool:
@@ -69,13 +109,16 @@ def check(context: PlanContext[Session], schema: Schema, what: str, is_protected
     if prior is None or planned is None:
         return True
     earlier = {path: text for path, text in context.private.get(_EARLIER, {}).items() if is_protected(path)}
+    kept = context.private.get(_KEPT, ())
+    earlier = {path: text for path, text in earlier.items() if path not in kept}
     if undone := [path for path, text in earlier.items() if _text(schema, planned, path) == text]:
         lines = hcl.assignments({tuple(path.split(".")): _text(schema, prior, path) for path in undone})
+        advice = "" if operators.are_in_charge(context.session) else f" {operators.ADVICE}"
         context.diagnostics.error(
             "Apply would undo a change from outside",
             f"A command or an action has changed the {what} {prior['id']}, and records, a failback or a route depend on "
             f"that. Set these values in the resource, keep its other values, and apply:\n\n{lines}\n\nTo undo the change on "
-            "purpose, apply these values first, and then change them back.",
+            f"purpose, apply these values first, and then change them back.{advice}",
             tuple(undone[0].split(".")),
         )
         return False

@@ -17,6 +17,7 @@ from clusterlink_provider.framework.paths import Path
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import Action, DataSource, ListResource, Resource
 from clusterlink_provider.framework.schema import Attribute, Schema, optional
+from clusterlink_provider.resources import validators
 from clusterlink_provider.resources.actions.check_link import CheckLinkAction
 from clusterlink_provider.resources.actions.failback import FailbackAction
 from clusterlink_provider.resources.actions.failover import FailoverAction
@@ -79,6 +80,13 @@ class ClusterlinkProvider:
                 type=cty.STRING,
                 optional=True,
                 sensitive=True,
+            ),
+            "failover_managed_by": optional(
+                "Who fails over and back. With `TERRAFORM`, the configuration must follow each such step before an apply "
+                "succeeds again. With `OPERATORS`, plan and apply leave these steps alone, and warn once for the link. "
+                "Default: `TERRAFORM`.",
+                cty.STRING,
+                validators.one_of("TERRAFORM", "OPERATORS"),
             ),
             "tls": Attribute(
                 description="TLS settings for the connection to the engine. `{}` enables TLS with the defaults below. "
@@ -162,7 +170,7 @@ class ClusterlinkProvider:
                 "use an older version of the provider.",
             )
             return None
-        return Session(client, engine)
+        return Session(client, engine, has_operators=config.get("failover_managed_by") == "OPERATORS")
 
     def _tls(self, given: Object | None) -> Tls | None:
         name = self._environment.get(CA_VARIABLE)

@@ -8,6 +8,7 @@ lists become outdated during apply. Use them only to refresh a state or to check
 import threading
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable
+from contextlib import AbstractContextManager, nullcontext
 from enum import Enum
 from typing import Generic, TypeVar
 
@@ -18,6 +19,8 @@ from clusterlink_provider.framework.cty import Unknown
 from clusterlink_provider.framework.diagnostics import DiagnosticError
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import Context, PlanContext
+from clusterlink_provider.resources.activity import Activity
+from clusterlink_provider.resources.equal_warnings import EqualWarnings
 from clusterlink_provider.resources.planned_copies import PlannedCopies
 
 T = TypeVar("T")
@@ -133,6 +136,11 @@ class PlannedNames:
         with self._lock:
             return not self._created.isdisjoint(names)
 
+    def destroys(self, name: str) -> bool:
+        """Return whether a destroy of this name was planned so far."""
+        with self._lock:
+            return name in self._destroyed
+
 
 class Tally:
     """The number of times that something has happened, for each key."""
@@ -241,6 +249,8 @@ class Session:
     Attributes:
         client: Client of the engine.
         engine: Version, limits and local cluster of the engine.
+        has_operators: Whether operators own failover and failback, so that no apply undoes their steps.
+        activity: Calls for mirror topics and routes that are running.
         links: Links of the engine, with the planned changes.
         link_names: Links in Terraform's state.
         mirror_names: Mirror topics in Terraform's state.
@@ -252,12 +262,17 @@ class Session:
         planned_copies: Topics that the plan copies from their start.
         planned_stops: Number of promotes and failovers that the plan has had so far, by link and status.
         plan_errors: Number of times that a limit of the whole plan was exceeded, so that it is reported once.
+        operator_warnings: Number of resources that had a reason to warn of what operators did, by link.
+        equal_warnings: Warnings of mirror topics, so that equal ones are shown once.
+        replacing_sources: Source topics of the mirror topics that replace others.
         source_was_missing: Whether a create has waited in vain for its source topic.
     """
 
-    def __init__(self, client: EngineClient, engine: v1.Engine) -> None:
+    def __init__(self, client: EngineClient, engine: v1.Engine, *, has_operators: bool = False) -> None:
         self.client = client
         self.engine = engine
+        self.has_operators = has_operators
+        self.activity = Activity(client.wait)
         self.source_was_missing = False
         self.links = Links(client.list_links)
         self.link_names = NamesInState()
@@ -270,6 +285,9 @@ class Session:
         self.planned_copies = PlannedCopies(client)
         self.planned_stops = Tally()
         self.plan_errors = Tally()
+        self.operator_warnings = Tally()
+        self.equal_warnings = EqualWarnings(self.activity)
+        self.replacing_sources: set[object] = set()
         self._mirror_topics: _SharedFetch[dict[tuple[str, str], v1.MirrorTopic]] = _SharedFetch(
             lambda: {(topic.link, topic.name): topic for topic in client.list_mirror_topics()}
         )
@@ -309,6 +327,11 @@ class Session:
         remote_id = "" if found is None else found.remote_cluster.cluster_id
         side, cluster_id = ("remote", remote_id) if is_remote else ("local", self.engine.local_cluster_id)
         return f"the {side} cluster (id {cluster_id})" if cluster_id else f"the {side} cluster"
+
+
+def running(context: Context[Session]) -> AbstractContextManager[None]:
+    """Count a call for a mirror topic or a route as running, for the calls that wait for those."""
+    return nullcontext() if context.session is None else context.session.activity.running()
 
 
 def require(context: Context[Session]) -> Session:

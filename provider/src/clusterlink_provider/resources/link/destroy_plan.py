@@ -1,20 +1,58 @@
 """What the plan says if a link is destroyed or replaced.
 
-A refusal is only a warning, because the plan of a link cannot see which mirror topics and routes the same run destroys.
-A route with gateways is an error, because no run can destroy it.
+`terraform destroy` plans all its destroys at once, so the link waits for those of its mirror topics and routes. If one is
+missing, the plan fails, and nothing is deleted. In other runs the plan of a link cannot see them, so a refusal is only a
+warning. A route with gateways is always an error, because no run can destroy it.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from typing import Final
 
 from clusterlink_proto import v1
 from clusterlink_provider.engine_errors import try_read
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import PlanContext
 from clusterlink_provider.resources import failover, recovery
+from clusterlink_provider.resources.activity import Waited
 from clusterlink_provider.resources.mirror_topic import convert
 from clusterlink_provider.resources.mirror_topic.destroy_plan import BLOCK_ADVICE, mirror_of
 from clusterlink_provider.resources.session import Session
 from clusterlink_provider.resources.texts import counted, some_of
+
+_IDLE_SECONDS: Final = 5.0
+# One of Terraform's ten slots must stay free for the calls for which the links wait.
+_MAX_WAITING: Final = 9
+
+
+def obstacles(topics: Sequence[v1.MirrorTopic], disposal: str) -> list[str]:
+    """Return the mirror topics that must be gone before a link with this `on_destroy` can be deleted."""
+    live = [topic for topic in topics if topic.state != v1.MIRROR_TOPIC_STATE_STOPPED and disposal != "FAILOVER"]
+    return [topic.name for topic in live if not (disposal == "DETACH" and topic.automatic)]
+
+
+def wait_for_dependents(session: Session, is_done: Callable[[], bool]) -> Waited:
+    """Wait for the calls of mirror topics and routes. If they name their link as text, Terraform keeps no order."""
+    return session.activity.wait(_IDLE_SECONDS, max_waiting=_MAX_WAITING, is_done=is_done)
+
+
+def _check_whole_destroy(context: PlanContext[Session], session: Session, name: str, disposal: str) -> None:
+    """Report an error if the engine would refuse to delete the link after Terraform has destroyed everything else."""
+    routes = try_read(lambda: session.routes_of(name)) or []
+    topics = obstacles(session.mirror_topics_of(name), disposal)
+
+    def remaining() -> list[str]:
+        return [f"the route {route.name}" for route in routes if not session.planned_routes.destroys(route.name)] + [
+            f"the mirror topic {topic}" for topic in topics if not session.planned_mirrors.destroys(topic)
+        ]
+
+    if wait_for_dependents(session, lambda: not remaining()) is Waited.IDLE:
+        context.diagnostics.error(
+            "Link cannot be destroyed",
+            f"The engine would refuse to delete the link {name}, because this run does not destroy {some_of(remaining())}. "
+            "So nothing was destroyed. Delete them first (`clusterlink mirror delete`, `clusterlink route delete`), or import "
+            'them. For automatic mirror topics, first apply on_destroy = "DETACH" in the link. If this configuration has them, '
+            "let their `link` refer to the resource of the link, or raise -parallelism.",
+        )
 
 
 def check(context: PlanContext[Session], session: Session, prior: Object) -> None:
@@ -24,7 +62,11 @@ def check(context: PlanContext[Session], session: Session, prior: Object) -> Non
     found = try_read(lambda: session.routes_of(name)) or []  # Apply reports an error of the engine.
     for route in found:
         recovery.refuse_destroy_of_route(context, route)
-    if routes := [route.name for route in found if not route.gateways]:
+    if context.is_destroying and context.planned is None and not context.diagnostics.has_errors:
+        _check_whole_destroy(context, session, name, disposal)
+        if context.diagnostics.has_errors:
+            return
+    if routes := [route.name for route in found if not (route.gateways or session.planned_routes.destroys(route.name))]:
         context.diagnostics.warning(
             "Link has routes",
             f"The link {name} has routes ({some_of(routes)}), so apply will fail to delete it, unless it destroys them first. "
@@ -32,6 +74,8 @@ def check(context: PlanContext[Session], session: Session, prior: Object) -> Non
         )
     topics = session.mirror_topics_of(name)
     live = [topic for topic in topics if topic.state != v1.MIRROR_TOPIC_STATE_STOPPED]
+    if context.is_destroying and disposal == "REFUSE":
+        live = [topic for topic in live if not session.planned_mirrors.destroys(topic.name)]
     automatic = [topic for topic in live if topic.automatic]
     if blocked := [topic.name for topic in topics if topic.producers_blocked]:
         context.diagnostics.warning(

@@ -24,6 +24,7 @@ def check_drift(context: PlanContext[Session], session: Session, name: str) -> b
             return True  # The cluster was built again, and the old connection leads to a cluster that is gone.
         return group in _STEERING and not path.endswith(".interval_ms") and any(map(has_moved, topics))
 
+    drift.keep(context, SCHEMA, name, is_protected)
     return drift.check(context, SCHEMA, "link", is_protected)
 
 

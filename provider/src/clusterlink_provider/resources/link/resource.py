@@ -12,13 +12,14 @@ from clusterlink_provider.framework.provider import ApplyContext, PlanContext, S
 from clusterlink_provider.resources import drift, identities
 from clusterlink_provider.resources.durations import timeout
 from clusterlink_provider.resources.failover import fail_over_link
-from clusterlink_provider.resources.link import convert, plan, security_rules, sync_rules
+from clusterlink_provider.resources.link import convert, destroy_plan, plan, security_rules, sync_rules
 from clusterlink_provider.resources.link.schema import SCHEMA
 from clusterlink_provider.resources.session import Session, require
 from clusterlink_provider.resources.texts import some_of
 
 # The engine's error code if a link cannot be deleted yet.
 _HAS_MIRROR_TOPICS = "LINK_HAS_MIRROR_TOPICS"
+_LOOK_SECONDS = 0.5
 
 
 class LinkResource(identities.Importable):
@@ -107,6 +108,7 @@ class LinkResource(identities.Importable):
         session, prior = require(context), context.prior or {}
         name, seconds = prior["name"], timeout(prior, "delete")
         deadline, detach = time.monotonic() + seconds, prior.get("on_destroy") == "DETACH"
+        _wait_until_empty(session, prior, deadline)
         # The engine would refuse only after the failover, which cannot be undone.
         if prior.get("on_destroy") == "FAILOVER" and (
             routes := [route.name for route in session.client.routes_if_any() if route.link == name]
@@ -131,6 +133,21 @@ class LinkResource(identities.Importable):
                     raise
         session.links.record_deletion(name)
         context.state = None
+
+
+def _wait_until_empty(session: Session, link: Object, deadline: float) -> None:
+    """Wait while this run destroys routes or mirror topics that would keep the engine from deleting a link."""
+    name, disposal = link["name"], link.get("on_destroy") or "REFUSE"
+
+    def is_empty() -> bool:
+        routes = [route for route in session.client.routes_if_any() if route.link == name]
+        if not (routes or destroy_plan.obstacles(session.client.list_mirror_topics(name), disposal)):
+            return True
+        return time.monotonic() > deadline or session.client.wait(_LOOK_SECONDS)
+
+    try_read(
+        lambda: destroy_plan.wait_for_dependents(session, is_empty)
+    )  # The deletion reports an error of the engine.
 
 
 def _with_advice(refusal: Diagnostics) -> Diagnostics:

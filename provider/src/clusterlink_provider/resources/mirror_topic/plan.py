@@ -14,12 +14,14 @@ from clusterlink_provider.framework.cty import UNKNOWN, Unknown
 from clusterlink_provider.framework.diagnostics import DiagnosticError, sentence
 from clusterlink_provider.framework.planning import Object, is_known
 from clusterlink_provider.framework.provider import PlanContext
+from clusterlink_provider.resources import operators
 from clusterlink_provider.resources.mirror_topic import (
     convert,
     destroy_plan,
     failure,
     last_applied,
     naming,
+    postponed,
     recovery_plan,
     retention,
     source_wait,
@@ -30,7 +32,7 @@ from clusterlink_provider.resources.mirror_topic.convert import FAILED, FINAL, R
 from clusterlink_provider.resources.mirror_topic.schema import SCHEMA
 from clusterlink_provider.resources.mirror_topic.stopping import permanent_stop
 from clusterlink_provider.resources.recreation import SET_ASIDE_ADVICE, warn_if_recreated
-from clusterlink_provider.resources.session import Session
+from clusterlink_provider.resources.session import Session, running
 
 # Limit for each new mirror topic, so that a plan is quick even if the source is unavailable.
 _CHECK_SECONDS: Final = 3.0
@@ -41,7 +43,34 @@ _REPLICA_REASONS: Final = frozenset({"REASSIGNMENT_NEEDED", "TOO_FEW_BROKERS"})
 
 def plan(context: PlanContext[Session]) -> None:
     """Check a planned create, update or destroy."""
+    with running(context):
+        _plan(context)
+    _merge_warnings(context)
+
+
+def _merge_warnings(context: PlanContext[Session]) -> None:
+    """Show a warning once for all mirror topics that have it. Only a call whose warnings Terraform shows may do that."""
+    session, prior, planned = context.session, context.prior, context.planned
+    if session is None or context.diagnostics.has_errors or (context.is_destroying and planned is not None):
+        return
+    topic = prior or planned or {}
+    names = [name for name in (topic["name"], topic["source_topic"]) if is_known(name)]
+    if context.replace and planned is not None:
+        session.replacing_sources.add(planned["source_topic"])
+    is_second_call = prior is None and (
+        topic["source_topic"] in session.replacing_sources or any(map(session.mirror_names.contains, names[:1]))
+    )
+    if names and not is_second_call:
+        session.equal_warnings.merge(context.diagnostics, str(topic["link"]), names)
+
+
+def _plan(context: PlanContext[Session]) -> None:
     prior, planned, session = context.prior, context.planned, context.session
+    if prior is not None and postponed.is_postponed(prior):
+        if session is not None and planned is not None:
+            naming.plan(context, session, planned)
+        postponed.plan(context, prior)
+        return
     if session and prior and planned and not recovery_plan.check_drift(context, session, prior, planned):
         return
     _plan_change(context)
@@ -95,6 +124,8 @@ def _plan_status(context: PlanContext[Session], planned: Object) -> None:
     found = prior["status"]
     if wanted == FAILED:
         _plan_accepted_failure(context, planned, prior)
+    elif found in FINAL and recovery_plan.is_left_to_operators(context.session, context.config):
+        return
     elif found in FINAL:
         is_pending = prior.get("observed_status") == stop_plan.PENDING
         may_fail_over = is_pending and (found, wanted) == ("PROMOTED", "FAILED_OVER")
@@ -235,6 +266,15 @@ def _plan_failed(context: PlanContext[Session], prior: Object, planned: Object) 
 
 def _plan_stop(context: PlanContext[Session], prior: Object, planned: Object) -> None:
     wanted = planned["status"]
+    if wanted == "FAILED_OVER" and operators.are_in_charge(context.session):
+        context.diagnostics.error(
+            "Operators own the failover",
+            f'The provider has {operators.SETTING}, so status = "FAILED_OVER" does not fail over {prior["id"]}. Remove '
+            "`status`. "
+            f"To fail over, run `clusterlink failover {prior['link']}`, or the action clusterlink_failover.",
+            ("status",),
+        )
+        return
     if stop_history.repeats_old_stop(context.private, prior["status"], wanted):
         context.diagnostics.error(stop_history.TITLE, stop_history.refusal(context.private, prior), ("status",))
         return
@@ -253,6 +293,9 @@ def _plan_stop(context: PlanContext[Session], prior: Object, planned: Object) ->
 def _validate_create(context: PlanContext[Session], session: Session, planned: Object) -> None:
     link = planned["link"]
     if isinstance(link, Unknown) or not _is_config_known(context):
+        return
+    if why := postponed.reason(session, planned):
+        postponed.warn(context.diagnostics, planned, why)
         return
     if not session.links.is_unchanged(link):
         # The engine's current response would not help.

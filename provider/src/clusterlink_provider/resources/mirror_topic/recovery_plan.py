@@ -1,10 +1,11 @@
 """What a routine apply must not do to a mirror topic, because a failback or a route needs it."""
 
+from clusterlink_provider.framework import planning
 from clusterlink_provider.framework.planning import Object, is_known
 from clusterlink_provider.framework.provider import PlanContext
-from clusterlink_provider.resources import drift, recovery
+from clusterlink_provider.resources import drift, operators, recovery
 from clusterlink_provider.resources.mirror_topic import convert, destroy_plan, retention
-from clusterlink_provider.resources.mirror_topic.convert import FINAL
+from clusterlink_provider.resources.mirror_topic.convert import FAILED, FINAL
 from clusterlink_provider.resources.mirror_topic.schema import SCHEMA
 from clusterlink_provider.resources.session import Planned, Session
 
@@ -24,7 +25,24 @@ def check_drift(context: PlanContext[Session], session: Session, prior: Object, 
         topic = session.read_mirror_topic(prior["name"], prior["link"])
         return topic is not None and convert.has_moved(topic)
 
+    if session.has_operators:
+        _leave_to_operators(context, session, prior, planned)
     return drift.check(context, SCHEMA, "mirror topic", is_protected)
+
+
+def is_left_to_operators(session: Session | None, config: Object) -> bool:
+    """Return whether operators decide if the topic is a mirror, because the configuration asks for no stop."""
+    return operators.are_in_charge(session) and config.get("status") in (None, "ACTIVE", "PAUSED")
+
+
+def _leave_to_operators(context: PlanContext[Session], session: Session, prior: Object, planned: Object) -> None:
+    topic = session.read_mirror_topic(prior["name"], prior["link"])
+    has_moved = topic is not None and convert.has_moved(topic)
+    if prior["status"] in FINAL and is_left_to_operators(session, context.config) and not context.replace:
+        context.planned = planning.with_prior_values(SCHEMA, prior, planned, context.config, [("status",)])
+        operators.warn(context, prior["link"])
+    paths = ("retention_ms",) if prior["status"] in (*FINAL, FAILED) else ("retention_ms", "status")
+    drift.keep(context, SCHEMA, prior["link"], lambda path: has_moved and path in paths)
 
 
 def warn_of_replaced_link(context: PlanContext[Session], session: Session, prior: Object) -> None:

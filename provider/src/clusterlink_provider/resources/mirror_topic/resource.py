@@ -16,13 +16,15 @@ from clusterlink_provider.resources.mirror_topic import (
     last_applied,
     naming,
     plan,
+    postponed,
+    recovery_plan,
     source_wait,
     stop_history,
     stopping,
 )
 from clusterlink_provider.resources.mirror_topic.convert import FAILED, FINAL
 from clusterlink_provider.resources.mirror_topic.schema import SCHEMA
-from clusterlink_provider.resources.session import Session, require
+from clusterlink_provider.resources.session import Session, require, running
 
 _DISPOSALS = {
     "KEEP_TOPIC": v1.TOPIC_DISPOSAL_KEEP_TOPIC,
@@ -53,12 +55,16 @@ class MirrorTopicResource(identities.Importable):
         session, state = require(context), context.state
         if state is None:
             return
-        topic = session.read_mirror_topic(state["name"], state["link"])
+        with running(context):
+            topic = session.read_mirror_topic(state["name"], state["link"])
+            why = postponed.reason(session, state) if topic is None and postponed.is_postponed(state) else None
         if topic is None:
-            context.state = None
+            context.state = postponed.state_of(state, why) if why else None
         else:
             stop_history.store_unseen_stop(context.private, state, topic)
             stop_history.store_stop(context.private, topic)
+            if session.has_operators and not last_applied.has_stopped(context.private):
+                stop_history.clear(context.private)  # The configuration has no status that could repeat the stop.
             if last_applied.is_unfinished(context.private) and topic.state == v1.MIRROR_TOPIC_STATE_STOPPED:
                 # The engine has finished after the apply, which could not show the warnings.
                 cutover_texts.report_warnings(context.diagnostics, [topic])
@@ -86,6 +92,9 @@ class MirrorTopicResource(identities.Importable):
         stop_history.clear(context.private)
         drift.clear(context.private)
         last_applied.store_unfinished(context.private, False)
+        if why := postponed.reason(session, planned):
+            context.state = postponed.state_of(planned, why)
+            return
         try:
             topic = source_wait.create(session, message, seconds, adopt=bool(planned.get("adopt")))
         except EngineError as error:
@@ -111,9 +120,13 @@ class MirrorTopicResource(identities.Importable):
 
     def update(self, context: ApplyContext[Session]) -> None:
         """Apply the changes. A failed mirror topic is repaired, rebuilt, or left unchanged with an error."""
+        if postponed.is_postponed(prior := context.prior or {}):
+            context.state = postponed.state_of(context.planned, prior["error"])
+            return
         self._update(context)
         drift.clear(context.private)
-        last_applied.store_status(context.private, context.planned)
+        # The planned status may be that of an operator.
+        last_applied.store_status(context.private, {"status": context.config.get("status") or "ACTIVE"})
 
     def _update(self, context: ApplyContext[Session]) -> None:
         session, planned, prior = require(context), context.planned, context.prior or {}
@@ -139,6 +152,12 @@ class MirrorTopicResource(identities.Importable):
         # need another `on_destroy` before it can be replaced.
         context.state = convert.from_message(topic, planned)
         is_stopped = context.state["status"] in FINAL
+        if (is_stopped or planned["status"] in FINAL) and recovery_plan.is_left_to_operators(session, context.config):
+            # They may have taken another step since the plan. The next refresh shows it, and what is left to change.
+            context.state |= {name: planned[name] for name in ("status", "config", "retention_ms", "on_failed")}
+            stop_history.clear(context.private)
+            last_applied.store_unfinished(context.private, False)
+            return
         if not (is_stopped or planned["status"] in FINAL):
             stop_history.clear(context.private)
             last_applied.store_unfinished(context.private, False)
@@ -166,19 +185,17 @@ class MirrorTopicResource(identities.Importable):
             )
         context.state = convert.from_message(topic, planned)
         _refuse_failed(topic, planned)
-        wants_replicas = context.config.get("replication_factor") not in (None, topic.replication_factor)
-        if wants_replicas and topic.direction != _REVERSED:
-            # Do this last, because the engine refuses it and explains the steps, unless the
-            # replicas were moved already.
-            mask = ["replication_factor"]
-            topic = _change(context, lambda: client.update_mirror_topic(message, mask, seconds=seconds))
-            context.state = convert.from_message(topic, planned)
+        _change_replicas(context, session, topic)  # Last, because it usually fails.
 
     def delete(self, context: ApplyContext[Session]) -> None:
         """Detach the mirror topic or delete its topic, depending on `on_destroy`."""
         session, prior = require(context), context.prior or {}
         disposal = _DISPOSALS[prior.get("on_destroy") or "KEEP_TOPIC"]
-        session.client.delete_mirror_topic(prior["name"], prior["link"], disposal, seconds=timeout(prior, "delete"))
+        if not postponed.is_postponed(prior):
+            with running(context):
+                session.client.delete_mirror_topic(
+                    prior["name"], prior["link"], disposal, seconds=timeout(prior, "delete")
+                )
         context.state = None
 
     def chosen(self, session: Session | None, state: Object) -> Object:
@@ -198,6 +215,17 @@ def _change(context: ApplyContext[Session], change: Callable[[], v1.MirrorTopic]
         raise
     context.state = convert.from_message(topic, prior)
     return topic
+
+
+def _change_replicas(context: ApplyContext[Session], session: Session, topic: v1.MirrorTopic) -> None:
+    """Ask for the configured replication factor. The engine refuses and explains the steps, unless replicas were moved."""
+    if context.config.get("replication_factor") in (None, topic.replication_factor) or topic.direction == _REVERSED:
+        return
+    message, seconds = convert.to_message(context.planned), timeout(context.planned, "update")
+    topic = _change(
+        context, lambda: session.client.update_mirror_topic(message, ["replication_factor"], seconds=seconds)
+    )
+    context.state = convert.from_message(topic, context.planned)
 
 
 def _find(session: Session, wanted: v1.MirrorTopic) -> v1.MirrorTopic | None:

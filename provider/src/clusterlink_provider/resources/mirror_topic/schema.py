@@ -143,7 +143,8 @@ SCHEMA = Schema(
             "Last known state in the engine: `CREATING`, `SEEDING` (offsets that the source deleted are being "
             "filled; do not read the topic yet), `ACTIVE`, `PAUSED`, `LINK_PAUSED`, `SOURCE_UNAVAILABLE`, `DEGRADED`, "
             "`FAILED`, `LINK_FAILED`, `PENDING_STOPPED` (being promoted or failed over), `STOPPED`, `PENDING_SYNCHRONIZE` or "
-            "`PENDING_MIRROR` (being reversed), `PENDING_SETUP_FOR_RESTORE` or `PENDING_RESTORE` (being restored). It can "
+            "`PENDING_MIRROR` (being reversed), `PENDING_SETUP_FOR_RESTORE` or `PENDING_RESTORE` (being restored). "
+            "`POSTPONED` means that a disaster has kept Terraform from creating the mirror topic. It can "
             "change at any time. It only causes a planned change if the last apply did not see the end of its promote or "
             "failover, so that the next apply waits again.",
             cty.STRING,

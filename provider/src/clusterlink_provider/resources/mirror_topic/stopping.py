@@ -8,7 +8,7 @@ from clusterlink_provider.engine_errors import EngineError
 from clusterlink_provider.framework.diagnostics import DiagnosticError, sentence
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ApplyContext
-from clusterlink_provider.resources import cutover_texts, durations, stop_options
+from clusterlink_provider.resources import cutover_texts, durations, operators, stop_options
 from clusterlink_provider.resources.failover import wait_until_stopped, waits_for
 from clusterlink_provider.resources.mirror_topic import convert, last_applied, stop_history
 from clusterlink_provider.resources.mirror_topic.convert import FINAL
@@ -113,7 +113,8 @@ def permanent_stop(prior: Object, found: str, wanted: str) -> str:
     removal = ", or remove the resource (the topic is kept)" if prior["on_destroy"] == "KEEP_TOPIC" else ""
     return (
         f'{prior["id"]} is {found}. It is a normal topic now and cannot become {wanted}. Set status = "{found}"{removal}. '
-        f"{RESTORE_ADVICE} To return to the remote cluster after a failover, run `clusterlink failback {prior['link']}`."
+        f"To return to the remote cluster after a failover, run `clusterlink failback {prior['link']}`. {RESTORE_ADVICE} "
+        f"{operators.ADVICE}"
     )
 
 

@@ -25,6 +25,8 @@ CANNOT_SWITCH: Final = "New route cannot switch over"
 
 def plan(context: PlanContext[Session]) -> None:
     """Check a planned create, update or destroy."""
+    if context.prior is not None:
+        drift.keep(context, SCHEMA, context.prior["link"], lambda path: path == "active")
     if not drift.check(context, SCHEMA, "route", lambda path: _is_protected(context, path)):
         return
     session, prior, planned = context.session, context.prior, context.planned

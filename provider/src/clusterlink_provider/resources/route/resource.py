@@ -13,7 +13,7 @@ from clusterlink_provider.resources.actions.running import Run
 from clusterlink_provider.resources.durations import timeout
 from clusterlink_provider.resources.route import convert, plan, switchover
 from clusterlink_provider.resources.route.schema import SCHEMA
-from clusterlink_provider.resources.session import Session, require
+from clusterlink_provider.resources.session import Session, require, running
 
 _log = logging.getLogger(__name__)
 
@@ -57,7 +57,8 @@ class RouteResource(identities.Importable):
 
     def plan(self, context: PlanContext[Session]) -> None:
         """Check the plan."""
-        plan.plan(context)
+        with running(context):
+            plan.plan(context)
 
     def create(self, context: ApplyContext[Session]) -> None:
         """Create the route. If the response was lost, keep the route in the state, because it may exist."""
@@ -113,7 +114,8 @@ class RouteResource(identities.Importable):
     def delete(self, context: ApplyContext[Session]) -> None:
         """Delete the route. The engine refuses while it has gateways."""
         prior = context.prior or {}
-        require(context).client.delete_route(prior["name"], seconds=timeout(prior, "delete"))
+        with running(context):
+            require(context).client.delete_route(prior["name"], seconds=timeout(prior, "delete"))
         context.state = None
 
 

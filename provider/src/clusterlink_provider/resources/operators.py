@@ -1,0 +1,55 @@
+"""What `failover_managed_by = "OPERATORS"` does to a plan: it leaves their changes alone, and warns once for the link.
+
+The state shows the real values. The plan keeps them, which Terraform accepts in place of the configured ones.
+"""
+
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import Final
+
+from clusterlink_proto import v1
+from clusterlink_provider.framework.provider import PlanContext
+from clusterlink_provider.resources.session import Session
+from clusterlink_provider.resources.texts import counted, some_of
+
+SETTING: Final = 'failover_managed_by = "OPERATORS"'
+ADVICE: Final = f"To let plan and apply succeed without such edits, set {SETTING} in the provider."
+
+_STOPS: Final = {v1.MIRROR_TOPIC_STOP_FAILOVER: "failed over", v1.MIRROR_TOPIC_STOP_PROMOTE: "promoted"}
+
+
+def are_in_charge(session: Session | None) -> bool:
+    """Return whether operators own failover and failback."""
+    return session is not None and session.has_operators
+
+
+def warn(context: PlanContext[Session], link: str, kept: Sequence[str] = ()) -> None:
+    """Say what operators have done on a link, unless another resource of this run has said it.
+
+    Args:
+        context: Plan of the link, or of one of its mirror topics or routes.
+        link: Name of the link.
+        kept: Configured values that the plan does not apply, for a message.
+    """
+    session = context.session
+    if session is None or context.is_applied or session.operator_warnings.add(link) > 1:
+        return
+    moved = defaultdict(list)
+    for topic in filter(_move, session.mirror_topics_of(link)):
+        moved[_move(topic)].append(topic.name)
+    sentences = [
+        f"They have {move} {counted(len(names), 'mirror topic')} ({some_of(names)})." for move, names in moved.items()
+    ]
+    if kept:
+        sentences.append(f"These values differ from the configuration: {', '.join(kept)}.")
+    sentences.append(f"Terraform leaves this as it is ({SETTING}), and applies all other changes.")
+    if moved:
+        sentences.append(f"`clusterlink status` shows the next step, such as `clusterlink failback {link}`.")
+    else:
+        sentences.append("To end this warning, write the values into the configuration.")
+    context.diagnostics.warning(f"Operators have changed the link {link}", " ".join(sentences))
+
+
+def _move(topic: v1.MirrorTopic) -> str:
+    """Return what has happened to a mirror topic, or nothing if it is mirrored to the local cluster."""
+    return _STOPS.get(topic.stop) or ("reversed" if topic.direction == v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE else "")
