@@ -326,6 +326,13 @@ def test_a_comment_behind_groups_is_pointed_out(convert: Convert, key: str) -> N
     assert 'has a "#"' not in convert(f"{flow}#1").out
 
 
+@pytest.mark.parametrize("key", ["topics", "topics.exclude", "groups", "groups.exclude"])
+def test_patterns_in_quotes_are_pointed_out(convert: Convert, key: str) -> None:
+    flow = f"{_FLOW}sync.group.offsets.enabled=true\n{key} = "
+    assert f"{key} is in quotes" in convert(f'{flow}"orders"').out
+    assert "is in quotes" not in convert(f"{flow}orders").out
+
+
 def test_a_refused_value_in_quotes_gets_a_hint(convert: Convert) -> None:
     printed = convert(f'{_FLOW}a.security.protocol="SSL"')
     assert printed.code == 1
