@@ -34,10 +34,10 @@ def mirrored(engine):
 def test_generated_configuration_is_destroyed_in_one_run_or_not_at_all(shell_terraform, engine):
     client, names = EngineClient(engine.endpoint), ["audit", "orders", "payments", "refunds"]
     link = v1.Link(name="dr", remote_cluster=v1.RemoteCluster(bootstrap_servers=[engine.remote_bootstrap]))
-    client.create_link(link, token=link.name, seconds=30)
+    client.create_link(link, token="", seconds=30)
     for name in names:
         engine.create_source_topic(name, is_empty=True)
-        client.create_mirror_topic(v1.MirrorTopic(link="dr", source_topic=name), token=name, seconds=30)
+        client.create_mirror_topic(v1.MirrorTopic(link="dr", source_topic=name), token="", seconds=30)
     engine.wait_until_active()
     targets = {"clusterlink_link.dr": "dr"} | {f"clusterlink_mirror_topic.{name}": f"dr/{name}" for name in names[1:]}
     require_generated_configuration()

@@ -96,6 +96,7 @@ def test_a_disaster_with_a_new_topic_and_its_failback(pipeline, process, primary
     fail_over(process)
     produce.write(standby.bootstrap_servers, "orders", produce.varied(20, 2))
     runs_idle(pipeline, CHANGED)
+    assert f"or none of this, if the provider has {OPERATORS.strip()}" in process.run("status", code=1).stdout
 
     topics.create(standby.bootstrap_servers, "born-here", 1)
     everything = config(servers, ["orders", "later", "born-here"])
@@ -142,7 +143,7 @@ def test_a_drill_and_plans_that_were_saved_during_it(pipeline, process, primary)
     assert pipeline.state[LINK]["paused"]
     process.run("link", "resume", "dr")
 
-    last = config(servers, ["orders"], mirror="retention_ms = -1")
+    last = config(servers, ["orders"], mirror="retention_ms = 432000000")
     pipeline.write(last)
     pipeline.run("plan", "-out=during.tfplan")
     process.run("failover", "dr", "--undo", "--yes")

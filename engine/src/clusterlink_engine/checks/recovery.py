@@ -86,7 +86,7 @@ def _terraform(
     lines = []
     for mirrors, settings in (
         (failed_over, 'status = "FAILED_OVER"'),
-        (restored, 'status = "ACTIVE" and direction = "LOCAL_TO_REMOTE"'),
+        (restored, 'status = "ACTIVE"'),
     ):
         if names := sorted(mirror.name for mirror in mirrors if mirror.is_managed_by_terraform):
             lines.append(f"{settings} in the clusterlink_mirror_topic of {some_of(names)}")
@@ -95,7 +95,7 @@ def _terraform(
             lines.append(f'mode = "BIDIRECTIONAL" in the clusterlink_link {link.name}')
         moved = [route.name for route in routes if route.active is Side.LOCAL]
         lines += [f'active = "LOCAL" in the clusterlink_route {name}, if it sets `active`' for name in moved]
-    return lines
+    return [*lines, 'or none of this, if the provider has failover_managed_by = "OPERATORS"'] if lines else []
 
 
 def idle_reason(link: Link, mirrors: Sequence[MirrorTopic]) -> str:

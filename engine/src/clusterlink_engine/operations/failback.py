@@ -388,8 +388,8 @@ class _Look:
                 lines.append(f"Start applications without a gateway at {','.join(link.remote.bootstrap_servers)}.")
             if link.is_managed_by_terraform or any(mirror.is_managed_by_terraform for mirror in mirrors):
                 lines.append(
-                    'In Terraform, keep mode = "BIDIRECTIONAL", and undo what you have changed in `status`, `direction`, '
-                    "`active` and `paused`."
+                    'In Terraform, keep mode = "BIDIRECTIONAL", and undo what you have changed in `status`, `active` and '
+                    '`paused`. With failover_managed_by = "OPERATORS", there is nothing to do.'
                 )
         if left := [
             mirror.name

@@ -18,8 +18,10 @@ _Key: TypeAlias = tuple[str, str, str]
 _IDLE_SECONDS: Final = 0.4
 # Leaves most of Terraform's ten slots to the other calls.
 _MAX_WAITING: Final = 4
-# With -parallelism=1, no other call arrives while one waits. So a warning is repeated only this often.
+# With -parallelism=1, no other call arrives while one waits. So a warning is repeated only this often, and the
+# waiting ends after this many times.
 _MAX_SHOWN: Final = 2
+_MAX_IN_VAIN: Final = 8
 
 
 class EqualWarnings:
@@ -30,6 +32,7 @@ class EqualWarnings:
         self._lock = threading.Lock()
         self._others: dict[_Key, list[str]] = {}
         self._shown: Counter[_Key] = Counter()
+        self._waited_in_vain = 0
 
     def merge(self, warnings: Diagnostics, link: str, names: list[str]) -> None:
         """Remove the warnings that another call shows, and add to the rest whom else they concern.
@@ -45,27 +48,28 @@ class EqualWarnings:
             with self._lock:
                 if key in self._others:
                     self._others[key].append(names[0])
-                elif self._shown[key] < _MAX_SHOWN or _names_topic(key, item):
+                elif self._shown[key] < _MAX_SHOWN or _is_never_left_out(key, item):
                     self._shown[key] += 1
                     self._others[key], own[key] = [], item
-        if own:
+        if own and self._waited_in_vain < _MAX_IN_VAIN:
             self._activity.wait(_IDLE_SECONDS, max_waiting=_MAX_WAITING)
         with self._lock:
+            self._waited_in_vain += bool(own) and not any(self._others[key] for key in own)
             warnings.items = [self._completed(key, item) for key, item in own.items()]
 
     def _completed(self, key: _Key, item: Diagnostic) -> Diagnostic:
         detail = item.detail
         if others := sorted(self._others.pop(key)):
-            listed = ", ".join(others) if _names_topic(key, item) else some_of(others)
+            listed = ", ".join(others) if _is_never_left_out(key, item) else some_of(others)
             detail += f"\n\nThe same applies to {counted(len(others), 'other mirror topic')}: {listed}."
-        if self._shown[key] == _MAX_SHOWN and not _names_topic(key, item):
+        if self._shown[key] == _MAX_SHOWN and not _is_never_left_out(key, item):
             detail += "\n\nThis warning is not repeated for further mirror topics of the link."
         return replace(item, detail=detail)
 
 
-def _names_topic(key: _Key, item: Diagnostic) -> bool:
-    """Return whether the title has the topic. Such a warning is about its data, so no topic is left out."""
-    return key[1] != item.summary
+def _is_never_left_out(key: _Key, item: Diagnostic) -> bool:
+    """Return whether a warning must name each of its topics, because its title has the topic or announces a deletion."""
+    return key[1] != item.summary or "deleted" in item.summary
 
 
 def _without(names: list[str], text: str) -> str:

@@ -4,23 +4,45 @@ The state shows the real values. The plan keeps them, which Terraform accepts in
 """
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from clusterlink_proto import v1
-from clusterlink_provider.framework.provider import PlanContext
+from clusterlink_provider.framework.provider import ApplyContext, PlanContext, StateContext
+from clusterlink_provider.framework.schema import Schema
 from clusterlink_provider.resources.session import Session
 from clusterlink_provider.resources.texts import counted, some_of
 
 SETTING: Final = 'failover_managed_by = "OPERATORS"'
 ADVICE: Final = f"To let plan and apply succeed without such edits, set {SETTING} in the provider."
 
+_MOVED: Final = "has_moved"  # Key in the private data.
 _STOPS: Final = {v1.MIRROR_TOPIC_STOP_FAILOVER: "failed over", v1.MIRROR_TOPIC_STOP_PROMOTE: "promoted"}
 
 
 def are_in_charge(session: Session | None) -> bool:
     """Return whether operators own failover and failback."""
     return session is not None and session.has_operators
+
+
+def store_moved(context: StateContext[Session], has_moved: Callable[[], bool]) -> None:
+    """Store whether a refresh has found a moved mirror topic. Apply repeats the plan, and must get the same result."""
+    context.private.pop(_MOVED, None)
+    if are_in_charge(context.session) and has_moved():
+        context.private[_MOVED] = True
+
+
+def have_moved(context: PlanContext[Session]) -> bool:
+    """Return whether the last refresh has found that operators have moved the mirror topic, or one of the link."""
+    return _MOVED in context.private
+
+
+def hide_later_changes(context: ApplyContext[Session], schema: Schema) -> None:
+    """Keep the planned values that an update did not change, so that the next refresh sees what operators did since."""
+    prior, planned = context.prior, context.planned
+    if are_in_charge(context.session) and prior is not None and context.state is not None:
+        names = (name for name, attribute in schema.attributes.items() if attribute.optional or attribute.required)
+        context.state |= {name: prior[name] for name in names if prior[name] == planned[name]}
 
 
 def warn(context: PlanContext[Session], link: str, kept: Sequence[str] = ()) -> None:

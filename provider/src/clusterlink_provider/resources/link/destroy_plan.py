@@ -38,7 +38,10 @@ def wait_for_dependents(session: Session, is_done: Callable[[], bool]) -> Waited
 def _check_whole_destroy(context: PlanContext[Session], session: Session, name: str, disposal: str) -> None:
     """Report an error if the engine would refuse to delete the link after Terraform has destroyed everything else."""
     routes = try_read(lambda: session.routes_of(name)) or []
-    topics = obstacles(session.mirror_topics_of(name), disposal)
+    # Those that Terraform has created may belong to another configuration of the provider, which has its own process.
+    topics = obstacles(
+        [topic for topic in session.mirror_topics_of(name) if not topic.is_managed_by_terraform], disposal
+    )
 
     def remaining() -> list[str]:
         return [f"the route {route.name}" for route in routes if not session.planned_routes.destroys(route.name)] + [
@@ -51,7 +54,7 @@ def _check_whole_destroy(context: PlanContext[Session], session: Session, name: 
             f"The engine would refuse to delete the link {name}, because this run does not destroy {some_of(remaining())}. "
             "So nothing was destroyed. Delete them first (`clusterlink mirror delete`, `clusterlink route delete`), or import "
             'them. For automatic mirror topics, first apply on_destroy = "DETACH" in the link. If this configuration has them, '
-            "let their `link` refer to the resource of the link, or raise -parallelism.",
+            "destroy them first with -target.",
         )
 
 

@@ -9,10 +9,10 @@ from clusterlink_provider.framework import cty, planning
 from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ApplyContext, PlanContext, StateContext
-from clusterlink_provider.resources import drift, identities
+from clusterlink_provider.resources import drift, identities, operators
 from clusterlink_provider.resources.durations import timeout
 from clusterlink_provider.resources.failover import fail_over_link
-from clusterlink_provider.resources.link import convert, destroy_plan, plan, security_rules, sync_rules
+from clusterlink_provider.resources.link import convert, destroy_plan, plan, recovery_plan, security_rules, sync_rules
 from clusterlink_provider.resources.link.schema import SCHEMA
 from clusterlink_provider.resources.session import Session, require
 from clusterlink_provider.resources.texts import some_of
@@ -50,6 +50,7 @@ class LinkResource(identities.Importable):
         else:
             context.state = convert.from_message(link, planning.fill_defaults(SCHEMA, state))
             drift.record(context, SCHEMA, state)
+            operators.store_moved(context, lambda: recovery_plan.has_moved_topics(session, link.name))
 
     def plan(self, context: PlanContext[Session]) -> None:
         """Check the plan."""
@@ -100,6 +101,7 @@ class LinkResource(identities.Importable):
                 f"Another client deleted the link {message.name} during apply. Plan again to re-create it.",
             )
         context.state = convert.from_message(link, planned)
+        operators.hide_later_changes(context, SCHEMA)
         drift.clear(context.private)
         session.links.record_apply(link.name)
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from clusterlink_provider.framework.cty import Unknown
 from clusterlink_provider.framework.planning import Object
-from clusterlink_provider.resources.mirror_topic.convert import FINAL, REPAIR
+from clusterlink_provider.resources.mirror_topic.convert import REPAIR
 from clusterlink_provider.resources.mirror_topic.failure import REBUILD, REBUILD_ONLY_COPY
 
 _KEY: Final = "wanted_status"
@@ -28,9 +28,9 @@ def is_new_status(private: dict[str, Any], status: str) -> bool:
     return private.get(_KEY) not in (None, status)
 
 
-def has_stopped(private: dict[str, Any]) -> bool:
-    """Return whether the last apply had a configuration that asks for a promote or failover."""
-    return private.get(_KEY) in FINAL or is_unfinished(private)
+def has_status(private: dict[str, Any], status: str) -> bool:
+    """Return whether the last apply had this status in its configuration. After an import, that is the default."""
+    return bool(private.get(_KEY, "ACTIVE") == status)
 
 
 def store_unfinished(private: dict[str, Any], is_unfinished: bool) -> None:

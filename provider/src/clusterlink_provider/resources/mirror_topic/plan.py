@@ -102,8 +102,8 @@ def _plan_change(context: PlanContext[Session]) -> None:
         return
     if prior is not None:
         _validate_update(context, session, planned, prior)
-    elif not context.is_applied:
-        _validate_create(context, session, planned)
+    else:
+        _check_create(context, session, planned)
 
 
 def _plan_status(context: PlanContext[Session], planned: Object) -> None:
@@ -139,7 +139,7 @@ def _plan_status(context: PlanContext[Session], planned: Object) -> None:
         _plan_stop(context, prior, planned)
     elif found == FAILED:
         _plan_failed(context, prior, planned)
-    elif stop_history.is_mirror_again(context.private, found):
+    elif stop_history.is_mirror_again(context.private, found) and not _never_stops(context):
         # Plan a change, because only an apply can clear the stored stop. Otherwise the next
         # failover in the configuration would be ignored.
         context.planned = planning.reset_computed(SCHEMA, prior, planned, context.config)
@@ -149,6 +149,11 @@ def _plan_status(context: PlanContext[Session], planned: Object) -> None:
             "or failed over again.",
             ("status",),
         )
+
+
+def _never_stops(context: PlanContext[Session]) -> bool:
+    """Return whether only operators stop the mirror topic, so that the end of their stop needs no apply."""
+    return operators.are_in_charge(context.session) and context.config.get("status") is None
 
 
 def _check_first_status(context: PlanContext[Session], planned: Object, wanted: str) -> None:
@@ -290,12 +295,16 @@ def _plan_stop(context: PlanContext[Session], prior: Object, planned: Object) ->
     stop_plan.check_new_stop(context, prior, planned)
 
 
+def _check_create(context: PlanContext[Session], session: Session, planned: Object) -> None:
+    if _is_config_known(context) and (why := postponed.reason(session, planned)):
+        postponed.warn(context.diagnostics, planned, why)
+    elif not context.is_applied:
+        _validate_create(context, session, planned)
+
+
 def _validate_create(context: PlanContext[Session], session: Session, planned: Object) -> None:
     link = planned["link"]
     if isinstance(link, Unknown) or not _is_config_known(context):
-        return
-    if why := postponed.reason(session, planned):
-        postponed.warn(context.diagnostics, planned, why)
         return
     if not session.links.is_unchanged(link):
         # The engine's current response would not help.

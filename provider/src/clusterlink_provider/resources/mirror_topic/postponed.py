@@ -38,7 +38,9 @@ def reason(session: Session, wanted: Object) -> str | None:
         return None  # It has to be imported, or this run replaces it.
     if link.state == v1.LINK_STATE_UNAVAILABLE:
         return "The remote cluster is unavailable."
-    if not any(convert.has_moved(topic) and topic.stop != v1.MIRROR_TOPIC_STOP_PROMOTE for topic in topics):
+    moved = [topic for topic in topics if convert.has_moved(topic) and topic.stop != v1.MIRROR_TOPIC_STOP_PROMOTE]
+    # A topic can be mirrored to the remote cluster for good, so that alone does not show the start of a disaster.
+    if not any(topic.stop or topic.HasField("restored_at") or is_postponed(wanted) for topic in moved):
         return None
     message, adopt = convert.to_message(wanted), bool(wanted.get("adopt"))
     try:

@@ -4,7 +4,7 @@ from clusterlink_provider.framework import planning
 from clusterlink_provider.framework.planning import Object, is_known
 from clusterlink_provider.framework.provider import PlanContext
 from clusterlink_provider.resources import drift, operators, recovery
-from clusterlink_provider.resources.mirror_topic import convert, destroy_plan, retention
+from clusterlink_provider.resources.mirror_topic import convert, destroy_plan, last_applied, retention
 from clusterlink_provider.resources.mirror_topic.convert import FAILED, FINAL
 from clusterlink_provider.resources.mirror_topic.schema import SCHEMA
 from clusterlink_provider.resources.session import Planned, Session
@@ -15,6 +15,9 @@ def check_drift(context: PlanContext[Session], session: Session, prior: Object, 
 
     `stop_history` prevents a second failover or promote.
     """
+    if session.has_operators:
+        _leave_to_operators(context, session, prior, planned)
+        planned = context.planned or planned
 
     def is_protected(path: str) -> bool:
         if path == "retention_ms" and retention.may_shorten(prior, planned):
@@ -25,8 +28,6 @@ def check_drift(context: PlanContext[Session], session: Session, prior: Object, 
         topic = session.read_mirror_topic(prior["name"], prior["link"])
         return topic is not None and convert.has_moved(topic)
 
-    if session.has_operators:
-        _leave_to_operators(context, session, prior, planned)
     return drift.check(context, SCHEMA, "mirror topic", is_protected)
 
 
@@ -36,13 +37,13 @@ def is_left_to_operators(session: Session | None, config: Object) -> bool:
 
 
 def _leave_to_operators(context: PlanContext[Session], session: Session, prior: Object, planned: Object) -> None:
-    topic = session.read_mirror_topic(prior["name"], prior["link"])
-    has_moved = topic is not None and convert.has_moved(topic)
-    if prior["status"] in FINAL and is_left_to_operators(session, context.config) and not context.replace:
+    found, wanted, has_moved = prior["status"], planned["status"], operators.have_moved(context)
+    is_paused_or_resumed = has_moved and found != FAILED and last_applied.has_status(context.private, wanted)
+    is_theirs = found != wanted and (found in FINAL or is_paused_or_resumed)
+    if is_theirs and is_left_to_operators(session, context.config) and not context.replace:
         context.planned = planning.with_prior_values(SCHEMA, prior, planned, context.config, [("status",)])
         operators.warn(context, prior["link"])
-    paths = ("retention_ms",) if prior["status"] in (*FINAL, FAILED) else ("retention_ms", "status")
-    drift.keep(context, SCHEMA, prior["link"], lambda path: has_moved and path in paths)
+    drift.keep(context, SCHEMA, prior["link"], lambda path: has_moved and path == "retention_ms")
 
 
 def warn_of_replaced_link(context: PlanContext[Session], session: Session, prior: Object) -> None:

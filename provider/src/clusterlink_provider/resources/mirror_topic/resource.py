@@ -8,7 +8,7 @@ from clusterlink_provider.framework import cty, planning
 from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ApplyContext, PlanContext, StateContext
-from clusterlink_provider.resources import cutover_texts, drift, identities
+from clusterlink_provider.resources import cutover_texts, drift, identities, operators
 from clusterlink_provider.resources.durations import timeout
 from clusterlink_provider.resources.mirror_topic import (
     convert,
@@ -63,14 +63,14 @@ class MirrorTopicResource(identities.Importable):
         else:
             stop_history.store_unseen_stop(context.private, state, topic)
             stop_history.store_stop(context.private, topic)
-            if session.has_operators and not last_applied.has_stopped(context.private):
-                stop_history.clear(context.private)  # The configuration has no status that could repeat the stop.
             if last_applied.is_unfinished(context.private) and topic.state == v1.MIRROR_TOPIC_STATE_STOPPED:
                 # The engine has finished after the apply, which could not show the warnings.
                 cutover_texts.report_warnings(context.diagnostics, [topic])
                 last_applied.store_unfinished(context.private, False)
             context.state = convert.from_message(topic, planning.fill_defaults(SCHEMA, state))
-            drift.record(context, SCHEMA, state)
+            if not postponed.is_postponed(state):
+                drift.record(context, SCHEMA, state)
+            operators.store_moved(context, lambda: convert.has_moved(topic))
 
     def plan(self, context: PlanContext[Session]) -> None:
         """Check the plan."""
@@ -124,15 +124,13 @@ class MirrorTopicResource(identities.Importable):
             context.state = postponed.state_of(context.planned, prior["error"])
             return
         self._update(context)
-        drift.clear(context.private)
+        operators.hide_later_changes(context, SCHEMA)
         # The planned status may be that of an operator.
         last_applied.store_status(context.private, {"status": context.config.get("status") or "ACTIVE"})
 
     def _update(self, context: ApplyContext[Session]) -> None:
         session, planned, prior = require(context), context.planned, context.prior or {}
-        seconds = timeout(planned, "update")
-        client, name, link = session.client, prior["name"], prior["link"]
-        topic = client.get_mirror_topic(name, link)
+        topic = session.client.get_mirror_topic(prior["name"], prior["link"])
         if topic is None:
             context.state = None
             raise DiagnosticError.of(
@@ -157,7 +155,22 @@ class MirrorTopicResource(identities.Importable):
             context.state |= {name: planned[name] for name in ("status", "config", "retention_ms", "on_failed")}
             stop_history.clear(context.private)
             last_applied.store_unfinished(context.private, False)
+            drift.clear(context.private)
+            drift.expect(context.private, "retention_ms", topic.retention_ms or None)
             return
+        if session.has_operators and convert.has_moved(topic) and context.state["status"] != FAILED:
+            # A value that the plan does not change may be that of an operator by now.
+            found = {name: context.state[name] for name in ("status", "retention_ms") if prior[name] == planned[name]}
+            planned = planned | ({} if planned["status"] in FINAL else found)
+        self._change_all(context, session, topic, planned)
+        drift.clear(context.private)
+
+    def _change_all(
+        self, context: ApplyContext[Session], session: Session, topic: v1.MirrorTopic, planned: Object
+    ) -> None:
+        prior = context.prior or {}
+        client, name, link, seconds = session.client, prior["name"], prior["link"], timeout(planned, "update")
+        is_stopped = convert.status(topic) in FINAL
         if not (is_stopped or planned["status"] in FINAL):
             stop_history.clear(context.private)
             last_applied.store_unfinished(context.private, False)

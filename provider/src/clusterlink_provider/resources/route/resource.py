@@ -8,7 +8,7 @@ from clusterlink_provider.framework import planning
 from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ActionContext, ApplyContext, PlanContext, StateContext
-from clusterlink_provider.resources import drift, identities
+from clusterlink_provider.resources import drift, identities, operators
 from clusterlink_provider.resources.actions.running import Run
 from clusterlink_provider.resources.durations import timeout
 from clusterlink_provider.resources.route import convert, plan, switchover
@@ -110,6 +110,7 @@ class RouteResource(identities.Importable):
                 f"Another client deleted the route {name} during apply. Plan again to re-create it.",
             )
         _store_result(context, route)
+        operators.hide_later_changes(context, SCHEMA)
 
     def delete(self, context: ApplyContext[Session]) -> None:
         """Delete the route. The engine refuses while it has gateways."""
