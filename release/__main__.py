@@ -15,7 +15,7 @@ _PARTS: Mapping[str, Callable[[Path, Path, argparse.Namespace], list[Path]]] = {
     "compiled": lambda sources, output, _: wheels.build_compiled(sources, output, "compiled"),
     "mypyc": lambda sources, output, _: wheels.build_compiled(sources, output, "mypyc"),
     "chart": lambda sources, output, options: [chart.package(sources, output, options.image)],
-    "provider": lambda _, output, options: [provider.bundle(output, is_published=bool(options.tag))],
+    "provider": lambda _, output, options: [_provider(output, options)],
     "image": lambda sources, output, options: [image.build(sources, output, options.base)],
     "notes": lambda sources, output, options: [notes.write(sources, output, options.repository)],
     "checksums": lambda _, output, __: checksums.write(output),
@@ -30,12 +30,15 @@ def main() -> int:
     parser.add_argument("--base", default="", help="base of the image; default: the one in the Containerfile")
     parser.add_argument("--image", default="", help="registry and name of the published image, for the chart")
     parser.add_argument("--repository", default="", help="URL of the files of this release, for links in the notes")
+    parser.add_argument("--mirror", type=Path, help="also put the provider into this filesystem mirror for Terraform")
     parser.add_argument("--tag", default="", help="git tag of the release; it must be v and the version")
     parser.add_argument("--complete", action="store_true", help="fail if a tool is missing; default: skip its part")
     options = parser.parse_args()
     unknown = set(options.parts) - set(_PARTS)
     if unknown:
         parser.error(f"unknown part {', '.join(sorted(unknown))}; choose from {', '.join(_PARTS)}")
+    if options.mirror and options.parts and "provider" not in options.parts:
+        parser.error(f"--mirror needs the part provider, but the parts are {', '.join(options.parts)}; add provider")
     if options.tag and options.tag != f"v{version()}":
         parser.error(f"the tag is {options.tag}, but the version is {version()}; tag it v{version()}")
     try:
@@ -44,6 +47,17 @@ def main() -> int:
         print(f"make release: {error}", file=sys.stderr)
         return 1
     return 0
+
+
+def _provider(output: Path, options: argparse.Namespace) -> Path:
+    archive = provider.bundle(output, is_published=bool(options.tag))
+    if options.mirror:
+        provider.add_to_mirror(archive, options.mirror)
+        major, minor = provider.required_glibc(archive)
+        print(
+            f"  added to the mirror {options.mirror}" + (f"; it needs glibc {major}.{minor} or newer" if major else "")
+        )
+    return archive
 
 
 def _build(options: argparse.Namespace) -> None:

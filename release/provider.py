@@ -1,10 +1,12 @@
-"""Bundle of the Terraform provider for a registry. `provider/release.py` builds it."""
+"""Bundle of the Terraform provider for a registry or a mirror. `provider/release.py` builds it."""
 
 import re
+import shutil
 import sys
 import zipfile
 from pathlib import Path
 
+from clusterlink_provider.install import launcher
 from release.project import ROOT, ReleaseError, run
 
 # That of RHEL 8, Debian 10 and manylinux_2_28. Amazon Linux 2023 and RHEL 9 have 2.34.
@@ -26,6 +28,21 @@ def bundle(output: Path, *, is_published: bool) -> Path:
             "build it on such a system, for example in the image almalinux:8"
         )
     return archive
+
+
+def add_to_mirror(archive: Path, root: Path) -> None:
+    """Copy a bundle into a filesystem mirror, for Terraform and OpenTofu. Other versions and platforms stay.
+
+    Raises:
+        ReleaseError: The mirror cannot be written.
+    """
+    for host in launcher.HOSTS:
+        directory = root.expanduser().joinpath(host, *launcher.ADDRESS)
+        try:
+            directory.mkdir(parents=True, exist_ok=True)
+            shutil.copy(archive, directory)
+        except OSError as error:
+            raise ReleaseError(f"cannot write to {directory}: {error.strerror}; choose another --mirror") from error
 
 
 def required_glibc(archive: Path) -> tuple[int, int]:

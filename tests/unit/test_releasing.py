@@ -107,6 +107,17 @@ def test_a_wheel_is_described_by_its_lock(tmp_path: Path) -> None:
     assert [component["name"] for component in sbom.contents(proto)] == ["protobuf"]
 
 
+def test_a_mirror_collects_the_bundles_of_several_platforms(tmp_path: Path) -> None:
+    names = [f"terraform-provider-clusterlink_1.0.0_{platform}.zip" for platform in ("darwin_arm64", "linux_amd64")]
+    for name in names:
+        (tmp_path / name).write_text(name)
+        provider.add_to_mirror(tmp_path / name, tmp_path / "mirror")
+    for host in ("registry.terraform.io", "registry.opentofu.org"):
+        assert sorted(path.name for path in (tmp_path / "mirror" / host / "clusterlink/clusterlink").iterdir()) == names
+    with pytest.raises(ReleaseError, match="Not a directory; choose another --mirror"):
+        provider.add_to_mirror(tmp_path / names[0], tmp_path / names[1])
+
+
 def test_the_newest_symbol_of_a_bundle_decides_which_glibc_it_needs(tmp_path):
     with zipfile.ZipFile(tmp_path / "bundle.zip", "w") as bundle:
         bundle.writestr("program", b"\x7fELF\0GLIBC_2.2.5\0GLIBC_2.28\0")
