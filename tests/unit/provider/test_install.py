@@ -94,6 +94,14 @@ def test_doctor_reports_problems(home: Path, tmp_path: Path, capsys: pytest.Capt
     assert "3 problems found" in output
 
 
+def test_doctor_finds_files_beside_the_launcher(tmp_path: Path) -> None:
+    script, _ = launcher.write(tmp_path, environment.terraform_platform())
+    (script.parent / "_internal").mkdir()
+    first, second, *_ = doctor.examine(tmp_path, is_usual_place=False)
+    assert (first.kind, second.kind) == ("problem", "ok")
+    assert "has other files than the launcher" in first.text
+
+
 def test_doctor_shows_why_the_plugin_does_not_start(
     home: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -157,6 +165,33 @@ def test_doctor_reads_the_cli_configuration(home: Path, block: str, kinds: list[
     path.write_text(block.replace("ROOT", str(root)))
     assert [found.kind for found in doctor.check_configuration(root)] == kinds
     assert path.read_text() == block.replace("ROOT", str(root))
+
+
+_OTHER_HASH = "h1:" + "A" * 43 + "="
+
+
+@pytest.mark.parametrize("host", launcher.HOSTS)
+@pytest.mark.parametrize(
+    ("version", "hashes", "kind", "text"),
+    [
+        (__version__, [launcher.package_hash()], "note", "has only the launcher's hash"),
+        (__version__, [_OTHER_HASH, launcher.package_hash()], "ok", "has the hashes of the launcher and"),
+        (__version__, [_OTHER_HASH, "zh:00"], "note", "lacks the launcher's hash"),
+        ("0.0.9", [_OTHER_HASH], "note", 'selects version "0.0.9"'),
+    ],
+    ids=["launcher", "both", "self-contained", "other version"],
+)
+def test_doctor_reads_the_lock_file(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, host: str, version: str, hashes: list[str], kind: str, text: str
+) -> None:
+    listed = "".join(f'    "{each}",\n' for each in hashes)
+    (tmp_path / ".terraform.lock.hcl").write_text(
+        f'provider "{host}/clusterlink/clusterlink" {{\n  version = "{version}"\n  hashes = [\n{listed}  ]\n}}\n\n'
+        f'provider "{host}/hashicorp/random" {{\n  version = "3.0.0"\n  hashes = [\n    "zh:11",\n  ]\n}}\n'
+    )
+    monkeypatch.chdir(tmp_path)
+    found = [item for item in doctor.examine(tmp_path, is_usual_place=False) if ".terraform.lock.hcl" in item.text]
+    assert [(item.kind, text in item.text) for item in found] == [(kind, True)]
 
 
 def test_missing_byte_code_is_noticed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

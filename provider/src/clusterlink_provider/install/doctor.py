@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from clusterlink_provider import COOKIE
+from clusterlink_provider import COOKIE, __version__
 from clusterlink_provider.install import environment, launcher
 
 # If one of these files has a provider_installation block, Terraform no longer searches its default
@@ -54,6 +54,40 @@ def examine(root: Path, *, is_usual_place: bool) -> Iterator[Diagnosis]:
     yield _check_terraform()
     if is_usual_place:
         yield from check_configuration(root)
+    yield from check_lock_file(Path.cwd() / ".terraform.lock.hcl", root)
+
+
+def check_lock_file(path: Path, root: Path) -> Iterator[Diagnosis]:
+    """Check which packages a lock file accepts. The launcher and the self-contained provider have different hashes."""
+    if not path.is_file():
+        return
+    text = re.sub(r"(?m)^\s*(#|//).*$", "", path.read_text(encoding="utf-8", errors="replace"))
+    address = "/".join(launcher.ADDRESS)
+    for block in re.findall(rf'provider\s+"[^"/]+/{address}"\s*\{{([^}}]*)', text):
+        version = "".join(re.findall(r'\bversion\s*=\s*"([^"]*)"', block))
+        hashes = set(re.findall(r'"((?:h1|zh):[^"]*)"', block))
+        if version != __version__:
+            yield Diagnosis(
+                "note",
+                f'{path} selects version "{version}" of the provider. To use {__version__}, allow it in required_providers, '
+                "and run `terraform init -upgrade`",
+            )
+        elif hashes == {launcher.package_hash()}:
+            yield Diagnosis(
+                "note",
+                f"{path} has only the launcher's hash, which does not cover the provider's code. `terraform init` fails with "
+                "a checksum error where it finds the self-contained provider, for example in CI. To accept both, run "
+                f"`terraform providers lock -fs-mirror=MIRROR {address}` with the directory of that provider's mirror, and "
+                "commit the lock file",
+            )
+        elif launcher.package_hash() in hashes:
+            yield Diagnosis("ok", f"{path} has the hashes of the launcher and of another package")
+        elif hashes:
+            yield Diagnosis(
+                "note",
+                f"{path} lacks the launcher's hash, so `terraform init` fails with a checksum error where it finds the "
+                f"launcher. To accept it, run `terraform providers lock -fs-mirror={root} {address}`, and commit the lock file",
+            )
 
 
 def check_configuration(root: Path) -> Iterator[Diagnosis]:
@@ -106,6 +140,13 @@ def _check_launcher(script: Path) -> Diagnosis:
         return Diagnosis("problem", f"{script} was changed: run install")
     if not os.access(script, os.X_OK):
         return Diagnosis("problem", f"{script} is not executable: run install")
+    # Terraform unpacks the self-contained provider through the link that an earlier `init` has made to this directory.
+    if any(path != script for path in script.parent.iterdir()):
+        return Diagnosis(
+            "problem",
+            f"{script.parent} has other files than the launcher, so its hash is wrong: delete that directory and "
+            ".terraform/providers, and run install",
+        )
     return Diagnosis("ok", f"launcher {script}")
 
 

@@ -5,6 +5,8 @@ specific to a machine. It finds the interpreter through a link beside the packag
 with the version. The hash covers the script, but not the Python code.
 """
 
+import base64
+import hashlib
 from pathlib import Path
 from typing import Final
 
@@ -32,6 +34,12 @@ done
 echo "clusterlink provider {__version__} is not set up on this machine; run: {EXECUTABLE} install"
 exit 1
 """
+
+
+def package_hash() -> str:
+    """Return the hash by which a lock file knows the package. It is a hash of the list of files and their hashes."""
+    listing = f"{hashlib.sha256(LAUNCHER.encode()).hexdigest()}  {EXECUTABLE}\n"
+    return f"h1:{base64.b64encode(hashlib.sha256(listing.encode()).digest()).decode()}"
 
 
 def package_directory(root: Path, host: str, platform: str) -> Path:
