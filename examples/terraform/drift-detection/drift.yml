@@ -1,5 +1,5 @@
-# Copy this file to .github/workflows/drift.yml. The runner must be able to reach the engine's API and
-# the backend of the state.
+# Copy this file to .github/workflows/drift.yml. The README beside it lists the files and values that it
+# needs. The runner must be able to reach the engine's API and the backend of the state.
 name: Drift of the cluster links
 
 on:
@@ -24,17 +24,11 @@ jobs:
       TF_IN_AUTOMATION: "1"
     steps:
       - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
-      - uses: actions/setup-python@a26af69be951a213d495a4c3e4e4022e16d87065 # v5.6.0
-        with:
-          python-version: "3.11"
       - uses: hashicorp/setup-terraform@b9cd54a3c349d3f38e8881555d616ced269862dd # v3.1.2
         with:
           # The wrapper would hide the exit code 2.
           terraform_wrapper: false
-      - name: Install the provider
-        run: |
-          pip install --require-hashes --no-deps --only-binary :all: -r requirements-provider.txt
-          terraform-provider-clusterlink install
+      # Terraform finds the provider in terraform.d/plugins, and checks it against the lock file.
       - name: Initialise
         run: terraform init -input=false -lockfile=readonly
       - name: Check for drift
