@@ -42,7 +42,7 @@ def test_long_temporary_directory(shell_terraform: Terraform) -> None:
 
 def test_launcher_without_its_python_says_so(shell_terraform: Terraform, tmp_path: Path) -> None:
     # Copy the package to a machine on which nothing was installed.
-    package = Path(program().registry, "clusterlink/clusterlink/0.2.0")
+    package = Path(program().registry, "clusterlink/clusterlink/0.3.0")
     shell_terraform.write(CONFIG % "1m")
     # OpenTofu has a lock file beside it.
     found = (shell_terraform.directory / ".terraform/providers" / package).iterdir()
@@ -53,6 +53,19 @@ def test_launcher_without_its_python_says_so(shell_terraform: Terraform, tmp_pat
     (platform / "terraform-provider-clusterlink").write_bytes(launcher)
     (platform / "terraform-provider-clusterlink").chmod(0o755)
     assert shell_terraform.plan().error("is not set up on this machine", "run: terraform-provider-clusterlink install")
+
+
+def test_a_configuration_and_lock_file_of_version_0_2_keep_working(shell_terraform: Terraform) -> None:
+    (shell_terraform.directory / ".terraform.lock.hcl").write_text(
+        f'provider "{program().registry}/clusterlink/clusterlink" {{\n  version = "0.2.0"\n  constraints = "0.2.0"\n'
+        '  hashes = ["h1:IaPDXKIkHxQQC0Ngre/MIAARcg1sEBumcQ5oJvmzf24="]\n}\n'
+    )
+    (shell_terraform.directory / "main.tf").write_text(
+        'terraform {\n  required_providers {\n    clusterlink = { source = "clusterlink/clusterlink", version = "0.2.0" }\n  }\n}\n'
+        f'provider "clusterlink" {{\n  endpoint = "{shell_terraform.endpoint}"\n}}\n' + CONFIG % "1m"
+    )
+    shell_terraform.run("init", "-lockfile=readonly")
+    assert shell_terraform.plan().code == 2
 
 
 def test_log_lines_are_sorted_by_level(shell_terraform: Terraform) -> None:

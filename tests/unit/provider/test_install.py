@@ -32,10 +32,12 @@ def test_install_with_a_directory(home: Path, tmp_path: Path, capsys: pytest.Cap
     assert cli.run(["install", "--dir", str(root)]) == 0
     platform = environment.terraform_platform()
     assert _files(root) == [
+        ".clusterlink-0.2.0",
         f".clusterlink-{__version__}",
         *(
-            f"{host}/clusterlink/clusterlink/{__version__}/{platform}/{launcher.EXECUTABLE}"
+            f"{host}/clusterlink/clusterlink/{version}/{platform}/{launcher.EXECUTABLE}"
             for host in sorted(launcher.HOSTS)
+            for version in ("0.2.0", __version__)
         ),
     ]
     assert list(home.iterdir()) == []
@@ -59,6 +61,17 @@ def test_install_for_the_user(home: Path, capsys: pytest.CaptureFixture[str]) ->
     assert [name for name in _files(home) if name != ".terraformrc"] == []
 
 
+def test_an_installation_of_the_pinned_version_in_another_environment_stays(home: Path, tmp_path: Path) -> None:
+    root = tmp_path / "mirror"
+    launcher.write(root, environment.terraform_platform(), launcher.PINNED_VERSION)
+    (root / launcher.PINNED_LINK).symlink_to(home)
+    before = _files(root)
+    assert cli.run(["install", "--dir", str(root)]) == 0
+    assert (root / launcher.PINNED_LINK).readlink() == home
+    assert cli.run(["uninstall", "--dir", str(root)]) == 0
+    assert _files(root) == before
+
+
 def _kinds(text: str) -> list[str]:
     return [line.split()[0] for line in text.splitlines() if line.startswith(("ok ", "note ", "problem "))]
 
@@ -80,7 +93,7 @@ def test_doctor_reports_problems(home: Path, tmp_path: Path, capsys: pytest.Capt
     assert cli.run(["doctor", "--dir", str(root)]) == 1
     assert "is missing: run install" in capsys.readouterr().out
     cli.run(["install", "--dir", str(root)])
-    first, second = sorted(root.glob(f"*/*/*/*/*/{launcher.EXECUTABLE}"))
+    first, second = sorted(root.glob(f"*/*/*/{__version__}/*/{launcher.EXECUTABLE}"))
     first.write_text("#!/bin/sh\n")
     second.chmod(0o644)
     (root / launcher.LINK).unlink()
@@ -230,7 +243,7 @@ def _start(script: Path, home: Path, **variables: str) -> "subprocess.CompletedP
 def test_launcher_finds_the_link_beside_it(home: Path, tmp_path: Path) -> None:
     root = tmp_path / "mirror"
     cli.run(["install", "--dir", str(root)])
-    script = next(root.glob(f"*/*/*/*/*/{launcher.EXECUTABLE}"))
+    script = next(root.glob(f"*/*/*/{__version__}/*/{launcher.EXECUTABLE}"))
     result = _start(script, home)
     assert (result.returncode, result.stdout.strip()) == (0, __version__)
 

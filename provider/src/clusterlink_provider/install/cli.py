@@ -12,7 +12,7 @@ _BLOCK = f"""terraform {{
   required_providers {{
     clusterlink = {{
       source  = "{"/".join(launcher.ADDRESS)}"
-      version = "{__version__}"
+      version = ">= {__version__}"
     }}
   }}
 }}"""
@@ -62,12 +62,14 @@ def _install(directory: Path | None) -> int:
         return 1
     if failed := environment.compile_byte_code():
         print(f"Could not compile {', '.join(failed)}, so each start of the provider will be slower.", file=sys.stderr)
-    links = [root / launcher.LINK, *([] if directory else [environment.user_link()])]
-    for link in links:
+    # An installation of the pinned version in another environment stays in use.
+    pinned = [link for link in _links(directory, launcher.PINNED_LINK) if not link.exists()]
+    for link in (*_links(directory, launcher.LINK), *pinned):
         environment.set_link(link)
         print(f"linked   {link} -> {sys.prefix}")
-    for script in launcher.write(root, environment.terraform_platform()):
-        print(f"wrote    {script}")
+    for version in (__version__, launcher.PINNED_VERSION):
+        for script in launcher.write(root, environment.terraform_platform(), version):
+            print(f"wrote    {script}")
     if directory is not None:
         print(f"\nAdd this directory to Terraform's CLI configuration:\n\n{doctor.mirror_block(root)}")
     for found in doctor.check_configuration(root) if directory is None else ():
@@ -79,7 +81,11 @@ def _install(directory: Path | None) -> int:
 def _uninstall(directory: Path | None) -> int:
     root = _root(directory)
     removed = launcher.remove(root) if root.is_dir() else []
-    for link in (root / launcher.LINK, *([] if directory else [environment.user_link()])):
+    links = _links(directory, launcher.LINK)
+    if (root / launcher.PINNED_LINK).resolve() == (root / launcher.LINK).resolve():
+        removed += launcher.remove(root, launcher.PINNED_VERSION)
+        links += _links(directory, launcher.PINNED_LINK)
+    for link in links:
         if link.is_symlink():
             link.unlink()
             removed.append(link)
@@ -98,6 +104,10 @@ def _doctor(directory: Path | None) -> int:
     problems = sum(found.kind == "problem" for found in findings)
     print(f"\nversion {__version__}: {problems or 'no'} problem{'' if problems == 1 else 's'} found")
     return 1 if problems else 0
+
+
+def _links(directory: Path | None, name: str) -> list[Path]:
+    return [_root(directory) / name, *([] if directory else [environment.user_link().with_name(name)])]
 
 
 def _root(directory: Path | None) -> Path:

@@ -18,6 +18,10 @@ ADDRESS: Final = ("clusterlink", "clusterlink")
 EXECUTABLE: Final = "terraform-provider-clusterlink"
 PYTHON_VARIABLE: Final = "CLUSTERLINK_TERRAFORM_PYTHON"
 LINK: Final = f".clusterlink-{__version__}"
+# `install` of this version told users to require exactly it. Its launcher is installed too, so that
+# their configurations and lock files keep working on a new machine.
+PINNED_VERSION: Final = "0.2.0"
+PINNED_LINK: Final = f".clusterlink-{PINNED_VERSION}"
 
 # The package is five directories below the directory with the link: host, namespace, type, version,
 # platform. Terraform starts the script through a link, so `-P` is needed. A copied package (plugin
@@ -36,36 +40,40 @@ exit 1
 """
 
 
+def script_of(version: str) -> str:
+    """Return the launcher of a version."""
+    return LAUNCHER.replace(__version__, version)
+
+
 def package_hash() -> str:
     """Return the hash by which a lock file knows the package. It is a hash of the list of files and their hashes."""
     listing = f"{hashlib.sha256(LAUNCHER.encode()).hexdigest()}  {EXECUTABLE}\n"
     return f"h1:{base64.b64encode(hashlib.sha256(listing.encode()).digest()).decode()}"
 
 
-def package_directory(root: Path, host: str, platform: str) -> Path:
+def package_directory(root: Path, host: str, platform: str, version: str = __version__) -> Path:
     """Return the directory of the package below the root of a filesystem mirror."""
-    return root.joinpath(host, *ADDRESS, __version__, platform)
+    return root.joinpath(host, *ADDRESS, version, platform)
 
 
-def write(root: Path, platform: str) -> list[Path]:
+def write(root: Path, platform: str, version: str = __version__) -> list[Path]:
     """Write the packages for all hosts, and return the scripts."""
     scripts = []
     for host in HOSTS:
-        directory = package_directory(root, host, platform)
+        directory = package_directory(root, host, platform, version)
         directory.mkdir(parents=True, exist_ok=True)
         script = directory / EXECUTABLE
-        script.write_text(LAUNCHER)
+        script.write_text(script_of(version))
         script.chmod(0o755)
         scripts.append(script)
     return scripts
 
 
-def remove(root: Path) -> list[Path]:
-    """Remove the packages of this version for all platforms, and return their directories."""
+def remove(root: Path, version: str = __version__) -> list[Path]:
+    """Remove the packages of a version for all platforms, and return their directories."""
     removed = []
     for host in HOSTS:
-        version = root.joinpath(host, *ADDRESS, __version__)
-        for script in version.glob(f"*/{EXECUTABLE}"):
+        for script in root.joinpath(host, *ADDRESS, version).glob(f"*/{EXECUTABLE}"):
             script.unlink()
             _remove_empty(script.parent, root)
             removed.append(script.parent)
