@@ -27,6 +27,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.terraform]
 _EXAMPLE = ROOT / "examples/terraform/drift-detection"
 _README = (_EXAMPLE / "README.md").read_text()
 _AUTHORITY = Authority("authority")
+_TOKENS = {role: f"token-of-{role}" for role in ("admin", "viewer")}
 _BASH = str(shutil.which("bash"))
 
 
@@ -37,12 +38,12 @@ def engine(destination_cluster: KafkaCluster, log_directory: Path, tmp_path: Pat
     texts = {"certificate_file": issued.certificate, "key_file": issued.key}
     for name, text in texts.items():
         (tmp_path / name).write_text(text)
-    tokens = [{"name": role, "role": role, "sha256": hash_of(f"token-of-{role}")} for role in ("admin", "viewer")]
+    tokens = [{"name": role, "role": role, "sha256": hash_of(token)} for role, token in _TOKENS.items()]
     process = EngineProcess(
         destination_cluster.bootstrap_servers,
         log_directory,
         settings={"api": {"tls": {name: tmp_path / name for name in texts}, "tokens": tokens}},
-        token="token-of-admin",
+        token=_TOKENS["admin"],
         tls=Tls(_AUTHORITY.pem),
     )
     try:
@@ -97,7 +98,7 @@ def test_the_workflow_finds_drift_without_python(
         {
             "vars.CLUSTERLINK_ENDPOINT": engine.endpoint,
             "vars.CLUSTERLINK_TLS": tls,
-            "secrets.CLUSTERLINK_VIEWER_TOKEN": "token-of-viewer",
+            "secrets.CLUSTERLINK_VIEWER_TOKEN": _TOKENS["viewer"],
         }
     )
     given["CHECKPOINT_DISABLE"] = "1"
@@ -106,7 +107,7 @@ def test_the_workflow_finds_drift_without_python(
         for name, value in os.environ.items()
         if not name.startswith(("TF_", "CLUSTERLINK_", "XDG_", "GIT_"))
     }
-    laptop |= {**given, "HOME": str(home), "CLUSTERLINK_TOKEN": "token-of-admin"}
+    laptop |= {**given, "HOME": str(home), "CLUSTERLINK_TOKEN": _TOKENS["admin"]}
     laptop["PATH"] = os.pathsep.join([str(tools), str(Path(sys.executable).parent), laptop["PATH"]])
     (home / ".gitconfig").write_text("[user]\nname = test\nemail = test@example.com\n[safe]\ndirectory = *\n")
 

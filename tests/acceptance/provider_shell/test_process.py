@@ -61,7 +61,8 @@ def test_a_configuration_and_lock_file_of_version_0_2_keep_working(shell_terrafo
         '  hashes = ["h1:IaPDXKIkHxQQC0Ngre/MIAARcg1sEBumcQ5oJvmzf24="]\n}\n'
     )
     (shell_terraform.directory / "main.tf").write_text(
-        'terraform {\n  required_providers {\n    clusterlink = { source = "clusterlink/clusterlink", version = "0.2.0" }\n  }\n}\n'
+        "terraform "
+        '{\n  required_providers {\n    clusterlink = { source = "clusterlink/clusterlink", version = "0.2.0" }\n  }\n}\n'
         f'provider "clusterlink" {{\n  endpoint = "{shell_terraform.endpoint}"\n}}\n' + CONFIG % "1m"
     )
     shell_terraform.run("init", "-lockfile=readonly")
