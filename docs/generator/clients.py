@@ -53,7 +53,15 @@ def page() -> tuple[str, list[str]]:
         needed a restart, no consumer skipped a record, and no idempotent producer doubled or reordered one, except these:
         """
     )
-    return "Client libraries", [*lines, *_exemptions("failover")]
+    lines += [*_exemptions("failover"), "", "## Further flaws", ""]
+    lines += paragraph(
+        "The libraries have these flaws in addition to the faults above. The checks of a switchover name most of those "
+        "that affect it."
+    )
+    lines += table_head("client", "when", "flaw", "what to do")
+    for each in tomllib.loads((DOCS / "client-flaws.toml").read_text())["flaw"]:
+        lines.append(table_row(each["client"], each["when"], each["flaw"], each.get("remedy")))
+    return "Client libraries", lines
 
 
 def _exemptions(move: str) -> list[str]:
