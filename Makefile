@@ -98,7 +98,7 @@ test-gateway: ## Runs the gateway's tests with another Python, for example PYTHO
 		$(OPTIONS) tests/unit/gateway tests/switchover $(ARGS)
 
 # Collect first, because xdist does not report a missing test id.
-test-promises: terraform $(ENGINE) ## Runs one test for each promise of the README (tests/promises.py).
+test-promises: terraform $(ENGINE) ## Runs one test for each main promise of the README (tests/promises.py).
 	$(PYTEST) --promises --collect-only -qq
 	$(PYTEST) --promises $(SIDE_BY_SIDE) $(OPTIONS) $(ARGS)
 

@@ -1,4 +1,4 @@
-"""One test on real clusters for each promise of the README. `make test-promises` runs them.
+"""One test on real clusters for each main promise of the README. `make test-promises` runs them.
 
 Each entry has the words of the README and the id of the test. Tests start in this order, so the long ones come first.
 """
@@ -27,6 +27,14 @@ PROMISES = {
     "transactions, compacted topics, and logs that do not start at offset 0": (
         "tests/exactness/test_kinds_of_source.py::test_every_kind_of_source_with_the_python_modules"
     ),
+    "For an RPO of zero": "tests/switchover/test_synchronous.py::test_a_disaster_loses_nothing_although_the_gateway_dies_too",
+    "keep-others-from-writing-to-mirror-topics) prevents that": (
+        "tests/integration/test_write_guard.py::"
+        "test_no_other_client_writes_to_a_mirror_topic_until_it_is_a_normal_topic[failover-transactions]"
+    ),
+    "It fails rather than undo a disaster recovery": (
+        "tests/acceptance/test_recovery.py::test_no_apply_undoes_a_failover_or_its_failback"
+    ),
     "A promote waits for running applications": (
         "tests/applications/test_moves.py::test_an_application_that_runs_during_a_promote_continues_exactly[Streams-seed0]"
     ),
@@ -54,6 +62,13 @@ PROMISES = {
     "disaster recovery with failover and failback": "tests/integration/test_commands.py::test_failback",
     "its copying stops and the error says why": (
         "tests/integration/test_failures.py::test_a_foreign_write_while_records_are_copied"
+    ),
+    "that partition fails until you repair it": (
+        "tests/integration/test_in_place.py::test_a_repair_continues_the_failed_partition_alone"
+    ),
+    "exits with 2 if there is drift": "tests/acceptance/test_life.py::test_drift_paused",
+    "existing links and mirror topics with `import` blocks": (
+        "tests/acceptance/test_examples.py::test_what_exists_is_imported_and_nothing_changes"
     ),
     "`clusterlink verify` checks both sides": (
         "tests/integration/test_verify.py::test_a_broken_mirror_is_found[a changed byte]"
