@@ -145,7 +145,7 @@ def _permissions() -> tuple[str, list[str]]:
         user of the link. READ, WRITE, DELETE and ALTER include DESCRIBE, and ALTER_CONFIGS includes DESCRIBE_CONFIGS.
         `clusterlink link check` finds those that are missing: see [least permissions](../how-to/least-permissions.md).
         It does not check DESCRIBE on the destination cluster, without which a backlog cannot be
-        [throttled for clients](../how-to/limit-bandwidth.md#clients-first). A
+        [throttled for clients](../how-to/limit-bandwidth.md#clients-first), and the console shows no sizes. A
         [switchover](../how-to/migrate-without-downtime.md) also needs all permissions of a reverse. `link check` tests
         those of a switchover once the link has a route: on the groups with offsets on its topics, and on the groups and
         transactional ids that its gateways have seen.

@@ -9,7 +9,7 @@ from clusterlink_engine.api import convert, convert_mirrors
 from clusterlink_engine.api.calls import Method
 from clusterlink_engine.api.copies import add_estimate, estimate_copy, estimate_new_link, filter_warnings
 from clusterlink_engine.api.events import list_events
-from clusterlink_engine.api.mirror_messages import in_turns, mirror_message
+from clusterlink_engine.api.mirror_messages import add_usage, in_turns, mirror_message
 from clusterlink_engine.api.operations import operation_methods, plan_failback, plan_failover
 from clusterlink_engine.api.overview import OverviewMethods
 from clusterlink_engine.api.previews import consequences, preview_response
@@ -189,12 +189,6 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
         async with leader.turns:  # It can have thousands of partitions.
             return describe(leader.state.mirror(request.name, request.link), partitions=True)
 
-    async def list_all(request: v1.ListMirrorTopicsRequest) -> v1.ListMirrorTopicsResponse:
-        await leader.status.lags.look(topics.list(request.link, request.names) if request.include_partitions else ())
-        found = topics.list(request.link, request.names)
-        described = await in_turns(leader.turns, found, partial(describe, partitions=request.include_partitions))
-        return convert_mirrors.listing(described)
-
     async def clear_warnings(request: v1.ClearMirrorTopicWarningsRequest) -> v1.MirrorTopic:
         outcome = await topics.clear_warnings(request.name, request.link)
         if leader.status.recorder.losses.forget(outcome.record().link, outcome.name):
@@ -217,7 +211,7 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
     return {
         "CreateMirrorTopic": create,
         "GetMirrorTopic": get,
-        "ListMirrorTopics": list_all,
+        "ListMirrorTopics": partial(_list_mirrors, leader),
         "UpdateMirrorTopic": update,
         "DeleteMirrorTopic": delete,
         "RebuildMirrorTopic": partial(_rebuild, leader),
@@ -225,6 +219,15 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
         "PauseMirrorTopic": pause,
         "ResumeMirrorTopic": resume,
     }
+
+
+async def _list_mirrors(leader: Leader, request: v1.ListMirrorTopicsRequest) -> v1.ListMirrorTopicsResponse:
+    topics, describe = leader.commands.mirror_topics, partial(mirror_message, leader, partitions=request.include_partitions)
+    await leader.status.lags.look(topics.list(request.link, request.names) if request.include_partitions else ())
+    described = await in_turns(leader.turns, topics.list(request.link, request.names), describe)
+    if request.include_usage:
+        await add_usage(leader, described)
+    return convert_mirrors.listing(described)
 
 
 async def _rebuild(leader: Leader, request: v1.RebuildMirrorTopicRequest) -> v1.MirrorTopic:

@@ -20,6 +20,16 @@ def mirror_message(leader: Leader, mirror: MirrorTopic, *, partitions: bool = Fa
     return convert_mirrors.add_former_source(message, leader.status.former_sources, mirror) if look.now else message
 
 
+async def add_usage(leader: Leader, messages: Iterable[v1.MirrorTopic]) -> None:
+    """Set the size and the throughput of mirror topics, if they are known."""
+    sizes = await leader.status.sizes.look()
+    for message in messages:
+        if (size := sizes.get(message.name)) is not None:
+            message.size_bytes = size
+        if (rate := leader.status.overview.bytes_per_second(message.name)) is not None:
+            message.bytes_per_second = rate
+
+
 async def in_turns(
     turns: CallerTurns, found: Iterable[Found], describe: Callable[[Found], Description]
 ) -> list[Description]:

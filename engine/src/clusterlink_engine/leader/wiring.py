@@ -42,6 +42,7 @@ from clusterlink_engine.lifecycle.status.event_recorder import EventRecorder
 from clusterlink_engine.lifecycle.status.former_sources import FormerSources
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.overview import Overview
+from clusterlink_engine.lifecycle.status.sizes import Sizes
 from clusterlink_engine.lifecycle.status.state_tracker import StateTracker
 from clusterlink_engine.lifecycle.status.writers import Writers
 from clusterlink_engine.lifecycle.steps.adoption import Adoption
@@ -67,6 +68,7 @@ from clusterlink_engine.routes.stage import RouteParts
 from clusterlink_engine.routes.switchover import Switchovers
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.state.store import StateStore
+from clusterlink_engine.wire.cluster import Cluster
 
 log = logging.getLogger(__name__)
 
@@ -93,7 +95,7 @@ class Commands:
 class Status:
     """Observers of links and mirror topics. They change no cluster."""
 
-    def __init__(self, parts: Parts, journal: Journal) -> None:
+    def __init__(self, parts: Parts, journal: Journal, local: Cluster) -> None:
         self._parts = parts
         self.writers = Writers()
         self.continuations = Continuations(parts)
@@ -102,6 +104,7 @@ class Status:
         self.recorder = EventRecorder(parts.state, parts.local_worker, journal.add)
         self.state_tracker = StateTracker(parts, self.recorder)
         self.overview = Overview(parts, self.lags, self.state_tracker, self.former_sources)
+        self.sizes = Sizes(parts.state, local)
 
     def start(self, tasks: Tasks) -> None:
         """Start the loops."""
@@ -110,6 +113,7 @@ class Status:
         tasks.start("watching former sources", self.former_sources.run())
         tasks.start("watching diverged ranges", diverged_ranges.forget_deleted(self._parts))
         tasks.start("overview", self.overview.run())
+        tasks.start("sizes", self.sizes.run())
 
 
 class Routing:
@@ -207,7 +211,7 @@ class Leader:
         self.reconciler = MirrorTopicReconciler(
             state, all_steps(parts, self.guard, creation, adoption, destroyed), tasks
         )
-        self.status = Status(parts, journal)
+        self.status = Status(parts, journal, self.local)
         attachment = Attachment(parts, self.status.continuations, adoption)
         mirror_topics = MirrorTopics(
             parts, topics, self.reconciler, creation, destroyed, self.status.writers, attachment

@@ -202,6 +202,10 @@ class Overview:
             former_source=self._former_sources.of(mirror),
         )
 
+    def bytes_per_second(self, name: str) -> float | None:
+        """Return the throughput of a mirror topic at the last overview, or None if it is not measured yet."""
+        return self._bytes.rate(mirror_series(name))
+
     def _has_warnings(self, mirror: MirrorTopic, entered: Entered[MirrorTopicState]) -> bool:
         return entered.state is not MirrorTopicState.ACTIVE and bool(self._view.warnings(mirror))
 
@@ -335,18 +339,25 @@ class _Copied:
         self._amount = amount
         # By mirror topic and process: the amount that the process has written.
         self._before: dict[str, dict[str, int]] = {}
-        # Times and totals by link, for the current throughput.
+        # Times and totals, for the current throughput.
         self._recent: deque[tuple[int, dict[str, int]]] = deque()
 
     def rates(self, links: Collection[str], now: int) -> dict[str, float]:
         """Return what each link has copied per second since the last looks."""
-        totals = {link: self.totals[link_series(link)] for link in links}
+        for link in links:
+            self.totals.setdefault(link_series(link), 0)
         while len(self._recent) > 1 and now - self._recent[1][0] >= _RATE_MS:
             self._recent.popleft()
-        self._recent.append((now, totals))
-        began, before = self._recent[0]
-        seconds = max(now - began, 1) / 1000
-        return {link: _growth(before, totals, link) / seconds for link in totals}
+        self._recent.append((now, dict(self.totals)))
+        return {link: self.rate(link_series(link)) or 0.0 for link in links}
+
+    def rate(self, name: str) -> float | None:
+        """Return the growth of a series per second until the last call of `rates`, or None if it is too new."""
+        known = [(at, totals[name]) for at, totals in self._recent if name in totals]
+        if len(known) < 2:
+            return None
+        (began, before), (ended, after) = known[0], known[-1]
+        return max(after - before, 0) * 1000 / max(ended - began, 1)
 
     def update(self, mirror: MirrorTopic, found: Mapping[str, CopyStatus]) -> None:
         """Add the records that a mirror topic has got since the last call.

@@ -2058,6 +2058,8 @@ class MirrorTopic(google.protobuf.message.Message):
     AUTO_REPAIR_FIELD_NUMBER: builtins.int
     DIVERGED_RANGES_FIELD_NUMBER: builtins.int
     RESTORED_AT_FIELD_NUMBER: builtins.int
+    SIZE_BYTES_FIELD_NUMBER: builtins.int
+    BYTES_PER_SECOND_FIELD_NUMBER: builtins.int
     link: builtins.str
     source_topic: builtins.str
     name: builtins.str
@@ -2107,6 +2109,12 @@ class MirrorTopic(google.protobuf.message.Message):
     """As in Link."""
     auto_repair: builtins.bool
     """Whether the engine repairs partitions that have parted from their source, as REPAIR with `keep_diverged` does."""
+    size_bytes: builtins.int
+    """Bytes of the topic on the disks of the local cluster, for one replica. It can be a minute old. Only with
+    `include_usage`. Not set if it is unknown, for example without DESCRIBE on the cluster. Output only.
+    """
+    bytes_per_second: builtins.float
+    """As in LinkSummary. Only with `include_usage`. Not set if it is not measured yet. Output only."""
     @property
     def config(self) -> google.protobuf.internal.containers.ScalarMap[builtins.str, builtins.str]:
         """Settings that the link does not copy from the source. Contains only settings that were set."""
@@ -2243,10 +2251,17 @@ class MirrorTopic(google.protobuf.message.Message):
         auto_repair: builtins.bool = ...,
         diverged_ranges: collections.abc.Iterable[global___DivergedRange] | None = ...,
         restored_at: google.protobuf.timestamp_pb2.Timestamp | None = ...,
+        size_bytes: builtins.int | None = ...,
+        bytes_per_second: builtins.float | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["_incomplete", b"_incomplete", "copy_estimate", b"copy_estimate", "former_source", b"former_source", "incomplete", b"incomplete", "lag", b"lag", "last_write_at", b"last_write_at", "missing_at_failover", b"missing_at_failover", "problem", b"problem", "quiet_since", b"quiet_since", "restored_at", b"restored_at", "state_since", b"state_since", "stop_options", b"stop_options"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["_incomplete", b"_incomplete", "allowed_actions", b"allowed_actions", "auto_repair", b"auto_repair", "automatic", b"automatic", "config", b"config", "consequences", b"consequences", "copy_estimate", b"copy_estimate", "cut_offsets", b"cut_offsets", "direction", b"direction", "diverged_ranges", b"diverged_ranges", "error", b"error", "error_message", b"error_message", "former_source", b"former_source", "idle_log_ends", b"idle_log_ends", "incomplete", b"incomplete", "is_managed_by_terraform", b"is_managed_by_terraform", "kept_retention", b"kept_retention", "lag", b"lag", "last_write_at", b"last_write_at", "link", b"link", "missing_at_failover", b"missing_at_failover", "name", b"name", "note", b"note", "partition_count", b"partition_count", "partitions", b"partitions", "paused", b"paused", "problem", b"problem", "producers_blocked", b"producers_blocked", "quiet_since", b"quiet_since", "replication_factor", b"replication_factor", "restored_at", b"restored_at", "retention_ms", b"retention_ms", "sealed_partitions", b"sealed_partitions", "source_topic", b"source_topic", "source_topic_id", b"source_topic_id", "state", b"state", "state_detail", b"state_detail", "state_since", b"state_since", "stop", b"stop", "stop_options", b"stop_options", "topic_id", b"topic_id", "warnings", b"warnings"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["_bytes_per_second", b"_bytes_per_second", "_incomplete", b"_incomplete", "_size_bytes", b"_size_bytes", "bytes_per_second", b"bytes_per_second", "copy_estimate", b"copy_estimate", "former_source", b"former_source", "incomplete", b"incomplete", "lag", b"lag", "last_write_at", b"last_write_at", "missing_at_failover", b"missing_at_failover", "problem", b"problem", "quiet_since", b"quiet_since", "restored_at", b"restored_at", "size_bytes", b"size_bytes", "state_since", b"state_since", "stop_options", b"stop_options"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_bytes_per_second", b"_bytes_per_second", "_incomplete", b"_incomplete", "_size_bytes", b"_size_bytes", "allowed_actions", b"allowed_actions", "auto_repair", b"auto_repair", "automatic", b"automatic", "bytes_per_second", b"bytes_per_second", "config", b"config", "consequences", b"consequences", "copy_estimate", b"copy_estimate", "cut_offsets", b"cut_offsets", "direction", b"direction", "diverged_ranges", b"diverged_ranges", "error", b"error", "error_message", b"error_message", "former_source", b"former_source", "idle_log_ends", b"idle_log_ends", "incomplete", b"incomplete", "is_managed_by_terraform", b"is_managed_by_terraform", "kept_retention", b"kept_retention", "lag", b"lag", "last_write_at", b"last_write_at", "link", b"link", "missing_at_failover", b"missing_at_failover", "name", b"name", "note", b"note", "partition_count", b"partition_count", "partitions", b"partitions", "paused", b"paused", "problem", b"problem", "producers_blocked", b"producers_blocked", "quiet_since", b"quiet_since", "replication_factor", b"replication_factor", "restored_at", b"restored_at", "retention_ms", b"retention_ms", "sealed_partitions", b"sealed_partitions", "size_bytes", b"size_bytes", "source_topic", b"source_topic", "source_topic_id", b"source_topic_id", "state", b"state", "state_detail", b"state_detail", "state_since", b"state_since", "stop", b"stop", "stop_options", b"stop_options", "topic_id", b"topic_id", "warnings", b"warnings"]) -> None: ...
+    @typing.overload
+    def WhichOneof(self, oneof_group: typing.Literal["_bytes_per_second", b"_bytes_per_second"]) -> typing.Literal["bytes_per_second"] | None: ...
+    @typing.overload
     def WhichOneof(self, oneof_group: typing.Literal["_incomplete", b"_incomplete"]) -> typing.Literal["incomplete"] | None: ...
+    @typing.overload
+    def WhichOneof(self, oneof_group: typing.Literal["_size_bytes", b"_size_bytes"]) -> typing.Literal["size_bytes"] | None: ...
 
 global___MirrorTopic = MirrorTopic
 
@@ -2591,10 +2606,13 @@ class ListMirrorTopicsRequest(google.protobuf.message.Message):
     LINK_FIELD_NUMBER: builtins.int
     NAMES_FIELD_NUMBER: builtins.int
     INCLUDE_PARTITIONS_FIELD_NUMBER: builtins.int
+    INCLUDE_USAGE_FIELD_NUMBER: builtins.int
     link: builtins.str
     """If it is empty, the mirror topics of all links are returned."""
     include_partitions: builtins.bool
     """Whether to fill `partitions` of each mirror topic."""
+    include_usage: builtins.bool
+    """Whether to fill `size_bytes` and `bytes_per_second` of each mirror topic."""
     @property
     def names(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
         """If it is set, only mirror topics with these names are returned. At most 10000."""
@@ -2605,8 +2623,9 @@ class ListMirrorTopicsRequest(google.protobuf.message.Message):
         link: builtins.str = ...,
         names: collections.abc.Iterable[builtins.str] | None = ...,
         include_partitions: builtins.bool = ...,
+        include_usage: builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["include_partitions", b"include_partitions", "link", b"link", "names", b"names"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["include_partitions", b"include_partitions", "include_usage", b"include_usage", "link", b"link", "names", b"names"]) -> None: ...
 
 global___ListMirrorTopicsRequest = ListMirrorTopicsRequest
 
