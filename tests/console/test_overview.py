@@ -108,7 +108,8 @@ async def test_ten_links_with_the_one_that_lacks_records_first(browser: Browser)
             browser.resize(DESKTOP)
         browser.open("about:blank")
 
-    async with showing(GetStatus=status_of(links, [_silent("d-silent"), _silent("e-lacking")], "production")) as web:
+    problems = [_silent("e-lacking"), _silent("d-silent")]  # The engine ranks problems, and the console the links.
+    async with showing(GetStatus=status_of(links, problems, "production")) as web:
         await asyncio.to_thread(look, web.server.address)
 
 
