@@ -84,6 +84,7 @@ def test_a_failover_and_a_failback_that_saves_the_discarded_records(
     # A group without members at the source repeats nothing.
     with groups.member(source, group, names[0]):
         browser.open(f"{engine.http_address}/#/links/dr")
+        browser.open_tab("Consumer groups")
         browser.wait_for(" s old")
         browser.evaluate("window.scrollTo(0, 9999)")
         browser.click("Fail over all …")

@@ -35,15 +35,16 @@ async def test_the_page_of_a_link(browser: Browser) -> None:
 
     def look(address: str) -> None:
         browser.open(f"{address}/#/links/dr")
-        for text in (
-            f"No connection. a:1 refused. {code}",
-            "1,200 records/s, 1.5 MB/s",
-            "Copy ACLs AclSync",
-            "Managed by\nTerraform",
-            "Permission missing. Run kafka-acls.sh. AUTHORIZATION_ERROR",
-            "Copied ACLs\nprincipal User:app\n",
-            "request.timeout.ms\n20000",
+        for tab, text in (
+            ("Topics", f"No connection. a:1 refused. {code}"),
+            ("Topics", "1,200 records/s, 1.5 MB/s"),
+            ("Topics", "Managed by\nTerraform"),
+            ("Tasks", "Copy ACLs AclSync"),
+            ("Tasks", "Permission missing. Run kafka-acls.sh. AUTHORIZATION_ERROR"),
+            ("Settings", "Copied ACLs\nprincipal User:app\n"),
+            ("Settings", "request.timeout.ms\n20000"),
         ):
+            browser.open_tab(tab)
             browser.wait_for(text)
         runbook = browser.driver.find_element(By.PARTIAL_LINK_TEXT, "runbooks/").get_attribute("href")
         assert runbook == "https://git.example/files/docs/operations/runbooks/source-is-down.md"

@@ -153,6 +153,8 @@ def test_picking_topics_acl_fields_and_events(
     browser.fill("Interval of the ACL sync (ms)", "9000")
     browser.click("Preview")
     browser.click("Change the link")
+    browser.wait_for("The link from-primary is changed.")
+    browser.open_tab("Settings")
     browser.wait_for("resource type GROUP; resource type TOPIC, principal User:app (every 9 s)")
     browser.wait_for('The task "Copy ACLs" (AclSync) of the link from-primary has errors')
 

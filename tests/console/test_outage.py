@@ -63,9 +63,16 @@ def test_an_outage(start_cluster: Callable[..., KafkaCluster], start_engine: Sta
     browser.wait_for("0\nrecords of lag")
     picture(browser, "healthy")
     browser.click("from-primary")
+    browser.open_tab("Consumer groups")
     browser.wait_for("billing")
     browser.wait_for("Concerns\n5 mirror topics, 1 group")
+    browser.open_tab("Readiness")
     browser.wait_for("which you can also run afterwards")
+    browser.click("Overview")
+    browser.click("from-primary")
+    browser.wait_for("Concerns\n5 mirror topics, 1 group")
+    browser.wait_for("shop.returns")
+    browser.wait_until_gone("unknown")
     picture(browser, "link", has_phone=False)
 
     # Another client writes to a mirror topic.

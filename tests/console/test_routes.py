@@ -105,6 +105,7 @@ async def test_a_silent_gateway_and_bypassing_clients_stand_out(browser):
         _check_phone(browser)
         browser.click("dr")
         browser.wait_for("Link dr")
+        browser.open_tab("Routes")
         browser.wait_for("1 of 2 silent")
         browser.click("Show the route")
         browser.wait_for("Route apps")

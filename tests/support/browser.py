@@ -87,6 +87,14 @@ class Browser:
 
         wait_until(clicked, f'"{name}" to be clicked', pause=0.2)
 
+    def open_tab(self, name: str) -> None:
+        """Open a tab of the page as soon as it is there."""
+        script = """const tab = [...document.querySelectorAll(".tabs a")]
+            .find((element) => element.firstChild.data === arguments[0]);
+            if (tab?.hasAttribute("aria-current")) return true;
+            tab?.click();"""
+        wait_until(lambda: self.driver.execute_script(script, name), f'the tab "{name}"', pause=0.1)
+
     def fill(self, label: str, text: str) -> None:
         """Replace the content of the field with this label."""
         field = self.driver.find_element(By.XPATH, f"//*[@id=//label[normalize-space()='{label}']/@for]")

@@ -222,7 +222,10 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
 
 
 async def _list_mirrors(leader: Leader, request: v1.ListMirrorTopicsRequest) -> v1.ListMirrorTopicsResponse:
-    topics, describe = leader.commands.mirror_topics, partial(mirror_message, leader, partitions=request.include_partitions)
+    topics, describe = (
+        leader.commands.mirror_topics,
+        partial(mirror_message, leader, partitions=request.include_partitions),
+    )
     await leader.status.lags.look(topics.list(request.link, request.names) if request.include_partitions else ())
     described = await in_turns(leader.turns, topics.list(request.link, request.names), describe)
     if request.include_usage:

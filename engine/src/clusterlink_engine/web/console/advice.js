@@ -15,12 +15,13 @@ import { address } from "./router.js";
 /**
  * How the console offers an action, by its code. The engine decides which actions help, and in which order.
  *
- * `page` returns the path of a page. `run` opens a dialog for a problem, or with `isForMany` for several of one link.
+ * `page` returns the path of a page, and `tab` names a tab of it. `run` opens a dialog for a problem, or with
+ * `isForMany` for several of one link.
  */
 const ACTIONS = {
   DESCRIBE: { page: ({ link, name }) => ["links", link, "topics", name] },
-  LIST_MIRROR_TOPICS: { page: ({ link }) => ["links", link] },
-  LIST_TASKS: { page: ({ link }) => ["links", link] },
+  LIST_MIRROR_TOPICS: { page: ({ link }) => ["links", link], tab: "topics" },
+  LIST_TASKS: { page: ({ link }) => ["links", link], tab: "tasks" },
   CHECK_LINK: { role: "viewer", isForMany: true, asksNothing: true, run: ([{ link }]) => checkLink(link) },
   PAUSE_LINK: { role: "operator", run: reading("LinkService/GetLink", pauseLink) },
   FAILOVER_ALL: { role: "operator", run: ([{ link }], done) => failOver(link, done) },
@@ -76,11 +77,14 @@ function runbook(path, repository) {
   return h("p", { class: "help" }, "Runbook: ", name);
 }
 
-function control({ code, label, effect }, problems, { role, path, refresh }) {
+function control({ code, label, effect }, problems, { role, path, query, refresh }) {
   const action = ACTIONS[code];
   if (action?.page) {
-    const href = address(action.page(problems[0]));
-    return href !== address(path) && h("a", { key: code, class: "button", href }, label);
+    const page = action.page(problems[0]);
+    const isHere = address(page) === address(path);
+    if (isHere && !action.tab) return null;
+    const href = address(page, { ...(isHere && query), tab: action.tab });
+    return href !== address(path, query) && h("a", { key: code, class: "button", href }, label);
   }
   if (!action || !may(role, action.role)) return null;
   const onclick = () => action.run(problems, refresh, role);

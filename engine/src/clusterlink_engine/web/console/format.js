@@ -30,12 +30,17 @@ export function rate(perSecond) {
   return `${perSecond > 0 && perSecond < 10 ? decimals.format(perSecond) : numbers.format(perSecond)} records/s`;
 }
 
+/** Return a number of bytes, such as "1.5 MB". */
+export function byteSize(bytes) {
+  const units = ["B", "kB", "MB", "GB", "TB"];
+  const index = Math.max(units.findLastIndex((_, power) => bytes >= 0.9995 * 1000 ** power), 0);
+  const value = bytes / 1000 ** index;
+  return `${(index > 0 && value < 100 ? decimals : numbers).format(value)} ${units[index]}`;
+}
+
 /** Return a rate of bytes, such as "1.5 MB/s". */
 export function byteRate(perSecond) {
-  const units = ["B", "kB", "MB", "GB", "TB"];
-  const index = Math.max(units.findLastIndex((_, power) => perSecond >= 0.9995 * 1000 ** power), 0);
-  const value = perSecond / 1000 ** index;
-  return `${(index > 0 && value < 100 ? decimals : numbers).format(value)} ${units[index]}/s`;
+  return `${byteSize(perSecond)}/s`;
 }
 
 /** Return the throughput of a link in records and in bytes. */

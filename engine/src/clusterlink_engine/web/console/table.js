@@ -24,13 +24,14 @@ const SHORT = 8;
  *   the rows are sorted), `numeric`, and `first` ("high" if the first click sorts the highest value first).
  * @param {function(*): string} options.key Identifies a row.
  * @param {function(*): string} [options.text] Text that the filter searches; by default the key.
+ * @param {function(*): *} [options.note] Describes a text below a row, which would be too long for a column.
  * @param {Object<string, string>} options.query Query of the address.
  * @param {boolean} [options.isSearch] Whether even a short table has a filter.
  * @param {Selection} [options.selection] Rows that the user has selected, if rows can be selected. Rows that a filter
  *   hides are not selected any more, so that a command changes only what the user sees.
  * @param {function(Array): *} [options.commands] Describes the commands for the selected rows.
  */
-export function table({ id, label, rows, columns, key, text = key, query, isSearch, selection, commands }) {
+export function table({ id, label, rows, columns, key, text = key, note, query, isSearch, selection, commands }) {
   const names = { filter: `${id}.filter`, sort: `${id}.sort`, show: `${id}.show` };
   const wanted = (query[names.filter] ?? "").toLowerCase();
   const found = wanted ? rows.filter((row) => text(row).toLowerCase().includes(wanted)) : [...rows];
@@ -42,6 +43,38 @@ export function table({ id, label, rows, columns, key, text = key, query, isSear
   selection?.keep(found.map(key));
   const selected = selection ? found.filter((row) => selection.keys.has(key(row))) : [];
   const hasFilter = isSearch || rows.length > SHORT || wanted;
+  const head = h(
+    "tr",
+    { role: "row" },
+    selection && h("th", { role: "columnheader", class: "choice" }, selection.all(found, key)),
+    columns.map((entry) =>
+      heading(entry, entry === column ? (isDescending ? "descending" : "ascending") : "none", names),
+    ),
+  );
+  const lines = (row) => {
+    const remark = note?.(row);
+    return [
+      h(
+        "tr",
+        { role: "row", key: key(row) },
+        selection && h("td", { role: "cell", class: "choice" }, selection.one(key(row))),
+        columns.map((entry) =>
+          h(
+            "td",
+            { role: "cell", class: entry.numeric ? "numeric" : null, "data-title": entry.title },
+            h("span", null, entry.cell(row)),
+          ),
+        ),
+      ),
+      remark &&
+        h(
+          "tr",
+          { role: "row", class: "note", key: `note\n${key(row)}` },
+          selection && h("td", { role: "cell", class: "choice" }),
+          h("td", { role: "cell", colspan: columns.length }, h("span", null, remark)),
+        ),
+    ];
+  };
   return h(
     "div",
     { class: hasFilter ? null : "short", key: `table ${id}` },
@@ -60,37 +93,13 @@ export function table({ id, label, rows, columns, key, text = key, query, isSear
       ),
     selected.length > 0 && commands(selected),
     h(
-      "table",
-      { role: "table", "aria-label": label },
+      "div",
+      { class: "rows" },
       h(
-        "thead",
-        { role: "rowgroup" },
-        h(
-          "tr",
-          { role: "row" },
-          selection && h("th", { role: "columnheader", class: "choice" }, selection.all(found, key)),
-          columns.map((entry) =>
-            heading(entry, entry === column ? (isDescending ? "descending" : "ascending") : "none", names),
-          ),
-        ),
-      ),
-      h(
-        "tbody",
-        { role: "rowgroup" },
-        shown.map((row) =>
-          h(
-            "tr",
-            { role: "row", key: key(row) },
-            selection && h("td", { role: "cell", class: "choice" }, selection.one(key(row))),
-            columns.map((entry) =>
-              h(
-                "td",
-                { role: "cell", class: entry.numeric ? "numeric" : null, "data-title": entry.title },
-                h("span", null, entry.cell(row)),
-              ),
-            ),
-          ),
-        ),
+        "table",
+        { role: "table", "aria-label": label },
+        h("thead", { role: "rowgroup" }, head),
+        h("tbody", { role: "rowgroup" }, shown.map(lines)),
       ),
     ),
     !found.length && h("p", { class: "quiet" }, wanted ? `No ${label} match the filter.` : `No ${label}.`),

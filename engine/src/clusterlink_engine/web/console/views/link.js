@@ -1,4 +1,4 @@
-/** Page of a link: its problems, its readiness, its routes, its mirror topics, tasks, consumer groups and settings. */
+/** Page of a link: its state, commands, problems and readiness, and below them tabs with the details. */
 
 import { call } from "../api.js";
 import { CHANGES, allows, change } from "../commands/changes.js";
@@ -12,9 +12,11 @@ import { h } from "../dom.js";
 import { readinessFindings } from "../findings.js";
 import { ago, counted, number, shortLag, since, throughput } from "../format.js";
 import { codeTag, plainName } from "../names.js";
-import { buttonClass, errorText, facts, managedBy, missing, problem, section, state } from "../parts.js";
+import { buttonClass, errorText, facts, icon, managedBy, missing, problem, section, state, to } from "../parts.js";
 import { open } from "../router.js";
 import { Selection } from "../table.js";
+import { tabs } from "../tabs.js";
+import { copyProgress } from "./copy.js";
 import { nextSteps } from "./failover.js";
 import { consumerGroups, groupsFeed } from "./groups.js";
 import { charts, historyFeed } from "./history.js";
@@ -23,8 +25,6 @@ import { problemCards } from "./problems.js";
 import { routeSection } from "./routes.js";
 import { linkSettings } from "./settings.js";
 import { topicList, topicsFeed } from "./topics.js";
-
-const GUARDS = { ACL: "denied by an ACL, except for super users", DETECTION_ONLY: "detected, not prevented" };
 
 /** The page of a link. */
 export const link = {
@@ -39,7 +39,7 @@ export const link = {
     selection: new Selection(changed),
   }),
   draw: (context) => {
-    const { feeds, changed, query, status } = context;
+    const { feeds, status } = context;
     if (!feeds.link.value) return missing(feeds.link);
     const { name } = feeds.link.value;
     const summary = status.value?.links.find((entry) => entry.name === name);
@@ -49,17 +49,39 @@ export const link = {
       about(summary, problems, context),
       operationSection(context, name),
       nextSteps(summary, context),
-      problemCards(problems, context),
       readiness(summary, context),
-      routeSection(routes, query),
-      topicTable(context),
-      charts(feeds.history, query, changed),
-      tasks(feeds.link.value),
-      consumerGroups(feeds.groups, query, feeds.link.value.name),
-      linkSettings(feeds.link.value),
+      problemCards(problems, context, 1),
+      summary?.copy_progress && section("Copy in progress", copyProgress(summary)),
+      tabs(details(routes, context), context, feeds.seen),
     ];
   },
 };
+
+/** Return the tabs. */
+function details(routes, context) {
+  const { feeds, query, changed } = context;
+  const found = feeds.link.value;
+  const warning = [icon("warning"), h("span", { class: "unseen" }, " (has errors)")];
+  return [
+    { id: "topics", label: "Topics", keys: ["topics", "state"], draw: () => topicTable(context) },
+    { id: "readiness", label: "Readiness", draw: () => checks(feeds) },
+    { id: "charts", label: "Charts", keys: ["minutes"], draw: () => charts(feeds.history, query, changed) },
+    {
+      id: "groups",
+      label: "Consumer groups",
+      keys: ["groups"],
+      draw: () => consumerGroups(feeds.groups, query, found.name),
+    },
+    routes?.length > 0 && { id: "routes", label: "Routes", keys: ["routes"], draw: () => routeSection(routes, query) },
+    {
+      id: "tasks",
+      label: "Tasks",
+      mark: found.tasks.some((task) => task.state === "IN_ERROR") && warning,
+      draw: () => tasks(found),
+    },
+    { id: "settings", label: "Settings", draw: () => linkSettings(found) },
+  ].filter(Boolean);
+}
 
 function about(summary, problems, { feeds, role, refresh }) {
   const found = feeds.link.value;
@@ -78,11 +100,7 @@ function about(summary, problems, { feeds, role, refresh }) {
       ["State", summary && [state(summary.shown_state), " ", since(own ? own.since : found.state_since)]],
       ["Lag", shortLag(summary?.lag)],
       ["Throughput", summary?.lag && throughput(summary)],
-      ["Copy", summary?.copy_progress?.text],
       ["Remote cluster", found.remote_cluster.bootstrap_servers.join(", ")],
-      ["Mode", found.mode],
-      ["Topic prefix", found.topic_prefix],
-      ["Writes of other clients", GUARDS[found.write_guard]],
       managedBy(found),
     ]),
     h(
@@ -115,51 +133,52 @@ function about(summary, problems, { feeds, role, refresh }) {
 }
 
 /** Describe whether the link could be failed over now. */
-function readiness(summary, { feeds: { readiness: feed, link: own, seen } }) {
+function readiness(summary, { feeds: { readiness: feed, link: own, seen }, path, query }) {
   // The check is rare because it asks both clusters, but it must not contradict the states on the same page.
   const states = summary && JSON.stringify([summary.shown_state, Object.entries(summary.mirror_topics).sort()]);
   if (seen.states && seen.states !== states) feed.refresh();
   seen.states = states;
   if (!own.value.mirror_topic_count) return null;
-  if (!feed.value) return section("Could I fail over now?", missing(feed));
-  const { status, findings, at_risk: lag, mirror_topic_count: topics, group_count: groups } = feed.value;
+  const verdict = ({ status, findings, at_risk: lag, mirror_topic_count: topics, group_count: groups }) => {
+    const count = findings.filter((finding) => finding.status !== "READY").length;
+    const more = count > 0 && [" ", to(path, counted(count, "finding"), { ...query, tab: "readiness" })];
+    return facts([
+      ["Readiness", [h("strong", null, state(status)), more]],
+      ["At risk", shortLag(lag)],
+      ["Concerns", `${counted(topics, "mirror topic")}, ${counted(groups, "group")}`],
+      ["Checked", ago(new Date(feed.at).toISOString())],
+    ]);
+  };
+  return h(
+    "section",
+    { class: "readiness", key: "readiness" },
+    h("h2", null, "Could I fail over now?"),
+    feed.value ? verdict(feed.value) : missing(feed),
+  );
+}
+
+/** Describe the findings behind the readiness. */
+function checks({ readiness: feed, link: own }) {
+  if (!own.value.mirror_topic_count) return h("p", { class: "quiet" }, "The link has no mirror topics to fail over.");
   return section(
-    "Could I fail over now?",
-    h(
-      "div",
-      { class: "readiness" },
-      facts([
-        ["Readiness", h("strong", null, state(status))],
-        ["At risk", shortLag(lag)],
-        ["Concerns", `${counted(topics, "mirror topic")}, ${counted(groups, "group")}`],
-        ["Checked", ago(new Date(feed.at).toISOString())],
-      ]),
-      readinessFindings(findings),
-    ),
+    "Checks for a failover",
+    feed.value ? h("div", { class: "readiness" }, readinessFindings(feed.value.findings)) : missing(feed),
   );
 }
 
 function topicTable({ feeds, query, role, refresh }) {
   if (!feeds.topics.value) return section("Mirror topics", missing(feeds.topics));
   const all = feeds.topics.value.mirror_topics;
+  const onclick = () => createTopics(feeds.link.value, all, refresh);
   return section(
     "Mirror topics",
     feeds.topics.error && problem(feeds.topics.error.message),
+    may(role, "admin") && h("button", { type: "button", class: "create", onclick }, "Create mirror topics\u00a0…"),
     topicList(all, query, {
       link: feeds.link.value,
       selection: may(role, "operator") ? feeds.selection : null,
       commands: (topics) => commands(topics, feeds, refresh),
     }),
-    may(role, "admin") &&
-      h(
-        "p",
-        null,
-        h(
-          "button",
-          { type: "button", onclick: () => createTopics(feeds.link.value, all, refresh) },
-          "Create mirror topics\u00a0…",
-        ),
-      ),
   );
 }
 

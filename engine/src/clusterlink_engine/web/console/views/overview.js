@@ -6,6 +6,7 @@ import { h } from "../dom.js";
 import { counted, number, totalLag } from "../format.js";
 import { icon, missing, section, to } from "../parts.js";
 import { open } from "../router.js";
+import { copyProgress } from "./copy.js";
 import { eventsFeed, recentEvents } from "./events.js";
 import { nextSteps } from "./failover.js";
 import { charts, historyFeed } from "./history.js";
@@ -76,7 +77,7 @@ function healthy({ links, routes }) {
 
 function copySection(links) {
   const copying = links.filter((link) => link.copy_progress);
-  const entry = ({ name, copy_progress: { text } }) => h("p", { key: name }, to(["links", name], name), `, ${text}`);
+  const entry = (link) => copyProgress(link, [to(["links", link.name], link.name), ", "]);
   return copying.length > 0 && section("Copies in progress", copying.map(entry));
 }
 

@@ -29,16 +29,20 @@ export function problemList(context) {
     others.length > 0 &&
       section(
         counted(Math.max(count - 1, others.length), "more problem"),
-        cards(others, context),
+        cards(others, context, 0),
         count > causes.length &&
           h("p", { class: "quiet" }, `The ${counted(causes.length, "worst problem")} are shown.`),
       ),
   ];
 }
 
-/** Describe some problems as cards, for the page of a link, mirror topic or route. */
-export function problemCards(problems, context) {
-  return problems.length > 0 && cards(grouped(problems), context);
+/**
+ * Describe some problems as cards, for the page of a link, mirror topic or route.
+ *
+ * Warnings after the first `unfolded` cards show only their title, so that they do not push the page off the screen.
+ */
+export function problemCards(problems, context, unfolded = Infinity) {
+  return problems.length > 0 && cards(grouped(problems), context, unfolded);
 }
 
 /** Return the tone of a problem: bad or warning. */
@@ -46,19 +50,24 @@ export function toneOfProblem({ severity }) {
   return TONES[severity] ?? "warning";
 }
 
-function cards(groups, context) {
-  return h(
-    "ul",
-    { class: "problems", key: "problems" },
-    groups.map((group) =>
+function cards(groups, context, unfolded) {
+  const card = (group, index) => {
+    const tone = toneOfProblem(group[0]);
+    const isFolded = tone === "warning" && index >= unfolded;
+    const body = explanation(group, context);
+    return h(
+      "li",
+      { key: keyOf(group[0], true), class: `problem ${tone}${isFolded ? " folded" : ""}` },
+      icon(tone),
       h(
-        "li",
-        { key: keyOf(group[0], true), class: `problem ${toneOfProblem(group[0])}` },
-        icon(toneOfProblem(group[0])),
-        h("div", null, subject(group, "", context), explanation(group, context)),
+        "div",
+        null,
+        subject(group, "", context),
+        isFolded ? h("details", null, h("summary", null, "What to do"), body) : body,
       ),
-    ),
-  );
+    );
+  };
+  return h("ul", { class: "problems", key: "problems" }, groups.map(card));
 }
 
 function risk(lag) {

@@ -5,6 +5,8 @@ import { h } from "../dom.js";
 import { duration, number, shortDuration } from "../format.js";
 import { section } from "../parts.js";
 
+const GUARDS = { ACL: "denied by an ACL, except for super users", DETECTION_ONLY: "detected, not prevented" };
+
 /** Describe the settings of a link. */
 export function linkSettings(link) {
   const { remote_cluster: remote, consumer_offset_sync: groups, acl_sync: acls, topic_config_sync: configs } = link;
@@ -13,6 +15,9 @@ export function linkSettings(link) {
   const copied = configs?.include.length ? configs.include.join(", ") : "the default list";
   return list(
     [
+      ["Mode", link.mode],
+      ["Topic prefix", link.topic_prefix],
+      ["Writes of other clients", GUARDS[link.write_guard]],
       ["Id of the remote cluster", remote.cluster_id],
       ["Security protocol", remote.security_protocol || "PLAINTEXT"],
       ["Login", [remote.sasl?.mechanism, remote.sasl?.username].filter(Boolean).join(", ")],

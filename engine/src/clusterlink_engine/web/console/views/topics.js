@@ -2,7 +2,7 @@
 
 import { call } from "../api.js";
 import { h } from "../dom.js";
-import { behind, number, shortLag } from "../format.js";
+import { behind, byteRate, byteSize, number, shortLag } from "../format.js";
 import { errorText, missing, state, terraformMark, to, toTopic, toneOf } from "../parts.js";
 import { select } from "../router.js";
 import { table } from "../table.js";
@@ -11,7 +11,8 @@ const ORDER = ["bad", "warning", "busy", "neutral", "good"];
 
 /** Return the feed with the mirror topics of a link, or of all links. */
 export function topicsFeed(link = "") {
-  return { every: 5_000, read: (signal) => call("MirrorTopicService/ListMirrorTopics", { link }, signal) };
+  const request = { link, include_usage: true };
+  return { every: 5_000, read: (signal) => call("MirrorTopicService/ListMirrorTopics", request, signal) };
 }
 
 /** The page with the mirror topics of all links. */
@@ -58,6 +59,7 @@ export function topicList(all, query, { link, selection, commands } = {}) {
       isSearch: !link,
       key: (topic) => topic.name,
       text: (topic) => (link ? topic.name : `${topic.name}\n${topic.source_topic}\n${topic.link}`),
+      note: (topic) => reason(topic, link),
       selection,
       commands,
       columns: [
@@ -68,6 +70,10 @@ export function topicList(all, query, { link, selection, commands } = {}) {
         },
         !link && { title: "Link", value: (one) => one.link, cell: (one) => to(["links", one.link], one.link) },
         { title: "State", value: (topic) => topic.state, cell: (topic) => state(topic.state) },
+        measure("Partitions", (topic) => topic.partition_count || undefined, number),
+        measure("Size", (topic) => topic.size_bytes, byteSize),
+        // Applications write to a stopped topic, so the 0 bytes that the link copies would mislead.
+        measure("Throughput", (topic) => topic.bytes_per_second, byteRate, (topic) => topic.state !== "STOPPED"),
         {
           title: "Lag",
           value: (topic) => topic.lag?.records ?? -1,
@@ -82,10 +88,21 @@ export function topicList(all, query, { link, selection, commands } = {}) {
           numeric: true,
           cell: (topic) => (topic.lag ? behind(topic.lag.lag_ms) : ""),
         },
-        { title: "Why", cell: (topic) => reason(topic, link) },
       ].filter(Boolean),
     }),
   ];
+}
+
+/** Return a column with a number. `read` returns undefined if the number is unknown. */
+function measure(title, read, format, applies = () => true) {
+  const text = (value) => (value === undefined ? "unknown" : format(value));
+  return {
+    title,
+    value: (topic) => read(topic) ?? -1,
+    first: "high",
+    numeric: true,
+    cell: (topic) => applies(topic) && text(read(topic)),
+  };
 }
 
 /** Describe what a mirror topic waits for or why it has failed, unless the page says the same of the link. */
@@ -93,7 +110,8 @@ function reason(topic, link) {
   if (link?.error && topic.error === link.error) return "";
   if (topic.error_message) return errorText(topic.error_message, topic.error);
   const block = topic.producers_blocked ? "producers of the source are blocked" : "";
-  return errorText(topic.state_detail || topic.problem?.reason || block);
+  const text = topic.state_detail || topic.problem?.reason || block;
+  return text && errorText(text);
 }
 
 function worstFirst(a, b) {
