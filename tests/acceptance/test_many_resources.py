@@ -8,19 +8,21 @@ import pytest
 from clusterlink_proto import v1
 from clusterlink_provider.engine_client import EngineClient
 from tests.acceptance.terraform import require_generated_configuration
+from tests.support.waiting import wait_until
 
 DESTROY = ("destroy", "-json", "-auto-approve", "-input=false")
 
 
-def config(engine, names, *, link="clusterlink_link.dr.name", mirror=""):
+def config(engine, names, *, link="", mirror=""):
     return f"""
 resource "clusterlink_link" "dr" {{
   name           = "dr"
   remote_cluster = {{ bootstrap_servers = ["{engine.remote_bootstrap}"] }}
+  {link}
 }}
 resource "clusterlink_mirror_topic" "copy" {{
   for_each     = toset({json.dumps(names)})
-  link         = {link}
+  link         = clusterlink_link.dr.name
   source_topic = each.key
   {mirror}
 }}
@@ -54,6 +56,22 @@ def test_generated_configuration_is_destroyed_in_one_run_or_not_at_all(shell_ter
     assert warning["summary"] == "Topic keeps unlimited retention"
     assert "The same applies to 2 other mirror topics" in warning["detail"]
     assert (shell_terraform.state, list(client.list_links())) == ({}, [])
+
+
+@pytest.mark.slow
+def test_a_destroy_deletes_nothing_if_the_link_has_automatic_mirror_topics(shell_terraform, engine):
+    for name in ("orders", "found.events"):
+        engine.create_source_topic(name, is_empty=True)
+    filters = '[{ name = "found.", pattern_type = "PREFIXED", filter_type = "INCLUDE" }]'
+    automatic = f"auto_create_mirror_topics = {{ enable = true, filters = {filters} }}"
+    shell_terraform.write(config(engine, ["orders"], link=automatic))
+    shell_terraform.apply()
+    wait_until(lambda: mirrored(engine) == ["found.events", "orders"], "the automatic mirror topic")
+    shell_terraform.run(*DESTROY, check=False).error("Link cannot be destroyed", "the mirror topic found.events.")
+    assert mirrored(engine) == ["found.events", "orders"]
+    shell_terraform.write(config(engine, ["orders"], link=f'{automatic}\n  on_destroy = "DETACH"'))
+    shell_terraform.apply()
+    shell_terraform.destroy()
 
 
 def test_200_equal_warnings_are_one(shell_terraform, engine):

@@ -326,8 +326,8 @@ class MirrorTopic(Named):
 
     @property
     def is_managed_by_terraform(self) -> bool:
-        """Whether Terraform has created it. None of our other clients sends a token."""
-        return bool(self.client_token)
+        """Whether Terraform has created it. None of our other clients sends a token, but the engine has its own."""
+        return bool(self.client_token) and not self.automatic
 
     @property
     def visible_ranges(self) -> Ranges:

@@ -287,8 +287,7 @@ def undo(
 def restoring(mirror: MirrorTopic, found: Continuation, now: int) -> MirrorTopic:
     """Complete the result of `restore` or `undo` with what the comparison of both topics has shown."""
     ends = {index: standing.read_until for index, standing in found.partitions.items()}
-    is_declared = mirror.is_managed_by_terraform and not mirror.automatic
-    return mirror.model_copy(update={"end_offsets": ends, "restored_at": now * is_declared})
+    return mirror.model_copy(update={"end_offsets": ends, "restored_at": now * mirror.is_managed_by_terraform})
 
 
 def in_place(
