@@ -32,7 +32,7 @@ PROMISES = {
         "tests/integration/test_write_guard.py::"
         "test_no_other_client_writes_to_a_mirror_topic_until_it_is_a_normal_topic[failover-transactions]"
     ),
-    "It fails rather than undo a disaster recovery": (
+    "No apply undoes a disaster recovery": (
         "tests/acceptance/test_recovery.py::test_no_apply_undoes_a_failover_or_its_failback"
     ),
     "A promote waits for running applications": (
