@@ -179,9 +179,11 @@ resource "clusterlink_mirror_topic" "o" {{
     assert titles(terraform.plan()) == {"Terraform cannot undo this"}
     assert fake_engine.calls.count(_PREVIEW) == 6
     fake_engine.groups = [v1.AffectedGroup(name="billing", synchronized=True, records=5)]
-    found = titles(terraform.plan())
-    assert len(found) == 7
-    assert "Applications may still use the source of the mirror topics of the link a" in found
+    found = {warning["summary"]: warning["detail"] for warning in terraform.plan().diagnostics("warning")}
+    del found["Terraform cannot undo this"]
+    del found["Applications may still use the source of the mirror topics of the link a"]
+    (of_single_previews,) = found.values()
+    assert "The same applies to 4 other mirror topics" in of_single_previews
     terraform.write(LINK)
     assert titles(terraform.plan()) == {"Topic keeps unlimited retention"}
     assert "GetMirrorTopic" not in fake_engine.calls
