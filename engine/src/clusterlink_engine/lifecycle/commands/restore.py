@@ -18,7 +18,7 @@ from clusterlink_engine.lifecycle.commands.failback import prepare_failback
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, unsaved
 from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.status.continuations import Continuations, Pair
-from clusterlink_engine.lifecycle.status.writers import Ends, Writers
+from clusterlink_engine.lifecycle.status.writers import Ends, Writers, require_unwritten
 from clusterlink_engine.lifecycle.steps.creation import require_creation
 from clusterlink_engine.lifecycle.steps.group_restore import clamped
 from clusterlink_engine.lifecycle.steps.late_seals import describe_unsealed
@@ -122,6 +122,9 @@ class Restores:
             truncations, is_deleted = wanted.losses(found), found.is_copied_again(wanted.tails)
             if is_deleted:
                 await require_creation(end, name)
+            if is_deleted and not wanted.may_delete and own is not None:
+                # New records are the usual reason for a deletion that the preview did not have.
+                await require_unwritten(end.cluster, own, wanted.accepted, found.ends)
             _require_possible(wanted, found, end)
             saved = await _saved_offsets(pair, name, is_deleted=is_deleted)
             wanted.require_saved(truncations)

@@ -96,8 +96,7 @@ class Writers:
         """
         ends = await read(topic)
         until = monotonic() + self.seen(topic.name, topic.topic_id, ends)
-        if accepted and await written_between(cluster, topic, accepted, ends):
-            raise written_since_preview(topic.name, cluster)
+        await require_unwritten(cluster, topic, accepted, ends)
         while (seconds := until - monotonic()) > 0:
             await asyncio.sleep(min(seconds, _LOOK_SECONDS))
             before, ends = ends, await read(topic)
@@ -112,3 +111,9 @@ class Writers:
                     reason=STILL_WRITTEN,
                 )
         return ends
+
+
+async def require_unwritten(cluster: Cluster, topic: TopicInfo, accepted: Ends | None, ends: Ends) -> None:
+    """Raise FailedPreconditionError if a topic has received records since the preview that a user has accepted, if any."""
+    if accepted and await written_between(cluster, topic, accepted, ends):
+        raise written_since_preview(topic.name, cluster)
