@@ -192,9 +192,11 @@ def test_interrupt(terraform: Terraform, client: EngineClient, engine: RealEngin
     with open_transaction(engine.remote_bootstrap, "orders"):
         process = terraform.start("apply", "-json", "-auto-approve", "-invoke=action.clusterlink_reverse.it")
         wait_until(lambda: "PENDING_SYNCHRONIZE" in states(client), "the reverse to wait")
+        # Terraform can crash if it is interrupted while it prints progress. After this line, nothing changes.
+        assert any("action_progress" in line and "transaction" in line for line in process.stdout)
         process.send_signal(signal.SIGINT)
         result = terraform.finish(process)
-        assert result.code == 1
+        assert result.code == 1, result.output
         assert "before it was interrupted" in result.error("Reverse is not complete")["detail"]
     invoke(terraform, "reverse")
     assert directions(client) == {"LOCAL_TO_REMOTE"}
