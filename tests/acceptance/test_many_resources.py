@@ -100,11 +100,8 @@ def test_without_parallelism_a_warning_stands_twice_but_each_deleted_topic_is_na
 def test_ctrl_c_ends_an_apply_whose_creates_take_every_thread(shell_terraform, engine):
     shell_terraform.write(config(engine, [f"missing{number}" for number in range(100)]))
     applying = shell_terraform.start("apply", "-json", "-auto-approve", "-parallelism=100")
-    started = 0
-    while started < 101:  # The link and its mirror topics, which wait 30 s for their sources.
-        line = applying.stdout.readline()
-        assert line
-        started += '"type":"apply_start"' in line
+    # Terraform reports progress after 10 s. The creates wait 30 s for their sources.
+    assert any('"type":"apply_progress"' in line for line in applying.stdout)
     applying.send_signal(signal.SIGINT)
     details = [error.get("detail", "") for error in shell_terraform.finish(applying).diagnostics()]
     assert any("interrupted while it waited" in detail for detail in details)
