@@ -117,7 +117,7 @@ def test_old_records_that_the_other_topic_never_had_are_saved(source_cluster, st
     engine.run("mirror", "failover", topic_name)
     add_records(source_cluster, topic_name, 2)
     run = engine.run("mirror", "truncate-and-restore", topic_name, "--save-to", str(tmp_path), "--yes", "--no-wait")
-    assert f"{start - aging.LOG_START + 2} offsets that only this topic has" in run.stderr
+    assert f"{start - aging.LOG_START + 2} offsets that the local cluster lacks" in run.stderr
     assert [line[0] for line in _saved(tmp_path / f"{topic_name}.jsonl")] == [*older, start + 5, start + 6]
 
 
