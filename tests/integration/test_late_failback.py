@@ -135,6 +135,6 @@ def test_records_that_arrive_before_the_deletion_end_a_restore_that_has_saved(so
     engine.wait()
     add_records(source_cluster, topic_name, 50)
     engine.start()
-    wait_until(lambda: "more records since they were saved" in engine.log(), "the refusal")
+    wait_until(lambda: "has received records since the preview" in engine.log(), "the refusal")
     wait_for_state(engine, [topic_name], "STOPPED")
     assert len(reading.visible(source_cluster.bootstrap_servers, topic_name)) == mirrored + 53
