@@ -100,7 +100,7 @@ def translate(properties: Mapping[str, str]) -> Translation:
     _take_certificates(taken, result)
     result.keytab = taken.get(logins.KEYTAB_FILE, "")
     result.properties = {name: value for name, value in taken.items() if name in NAMES}
-    # The engine refuses most of these later, when their spelling is no longer known. A secret may really have quotes.
+    # Warn now, because later errors no longer know how the file spelled a setting. A secret may really have quotes.
     if quoted := [name for name, value in result.properties.items() if name not in SECRETS and is_quoted(value)]:
         result.warnings.append(f"These settings are in quotes: {', '.join(quoted)}. {QUOTES_HINT}")
     return result
