@@ -2,7 +2,7 @@
 
 import pytest
 
-from clusterlink_engine.devkit.journal import Entry, Kind, Tally, longest_pause
+from clusterlink_engine.devkit.journal import Entry, Kind, Tally, longest_pause, placed, resent
 
 
 @pytest.mark.parametrize(
@@ -19,6 +19,23 @@ from clusterlink_engine.devkit.journal import Entry, Kind, Tally, longest_pause
 def test_only_each_record_once_is_exact(written: str, read: str, expected: Tally, is_exact: bool) -> None:
     tally = Tally.of(written, read)
     assert (tally, tally.is_exact) == (expected, is_exact)
+
+
+EARLY, LATE = placed("a", 0, 7), placed("a", 0, 9)
+
+
+@pytest.mark.parametrize(
+    ("read", "log", "expected"),
+    [
+        pytest.param([EARLY, LATE], {LATE}, {EARLY}, id="lost and sent again"),
+        pytest.param([EARLY, LATE], {EARLY, LATE}, set(), id="twice in the log"),
+        pytest.param([EARLY, EARLY], {EARLY}, set(), id="read twice at one offset"),
+        pytest.param([EARLY], set(), set(), id="lost and not sent again"),
+        pytest.param([EARLY], {LATE}, set(), id="skipped at its new offset"),
+    ],
+)
+def test_only_a_lost_record_may_be_read_again(read, log, expected):
+    assert resent(read, log) == expected
 
 
 def test_a_pause_ends_only_with_a_record() -> None:

@@ -7,14 +7,15 @@ prints its journal. A producer writes while the file SWITCH exists. A fatal erro
 import sys
 import time
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from enum import StrEnum
 from itertools import count
 from pathlib import Path
 from typing import Any
 
-from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 
-from clusterlink_engine.devkit.journal import Entry, Kind
+from clusterlink_engine.devkit.journal import Entry, Kind, placed
 
 GROUP = "billing"
 RECORDS_IN_TRANSACTION = 5
@@ -22,6 +23,7 @@ ABORTS_EVERY = 10
 
 _RECORD_SECONDS = 0.01
 _POLL_SECONDS = 0.1
+_READ_SECONDS = 30.0
 
 
 class Work(StrEnum):
@@ -90,9 +92,33 @@ class _Application:
         return value
 
 
+def read_log(bootstrap: str, topic: str, partitions: int) -> set[str]:
+    """Return the texts of all committed records of a topic.
+
+    Raises:
+        RuntimeError: The cluster did not return them.
+    """
+    settings = {"group.id": "reader", "enable.auto.commit": False, "enable.partition.eof": True, "log_level": 0}
+    texts, unfinished = set[str](), set(range(partitions))
+    with closing(Consumer({"bootstrap.servers": bootstrap, **settings})) as consumer:
+        consumer.assign([TopicPartition(topic, index, OFFSET_BEGINNING) for index in unfinished])
+        while unfinished:
+            if (message := consumer.poll(_READ_SECONDS)) is None:
+                raise RuntimeError(f'the cluster did not return the topic "{topic}" within {_READ_SECONDS:.0f} s')
+            if (error := message.error()) is None:
+                texts.add(_text(message))
+            elif error.code() == KafkaError._PARTITION_EOF:  # noqa: SLF001
+                unfinished.discard(message.partition())
+    return texts
+
+
+def _text(message: Message) -> str:
+    return placed((message.value() or b"").decode(), message.partition() or 0, message.offset() or 0)
+
+
 def _report(error: KafkaError | None, message: Message) -> None:
     if error is None:
-        _say(Kind.RECORD, (message.value() or b"").decode())
+        _say(Kind.RECORD, _text(message))
     elif error.fatal():
         raise KafkaException(error)
     else:

@@ -3,8 +3,9 @@
 import json
 from collections.abc import Mapping
 
-from clusterlink_engine.devkit.journal import Tally
-from clusterlink_engine.devkit.stage import LINK, DemoError
+from clusterlink_engine.devkit.applications import read_log
+from clusterlink_engine.devkit.journal import Tally, resent
+from clusterlink_engine.devkit.stage import LINK, PARTITIONS, TOPIC, DemoError
 from clusterlink_engine.devkit.switchover_demo import ROUTE, Period, SwitchoverDemo
 
 
@@ -28,6 +29,15 @@ class DisasterDemo(SwitchoverDemo):
         with self._console.step("The source cluster returns, and the applications fail back"):
             self._stage.source.nodes[0].start()
             return self._move("failback", LINK, "--yes")
+
+    def _counted(self, read: list[str]) -> list[str]:
+        again = resent(read, read_log(self._stage.source.bootstrap_servers, TOPIC, PARTITIONS))
+        if again:
+            self._console.say(
+                f"Records that were read, lost with the cluster, and then sent again by their producer: {len(again)}.\n"
+                "The producer had no response for them. The topic has each of them once, so they count once."
+            )
+        return [text for text in read if text not in again]
 
     def _judge(self, tallies: Mapping[str, Tally]) -> None:
         total = tallies["all"]

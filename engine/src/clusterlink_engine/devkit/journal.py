@@ -1,7 +1,7 @@
 """What the applications of the switchover demo report, and the figures that follow from it. No I/O."""
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from itertools import pairwise
@@ -17,7 +17,7 @@ class Kind(StrEnum):
 
 
 class Entry(NamedTuple):
-    """One line of an application's output. The text of a record is its value, which is unique."""
+    """One line of an application's output. The text of a record is its value, or its `placed` value."""
 
     seconds: float
     kind: Kind
@@ -67,6 +67,26 @@ class Tally:
 def records(entries: Iterable[Entry]) -> list[Entry]:
     """Return the entries that are about records."""
     return [entry for entry in entries if entry.kind is Kind.RECORD]
+
+
+def placed(value: str, partition: int, offset: int) -> str:
+    """Return the text of a record that has a place in the log. Values are unique, and have no spaces."""
+    return f"{value} at offset {offset} of partition {partition}"
+
+
+def value_of(text: str) -> str:
+    """Return the value in the text of a record."""
+    return text.partition(" ")[0]
+
+
+def resent(read: Sequence[str], log: Collection[str]) -> set[str]:
+    """Return the records that were read, then lost with their cluster, and read again at the place where they are now.
+
+    A cluster can die after a consumer has got a record and before its producer has the response. The producer must
+    then send it again. All texts are `placed`.
+    """
+    kept = {value_of(text) for text in read if text in log}
+    return {text for text in read if text not in log and value_of(text) in kept}
 
 
 def longest_pause(entries: Sequence[Entry], start: float, end: float) -> float:

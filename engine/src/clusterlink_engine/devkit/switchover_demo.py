@@ -1,6 +1,7 @@
 """Demo of a switchover: running applications move to the other cluster and back, and their records are compared."""
 
 import time
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import astuple, fields
 
@@ -28,6 +29,8 @@ _POLL_SECONDS = 0.1
 
 # Consumers get this much time after the last record, in which a repetition would arrive.
 _AFTERMATH_SECONDS = 1.0
+
+_SHOWN_REPETITIONS = 10
 
 Period = tuple[float, float]
 """Start and end, in seconds since 1970."""
@@ -134,7 +137,8 @@ class SwitchoverDemo:
         # If records are missing at the end of the time, the table shows them as lost.
         _becomes_true(lambda: Tally.of(self._values(_PRODUCERS), self._values(_CONSUMERS)).lost <= self._max_lost)
         time.sleep(_AFTERMATH_SECONDS)
-        read = self._values(_CONSUMERS)
+        texts = self._counted(self._texts(_CONSUMERS))
+        read = [journal.value_of(text) for text in texts]
         tallies = {
             name: Tally.of(self._values([name]), (value for value in read if value.startswith(f"{name}:")))
             for name in _PRODUCERS
@@ -142,7 +146,14 @@ class SwitchoverDemo:
         tallies["all"] = Tally.of(self._values(_PRODUCERS), read)
         rows = [[name, *(f"{number:,}" for number in astuple(tally))] for name, tally in tallies.items()]
         self._console.table(["producer", *(field.name for field in fields(Tally))], rows)
+        counts = Counter(read)
+        for text in sorted(text for text in texts if counts[journal.value_of(text)] > 1)[:_SHOWN_REPETITIONS]:
+            self._console.say(f"read more than once: {text}")
         self._judge(tallies)
+
+    def _counted(self, read: list[str]) -> list[str]:
+        """Return those of the records that the consumers got which count in the comparison."""
+        return read
 
     def _judge(self, tallies: Mapping[str, Tally]) -> None:
         if not all(tally.is_exact for tally in tallies.values()):
@@ -152,8 +163,11 @@ class SwitchoverDemo:
     def _journal(self, name: str) -> list[Entry]:
         return [Entry.parse(line) for line in self._applications[name].lines()]
 
-    def _values(self, names: Iterable[str]) -> list[str]:
+    def _texts(self, names: Iterable[str]) -> list[str]:
         return [entry.text for name in names for entry in journal.records(self._journal(name))]
+
+    def _values(self, names: Iterable[str]) -> list[str]:
+        return [journal.value_of(text) for text in self._texts(names)]
 
     def _are_idle(self, names: Iterable[str]) -> bool:
         kinds = [[entry.kind for entry in self._journal(name) if entry.kind is not Kind.ERROR] for name in names]
