@@ -330,6 +330,7 @@ def test_a_comment_behind_groups_is_pointed_out(convert: Convert, key: str) -> N
 def test_patterns_in_quotes_are_pointed_out(convert: Convert, key: str) -> None:
     flow = f"{_FLOW}sync.group.offsets.enabled=true\n{key} = "
     assert f"{key} is in quotes" in convert(f'{flow}"orders"').out
+    assert f"{key} is in quotes" in convert(f'{flow}orders,"payments"').out
     assert "is in quotes" not in convert(f"{flow}orders").out
 
 
@@ -337,3 +338,10 @@ def test_a_refused_value_in_quotes_gets_a_hint(convert: Convert) -> None:
     printed = convert(f'{_FLOW}a.security.protocol="SSL"')
     assert printed.code == 1
     assert "SASL_SSL. Quotes are a part of the value" in printed.err
+
+
+@pytest.mark.parametrize("key", ["topics", "topics.exclude"])
+def test_a_comment_behind_topics_is_pointed_out(convert, key):
+    printed = convert(f"{_FLOW}{key}=orders,payments # the shop")
+    assert printed.code == 1
+    assert "seems to end with a comment" in printed.err

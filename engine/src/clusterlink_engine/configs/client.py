@@ -6,9 +6,9 @@ from dataclasses import dataclass, field
 from difflib import get_close_matches
 
 from clusterlink_engine.configs import jaas, logins, names, stores
-from clusterlink_engine.configs.errors import UNKNOWN, ConfigError, refuse_stray_secrets
+from clusterlink_engine.configs.errors import NOT_APPLICABLE, UNKNOWN, ConfigError, refuse_stray_secrets
 from clusterlink_engine.configs.link_properties import CAS, CERTIFICATE, KEY, NAMES, SECRETS, SERVER_NAME, UNCHECKED
-from clusterlink_engine.configs.properties import QUOTES_HINT, is_quoted
+from clusterlink_engine.configs.properties import as_meant, hint_at
 from clusterlink_proto import stray_secrets
 from clusterlink_proto.link.security import AWS_MSK_IAM
 
@@ -100,9 +100,10 @@ def translate(properties: Mapping[str, str]) -> Translation:
     _take_certificates(taken, result)
     result.keytab = taken.get(logins.KEYTAB_FILE, "")
     result.properties = {name: value for name, value in taken.items() if name in NAMES}
-    # Warn now, because later errors no longer know how the file spelled a setting. A secret may really have quotes.
-    if quoted := [name for name, value in result.properties.items() if name not in SECRETS and is_quoted(value)]:
-        result.warnings.append(f"These settings are in quotes: {', '.join(quoted)}. {QUOTES_HINT}")
+    # Warn now, because later errors no longer know how the file spelled a setting. A secret may have any character.
+    hints = {name: hint_at(value) for name, value in result.properties.items() if name not in SECRETS}
+    for hint in sorted(set(hints.values()) - {""}):
+        result.warnings.append(f"Check {', '.join(name for name in hints if hints[name] == hint)}. {hint}")
     return result
 
 
@@ -134,19 +135,20 @@ def _sorted_out(given: Mapping[str, str], result: Translation) -> dict[str, str]
 
 def _objection(name: str, value: str) -> str | None:
     """Return why a known setting cannot be used with this value, or None if it can."""
-    if (name, value.upper()) in (("connection.mode", "INBOUND"), ("link.mode", "SOURCE")):
-        return f"{value.upper()} is not supported, because {_SOURCE_INITIATED}"
+    mode = as_meant(value).upper()
+    if (name, mode) in (("connection.mode", "INBOUND"), ("link.mode", "SOURCE")):
+        return f"{mode} is not supported, because {_SOURCE_INITIATED}"
     if not value:
         return None
     if name in _HANDLERS and value.rpartition(".")[2] not in (*names.USUAL_HANDLERS, names.IAM_OVER_OAUTH_HANDLER):
         return "the engine cannot run this Java class; use a login with a password, a client secret, a keytab or an AWS role"
     if name == "ssl.enabled.protocols" and "TLSV1.2" not in value.upper():
         return (
-            "cannot be applied: the engine allows TLS 1.2 and newer; limit the versions at the brokers, and remove it"
+            f"{NOT_APPLICABLE}: the engine allows TLS 1.2 and newer; limit the versions at the brokers, and remove it"
         )
     only_monitors = name == "interceptor.classes" and all(".monitoring." in part for part in value.split(","))
     if name in names.UNSAFE_TO_IGNORE and not only_monitors:
-        return f"cannot be applied: {names.UNSAFE_TO_IGNORE[name]}. Remove it if you can do without it"
+        return f"{NOT_APPLICABLE}: {names.UNSAFE_TO_IGNORE[name]}. Remove it if you can do without it"
     return None
 
 

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from clusterlink_proto import stray_secrets
 
 UNKNOWN = "unknown setting"
+NOT_APPLICABLE = "cannot be applied"
 
 
 class ConfigError(Exception):

@@ -4,27 +4,45 @@ import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from clusterlink_engine.configs.errors import UNKNOWN, ConfigError
+from clusterlink_engine.configs.errors import NOT_APPLICABLE, UNKNOWN, ConfigError
 from clusterlink_proto import stray_secrets
 
 # After a broken line, a part of a secret is taken for a key. So errors only show keys that look like settings.
 _SETTING = re.compile(r"[a-z][a-z0-9_>-]{0,40}(\.[A-Za-z0-9_>-]{1,40}){1,12}")
 
-QUOTES_HINT = "Quotes are a part of the value in properties; remove them."
+# Java takes both for a part of the value. A value of several lines, such as a list of certificates, may have comments.
+_QUOTED = re.compile(r"""(["']).*\1""", re.DOTALL)
+_COMMENT = re.compile(r"[ \t]#")
 
 
 def is_quoted(value: str) -> bool:
-    """Return whether a value is enclosed in quotes, which Java does not remove."""
-    return re.fullmatch(r"""(["']).*\1""", value.strip(), re.DOTALL) is not None
+    """Return whether a value is enclosed in quotes."""
+    return _QUOTED.fullmatch(value.strip()) is not None
+
+
+def has_comment(value: str) -> bool:
+    """Return whether a comment seems to follow a value."""
+    return "\n" not in value and not value.startswith("{") and _COMMENT.search(value) is not None
+
+
+def as_meant(value: str) -> str:
+    """Return a value without a comment behind it and without quotes around it."""
+    return _COMMENT.split(value)[0].strip().strip("\"'")
+
+
+def hint_at(value: str) -> str:
+    """Return advice if a value has quotes or a comment, or else an empty string. It does not repeat the value."""
+    if is_quoted(value):
+        return "Quotes are a part of the value in properties; remove them."
+    if has_comment(value):
+        return 'A "#" behind a value is a part of it in properties; put the comment on a line of its own.'
+    return ""
 
 
 def with_hint(problem: str, value: str) -> str:
-    """Return the problem of a setting, with a hint if quotes around its value may be the cause."""
-    return (
-        f"{problem.removesuffix('.')}. {QUOTES_HINT}"
-        if is_quoted(value) and not problem.startswith(UNKNOWN)
-        else problem
-    )
+    """Return the problem of a setting, with a hint if quotes or a comment may be the cause."""
+    hint = "" if problem.startswith((UNKNOWN, NOT_APPLICABLE)) else hint_at(value)
+    return f"{problem.removesuffix('.')}. {hint}" if hint else problem
 
 
 class Properties(dict[str, str]):

@@ -3,7 +3,7 @@
 import re
 from dataclasses import dataclass, field
 
-from clusterlink_engine.configs.properties import is_quoted
+from clusterlink_engine.configs.properties import has_comment, is_quoted
 from clusterlink_engine.convert import link_settings, patterns, placeholders
 from clusterlink_engine.convert.draft import Draft, Input, MirrorTopic, Setting, Settings, below, link_name
 from clusterlink_engine.model import names, topic_settings
@@ -184,19 +184,25 @@ def _as_pattern(text: str) -> str:
     return placeholders.rewrite(text, lambda part: re.escape(part).replace(r"\-", "-"), r"\Q{}\E".format)
 
 
-def _note_quotes(draft: Draft, setting: Setting | None) -> None:
-    if setting and is_quoted(setting.text):
+def _note_slips(draft: Draft, setting: Setting) -> None:
+    """Note quotes and comments in a list of patterns. They are no errors, because a pattern can have any character."""
+    if any(map(is_quoted, [setting.text, *placeholders.split_list(setting.text)])):
         draft.notes.append(
-            f"{setting.name} is in quotes. They are a part of the pattern, as they were in MirrorMaker 2. Remove them from the "
-            "filters, or these miss their names."
+            f"A pattern of {setting.name} is in quotes. They are a part of it, as they were in MirrorMaker 2. Remove them from "
+            "the filters, or these miss their names."
+        )
+    if has_comment(setting.text):
+        draft.notes.append(
+            f'{setting.name} has a "#" after a space. That is a part of the pattern, as it was in MirrorMaker 2. If it '
+            "begins a comment, remove the comment from the filters, or these miss their names."
         )
 
 
 def _select_topics(draft: Draft, records: _Connector, skipped: list[str]) -> list[Filter]:
     """Make the link mirror the topics of the flow, and return the filters."""
     include, exclude = records.get("topics", default=".*"), records.find("topics.exclude", "topics.blacklist")
-    for setting in (include, exclude):
-        _note_quotes(draft, setting)
+    for setting in filter(None, (include, exclude)):
+        _note_slips(draft, setting)
     filters = _with_plain_dots(draft, patterns.included(include))
     filters += patterns.excluded(exclude) if exclude else []
     if not _only_names(filters):
@@ -246,12 +252,7 @@ def _sync_groups(draft: Draft, groups: _Connector) -> None:
     sync.group_filters.extend(_messages([*patterns.included(include), *patterns.excluded(exclude)]))
     for setting in (include, exclude):
         groups.carry(setting)
-        _note_quotes(draft, setting)
-        if re.search(r"\s#", setting.text):  # Not an error, because the name of a group can have any character.
-            draft.notes.append(
-                f'{setting.name} has a "#" after a space. That is a part of the pattern, as it was in MirrorMaker 2. If it '
-                "begins a comment, remove the comment from group_filters, or the filter misses its groups."
-            )
+        _note_slips(draft, setting)
     conditions = ("sync.group.offsets.enabled", "emit.checkpoints.enabled", "emit.checkpoints.interval.seconds")
     _switch_by_variable(draft, "consumer_offset_sync", groups, *conditions)
     _set_interval(draft, "consumer_offset_sync", groups, "sync.group.offsets")

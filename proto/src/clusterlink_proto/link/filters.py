@@ -51,6 +51,8 @@ def mistake_in(name: str, pattern_type: str, *, of_topics: bool) -> str | None:
 
 def _mistake_in_topic_pattern(pattern: str) -> str | None:
     """Return why a pattern cannot match a topic. Lists of MirrorMaker 2 are valid patterns, but match nothing."""
+    if " #" in _BRACKETS.sub("", pattern):
+        return f'The filter "{pattern}" seems to end with a comment, which is a part of it. Remove the comment.'
     if {",", " "}.intersection(_BRACKETS.sub("", pattern)):
         return (
             f'The filter "{pattern}" has a comma or a space, which no topic name has. Use one filter for each pattern, '

@@ -210,5 +210,29 @@ def test_a_value_in_quotes_gets_a_hint(engine, tmp_path, capsys, line):
     assert capsys.readouterr().err.count("Quotes are a part of the value") == 1
 
 
+@pytest.mark.parametrize("line", ["acl.sync.ms=5000 # 5 s", "security.protocol=SSL\t# TLS"])
+def test_a_comment_behind_a_value_gets_a_hint(engine, tmp_path, capsys, line):
+    _create(tmp_path, f"bootstrap.servers=b:9092\n{line}")
+    assert capsys.readouterr().err.count("put the comment on a line of its own") == 1
+
+
+def test_a_comment_that_becomes_a_part_of_a_name_gets_a_warning():
+    (warning,) = client.translate({"sasl.username": "app # production", "sasl.password": f"{SECRET} #1"}).warnings
+    assert warning.startswith("Check sasl.username. ")
+    assert client.translate({"sasl.username": "app#1"}).warnings == []
+
+
+@pytest.mark.parametrize("value", ['"INBOUND"', "inbound # from there"])
+def test_quotes_and_comments_do_not_hide_a_refusal(value):
+    with pytest.raises(ConfigError, match="INBOUND is not supported"):
+        client.translate({"connection.mode": value})
+
+
+def test_a_setting_that_cannot_be_applied_gets_no_hint_at_quotes(engine, tmp_path, capsys):
+    _create(tmp_path, 'bootstrap.servers=b:9092\ninterceptor.classes="a.B"')
+    printed = capsys.readouterr().err
+    assert ("cannot be applied" in printed, "Quotes" in printed) == (True, False)
+
+
 def test_a_password_may_have_quotes():
     assert client.translate({"sasl.password": f'"{SECRET}"'}).warnings == []
