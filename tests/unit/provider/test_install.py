@@ -61,10 +61,26 @@ def test_install_for_the_user(home: Path, capsys: pytest.CaptureFixture[str]) ->
     assert [name for name in _files(home) if name != ".terraformrc"] == []
 
 
+def _environment(place, script):
+    (place / "bin").mkdir()
+    (place / "bin/python3").write_text(f"#!/bin/sh\n{script}\n")
+    (place / "bin/python3").chmod(0o755)
+    return place
+
+
+@pytest.mark.parametrize("script", ["exit 1", f"echo {__version__}"], ids=["uninstalled", "upgraded"])
+def test_the_pinned_launcher_leaves_an_environment_that_no_longer_has_its_version(home, tmp_path, script):
+    root = tmp_path / "mirror"
+    root.mkdir()
+    (root / launcher.PINNED_LINK).symlink_to(_environment(home, script))
+    assert cli.run(["install", "--dir", str(root)]) == 0
+    assert (root / launcher.PINNED_LINK).readlink() == Path(sys.prefix)
+
+
 def test_an_installation_of_the_pinned_version_in_another_environment_stays(home: Path, tmp_path: Path) -> None:
     root = tmp_path / "mirror"
     launcher.write(root, environment.terraform_platform(), launcher.PINNED_VERSION)
-    (root / launcher.PINNED_LINK).symlink_to(home)
+    (root / launcher.PINNED_LINK).symlink_to(_environment(home, f"echo {launcher.PINNED_VERSION}"))
     before = _files(root)
     assert cli.run(["install", "--dir", str(root)]) == 0
     assert (root / launcher.PINNED_LINK).readlink() == home

@@ -63,7 +63,11 @@ def _install(directory: Path | None) -> int:
     if failed := environment.compile_byte_code():
         print(f"Could not compile {', '.join(failed)}, so each start of the provider will be slower.", file=sys.stderr)
     # An installation of the pinned version in another environment stays in use.
-    pinned = [link for link in _links(directory, launcher.PINNED_LINK) if not link.exists()]
+    pinned = [
+        link
+        for link in _links(directory, launcher.PINNED_LINK)
+        if environment.check_python(link / "bin/python3", launcher.PINNED_VERSION)
+    ]
     for link in (*_links(directory, launcher.LINK), *pinned):
         environment.set_link(link)
         print(f"linked   {link} -> {sys.prefix}")

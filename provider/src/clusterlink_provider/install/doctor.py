@@ -86,7 +86,8 @@ def check_lock_file(path: Path, root: Path) -> Iterator[Diagnosis]:
             yield Diagnosis(
                 "note",
                 f"{path} lacks the launcher's hash, so `terraform init` fails with a checksum error where it finds the "
-                f"launcher. To accept it, run `terraform providers lock -fs-mirror={root} {address}`, and commit the lock file",
+                f"launcher, or unpacks the other package into the launcher's directory. To accept it, run "
+                f"`terraform providers lock -fs-mirror={root} {address}`, and commit the lock file",
             )
 
 
@@ -144,8 +145,9 @@ def _check_launcher(script: Path) -> Diagnosis:
     if any(path != script for path in script.parent.iterdir()):
         return Diagnosis(
             "problem",
-            f"{script.parent} has other files than the launcher, so its hash is wrong: delete that directory and "
-            ".terraform/providers, and run install",
+            f"{script.parent} has other files than the launcher, so its hash is wrong: delete that directory, "
+            ".terraform/providers and this provider's directory in a plugin cache. Then run install, and add the launcher's "
+            "hash to the lock file of each repository that has a provider mirror",
         )
     return Diagnosis("ok", f"launcher {script}")
 
