@@ -51,7 +51,8 @@ data "clusterlink_link_readiness" "primary" {
 }
 
 # Mirror topics that the link creates by itself are not resources, so only this check sees them. States that
-# end by themselves, such as a lag, are left out.
+# end by themselves, such as a lag, are left out. With failover_managed_by = "OPERATORS", remove the last two codes,
+# which a failover causes.
 check "mirror_topics_are_mirrored" {
   assert {
     condition = !anytrue([
