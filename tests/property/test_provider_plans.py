@@ -17,8 +17,9 @@ from hypothesis import strategies as st
 from clusterlink_proto import v1
 from clusterlink_proto.generated import tfplugin6_pb2 as pb
 from clusterlink_provider.framework.cty import UNKNOWN
-from clusterlink_provider.resources import failover
+from clusterlink_provider.resources import activity, equal_warnings, failover
 from clusterlink_provider.resources.actions import running
+from clusterlink_provider.resources.link import destroy_plan
 from clusterlink_provider.resources.provider import ClusterlinkProvider
 from tests.support.fake_engine import FakeEngine
 from tests.support.fake_routes import FakeRoutes
@@ -45,6 +46,10 @@ def engine() -> Iterator[FakeEngine]:
 def _quick(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(failover, "_LOOK_SECONDS", 0)
     monkeypatch.setattr(running, "_LOOK_SECONDS", 0)
+    # Only one call runs at a time here, so none has to wait for others.
+    monkeypatch.setattr(equal_warnings, "_IDLE_SECONDS", 0)
+    monkeypatch.setattr(destroy_plan, "_IDLE_SECONDS", 0)
+    monkeypatch.setattr(activity, "_LOOK_SECONDS", 0)
 
 
 class _Run:
