@@ -13,8 +13,7 @@ pytestmark = MARKS
 
 LEADER, FOLLOWER, WITNESS = ENGINES
 _ROLES = pytest.mark.parametrize("host", [LEADER, FOLLOWER], ids=["leader", "follower"])
-# SOURCE_PARTLY_DOWN advises no failover, and appears if no process has read some partitions for 10 s during a takeover.
-_SOURCE_IS_BLAMED = {"SOURCE_DOWN", "REMOTE_DOWN"}
+_SOURCE_IS_BLAMED = {"SOURCE_DOWN", "SOURCE_PARTLY_DOWN", "REMOTE_DOWN"}
 
 
 @pytest.mark.slow_except("leader")
@@ -30,7 +29,7 @@ def test_a_host_loses_the_source(scenario, host):
         assert "failover" not in printed
         scenario.network.repair()
         scenario.wait(lambda: not scenario.status(WITNESS)[0], "the end of the problem")
-    assert not scenario.seen & {*_SOURCE_IS_BLAMED, "SOURCE_PARTLY_DOWN"}
+    assert not scenario.seen & _SOURCE_IS_BLAMED
     assert not any(process.exits for process in scenario.engines.values())
 
 
