@@ -389,6 +389,15 @@ def test_a_source_topic_may_appear_during_apply(terraform: Terraform, engine: Re
     terraform.expect_no_changes()
 
 
+def test_the_plan_suggests_a_similar_source_topic(terraform: Terraform, engine: RealEngine) -> None:
+    engine.create_source_topic("order", is_empty=True)
+    terraform.write(link(engine))
+    terraform.apply()
+    terraform.write(link(engine) + mirror())
+    (warning,) = terraform.plan().diagnostics("warning")
+    assert (warning["summary"], 'Did you mean "order"?' in warning["detail"]) == ("Source topic does not exist yet", True)
+
+
 def test_wrong_remote_cluster(terraform: Terraform, engine: Engine, client: EngineClient) -> None:
     # Plan already detects another cluster.
     another = f'{{ bootstrap_servers = ["{engine.remote_bootstrap}"], cluster_id = "another" }}'

@@ -71,6 +71,11 @@ class EngineClient:
         """Return all links."""
         return self._call(v1.ListLinksRequest(), v1.ListLinksResponse, "list the links", READ_SECONDS).links
 
+    def list_source_topics(self, link: str, *, seconds: float) -> Sequence[str]:
+        """Return the names of the topics of a link's remote cluster."""
+        request = v1.ListSourceTopicsRequest(link=link)
+        return self._call(request, v1.ListSourceTopicsResponse, "list the source topics", seconds, retry=False).names
+
     def get_link(self, name: str) -> v1.Link | None:
         """Return a link, or None if it does not exist."""
         request = v1.GetLinkRequest(name=name)

@@ -265,6 +265,7 @@ class Session:
         operator_warnings: Number of resources that had a reason to warn of what operators did, by link.
         equal_warnings: Warnings of mirror topics, so that equal ones are shown once.
         replacing_sources: Source topics of the mirror topics that replace others.
+        missing_sources: Number of source topics that the plan has not found, by link.
         source_was_missing: Whether a create has waited in vain for its source topic.
     """
 
@@ -285,6 +286,7 @@ class Session:
         self.planned_copies = PlannedCopies(client)
         self.planned_stops = Tally()
         self.plan_errors = Tally()
+        self.missing_sources = Tally()
         self.operator_warnings = Tally()
         self.equal_warnings = EqualWarnings(self.activity)
         self.replacing_sources: set[object] = set()

@@ -20,7 +20,6 @@ from clusterlink_engine.cli.shared.common import (
     milliseconds,
     properties,
     require_link,
-    similar,
     verb,
     verbs_of,
 )
@@ -40,6 +39,7 @@ from clusterlink_engine.cli.shared.parser import EXIT_FAILURE
 from clusterlink_engine.cli.shared.waiting import Wait
 from clusterlink_engine.printable import command_line, counted, duration
 from clusterlink_proto import v1
+from clusterlink_proto.suggestions import similar
 
 _RETENTIONS = {"forever": -1, "source": 0}
 
@@ -303,7 +303,7 @@ def _similar_source(channel: grpc.Channel, request: v1.CreateMirrorTopicRequest,
         known = ask(channel, v1.ListLocalTopicsRequest() if is_local else v1.ListSourceTopicsRequest(link=wanted.link))
     except grpc.RpcError:
         return ""
-    return "" if wanted.source_topic in known.names else similar(wanted.source_topic, list(known.names))
+    return similar(wanted.source_topic, known.names)
 
 
 def _refused(channel: grpc.Channel, request: v1.CreateMirrorTopicRequest) -> NoReturn:

@@ -15,6 +15,7 @@ from clusterlink_engine.cli.shared.parser import Parser, add_global_options
 from clusterlink_engine.configs.properties import Properties
 from clusterlink_proto import v1
 from clusterlink_proto.rpc import Stub, method_for
+from clusterlink_proto.suggestions import similar
 
 CALL_SECONDS = 60.0
 
@@ -181,11 +182,3 @@ def suggestion(channel: grpc.Channel, name: str, link: str) -> str:
     except grpc.RpcError:
         return ""
     return similar(name, [mirror.name for mirror in known])
-
-
-def similar(name: str, known: list[str]) -> str:
-    """Return a space and a question with the known name that is most like a wrong one, or an empty text."""
-    from difflib import get_close_matches  # Needed only for mistakes.
-
-    close = get_close_matches(name, known, 1, 0.7)
-    return f' Did you mean "{close[0]}"?' if close else ""

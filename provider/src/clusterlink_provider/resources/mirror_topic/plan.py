@@ -358,9 +358,11 @@ def _report_create_error(context: PlanContext[Session], session: Session, planne
         )
         return
     if error.reason == source_wait.SOURCE_TOPIC_NOT_FOUND:
+        is_remote = planned.get("initial_direction") != REVERSED
+        hint = source_wait.suggestion(session, planned["link"], planned["source_topic"]) if is_remote else ""
         context.diagnostics.warning(
             "Source topic does not exist yet",
-            f"{sentence(error.message)} If this run creates the topic, apply waits for it, for up to "
+            f"{sentence(error.message)}{hint} If this run creates the topic, apply waits for it, for up to "
             f"{source_wait.WAIT_SECONDS:g} s.",
             ("source_topic",),
         )

@@ -9,7 +9,8 @@ import uuid
 from typing import Final
 
 from clusterlink_proto import v1
-from clusterlink_provider.engine_errors import EngineError
+from clusterlink_proto.suggestions import similar
+from clusterlink_provider.engine_errors import EngineError, try_read
 from clusterlink_provider.framework.diagnostics import DiagnosticError, sentence
 from clusterlink_provider.resources.session import Session
 
@@ -24,10 +25,21 @@ _LATER_WAIT_SECONDS: Final = 3.0
 _LOOK_SECONDS: Final = 1.0
 _RESPONSE_SECONDS: Final = 15.0
 
+# A suggestion takes a list of all topics, and up to a second. Many missing topics are rarely typing errors.
+_MAX_SUGGESTIONS: Final = 3
+_LIST_SECONDS: Final = 3.0
+
 
 def is_compared(topic: v1.MirrorTopic) -> bool:
     """Return whether the engine still compares an existing topic with its source."""
     return topic.state == v1.MIRROR_TOPIC_STATE_CREATING and bool(topic.topic_id)
+
+
+def suggestion(session: Session, link: str, topic: str) -> str:
+    """Return a space and a question if the remote cluster has a topic with a similar name, or an empty text."""
+    if session.missing_sources.add(link) > _MAX_SUGGESTIONS:
+        return ""
+    return similar(topic, try_read(lambda: session.client.list_source_topics(link, seconds=_LIST_SECONDS)) or ())
 
 
 def create(session: Session, wanted: v1.MirrorTopic, seconds: float, *, adopt: bool = False) -> v1.MirrorTopic:
