@@ -22,7 +22,7 @@ from clusterlink_engine.security.connection import Security, TlsFiles
 from clusterlink_engine.security.sasl import LocalSasl
 from clusterlink_engine.security.section import Section
 from clusterlink_engine.settings_api import Api, ApiTls, Certificate, Http, ListenAddress, Role, Token
-from clusterlink_engine.settings_errors import first_problem
+from clusterlink_engine.settings_errors import first_problem, not_toml
 from clusterlink_proto.link.addresses import bootstrap_addresses
 
 # Other modules import all settings from here.
@@ -330,7 +330,7 @@ def load(
         except ConfigError as error:
             raise SettingsError(str(error)) from error
         except (ValueError, RecursionError) as error:  # Also for too many digits, or too deep nesting.
-            raise SettingsError(f"{path}: is not valid TOML: {error}") from error
+            raise SettingsError(f"{path}: {not_toml(error)}") from error
     _merge(values, _from_environment(environment))
     _merge(values, dict(flags or {}))
     try:

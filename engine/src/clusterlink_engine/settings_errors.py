@@ -38,6 +38,8 @@ def first_problem(error: ValidationError, model: type[BaseModel]) -> str:
     key = ".".join(str(part) for part in place)
     if first["type"] == _UNKNOWN:
         name, known = str(place[-1]), _keys(model, place[:-1])
+        if len(place) > 1 and name in model.model_fields and not any(_models(model.model_fields[name].annotation)):
+            return f"{key}: unknown setting; move {name} above the first section"
         close = get_close_matches(name, known, 1, 0.7) or get_close_matches(
             _joined(name, first["input"]), known, 1, 0.8
         )
@@ -50,6 +52,12 @@ def first_problem(error: ValidationError, model: type[BaseModel]) -> str:
         return f"{key}: is required; set it in a file and use --config FILE, or set {variable}"
     text = _EXPECTED.get(first["type"]) or _in_words(first["msg"])
     return f"{key}: {text}" if key else text  # Errors about several sections contain their keys.
+
+
+def not_toml(error: Exception) -> str:
+    """Return the message about a file that the parser has refused. The most common cause is a text without quotes."""
+    may_lack_quotes = str(error).startswith(("Invalid value", "Unclosed array", "Expected newline"))
+    return f"is not valid TOML: {error}{'; a text or an address needs quotes' if may_lack_quotes else ''}"
 
 
 def _joined(name: str, value: object) -> str:

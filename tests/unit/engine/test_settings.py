@@ -314,3 +314,14 @@ def test_bootstrap_servers_may_be_a_text_with_commas() -> None:
 def test_the_log_level_is_accepted_in_any_case(tmp_path: Path) -> None:
     assert load(write(tmp_path, 'log_level = "INFO"'), _LOCAL).log_level == "info"
     assert load(None, {"CLUSTERLINK_LOG_LEVEL": "Debug", **_LOCAL}).log_level == "debug"
+
+
+@pytest.mark.parametrize("line", ["log_level = INFO", "api.listen = 127.0.0.1:7171", "a = [127.0.0.1:9092]"])
+def test_a_text_without_quotes_gets_a_hint(tmp_path, line):
+    with pytest.raises(SettingsError, match=r"line 1.*needs quotes"):
+        load(write(tmp_path, line), _LOCAL)
+
+
+def test_a_setting_that_was_appended_to_a_section_is_sent_to_the_top(tmp_path):
+    with pytest.raises(SettingsError, match="move log_level above the first section"):
+        load(write(tmp_path, '[local_cluster]\nbootstrap_servers = ["a:1"]\nlog_level = "INFO"'), {})

@@ -16,6 +16,7 @@ from clusterlink_engine.security.connection import TlsFiles
 from clusterlink_engine.security.section import Section
 from clusterlink_engine.settings import SettingsError
 from clusterlink_engine.settings_api import ListenAddress
+from clusterlink_engine.settings_errors import not_toml
 from clusterlink_proto.link.addresses import bootstrap_addresses
 
 _MIB = 1024 * 1024
@@ -172,5 +173,5 @@ def load(path: Path) -> dict[str, Any]:
     except ConfigError as error:
         raise SettingsError(str(error)) from error
     except (ValueError, RecursionError) as error:
-        raise SettingsError(f"{path}: is not valid TOML: {error}") from error
+        raise SettingsError(f"{path}: {not_toml(error)}") from error
     return values
