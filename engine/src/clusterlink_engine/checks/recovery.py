@@ -95,7 +95,7 @@ def _terraform(
             lines.append(f'mode = "BIDIRECTIONAL" in the clusterlink_link {link.name}')
         moved = [route.name for route in routes if route.active is Side.LOCAL]
         lines += [f'active = "LOCAL" in the clusterlink_route {name}, if it sets `active`' for name in moved]
-    return [*lines, 'or none of this, if the provider has failover_managed_by = "OPERATORS"'] if lines else []
+    return ['nothing, if the provider has failover_managed_by = "OPERATORS"; otherwise', *lines] if lines else []
 
 
 def idle_reason(link: Link, mirrors: Sequence[MirrorTopic]) -> str:

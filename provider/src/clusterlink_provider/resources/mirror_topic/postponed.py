@@ -47,6 +47,10 @@ def reason(session: Session, wanted: Object) -> str | None:
         session.client.create_mirror_topic(message, token="", seconds=_CHECK_SECONDS, validate_only=True, adopt=adopt)
     except EngineError as error:
         is_obstacle = error.code is grpc.StatusCode.FAILED_PRECONDITION or error.reason == _TOPIC_EXISTS
+        if error.code is grpc.StatusCode.DEADLINE_EXCEEDED:
+            return (
+                f"The source topic could not be checked within {_CHECK_SECONDS:g} s, so the remote cluster may be down."
+            )
         if is_obstacle or error.is_unreachable:
             return sentence(error.message or error.code.name)
     return None

@@ -145,7 +145,7 @@ function readiness(summary, { feeds: { readiness: feed, link: own, seen }, path,
     return facts([
       ["Readiness", [h("strong", null, state(status)), more]],
       ["At risk", shortLag(lag)],
-      ["Concerns", `${counted(topics, "mirror topic")}, ${counted(groups, "group")}`],
+      ["Covers", `${counted(topics, "mirror topic")}, ${counted(groups, "group")}`],
       ["Checked", ago(new Date(feed.at).toISOString())],
     ]);
   };
