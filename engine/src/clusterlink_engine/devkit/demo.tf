@@ -14,10 +14,14 @@ variable "source_bootstrap_servers" {
 
 provider "clusterlink" {
   endpoint = var.engine_endpoint
+
+  # After `clusterlink failover` and `clusterlink failback`, plan and apply still succeed, and undo neither.
+  failover_managed_by = "OPERATORS"
 }
 
 resource "clusterlink_link" "primary" {
   name           = "from-primary"
+  mode           = "BIDIRECTIONAL" # allows a failback after a failover
   remote_cluster = { bootstrap_servers = var.source_bootstrap_servers }
 
   # Consumers can continue on the local cluster where they stopped.
