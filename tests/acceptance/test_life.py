@@ -395,7 +395,8 @@ def test_the_plan_suggests_a_similar_source_topic(terraform: Terraform, engine: 
     terraform.apply()
     terraform.write(link(engine) + mirror())
     (warning,) = terraform.plan().diagnostics("warning")
-    assert (warning["summary"], 'Did you mean "order"?' in warning["detail"]) == ("Source topic does not exist yet", True)
+    assert warning["summary"] == "Source topic does not exist yet"
+    assert 'Did you mean "order"?' in warning["detail"]
 
 
 def test_wrong_remote_cluster(terraform: Terraform, engine: Engine, client: EngineClient) -> None:
