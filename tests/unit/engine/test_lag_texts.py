@@ -65,12 +65,11 @@ _NOW = 100_000
 def _now(state, mirror, lags):
     account = Lags(parts_of(View(), Mock(source_is_mirror=lambda _: False)), None)
     sums = {"lag": account.total(mirror, lags, _NOW), "at_failover": account.at_failover(mirror)}
-    now = MirrorNow(Entered(state, datetime.now(UTC)), None, {}, {}, {}, lags, {}, "", **sums)
+    now = MirrorNow(Entered(state, datetime.now(UTC)), None, {}, {}, {}, lags, {}, "", **sums, at=_NOW)
     return Look(describe(mirror, now), now)
 
 
-def test_a_mirror_topic_has_the_sum_of_its_lags(monkeypatch) -> None:
-    monkeypatch.setattr(convert_mirrors, "now_ms", lambda: _NOW)
+def test_a_mirror_topic_has_the_sum_of_its_lags() -> None:
     mirror = _MIRROR.model_copy(update={"phase": Phase.ACTIVE, "paused": True})
     lags = {0: PartitionLag(5, 9, 1000, 2000), 1: PartitionLag(5, 5, 0, 3000)}
     found = convert_mirrors.mirror_topic(mirror, _now(MirrorTopicState.PAUSED, mirror, lags), partitions=True)

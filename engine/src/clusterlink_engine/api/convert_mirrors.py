@@ -254,7 +254,7 @@ def mirror_topic(stored: MirrorTopic, look: Look, *, partitions: bool = False) -
             v1.MirrorTopicWarning(code=warning, message=text) for warning, text in now.warnings.items()
         )
         if state is not MirrorTopicState.STOPPED:
-            message.lag.CopyFrom(mirror_lag(now.lag, now_ms()))
+            message.lag.CopyFrom(mirror_lag(now.lag, now.at))
         if described.quiet_since:
             message.quiet_since.FromMilliseconds(described.quiet_since)
         if described.last_write_at:

@@ -50,6 +50,7 @@ class MirrorNow:
         is_moving: Whether its log ends have moved recently.
         lag: Sum of `lags`.
         at_failover: What it lacked at its failover, if it had one.
+        at: Time of the look, in milliseconds since 1970. The times of `lag` end there.
     """
 
     entered: Entered[MirrorTopicState]
@@ -63,6 +64,7 @@ class MirrorNow:
     is_moving: bool = True
     lag: TopicLag = _UNKNOWN
     at_failover: TopicLag | None = None
+    at: int = 0
 
 
 class Look(NamedTuple):
@@ -113,6 +115,7 @@ class Descriptions:
             is_moving=not topic.worked_at or at - topic.worked_at < _MOVING_MS,
             lag=self.lags.total(mirror, lags, at),
             at_failover=self.lags.at_failover(mirror),
+            at=at,
         )
         link, is_marked = state.links[mirror.link], bool(now.warnings.keys() - {MirrorWarning.DIVERGED} or topic.lost)
         actions = allowed(mirror, link, entered.state, has_warnings=bool(now.warnings), may_clear=is_marked)
