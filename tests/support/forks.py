@@ -24,11 +24,19 @@ IS_ENABLED = seed.EFFORT == 1 and sys.platform == "linux"
 """A test that looks at command lines switches this off, because a fork has that of its server."""
 
 
+def _network():
+    """Return the network namespace of this thread. A fork would get that of its server."""
+    return Path("/proc/thread-self/ns/net").readlink() if sys.platform == "linux" else None
+
+
+_FIRST_NETWORK = _network()
+
+
 def start(command, environment, log_file):
     """Start a command in a session of its own, and return its process."""
     program, arguments = command[:4], list(map(str, command[4:]))
     with log_file.open("ab") as log:
-        if program != _CLUSTERLINK or not IS_ENABLED:
+        if program != _CLUSTERLINK or not IS_ENABLED or _network() != _FIRST_NETWORK:
             # Linux shares CPU time among sessions, and each broker has its own.
             return subprocess.Popen(
                 command, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
