@@ -18,7 +18,9 @@ from tests.support.waiting import wait_until
 StartEngine = Callable[..., EngineProcess]
 
 _PARTITIONS = 8
-_OFF = {"replication": {"merge_batches": "off"}}
+# A restarted broker counts the sessions before it opens its port. That takes seconds on a busy machine, and would end them.
+_SESSION = {"session_ms": 10_000}
+_OFF = {"replication": {**_SESSION, "merge_batches": "off"}}
 
 
 @contextmanager
@@ -67,7 +69,7 @@ def test_owners_that_cut_differently_take_over_from_each_other(
     """One process merges and one does not; each is killed while records come in, and the broker, too."""
     randomness = random.Random(SEED)
     topics.create(source_cluster.bootstrap_servers, topic_name, partitions=_PARTITIONS)
-    merging = start_engine()
+    merging = start_engine(settings={"replication": _SESSION})
     other = start_engine(state_topic=merging.state_topic, settings=_OFF)
     merging.wait_for_shares(other)
     merging.create_link("link", source_cluster.bootstrap_servers)
