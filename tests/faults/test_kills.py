@@ -24,7 +24,8 @@ _KILLS = 10
 _RECORDS = 200_000
 _PARTITIONS = 4
 
-# Small batches make the copying long enough to be hit.
+# Small batches make the copying long enough to be hit, unless they are merged. test_tiny_batches kills a process that merges.
+_UNMERGED = {"replication": {"merge_batches": "off"}}
 _SMALL_BATCHES = {"batch.num.messages": 10, "linger.ms": 1}
 
 
@@ -57,7 +58,7 @@ def test_the_engine_is_killed_ten_times(
     """SIGKILL while 200,000 records are copied, restarted each time: equal at the end."""
     randomness = random.Random(seed)
     topics.create(source_cluster.bootstrap_servers, topic_name, partitions=_PARTITIONS)
-    engine = start_engine()
+    engine = start_engine(settings=_UNMERGED)
     engine.create_link("link", source_cluster.bootstrap_servers)
     engine.create_mirror("link", topic_name)
     engine.wait_until_caught_up(topic_name, source_cluster)
