@@ -253,5 +253,6 @@ def test_least_rights_of_failback(
     engine.restore(topic_name)
     wait_until(lambda: engine.state(topic_name) == "ACTIVE", "the topic to be restored")
     assert groups.committed(secured.bootstrap_servers, group, topic_name, 2) == {0: 7}
-    found = compare_topics(destination_cluster.bootstrap_servers, secured.bootstrap_servers, topic_name, raw=False)
+    # The restored topic keeps its original records. These have LogAppendTime, which only their copies lose.
+    found = compare_topics(secured.bootstrap_servers, destination_cluster.bootstrap_servers, topic_name, raw=False)
     assert found.equal, str(found)
