@@ -134,3 +134,36 @@ def test_a_link_with_defaults_is_stored_without_later_fields() -> None:
     for path, field in FIELDS.items():
         holder, name = place_of(record["value"], stored_path(path))
         assert not holder or (name in holder) == (not field.since), path
+
+
+_PUBLIC_TEXTS = [path for path, field in FIELDS.items() if field.kind is Kind.TEXT and not field.secret]
+_CERTIFICATE = "-----BEGIN CERTIFICATE-----\nY2VydA==\n-----END CERTIFICATE-----\n"
+
+
+def _with_key(label):
+    return f"{_CERTIFICATE}-----BEGIN {label}-----\nc2VjcmV0\n-----END {label}-----\n{_CERTIFICATE}"
+
+
+@pytest.mark.parametrize("label", ["PRIVATE KEY", "RSA PRIVATE KEY", "ENCRYPTED PRIVATE KEY"])
+@pytest.mark.parametrize("path", [path for path in _PUBLIC_TEXTS if path.endswith(("_pem", "username", "scope"))])
+def test_no_public_field_takes_a_private_key(path, label):
+    message = part = v1.Link(name="a")
+    *groups, name = path.split(".")
+    for group in groups:
+        part = getattr(part, group)
+    setattr(part, name, _with_key(label))
+    with pytest.raises(InvalidArgumentError, match="contains a private key") as refusal:
+        convert.link_spec(message)
+    assert refusal.value.field == f"link.{path}"
+    assert "c2VjcmV0" not in str(refusal.value)
+
+
+def test_a_stored_private_key_opens_and_is_not_shown():
+    oauth = {"token_endpoint_url": "https://login.test/token", "client_id": "a", "client_secret": "b"}
+    sasl = {"mechanism": "OAUTHBEARER", "oauth": {**oauth, "ca_pem": _with_key("EC PRIVATE KEY")}}
+    remote = {"bootstrap_servers": ["broker:9092"], "security_protocol": "SASL_SSL", "sasl": sasl}
+    stored = {"version": 13, "value": {"name": "a", "link_id": "1", "producer_id": 1, "remote": remote}}
+    shown = convert.link(records.decode("link/a", json.dumps(stored).encode()), None, None, 0, None)
+    assert "c2VjcmV0" not in str(shown)
+    before, note, after = shown.remote_cluster.sasl.oauth.ca_pem.partition("(a private key is not shown")
+    assert (before, bool(note), after.endswith(_CERTIFICATE)) == (_CERTIFICATE, True, True)

@@ -12,6 +12,9 @@ from itertools import pairwise
 PROBLEM = "contains another setting with a secret, so it is not shown; look for a missing line break or quote"
 HIDDEN = "(the rest is not shown, because it may contain a secret)"
 
+_BEGIN, _KEY_LABEL = "-----BEGIN ", "PRIVATE KEY-----"
+_KEY_HIDDEN = "(a private key is not shown here; replace that key, and remove it from this value)"
+
 # Ends of the names of secrets in Kafka's files, in settings, in variables and in options.
 _NAMES = (
     *("sasl.password", "proxy.password", "ssl.key.password", "keystore.password", "truststore.password"),
@@ -82,6 +85,18 @@ def find(content: object, path: str = "") -> Iterator[tuple[str, str]]:
             yield from find(entry, path)
 
 
+def has_private_key(text: str) -> bool:
+    """Return whether a text has a private key in PEM format. Many files have one behind their certificate."""
+    return _KEY_LABEL in text
+
+
+def hide_private_keys(text: str) -> str:
+    """Return a text with a note in place of each private key. Readers of PEM skip the note."""
+    first, *blocks = text.split(_BEGIN)
+    kept = (f"{_KEY_HIDDEN}\n" if has_private_key(block) else _BEGIN + block for block in blocks)
+    return "".join([f"{_KEY_HIDDEN}\n" if has_private_key(first) else first, *kept])
+
+
 def hide(message: str) -> str:
     """Return a message up to its first secret. A secret can contain any character, so its end is unknown."""
     if not has_secret(message):
@@ -93,8 +108,8 @@ def hide(message: str) -> str:
 
 
 def hide_in_value(value: str) -> str:
-    """Return the value of a setting up to its first secret."""
-    return _cut(value, _IN_VALUE)
+    """Return the value of a setting without private keys, and up to its first other secret."""
+    return _cut(hide_private_keys(value), _IN_VALUE)
 
 
 def hide_in_name(name: str) -> str:

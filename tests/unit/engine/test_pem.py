@@ -127,7 +127,6 @@ def test_cas_in_a_directory(tmp_path: Path) -> None:
         ({"certificate_pem": CLIENT.certificate}, "together"),
         ({"key_pem": CLIENT.key}, "together"),
         ({"ca_pem": CLIENT.key}, "no PEM block"),
-        ({"certificate_pem": BOTH.decode(), "key_pem": CLIENT.key}, "contains a private key"),
     ],
 )
 def test_halves_and_wrong_places_are_refused_without_being_shown(fields: dict[str, str], words: str) -> None:

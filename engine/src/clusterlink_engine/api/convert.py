@@ -63,6 +63,7 @@ def _model(model: type[M], fields: Iterable[Field], message: Any, at: str) -> M:
     for field in fields:
         name, value, here = stored_path(field.name), getattr(message, field.name), f"{at}.{field.name}"
         if not field.is_group:
+            _refuse_private_key(field, value, here)
             values[name] = _wanted(field, value, here)
         elif field.kind is Kind.FEATURE or field.required or message.HasField(field.name):
             annotation: Any = model.model_fields[name].annotation
@@ -75,6 +76,17 @@ def _model(model: type[M], fields: Iterable[Field], message: Any, at: str) -> M:
             f"{at.removeprefix('link.remote_cluster.')} is invalid: {first['msg'].removeprefix('Value error, ')}.",
             field=".".join([at, *map(str, first["loc"])]),
         ) from None
+
+
+def _refuse_private_key(field: Field, value: Any, at: str) -> None:
+    """Keep private keys out of the fields that every viewer can read."""
+    texts = value.values() if field.kind is Kind.MAP else [value] if field.kind is Kind.TEXT else ()
+    if not field.secret and any(map(stray_secrets.has_private_key, texts)):
+        raise InvalidArgumentError(
+            f"{at.removeprefix('link.').removeprefix('remote_cluster.')} is invalid: the value contains a private key, "
+            "which every viewer could read. Remove the key; only tls.key_pem takes one.",
+            field=at,
+        )
 
 
 def _wanted(field: Field, value: Any, at: str) -> Any:

@@ -41,9 +41,6 @@ class Tls(Section):
         label = _PARTS[str(info.field_name).removesuffix("_pem")]
         if value:
             pem.blocks(value.encode(), label)
-        # Certificates are visible to everyone who can read the link.
-        if label == pem.CERTIFICATE and f"{pem.PRIVATE_KEY}-----" in value:
-            raise ValueError("the value contains a private key; set the key only in key_pem")
         return value
 
     @model_validator(mode="after")
