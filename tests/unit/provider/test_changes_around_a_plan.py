@@ -86,3 +86,33 @@ def test_elements_of_a_list_that_take_the_places_of_others(engine: FakeEngine, i
     assert sorted(plan.action for plan in plans) == ["delete", "replace"]
     summaries = [message.summary for plan in plans for message in plan.diagnostics]
     assert [summary for summary in summaries if summary != "Topic keeps unlimited retention"] == [_RECREATED]
+
+
+def _saved(engine, before, after):
+    """Return the core, a saved plan between two configurations, and the second one."""
+    core = _core(engine, "clusterlink_mirror_topic")
+    stored, _ = core.apply(core.plan(Stored(), _mirror(core, **before)), _mirror(core, **before))
+    return core, core.plan(stored, _mirror(core, **after)), _mirror(core, **after)
+
+
+def test_an_apply_sends_only_what_its_plan_has_changed(engine):
+    config = {"a": "1", "b": "1", "c": "1"}
+    core, plan, wanted = _saved(engine, {"config": config}, {"config": {"a": "2", "b": "1"}})
+    topic = engine.topics["orders"]
+    topic.retention_ms, topic.paused, topic.auto_repair = -1, True, True
+    topic.config.update(b="3", d="4")
+    stored, messages = core.apply(plan, wanted)
+    assert messages == []
+    assert (topic.retention_ms, topic.paused, topic.auto_repair) == (-1, True, True)
+    assert dict(topic.config) == {"a": "2", "b": "3", "d": "4"}
+    core.begin_walk()
+    refusal = core.plan_change(core.refresh(stored)[0], wanted).diagnostics
+    assert "Apply would undo a change from outside" in [message.summary for message in refusal]
+
+
+def test_an_apply_does_not_replace_a_retention_that_its_plan_has_not_seen(engine):
+    core, plan, wanted = _saved(engine, {"retention_ms": 1000}, {"retention_ms": 2000, "status": "PAUSED"})
+    engine.topics["orders"].retention_ms = -1
+    _, messages = core.apply(plan, wanted)
+    assert [message.summary for message in messages] == ["Retention was changed after the plan"]
+    assert (engine.topics["orders"].retention_ms, engine.topics["orders"].paused) == (-1, False)

@@ -12,7 +12,7 @@ from typing import Any, Final
 from clusterlink_provider.framework import cty, hcl, planning
 from clusterlink_provider.framework.cty import Value
 from clusterlink_provider.framework.planning import Object
-from clusterlink_provider.framework.provider import PlanContext, StateContext
+from clusterlink_provider.framework.provider import ApplyContext, PlanContext, StateContext
 from clusterlink_provider.framework.schema import Attribute, Schema
 from clusterlink_provider.resources import operators
 from clusterlink_provider.resources.session import Session
@@ -57,6 +57,14 @@ def clear(private: dict[str, Any]) -> None:
     if kept := {path: earlier[path] for path in private.pop(_KEPT, ()) if path in earlier}:
         private[_EARLIER] = kept
     private.pop(_EXPECTED, None)
+
+
+def hide_later_changes(context: ApplyContext[Session], schema: Schema) -> None:
+    """Keep the planned values that an update did not change, so that the next refresh records what has happened since."""
+    prior, planned = context.prior, context.planned
+    if prior is not None and context.state is not None:
+        names = (name for name, attribute in schema.attributes.items() if attribute.optional or attribute.required)
+        context.state |= {name: prior[name] for name in names if prior[name] == planned[name]}
 
 
 def keep(context: PlanContext[Session], schema: Schema, link: str, is_theirs: Callable[[str], bool]) -> None:

@@ -8,8 +8,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from clusterlink_proto import v1
-from clusterlink_provider.framework.provider import ApplyContext, PlanContext, StateContext
-from clusterlink_provider.framework.schema import Schema
+from clusterlink_provider.framework.provider import PlanContext, StateContext
 from clusterlink_provider.resources.session import Session
 from clusterlink_provider.resources.texts import counted, some_of
 
@@ -35,14 +34,6 @@ def store_moved(context: StateContext[Session], has_moved: Callable[[], bool]) -
 def have_moved(context: PlanContext[Session]) -> bool:
     """Return whether the last refresh has found that operators have moved the mirror topic, or one of the link."""
     return _MOVED in context.private
-
-
-def hide_later_changes(context: ApplyContext[Session], schema: Schema) -> None:
-    """Keep the planned values that an update did not change, so that the next refresh sees what operators did since."""
-    prior, planned = context.prior, context.planned
-    if are_in_charge(context.session) and prior is not None and context.state is not None:
-        names = (name for name, attribute in schema.attributes.items() if attribute.optional or attribute.required)
-        context.state |= {name: prior[name] for name in names if prior[name] == planned[name]}
 
 
 def warn(context: PlanContext[Session], link: str, kept: Sequence[str] = ()) -> None:

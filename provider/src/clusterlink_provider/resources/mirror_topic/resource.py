@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 from clusterlink_proto import v1
 from clusterlink_provider.engine_errors import EngineError, try_read
-from clusterlink_provider.framework import cty, planning
+from clusterlink_provider.framework import cty, hcl, planning
 from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ApplyContext, PlanContext, StateContext
@@ -124,7 +124,7 @@ class MirrorTopicResource(identities.Importable):
             context.state = postponed.state_of(context.planned, prior["error"])
             return
         self._update(context)
-        operators.hide_later_changes(context, SCHEMA)
+        drift.hide_later_changes(context, SCHEMA)
         # The planned status may be that of an operator.
         last_applied.store_status(context.private, {"status": context.config.get("status") or "ACTIVE"})
 
@@ -158,11 +158,11 @@ class MirrorTopicResource(identities.Importable):
             drift.clear(context.private)
             drift.expect(context.private, "retention_ms", topic.retention_ms or None)
             return
-        if session.has_operators and convert.has_moved(topic) and context.state["status"] != FAILED:
-            # A value that the plan does not change may be that of an operator by now.
-            found = {name: context.state[name] for name in ("status", "retention_ms") if prior[name] == planned[name]}
-            planned = planned | ({} if planned["status"] in FINAL else found)
-        self._change_all(context, session, topic, planned)
+        if not is_stopped:
+            _require_known_retention(context, topic)
+        self._change_all(context, session, topic, _wanted(prior, planned, convert.from_message(topic, prior)))
+        if context.state is not None and not is_stopped:
+            context.state["config"] = planned["config"]  # The next refresh finds the settings of other clients.
         drift.clear(context.private)
 
     def _change_all(
@@ -196,7 +196,7 @@ class MirrorTopicResource(identities.Importable):
             topic = _change(
                 context, lambda: client.set_mirror_topic_paused(name, link, message.paused, seconds=seconds)
             )
-        context.state = convert.from_message(topic, planned)
+        context.state = convert.from_message(topic, context.planned)
         _refuse_failed(topic, planned)
         _change_replicas(context, session, topic)  # Last, because it usually fails.
 
@@ -214,6 +214,29 @@ class MirrorTopicResource(identities.Importable):
     def chosen(self, session: Session | None, state: Object) -> Object:
         """Return the name, unless it is known to be the default."""
         return {"name": state["name"]} if naming.is_renamed(session, state) else {}
+
+
+def _wanted(prior: Object, planned: Object, present: Object) -> Object:
+    """Return the present values with the changes of a plan. Other clients may have changed the rest since the plan."""
+    before, after = prior["config"] or {}, planned["config"] or {}
+    config = (present["config"] or {}) | dict(after.items() - before.items())
+    wanted = planned | {name: present[name] for name in ("retention_ms", "on_failed") if prior[name] == planned[name]}
+    if prior["status"] == planned["status"] and {planned["status"], present["status"]} <= {"ACTIVE", "PAUSED"}:
+        wanted["status"] = present["status"]
+    return wanted | {"config": {name: value for name, value in config.items() if name in after or name not in before}}
+
+
+def _require_known_retention(context: ApplyContext[Session], topic: v1.MirrorTopic) -> None:
+    """Refuse to replace a retention that the plan has not seen, because that can delete records without a warning."""
+    prior, present = context.prior or {}, topic.retention_ms or None
+    if len({prior["retention_ms"], context.planned["retention_ms"], present}) == 3:
+        context.state = prior
+        raise DiagnosticError.of(
+            "Retention was changed after the plan",
+            f"Another client has changed retention_ms of {prior['id']} to {hcl.expression(present)}, so apply changed "
+            "nothing. Plan again.",
+            ("retention_ms",),
+        )
 
 
 def _change(context: ApplyContext[Session], change: Callable[[], v1.MirrorTopic]) -> v1.MirrorTopic:

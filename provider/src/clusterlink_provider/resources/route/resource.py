@@ -110,7 +110,8 @@ class RouteResource(identities.Importable):
                 f"Another client deleted the route {name} during apply. Plan again to re-create it.",
             )
         _store_result(context, route)
-        operators.hide_later_changes(context, SCHEMA)
+        if operators.are_in_charge(context.session):
+            drift.hide_later_changes(context, SCHEMA)
 
     def delete(self, context: ApplyContext[Session]) -> None:
         """Delete the route. The engine refuses while it has gateways."""
