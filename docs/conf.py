@@ -21,6 +21,7 @@ FOLDERS = {
         "states",
         "disaster-recovery",
         "continue-in-place",
+        "last-copies",
         "consumer-groups",
         "stream-processing",
         "terraform",

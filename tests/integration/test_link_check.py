@@ -129,7 +129,7 @@ def _check(
     routed: Routed | None = None,
     **more: Any,
 ) -> list[Row]:
-    engine = EngineSettings([local], security or Security(), _STATE, f"{_STATE}-events", **more)
+    engine = EngineSettings([local], security or Security(), _STATE, f"{_STATE}-events", f"{_STATE}-set-aside", **more)
 
     async def check() -> list[Row]:
         found = await gather(engine, link, dict.fromkeys(sources, ""), routed, seconds)

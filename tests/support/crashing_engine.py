@@ -15,6 +15,7 @@ from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.cli.main import main
 from clusterlink_engine.lifecycle import write_guard
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.set_aside.topic import SetTopic
 from clusterlink_engine.state.topic import StateTopic
 from clusterlink_engine.sync import acls, topic_configs
 
@@ -24,12 +25,24 @@ STEPS: dict[str, tuple[Any, str]] = {
     "write_releasing": (StateTopic, "write"),
     "create_topic": (topic_creation, "create_topics"),
     "delete_topic": (destruction, "delete_topic"),
+    "set_aside": (SetTopic, "append"),
+    "write_set": (StateTopic, "write"),
+    "write_block": (StateTopic, "write"),
     "producer_id": (own_producer, "init_producer_id"),
     "log_ends": (Topics, "log_ends"),
     "create_acls": (acls, "create_acls"),
     "delete_acls": (acls, "delete_acls"),
     "create_denial": (write_guard, "create_acls"),
     "delete_denial": (write_guard, "delete_acls"),
+}
+
+# Whether a write of the state, by its changes, counts for a step.
+_WRITES: dict[str, Callable[[Any], bool]] = {
+    "write": lambda changes: not all(key.startswith("allocation/") for key in changes),  # of a request
+    "write_releasing": lambda changes: any(map(_is_releasing, changes.values())),
+    "write_denial": lambda changes: all(key.startswith("denial/") for key in changes),
+    "write_set": lambda changes: any(key.startswith("set/") for key in changes),
+    "write_block": lambda changes: any(map(_is_blocking, changes.values())),
 }
 
 
@@ -52,11 +65,7 @@ def arm(point: str) -> None:
             return await function(*arguments, **options)  # a check, as a plan asks for it
         if sys._getframe(1).f_globals["__name__"].endswith(".log_writer"):
             return await function(*arguments, **options)  # of the events topic, at a time of its own
-        if step == "write" and all(key.startswith("allocation/") for key in arguments[1]):
-            return await function(*arguments, **options)  # of the processes, not of a request
-        if step == "write_releasing" and not any(map(_is_releasing, arguments[1].values())):
-            return await function(*arguments, **options)
-        if step == "write_denial" and not all(key.startswith("denial/") for key in arguments[1]):
+        if step in _WRITES and not _WRITES[step](arguments[1]):
             return await function(*arguments, **options)
         calls += 1
         if calls == int(number) and when == "before":
@@ -71,6 +80,10 @@ def arm(point: str) -> None:
 
 def _is_compacted(topic: topic_creation.NewTopic) -> bool:
     return topic.settings.get("cleanup.policy") == "compact"
+
+
+def _is_blocking(record: object) -> bool:
+    return isinstance(record, MirrorTopic) and bool(record.replacement.own_block)
 
 
 def _is_releasing(record: object) -> bool:

@@ -12,16 +12,21 @@ import grpc
 from clusterlink_engine.api import convert_mirrors
 from clusterlink_engine.api import convert_operations as convert
 from clusterlink_engine.api.lag_messages import missing_records_of
+from clusterlink_engine.errors import Side
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, unsaved
+from clusterlink_engine.lifecycle.status.continuations import End, Pair
+from clusterlink_engine.model import spans
 from clusterlink_engine.model.common_end import Common
 from clusterlink_engine.model.continuation import Continuation, Standing
 from clusterlink_engine.model.operations import Confirmation, Kind, Operation, checksum
+from clusterlink_engine.model.record_sets import Tally
 from clusterlink_engine.operations import progress, restore_preview
 from clusterlink_engine.operations.plan import SAVE_RECORDS, Plan, Result, State
 from tests.support.fake_advice import described
 from tests.support.fake_links import RefusedError
 from tests.support.stored import mirror_topic
 
+_EXPIRES_AT = 1_801_612_800_000  # 3 February 2027.
 _RESTORE = Kind.TRUNCATE_AND_RESTORE
 
 
@@ -38,6 +43,7 @@ class FakeOperations:
     def __init__(self, engine: object) -> None:
         self._engine = engine
         self.runs = {}
+        self.set_aside_obstacle = ""
 
     def start(self, request):
         wanted = convert.operation(request)
@@ -49,8 +55,9 @@ class FakeOperations:
             changing = [name for name, one in results.items() if one.is_unfinished or not (one.reason or one.note)]
             topics = frozenset(checksum(name, progress.target_of(wanted, self._facts(name))) for name in changing)
             plan = Plan(total=len(results), confirmation=Confirmation(at=1, topics=topics))
-            plan.notes = self._restore_notes(wanted, changing) if wanted.kind is _RESTORE else []
-            message = convert.preview(wanted, plan)
+            if wanted.kind is _RESTORE:
+                self._describe_restore(wanted, changing, plan)
+            message = convert.preview(wanted, plan, is_seen=not request.use_latest_preview)
             del response.results[:]
             message.changes.CopyFrom(response)
             message.changes.results.extend(convert.result(*entry, self._message) for entry in results.items())
@@ -83,7 +90,7 @@ class FakeOperations:
             raise RefusedError(grpc.StatusCode.NOT_FOUND, "OPERATION_NOT_FOUND", f"There is no operation {name}.")
         return self.runs[name]
 
-    def _restore_notes(self, wanted, names):
+    def _describe_restore(self, wanted, names, plan):
         """Describe the restore of topics whose former sources have the engine's truncations as tails."""
         logs = {
             cut.partition: Standing(
@@ -91,9 +98,20 @@ class FakeOperations:
             )
             for cut in convert_mirrors.given_truncations(self._engine.truncations)
         }
-        outcomes = [Outcome(name, mirror_topic(name=name), continuation=Continuation(logs)) for name in names]
-        means = Mock(estimates=Mock(of=AsyncMock(return_value=None)))
-        return asyncio.run(restore_preview.describe(means, wanted, outcomes))[0]
+        old, new = (
+            Mock(cluster=Mock(side=side), topics=AsyncMock(**{"stable_ends.return_value": {}}))
+            for side in (Side.REMOTE, Side.LOCAL)
+        )
+        pair = Pair(old, Mock(), End(new, Mock()), Continuation(logs))
+        outcomes = [Outcome(name, mirror_topic(name=name), pair=pair) for name in names]
+        means = Mock(estimates=Mock(of=AsyncMock(return_value=None)), last_copies=AsyncMock())
+        means.state.link.return_value.consumer_offset_sync.enable = False
+        means.last_copies.tally = AsyncMock(
+            side_effect=lambda _, __, offsets: Tally(spans.size(offsets), 100 * spans.size(offsets))
+        )
+        means.last_copies.sets.topic.obstacle.return_value = self.set_aside_obstacle
+        means.last_copies.sets.expires_at = lambda _: _EXPIRES_AT
+        asyncio.run(restore_preview.describe(means, wanted, outcomes, plan))
 
     def _names(self, wanted):
         if wanted.link:

@@ -28,8 +28,9 @@ _PREFIXED, _LITERAL = ResourcePatternType.PREFIXED, ResourcePatternType.LITERAL
 
 def local(mirrors: str, state_topic: str) -> list[Right]:
     """On the local cluster: for the state topic, and for mirror topics whose names begin with `mirrors`."""
-    features = (Feature.STATE, Feature.EVENTS, Feature.WORK, Feature.TRANSACTIONS, Feature.RECORDS)
+    features = (Feature.STATE, Feature.EVENTS, Feature.SET_ASIDE, Feature.WORK, Feature.TRANSACTIONS, Feature.RECORDS)
     names = {Scope.STATE_TOPIC: state_topic, Scope.EVENTS_TOPIC: f"{state_topic}-events", Scope.MIRROR_TOPICS: mirrors}
+    names[Scope.SET_ASIDE_TOPIC] = f"{state_topic}-set-aside"
     return [of(right, names) for right in RIGHTS if right.side is Side.LOCAL and right.feature in features]
 
 

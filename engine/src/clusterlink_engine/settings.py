@@ -194,6 +194,18 @@ class Events(Section):
     """Time in milliseconds for which events are kept. Default 7776000000, which is 90 days."""
 
 
+class SetAside(Section):
+    """Records that had to give up their offsets, and that the other cluster lacks."""
+
+    topic: str = Field(default="", pattern=r"^(_[a-zA-Z0-9._-]{1,248})?$")
+    """Topic on the local cluster that stores them. The name must begin with `_`, because links do
+    not mirror such topics automatically. Default: the name of the state topic followed by `-set-aside`."""
+
+    retention_ms: int = Field(default=30 * 24 * 60 * 60 * 1000, ge=60 * 60 * 1000)
+    """Time in milliseconds for which they are kept. Default 2592000000, which is 30 days. A shorter
+    time applies only when the topic is empty."""
+
+
 class Replication(Section):
     """Data path of this process."""
 
@@ -269,6 +281,7 @@ class Settings(Section):
     limits: Limits = Limits()
     state: State = State()
     events: Events = Events()
+    set_aside: SetAside = SetAside()
     replication: Replication = Replication()
     workers: int = Field(default=1, ge=1, le=64)
     """Processes that share the work on this machine. Each one can use the memory of
@@ -283,6 +296,12 @@ class Settings(Section):
         derived = f"{self.state.topic}-events"
         return self.events.topic or (derived if derived.startswith("_") else f"_{derived}")
 
+    @property
+    def set_aside_topic(self) -> str:
+        """Name of the topic that stores the records that are set aside."""
+        stem, suffix = f"_{self.state.topic.removeprefix('_')}", "-set-aside"
+        return self.set_aside.topic or stem[: _LONGEST_TOPIC - len(suffix)] + suffix
+
     @field_validator("log_level", mode="before")
     @classmethod
     def _in_any_case(cls, value: Any) -> Any:
@@ -292,6 +311,8 @@ class Settings(Section):
     def _events_have_a_topic(self) -> Self:
         if self.events_topic == self.state.topic:
             raise ValueError("events.topic is the same topic as state.topic, which is compacted; choose another name")
+        if self.set_aside_topic in (self.state.topic, self.events_topic):
+            raise ValueError("set_aside.topic is the same topic as state.topic or events.topic; choose another name")
         if len(self.events_topic) > _LONGEST_TOPIC:
             raise ValueError("events.topic is required, because the name of the state topic is too long to derive it")
         return self

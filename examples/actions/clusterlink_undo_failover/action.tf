@@ -1,6 +1,6 @@
 action "clusterlink_undo_failover" "example" {
   config {
-    link    = "from-primary"
-    save_to = "test-records" # keeps what the drill has written
+    link          = "from-primary"
+    keep_diverged = true # no topic is copied again
   }
 }

@@ -225,11 +225,11 @@ class EngineClient:
         action = f"change mirror topics of the link {request.link}"
         return self._call(request, v1.ChangeMirrorTopicsResponse, action, seconds, retry=retry)
 
-    def read_discarded_records(
-        self, request: v1.ReadDiscardedRecordsRequest, *, seconds: float
-    ) -> v1.ReadDiscardedRecordsResponse:
-        """Return the next records that a restore would discard."""
-        action = f"read the records that a restore of {request.name} would discard"
+    def read_records(self, request: v1.ReadDiscardedRecordsRequest | v1.ReadRecordSetRequest, *, seconds: float) -> Any:
+        """Return the next records of a set, or of those that a restore would delete."""
+        if isinstance(request, v1.ReadRecordSetRequest):
+            return self._call(request, v1.ReadRecordSetResponse, "read the records that are set aside", seconds)
+        action = f"read the records that a restore of {request.name} would delete"
         return self._call(request, v1.ReadDiscardedRecordsResponse, action, seconds)
 
     def verify_mirror_topics(self, request: v1.VerifyMirrorTopicsRequest) -> v1.Verification:

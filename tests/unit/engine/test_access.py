@@ -20,11 +20,12 @@ from clusterlink_engine.errors import PermissionDeniedError, TooManyCallsError, 
 from clusterlink_engine.rates import Rates
 from clusterlink_engine.settings import Api, Role
 from clusterlink_proto import v1
+from clusterlink_proto.rpc import method_for
 
 _READ = {
     "GetOperation",
     *("GetEngine", "GetStatus", "GetHistory", "ListEvents", "ListConsumerGroups", "GetLinkReadiness"),
-    *("ListLocalTopics", "ListSourceTopics"),
+    *("ListLocalTopics", "ListRecordSets", "ListSourceTopics"),
     *("GetRoute", "ListRoutes", "ListRouteClients"),
     *("GetLink", "ListLinks", "CheckLink", "GetMirrorTopic", "ListMirrorTopics", "GetVerification"),
     "EstimateCopy",
@@ -92,6 +93,21 @@ def test_a_failback_that_changes_the_mode_needs_the_role_that_an_update_needs() 
     method = "/clusterlink.v1.OperationService/StartOperation"
     assert role_for(method, v1.StartOperationRequest(confirmation={})) is Role.OPERATOR
     assert role_for(method, v1.StartOperationRequest(confirmation={"changes_mode": True})) is Role.ADMIN
+
+
+@pytest.mark.parametrize(
+    "request_",
+    [
+        v1.StartOperationRequest(failback={"discard": True}),
+        v1.StartOperationRequest(change={"discard": True}),
+        v1.ChangeMirrorTopicsRequest(discard=True),
+        v1.TruncateAndRestoreMirrorTopicRequest(discard=True),
+    ],
+)
+def test_discarding_needs_the_role_that_saving_needs(request_) -> None:
+    method = method_for(request_.DESCRIPTOR)
+    saving = role_for("/clusterlink.v1.MirrorTopicService/ReadRecordSet")
+    assert role_for(f"/{method.containing_service.full_name}/{method.name}", request_) is saving is Role.ADMIN
 
 
 def test_deleting_many_mirror_topics_needs_the_role_that_deleting_one_needs() -> None:

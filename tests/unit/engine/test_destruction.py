@@ -8,15 +8,17 @@ import pytest
 from clusterlink_engine.admin import destruction
 from clusterlink_engine.admin.destruction import (
     NO_REASON,
-    Accepted,
     Fillers,
     FirstCopy,
     NeverWritten,
+    OtherCopies,
     OwnerChose,
+    Requested,
     SourceDeleted,
 )
 from clusterlink_engine.errors import BrokerRefusedError, Side
-from clusterlink_engine.model.mirrors import Phase
+from clusterlink_engine.model import transitions
+from clusterlink_engine.model.mirrors import Phase, TopicDisposal
 from tests.support.stored import mirror_topic
 
 _ID, _OTHER_ID = "1" * 32, "2" * 32
@@ -24,6 +26,7 @@ _FOLLOWS = mirror_topic(phase=Phase.ACTIVE)
 _KEEPS = mirror_topic(phase=Phase.ACTIVE, kept_retention={"retention.ms": "30", "retention.bytes": "-1"})
 _HIDDEN = _KEEPS.changed(config={"retention.ms": "99"})
 _SEEDED = mirror_topic(phase=Phase.SEALING, seeded_settings={"retention.ms": "-1"})
+_FAILED, _FIRST_COPY = (mirror_topic(phase=phase, topic_id=_ID) for phase in (Phase.ACTIVE, Phase.SEEDING))
 
 
 class _SentError(Exception):
@@ -64,10 +67,19 @@ async def test_records(reason, passes):
 @pytest.mark.parametrize(
     ("reason", "passes"),
     [
-        (Accepted(mirror_topic(phase=Phase.DELETING, topic_id=_ID)), True),
-        (Accepted(mirror_topic(phase=Phase.CLEARING, topic_id="", replaces=_ID)), True),
-        (Accepted(mirror_topic(phase=Phase.CLEARING, topic_id="", replaces=_OTHER_ID)), False),
-        (Accepted(mirror_topic(phase=Phase.DETACHING, topic_id=_ID)), False),
+        (Requested(mirror_topic(phase=Phase.DELETING, topic_id=_ID)), True),
+        (Requested(mirror_topic(phase=Phase.DETACHING, topic_id=_ID)), False),
+        (Requested(mirror_topic(phase=Phase.CLEARING, topic_id="", replaces=_ID)), False),
+        (Requested(transitions.rebuild(_FAILED, "s", transitions.everything(_FAILED))), True),
+        (Requested(transitions.rebuild(_FAILED, "s", {0: [(0, 1000)]})), False),
+        (Requested(transitions.remove(_FIRST_COPY, TopicDisposal.DELETE_TOPIC)), True),
+        (Requested(transitions.remove(_FIRST_COPY, TopicDisposal.KEEP_TOPIC)), False),
+        (OtherCopies(_ID, {0: 10, 1: 0}, {0: [(0, 10)]}), True),
+        (OtherCopies(_OTHER_ID, {0: 10}, {0: [(0, 10)]}), False),
+        (OtherCopies(_ID, {0: 10, 1: 1}, {0: [(0, 10)]}), False),
+        (OtherCopies(_ID, {0: 10}, {0: [(2, 5)]}, set_aside={0: [(0, 2), (5, 8)]}, given_up={0: [(8, 10)]}), True),
+        (OtherCopies(_ID, {0: 10}, {0: [(2, 5)]}, set_aside={0: [(5, 10)]}), False),
+        (OtherCopies(_ID, {0: 11}, {0: [(0, 5)]}, given_up={0: [(5, 10)]}), False),
         (NeverWritten(_ID, {0: 0}), True),
         (NeverWritten(_ID, {0: 0, 1: 1}), False),
         (NO_REASON, False),

@@ -138,7 +138,7 @@ async def test_a_restore_waits_until_the_end_of_each_partition_is_known() -> Non
     """Otherwise groups would get the offset 0 there, and read everything again."""
     state, _ = _restore({})
     await state.write(mirror_topic(phase=Phase.STOPPED, unsealed=(0,)))
-    restores = Restores(parts_of(state), None, None)
+    restores = Restores(parts_of(state), None, None, None)
     with pytest.raises(FailedPreconditionError, match="partition 0 has no leader that accepts writes"):
         await restores.run(Restore("t"), validate_only=False)
 

@@ -176,7 +176,7 @@ def test_no_advice_deletes_the_only_copy_of_records(error: MirrorError) -> None:
     """The source was re-created or lost its disks, and the mirror still has everything."""
     (found,) = seen(link(topic("t", "FAILED", error=error)))
     has_only_copy = error.startswith("SOURCE_") or error is MirrorError.UNEXPECTED_TRUNCATION
-    assert ("A failover keeps them, and a rebuild deletes them." in found.reason) is has_only_copy
+    assert ("A failover keeps them, and a rebuild takes them out of the topic." in found.reason) is has_only_copy
     assert any(action.code == "REBUILD" for action in found.actions) is not has_only_copy
 
 

@@ -134,7 +134,7 @@ async def test_a_deletion_that_waits_for_its_cluster_ends_when_a_detach_replaces
     delete = _Gate(lambda: deleted.append("t"))
     monkeypatch.setattr(Removal, "delete", delete)
     monkeypatch.setattr(Removal, "detach", scene.stop)
-    steps = all_steps(parts_of(state_of()[0], Mock(), Mock()), Mock(), Mock(), Mock(), Mock())
+    steps = all_steps(parts_of(state_of()[0], Mock(), Mock()), Mock(), Mock(), Mock(), Mock(), Mock(), Mock())
     reconciler = scene.start([mirror_topic(phase="DELETING")], *steps)
     await delete.entered.wait()
     await scene.change(phase=Phase.DETACHING)
@@ -193,7 +193,11 @@ async def test_partitions_without_a_leader_are_looked_at_ever_more_seldom(scene,
     seal = _Gate(lambda: "partition 0 has no leader")
     seal.opened.set()
     mirror = mirror_topic(phase="STOPPED", unsealed=(0,))
-    (step,) = (step for step in all_steps(parts_of(Mock()), Mock(), Mock(), Mock(), Mock()) if step.is_due(mirror))
+    (step,) = (
+        step
+        for step in all_steps(parts_of(Mock()), Mock(), Mock(), Mock(), Mock(), Mock(), Mock())
+        if step.is_due(mirror)
+    )
     assert step.look_seconds >= 5
     scene.start([mirror], alone(step.when, seal, step.look_seconds))
     for _ in range(50):

@@ -24,6 +24,7 @@ from clusterlink_engine.model.mirrors import (
     Phase,
 )
 from clusterlink_engine.model.operations import Confirmation, Kind, Operation
+from clusterlink_engine.model.record_sets import Cause, RecordSet, Tally
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.shards import Grant, ShardAssignment, Worker
 from clusterlink_engine.model.states import MirrorError
@@ -103,6 +104,19 @@ ROUTE = Route(name="apps", link="eu", advertise="kafka:9192", active=Side.REMOTE
 OPERATION = Operation(
     name="x", kind=Kind.FAILBACK, link="eu", confirmation=Confirmation(at=1, topics={2**47}, losses={2**47: (3, -1)})
 )
+RECORD_SET = RecordSet(
+    name="x",
+    link="eu",
+    mirror_topic="t",
+    source_topic="t",
+    topic="t",
+    topic_id="1",
+    side=Side.REMOTE,
+    cause=Cause.RESTORE,
+    spans={0: ((1, 5),)},
+    tally=Tally(4, 100),
+    extents=((0, 4),),
+)
 CLAIM = records.Claim(instance_id="i", host="h", pid=1, version="0.1.0")
 
 
@@ -122,6 +136,7 @@ CLAIM = records.Claim(instance_id="i", host="h", pid=1, version="0.1.0")
         ("older", OLDER),
         ("route", ROUTE),
         ("operation", OPERATION),
+        ("set", RECORD_SET),
         ("claim", CLAIM),
     ],
 )
@@ -153,6 +168,7 @@ def test_every_kind_is_covered() -> None:
             OLDER,
             ROUTE,
             OPERATION,
+            RECORD_SET,
             CLAIM,
         )
     ] == list(records.KINDS.values())

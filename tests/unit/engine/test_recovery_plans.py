@@ -8,7 +8,6 @@ from clusterlink_engine.checks.copy_estimates import Estimated
 from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.errors import FailedPreconditionError
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
-from clusterlink_engine.model.continuation import Continuation
 from clusterlink_engine.model.links import Direction, LinkMode
 from clusterlink_engine.model.mirrors import Phase, SourceAtFailover, Stop, Stopping
 from clusterlink_engine.model.operations import Confirmation, Kind, Operation, checksum
@@ -34,7 +33,7 @@ def _route(phase="READY", **changes):
 
 
 def _means(mirror, *routes, refusal=None, mode=LinkMode.BIDIRECTIONAL):
-    means, outcome = Mock(), Outcome("t", mirror, continuation=Continuation({}) if mirror.stop else None)
+    means, outcome = Mock(), Outcome("t", mirror)
     means.state.link.return_value = LINK.model_copy(update={"mode": mode})
     means.state.mirrors, means.state.mirrors_of.return_value = {"t": mirror}, [mirror]
     means.state.routes = {route.name: route for route in routes}
@@ -43,7 +42,6 @@ def _means(mirror, *routes, refusal=None, mode=LinkMode.BIDIRECTIONAL):
     means.changes.continue_in_place = AsyncMock(return_value=outcome, side_effect=refusal)
     means.descriptions.of = AsyncMock(return_value={"t": Described("t", state=MirrorTopicState.ACTIVE)})
     means.previews.of_change = AsyncMock(return_value=Preview())
-    means.former_sources.of.return_value = None
     return means
 
 
@@ -64,7 +62,7 @@ def _failback(means, **confirmed):
 )
 async def test_a_failback_does_not_wait_to_undo_a_move_that_its_preview_lacks(mirror, routes):
     with pytest.raises(FailedPreconditionError, match="is moving to the local cluster"):
-        await _failback(_means(mirror, *routes)).preview(uses_latest=False)
+        await _failback(_means(mirror, *routes)).preview()
 
 
 async def test_a_failback_restores_only_what_was_failed_over_before_its_confirmation():
@@ -91,13 +89,13 @@ async def test_the_preview_of_a_failback_names_the_consumers_for_which_it_would_
     refusal = FailedPreconditionError("Stop their consumers first.", field="name", reason="CONSUMER_GROUP_IN_USE_ERROR")
     means = _means(_mirror(Phase.STOPPED, Stop.FAILOVER), refusal=refusal)
     means.estimates.of = AsyncMock(return_value=Estimated(None, ["No response."]))
-    plan = await _failback(means).preview(uses_latest=False)
+    plan = await _failback(means).preview()
     assert "The time of the copy is unknown. No response." in plan.notes
     assert plan.warnings == ["Stop their consumers first."]
 
 
 async def test_a_route_without_mirror_topics_does_not_prevent_a_failover():
     means = _means(_mirror(Phase.ACTIVE), _route(topics=("deleted",)))
-    plan = await LinkFailover(means, Operation(name="", kind=Kind.LINK_FAILOVER, link="l")).preview(uses_latest=False)
+    plan = await LinkFailover(means, Operation(name="", kind=Kind.LINK_FAILOVER, link="l")).preview()
     assert [step.names for step in plan.steps] == [["t"]]
     assert plan.warnings == ['The route "apps" has no mirror topics, so its clients do not move.']

@@ -79,5 +79,5 @@ def test_a_link_has_one_mirror_topic_for_a_source_topic(name):
 
 async def test_permissions_are_checked_for_names_that_mirror_topics_can_have():
     link = LINK.model_copy(update={"topic_prefix": "eu."})
-    found = await subjects_of(link, {"orders": "copy", "new": "", "x" * 249: ""}, "_state", "_events", None)
+    found = await subjects_of(link, {"orders": "copy", "new": "", "x" * 249: ""}, "_state", "_events", "_sets", None)
     assert found[Side.LOCAL, Scope.MIRROR_TOPICS].names == ("copy", "eu.new")

@@ -36,7 +36,7 @@ class _Scene:
             alter_what_is_allowed=AsyncMock(return_value={}),
         )
         self.offset_sync = Mock(settle=AsyncMock())
-        destination = SimpleNamespace(admin=self.admin)
+        destination = SimpleNamespace(admin=self.admin, topics=Mock(default_settings=AsyncMock(return_value={})))
         flow = SimpleNamespace(
             direction=Direction.REMOTE_TO_LOCAL,
             destination=destination,

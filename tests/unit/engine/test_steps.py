@@ -23,6 +23,7 @@ from clusterlink_engine.lifecycle.commands.attachment import Attachment
 from clusterlink_engine.lifecycle.commands.links import Links
 from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
 from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop, StopCommands
+from clusterlink_engine.lifecycle.steps.clearing import Clearing
 from clusterlink_engine.lifecycle.steps.creation import Creation
 from clusterlink_engine.lifecycle.steps.producer_blocks import ProducerBlocks
 from clusterlink_engine.lifecycle.steps.removal import Removal
@@ -108,7 +109,7 @@ async def test_a_refused_deletion_leaves_the_record_as_it_was(phase):
     parts, state, flow = _make(transitions.remove(before, TopicDisposal.DELETE_TOPIC_WITH_DATA), _REFUSAL)
     await state.write(SavedOffsets(name="t", offsets={"g": {0: (4, "")}}))
     with pytest.raises(FailedPreconditionError, match="was not changed"):
-        await Removal(parts, AsyncMock()).delete(state.mirrors["t"])
+        await Removal(parts, _clearing(parts)).delete(state.mirrors["t"])
     assert state.mirrors["t"] == before
     assert state.offsets["t"].offsets == {"g": {0: (4, "")}}
     assert not flow.destination.topics.deleted
@@ -116,9 +117,9 @@ async def test_a_refused_deletion_leaves_the_record_as_it_was(phase):
 
 async def test_a_detach_waits_for_a_log_end_that_cannot_be_read_now():
     parts, state, flow = _make(transitions.remove(mirror_topic(phase="PROMOTING"), TopicDisposal.KEEP_TOPIC), _AWAY)
-    assert "Away." in await Removal(parts, AsyncMock()).detach(state.mirrors["t"])
+    assert "Away." in await Removal(parts, _clearing(parts)).detach(state.mirrors["t"])
     flow.destination.topics.error = None
-    assert await Removal(parts, AsyncMock()).detach(state.mirrors["t"]) is None
+    assert await Removal(parts, _clearing(parts)).detach(state.mirrors["t"]) is None
     assert (state.detached["t"].log_ends, state.mirrors) == ({0: 5}, {})
 
 
@@ -126,7 +127,7 @@ async def test_a_refused_detach_leaves_the_record_as_it_was():
     before = mirror_topic(phase="ACTIVE", desired={"retention.ms": "1"})
     parts, state, _ = _make(transitions.remove(before, TopicDisposal.KEEP_TOPIC), _REFUSAL)
     with pytest.raises(BrokerRefusedError):
-        await Removal(parts, AsyncMock()).detach(state.mirrors["t"])
+        await Removal(parts, _clearing(parts)).detach(state.mirrors["t"])
     assert state.mirrors["t"] == before
 
 
@@ -139,7 +140,7 @@ async def test_a_refused_restore_is_stopped_again_and_forgets_what_it_had_saved(
     await state.write(SavedOffsets(name="t"))
     monkeypatch.setattr("clusterlink_engine.lifecycle.steps.creation.open_transactions", AsyncMock(return_value={}))
     with pytest.raises(FailedPreconditionError):
-        await Creation(parts, None, AsyncMock()).clear(turned)
+        await _clearing(parts).clear(turned)
     assert (state.mirrors["t"], state.offsets) == (before, {})
 
 
@@ -205,7 +206,7 @@ async def test_a_topic_that_takes_the_place_of_a_seeded_one_is_seeded_as_well(mo
     seedings = _Seedings()
     monkeypatch.setattr("clusterlink_engine.lifecycle.steps.creation.Seeding", seedings)
     parts, state, _ = _make(mirror_topic(phase=Phase.SEEDING, seeded_settings={"a": "b"}))
-    creation = Creation(parts, Tasks(pytest.fail), AsyncMock())
+    creation = Creation(parts, Tasks(pytest.fail))
 
     async def settings(*_: object) -> dict[str, str]:
         return {}
@@ -269,7 +270,7 @@ async def test_a_seeding_that_an_earlier_version_began_can_be_failed_over(monkey
     async def settings(*_: object) -> dict[str, str]:
         return {"segment.ms": "8"}
 
-    creation = Creation(parts, Tasks(pytest.fail), AsyncMock())
+    creation = Creation(parts, Tasks(pytest.fail))
     monkeypatch.setattr(creation, "_settings", settings)
     await creation.seed(state.mirrors["t"])
     stored = state.mirrors["t"]
@@ -334,7 +335,7 @@ async def test_a_new_mirror_topic_does_not_wait_for_a_source_topic_that_was_dele
     source.admin = SimpleNamespace(settings=AsyncMock(side_effect=unknown))
     source.topics = SimpleNamespace(find=AsyncMock(return_value=None if is_gone else object()))
     with pytest.raises(FailedPreconditionError if is_gone else BrokerRefusedError):
-        await Creation(parts, None, AsyncMock()).create(state.mirrors["t"])
+        await Creation(parts, None).create(state.mirrors["t"])
     assert bool(state.mirrors) is not is_gone
 
 
@@ -344,7 +345,7 @@ async def test_a_rebuild_looks_again_for_a_source_topic_that_was_recreated() -> 
     source = parts[1].flow(None).source
     source.topics = SimpleNamespace(described=AsyncMock(return_value=SimpleNamespace(topic_id="new")))
     flow.destination.topics.known_settings = AsyncMock(return_value=())
-    assert await Creation(parts, None, AsyncMock()).create(state.mirrors["t"]) is None
+    assert await Creation(parts, None).create(state.mirrors["t"]) is None
     assert state.mirrors["t"].phase is Phase.CLEARING
 
 
@@ -428,3 +429,7 @@ async def test_released_producers_get_their_limit_back_whatever_a_late_broker_sh
     await ProducerBlocks(parts_of(state, worker)).release(state.mirrors["t"])
     assert [call.args[1] for call in admin.alter.await_args_list] == [dict.fromkeys(limit), limit if changes else {}]
     assert not state.mirrors["t"].producer_block
+
+
+def _clearing(parts):
+    return Clearing(parts, AsyncMock(), Mock(sets=AsyncMock()), Mock(before_deletion=AsyncMock()))

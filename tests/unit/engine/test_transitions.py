@@ -49,7 +49,7 @@ _COMMANDS = {
     Command.RESTORE: partial(
         transitions.restore, start="earliest", replaces="s", partition_count=1, replication_factor=1, source_config={}
     ),
-    Command.UNDO: partial(transitions.undo, replaces="m", partition_count=1, saved_ends={}),
+    Command.UNDO: partial(transitions.undo, replaces="m", partition_count=1),
     Command.REPAIR: partial(transitions.repair, found=_EQUAL, tails=Tails.KEEP, now=0, warnings={}),
     **{Command[disposal.name]: partial(transitions.remove, disposal=disposal) for disposal in TopicDisposal},
 }

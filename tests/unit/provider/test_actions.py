@@ -453,8 +453,9 @@ def test_a_restore_discards_only_what_it_has_saved(client: Client, engine: FakeE
 
     engine.topics["orders"].state = _STOPPED
     engine.truncations = [v1.PartitionTruncation(partition=0, offset_truncated_to=7, messages_truncated=2)]
+    engine.operations.set_aside_obstacle = "the engine lacks WRITE"
     (tmp_path / "file").touch()
-    assert "its records cannot be saved in" in restore(tmp_path / "file")[1]
+    assert "The records cannot be saved in" in restore(tmp_path / "file")[1]
     engine.inject("ReadDiscardedRecords", Fault(grpc.StatusCode.PERMISSION_DENIED, message="This needs the role admin"))
     assert "needs the role admin" in restore(tmp_path / "saved")[1]
     engine.inject("ReadDiscardedRecords", Fault(change=write_more))

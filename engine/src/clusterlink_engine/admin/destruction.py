@@ -1,7 +1,8 @@
 """The gate for all requests that can destroy records: DeleteRecords, DeleteTopics, and settings that let brokers do so.
 
-Each request needs a reason that covers it. A reason has the facts on which the decision rests, and the gate compares the
-request with them once more. `make check` keeps other modules from sending these requests.
+The engine deletes a record only if the other cluster has it, if it was set aside, if its owner has deleted it, or if the
+request says so. Each request needs a reason with that evidence, and the gate compares the request with it. `make check`
+keeps other modules from sending these requests.
 """
 
 from collections.abc import Mapping
@@ -19,9 +20,12 @@ from kafka.protocol.admin.topics import (
 from clusterlink_engine.admin.brokers import TOPIC, by_name
 from clusterlink_engine.admin.partitions import LogEnd
 from clusterlink_engine.admin.topic_creation import TOPIC_TIMEOUT_MS
-from clusterlink_engine.errors import BrokerRefusedError, FailedPreconditionError
+from clusterlink_engine.errors import BrokerRefusedError
+from clusterlink_engine.model import spans
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.model.spans import Spans
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, FORCED, RETENTION, has_policy, same_value
+from clusterlink_engine.model.transitions import everything
 from clusterlink_engine.wire.cluster import Cluster, as_many
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.protocol.types import TopicPartition, by_topic
@@ -37,8 +41,6 @@ _DELETE_RECORDS_MS = 2_000
 
 # How long a compacted topic keeps tombstones and replaced records.
 _COMPACTION_DELAYS = ("delete.retention.ms", "min.compaction.lag.ms", "max.compaction.lag.ms")
-
-STILL_WRITTEN = "TOPIC_STILL_WRITTEN"
 
 Changes = Mapping[str, str | None]
 """Settings by name. None stands for the default of the cluster."""
@@ -65,7 +67,10 @@ NO_REASON = Reason()
 
 @dataclass(frozen=True)
 class Fillers(Reason):
-    """The engine's fillers end at this offset, and the source has deleted all before them. Or a user has trimmed up to it."""
+    """The engine's fillers end at this offset, and the source has deleted all before them.
+
+    A trim counts as fillers, and is stored only after `require_copies`.
+    """
 
     end: int
 
@@ -76,7 +81,10 @@ class Fillers(Reason):
 
 @dataclass(frozen=True)
 class SourceDeleted(Reason):
-    """The source has deleted the records below its log start, and the mirror has no retention of its own."""
+    """The source has deleted the records below its log start while the mirror followed it.
+
+    A topic begins to follow only after `require_copies` for what its source had deleted before.
+    """
 
     log_start: int
 
@@ -116,23 +124,59 @@ class OwnerChose(Reason):
 
 
 @dataclass(frozen=True)
-class Accepted(Reason):
-    """A stored deletion, rebuild or restore names the topic by its id. Its preview has said that it will be deleted.
+class OtherCopies(Reason):
+    """Each record of a topic below some offsets has another copy, or needs none.
 
-    `is_written` says whether the topic has records beyond the log ends that were stored with it.
+    Attributes:
+        topic_id: Id of the topic.
+        ends: Those offsets. For the deletion of the topic, its final log ends.
+        elsewhere: See `Continuation.elsewhere`.
+        set_aside: Offsets in a stored set, which the topic of the sets still has.
+        given_up: Offsets whose records the request has given up.
     """
 
-    mirror: MirrorTopic
-    is_written: bool = False
+    topic_id: str
+    ends: Mapping[int, int]
+    elsewhere: Spans
+    set_aside: Spans = field(default_factory=dict)
+    given_up: Spans = field(default_factory=dict)
+
+    @property
+    def last_copies(self) -> Spans:
+        """Offsets for which there is no evidence."""
+        return spans.without(spans.below(self.ends), self.elsewhere, self.set_aside, self.given_up)
 
     def covers_topic(self, topic_id: str) -> bool:
         """See `Reason`."""
-        mirror = self.mirror
-        if self.is_written:
+        return topic_id == self.topic_id and not self.last_copies
+
+
+@dataclass(frozen=True)
+class Requested(Reason):
+    """A stored request gives up all records of the topic with this id."""
+
+    mirror: MirrorTopic
+
+    def covers_topic(self, topic_id: str) -> bool:
+        """See `Reason`."""
+        mirror, before = self.mirror, self.mirror.before or self.mirror
+        if not topic_id or mirror.phase not in (Phase.CLEARING, Phase.DELETING):
             return False
-        if mirror.phase is Phase.DELETING and topic_id == mirror.topic_id:
-            return True
-        return mirror.phase in (Phase.CLEARING, Phase.DELETING) and topic_id == mirror.replacement.replaces
+        # Any command deletes a first copy, also one that is to keep the topic.
+        is_purpose = mirror.phase is Phase.DELETING and before.phase is not Phase.SEEDING
+        is_given_up = not spans.without(everything(before), mirror.replacement.given_up)
+        return topic_id == (mirror.topic_id or mirror.replacement.replaces) and (is_purpose or is_given_up)
+
+
+@dataclass(frozen=True)
+class Dropped(Reason):
+    """A user has dropped the sets that the topic of the sets has below this offset."""
+
+    end: int
+
+    def covers_records(self, below: int) -> bool:
+        """See `Reason`."""
+        return below <= self.end
 
 
 @dataclass(frozen=True)
@@ -148,7 +192,7 @@ class NeverWritten(Reason):
 
 
 class EngineTopic(Reason):
-    """The topic has the state or the events of the engine, and no records of users."""
+    """The topic has the state or the events of the engine. Or it is that of the sets, and keeps its records as long."""
 
     def covers_setting(self, name: str, value: str | None) -> bool:  # noqa: ARG002
         """See `Reason`."""
@@ -173,15 +217,14 @@ def _refusal(cluster: Cluster, what: str) -> BrokerRefusedError:
     )
 
 
-def written_since_preview(topic: str, cluster: Cluster) -> FailedPreconditionError:
-    """Return the error for a topic with records that no user has given up."""
-    return FailedPreconditionError(
-        f'The topic "{topic}" of the {cluster.side} cluster was not deleted or changed, because it has received records '
-        "since the "
-        "preview. Stop its producers, and repeat the command to see what it discards now.",
-        field="name",
-        reason=STILL_WRITTEN,
-    )
+def require_copies(cluster: Cluster, topic: str, reason: OtherCopies) -> None:
+    """Check the evidence before a state is stored with which the data path moves log starts up to `reason.ends`.
+
+    Raises:
+        BrokerRefusedError: A record below them has no other copy.
+    """
+    if reason.last_copies:
+        raise _refusal(cluster, f'move the log starts of the topic "{topic}"')
 
 
 async def delete_records(

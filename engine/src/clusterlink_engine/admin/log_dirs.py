@@ -68,6 +68,30 @@ async def topic_sizes(cluster: Cluster, node: int) -> dict[str, int] | None:
     return sizes
 
 
+async def free_bytes(cluster: Cluster, node: int, key: TopicPartition) -> int | None:
+    """Return the free space of the disk on which a broker has a partition, or of its fullest one if it has none.
+
+    Returns:
+        None if the engine has no DESCRIBE permission on the cluster, or the broker does not report it (KIP-827).
+
+    Raises:
+        KafkaError: The request failed.
+    """
+
+    def read(response: Any) -> int | None:
+        disks = [disk for disk in response.results if disk.usable_bytes >= 0]
+        used = [disk for disk in disks if any(topic.partitions for topic in disk.topics)]
+        return min((int(disk.usable_bytes) for disk in used or disks), default=None)
+
+    if not await cluster.offers(node, DescribeLogDirsRequest.API_KEY):
+        return None
+    topic = DescribeLogDirsRequest.DescribableLogDirTopic(topic=key[0], partitions=[key[1]])
+    free: int | None = await cluster.call(
+        node, DescribeLogDirsRequest(topics=[topic]), DescribeLogDirsResponse, _VERSIONS, use=read
+    )
+    return free
+
+
 async def _logs(cluster: Cluster, node: int, topics: list[Any] | None) -> dict[tuple[str, int], int] | None:
     """Return the log sizes by topic and partition, for some topics or for all (None)."""
 

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence
+from contextlib import aclosing
 from itertools import chain
 
 from clusterlink_engine.admin.single_batches import LogOffset, fetch_one
@@ -28,7 +29,21 @@ _TIMEOUT_SECONDS = 30.0
 async def committed_batches(
     cluster: Cluster, node: int, at: LogOffset, end: int, obey: Callable[[int, int], Awaitable[None]]
 ) -> AsyncGenerator[list[batch.Batch], None]:
-    """Yield the batches that a `read_committed` consumer sees, several at a time.
+    """Yield the batches that a `read_committed` consumer sees, several at a time. See `portions_between`."""
+    async with aclosing(portions_between(cluster, node, at, end, obey)) as portions:
+        async for batches, _ in portions:
+            yield batches
+
+
+async def portions_between(
+    cluster: Cluster,
+    node: int,
+    at: LogOffset,
+    end: int,
+    obey: Callable[[int, int], Awaitable[None]],
+    isolation: int = fetch.READ_COMMITTED,
+) -> AsyncGenerator[tuple[list[batch.Batch], int], None]:
+    """Yield the batches that a consumer sees, several at a time, each time with the offset up to which it has read.
 
     Args:
         cluster: Cluster to read from.
@@ -38,6 +53,7 @@ async def committed_batches(
             it.
         obey: Called after each response with its size in bytes and the broker's throttle time in
             milliseconds.
+        isolation: Isolation level of the consumer.
 
     Raises:
         KafkaError: The request failed.
@@ -49,7 +65,7 @@ async def committed_batches(
     try:
         empty, moved_at = 0, loop.time()
         while at.offset < end and empty < _EMPTY_RESPONSES:
-            response = await fetch_one(connection, at, _BYTES, fetch.READ_COMMITTED)
+            response = await fetch_one(connection, at, _BYTES, isolation)
             entry = next(iter(response.partitions), None)
             await obey(len(entry.records) if entry is not None else 0, response.throttle_ms)
             code = response.error or (entry.error if entry is not None else 0)
@@ -71,7 +87,7 @@ async def committed_batches(
                 continue
             empty, moved_at = 0, loop.time()
             for batches, offset in chain([first], portions):
-                yield batches
+                yield batches, offset
                 at = at._replace(offset=offset)
     finally:
         connection.close()

@@ -1,7 +1,6 @@
 """Append records to a topic with one partition, independently of the data path."""
 
 import asyncio
-from collections.abc import Sequence
 
 from clusterlink_engine.admin.own_producer import init_producer_id
 from clusterlink_engine.errors import BrokerRefusedError, KafkaError
@@ -10,7 +9,7 @@ from clusterlink_engine.wire.connection import Connection, choose_version
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.metadata import TopicInfo
 from clusterlink_engine.wire.protocol import produce
-from clusterlink_engine.wire.records import batch, record
+from clusterlink_engine.wire.records import batch
 
 _TIMEOUT_MS = 10_000
 _RESPONSE_BYTES = 1024 * 1024
@@ -34,12 +33,12 @@ class LogWriter:
         self._producer_id = -1
         self._sequence = 0
 
-    async def append(self, topic: TopicInfo, records: Sequence[tuple[int, bytes]]) -> None:
-        """Append records, and return when all in-sync replicas have them.
+    async def append(self, topic: TopicInfo, records: batch.Batch) -> int:
+        """Append a batch, and return its first offset when all in-sync replicas have it. That is -1 if it is unknown.
 
         Args:
             topic: Current metadata of the topic.
-            records: Timestamp in milliseconds and value of each record, at least one.
+            records: Batch without a producer. It is changed.
 
         Raises:
             KafkaError: The records may or may not have been written.
@@ -47,7 +46,7 @@ class LogWriter:
         if self._producer_id < 0:
             self._producer_id, self._sequence = await init_producer_id(self._cluster), 0
         try:
-            error = await self._send(await self._connected(topic), topic, records)
+            offset, error = await self._send(await self._connected(topic), topic, records)
         except (KafkaError, asyncio.CancelledError):
             self.close()
             raise
@@ -55,7 +54,8 @@ class LogWriter:
             if not error.retriable:
                 self._producer_id = -1  # The partition may have lost records of this producer, or have expired them.
             raise error
-        self._sequence = (self._sequence + len(records)) % _SEQUENCES
+        self._sequence = (self._sequence + records.header.records) % _SEQUENCES
+        return -1 if error else offset
 
     def close(self) -> None:
         """Close the connection. The next write opens a new one."""
@@ -74,10 +74,10 @@ class LogWriter:
         return self._connection
 
     async def _send(
-        self, connection: Connection, topic: TopicInfo, records: Sequence[tuple[int, bytes]]
-    ) -> BrokerRefusedError | None:
-        """Write one batch, and return the error of the broker."""
-        view = record.messages(records).view
+        self, connection: Connection, topic: TopicInfo, records: batch.Batch
+    ) -> tuple[int, BrokerRefusedError | None]:
+        """Write one batch, and return its offset and the error of the broker."""
+        view = records.view
         batch.patch(view, self._producer_id, 0, self._sequence)
         version = choose_version(connection, produce.API_KEY, produce.LOWEST, produce.HIGHEST)
         body = produce.encode(
@@ -92,5 +92,5 @@ class LogWriter:
         except Exception as error:
             raise connection.violated(f"sent an undecodable Produce response ({error})") from error
         if not result.error:
-            return None
-        return broker_error(result.error, f"Writing to {topic.name}", self._cluster.side)
+            return result.base_offset, None
+        return -1, broker_error(result.error, f"Writing to {topic.name}", self._cluster.side)

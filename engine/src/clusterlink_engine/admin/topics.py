@@ -434,6 +434,15 @@ class Topics:
             self._known = frozenset((await self._admin.settings(names))[names[0]])
         return self._known
 
+    async def default_settings(self) -> dict[str, str]:
+        """Return the defaults of the topic settings that the example does not set itself. Empty without an example.
+
+        Raises:
+            KafkaError: The request failed.
+        """
+        present, own = await self._admin.settings_and_own(self._example) if self._example else ({}, {})
+        return {name: value for name, value in present.items() if name not in own}
+
     async def visible(self, name: str, partition_count: int = 1) -> TopicInfo:
         """Wait until a topic has at least this number of partitions, all with leaders, and return it.
 

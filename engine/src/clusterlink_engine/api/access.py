@@ -53,7 +53,10 @@ _ROLES: Mapping[str, Mapping[str, Role]] = {
         "FailoverMirrorTopic": Role.OPERATOR,
         "ReverseMirrorTopic": Role.OPERATOR,
         "TruncateAndRestoreMirrorTopic": Role.OPERATOR,
-        "ReadDiscardedRecords": Role.ADMIN,  # No other method returns the contents of records.
+        "ReadDiscardedRecords": Role.ADMIN,  # Only admins get the contents of records.
+        "ListRecordSets": Role.VIEWER,
+        "ReadRecordSet": Role.ADMIN,
+        "DropRecordSets": Role.ADMIN,
         "UnblockProducers": Role.OPERATOR,
         "AcknowledgeFormerSource": Role.OPERATOR,
         "ChangeMirrorTopics": Role.OPERATOR,
@@ -214,7 +217,11 @@ def role_for(method: str, request: object = None) -> Role:
     """
     if _only_validates(request):
         return Role.VIEWER
-    change = request.change if isinstance(request, v1.StartOperationRequest) else request
+    change = request
+    if isinstance(request, v1.StartOperationRequest):
+        change = request.failback if request.HasField("failback") else request.change
+    if getattr(change, "discard", False):  # A caller who may not save records may not destroy them either.
+        return Role.ADMIN
     if isinstance(change, v1.ChangeMirrorTopicsRequest) and (change.action in _OF_ADMINS or change.trim):
         return Role.ADMIN
     if isinstance(request, v1.StartOperationRequest) and request.confirmation.changes_mode:

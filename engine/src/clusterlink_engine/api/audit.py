@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Se
 from contextvars import ContextVar, copy_context
 from datetime import UTC, datetime
 from functools import partial
+from time import monotonic
 from typing import Any
 from urllib.parse import unquote
 
@@ -74,6 +75,8 @@ _DONE: Mapping[str, str] = {
     "ReverseMirrorTopic": "Started to reverse the direction.",
     "TruncateAndRestoreMirrorTopic": "Started to restore the former source as a mirror.",
     "ReadDiscardedRecords": "Read records that a restore would discard.",
+    "ReadRecordSet": "Read records that were set aside.",
+    "DropRecordSets": "Dropped records that were set aside.",
     "UnblockProducers": "Let producers write to the former source again.",
     "AcknowledgeFormerSource": "Acknowledged the records that only the former source has.",
     "VerifyMirrorTopics": "Started to compare mirror topics with their sources.",
@@ -87,6 +90,9 @@ _DONE: Mapping[str, str] = {
     "StartOperation": "Started the operation.",
     "CancelOperation": "Cancelled the operation.",
 }
+
+# Time within which the next request for a set counts as the same reading.
+_READING_SECONDS = 60.0
 
 # Method for single mirror topics, by the action for many.
 _SINGLE = {
@@ -123,6 +129,7 @@ _OPTIONS = {
     "dead_gateways": "Gateways that were declared dead are removed.",
     "keep_diverged": "Records that the source lacks are kept in diverged ranges.",
     "trim": "Partitions that differ from their source lose their records up to there.",
+    "discard": "Records that the other cluster lacks are not set aside.",
     "adopt": "An existing topic is adopted.",
     "force": "Its gateways may still run.",
     "unattended": "It also moves applications while no client watches.",
@@ -206,11 +213,13 @@ def audited(service: str, methods: Mapping[str, Method], leader: Leader) -> dict
     """Return the methods of a service, by name, so that each command is reported after it has ended."""
     add = leader.journal.add
 
+    readings: dict[tuple[str, str], float] = {}
+
     def wrap(name: str, run: Method) -> Method:
         full_name = f"/{v1.DESCRIPTOR.package}.{service}/{name}"
 
         async def call(request: Any) -> Any:
-            if not is_command(full_name, request):
+            if not is_command(full_name, request) or _continues_reading(request, readings):
                 return await run(request)
             owners = _owners(leader, service, name, request)
             try:
@@ -226,6 +235,18 @@ def audited(service: str, methods: Mapping[str, Method], leader: Leader) -> dict
         return call
 
     return {name: wrap(name, run) for name, run in methods.items()}
+
+
+def _continues_reading(request: Any, readings: dict[tuple[str, str], float]) -> bool:
+    """Return whether a request reads more of a set whose reading was reported. Otherwise each megabyte would be an event."""
+    if not isinstance(request, v1.ReadRecordSetRequest):
+        return False
+    key, now = (current_caller(), request.id), monotonic()
+    for old in [old for old, at in readings.items() if now - at > _READING_SECONDS]:
+        del readings[old]
+    is_known = key in readings and request.position > 0
+    readings[key] = now
+    return is_known or not request.id
 
 
 def report_step(leader: Leader, operation: Operation, request: Any, result: Any) -> None:

@@ -90,6 +90,7 @@ def change(request: v1.ChangeMirrorTopicsRequest) -> Change:
         ignores_transactions=request.ignore_transactions,
         start=request.start_offset,
         tails=tails(keeps=request.keep_diverged, trims=request.trim),
+        discards=request.discard,
         is_forced=request.force,
     )
 
@@ -118,6 +119,7 @@ def change_request(wanted: Change) -> v1.ChangeMirrorTopicsRequest:
         force=wanted.is_forced,
         keep_diverged=wanted.tails is Tails.KEEP,
         trim=wanted.tails is Tails.TRIM,
+        discard=wanted.discards,
     )
 
 
@@ -177,6 +179,7 @@ def result(outcome: Outcome, describe: Callable[[MirrorTopic], v1.MirrorTopic]) 
         message.mirror_topic.CopyFrom(describe(outcome.mirror))
         message.mirror_topic.note = outcome.note
     message.truncations.extend(partition_truncations(outcome.truncations or ()))
+    message.trimmed_offsets.update(outcome.trimmed)
     if outcome.error is not None:
         message.reason, message.message = outcome.error.reason, str(outcome.error)
         message.is_pending = outcome.error.is_pending
@@ -201,13 +204,19 @@ def age_ms(seconds: float | None) -> int:
 
 def discarded_records(records: Iterable[Record], next_offset: int) -> v1.ReadDiscardedRecordsResponse:
     """Describe records that a restore would discard."""
-    response = v1.ReadDiscardedRecordsResponse(next_offset=next_offset)
-    for record in records:
-        headers = [v1.RecordHeader(key=key, value=value) for key, value in record.headers]
-        response.records.add(
-            offset=record.offset, timestamp_ms=record.timestamp, key=record.key, value=record.value, headers=headers
-        )
-    return response
+    return v1.ReadDiscardedRecordsResponse(records=map(record, records), next_offset=next_offset)
+
+
+def record(found: Record, partition: int = 0) -> v1.DiscardedRecord:
+    """Describe a record."""
+    return v1.DiscardedRecord(
+        partition=partition,
+        offset=found.offset,
+        timestamp_ms=found.timestamp,
+        key=found.key,
+        value=found.value,
+        headers=[v1.RecordHeader(key=key, value=value) for key, value in found.headers],
+    )
 
 
 def mirror_topic(stored: MirrorTopic, look: Look, *, partitions: bool = False) -> v1.MirrorTopic:

@@ -18,6 +18,7 @@ from clusterlink_engine.model.continuation import Tails, Truncation, Use
 from clusterlink_engine.model.mirrors import StopOptions
 from clusterlink_engine.model.operations import Confirmation, Kind, Operation
 from clusterlink_engine.operations import steps
+from clusterlink_engine.operations.last_copies import Fate
 from clusterlink_engine.operations.plan import NOT_FAILED_OVER, Plan, Result, State, listed
 from clusterlink_engine.operations.previews import Preview
 from clusterlink_engine.operations.runner import Run
@@ -70,6 +71,7 @@ def operation(request: v1.StartOperationRequest) -> Operation:
         is_unattended=request.unattended,
         resumes=request.HasField("failback"),
         saves_records=request.save_records and not request.validate_only,
+        discards_shown=given.cannot_set_aside,
         waits_for_copy=request.wait_for_copy,
         **_options(request),
     )
@@ -103,6 +105,7 @@ def _options(request: v1.StartOperationRequest) -> dict[str, Any]:
             "ignores_transactions": ignores,
             "accepts_risks": accepts,
             "tails": convert_mirrors.tails(keeps=request.failback.keep_diverged),
+            "discards": request.failback.discard,
         }
     change = convert_mirrors.change(request.change) if request.HasField("change") else None
     if change is None or change.action not in Kind.__members__ or change.validate_only or change.disposal:
@@ -110,7 +113,10 @@ def _options(request: v1.StartOperationRequest) -> dict[str, Any]:
         text = f"Set `failover`, `failback`, or a `change` without `validate_only` whose action is one of {kinds}."
         raise InvalidArgumentError(text, field="change")
     fields = ("link", "names", "is_for_all", "direction", "options", "is_together", "is_forced", "start", "tails")
-    return {"kind": Kind[change.action], **{name: getattr(change, name) for name in (*fields, "ignores_transactions")}}
+    return {
+        "kind": Kind[change.action],
+        **{name: getattr(change, name) for name in (*fields, "ignores_transactions", "discards")},
+    }
 
 
 def milliseconds(time: Timestamp) -> int:
@@ -126,10 +132,11 @@ def summary(run: Run) -> v1.Operation:
     return message
 
 
-def preview(wanted: Operation, plan: Plan) -> v1.Operation:
-    """Describe a preview, without the details of its mirror topics."""
+def preview(wanted: Operation, plan: Plan, *, is_seen: bool) -> v1.Operation:
+    """Describe a preview, without the details of its mirror topics. Only one that a user sees can give up records."""
     message, confirmed = _operation(wanted, plan), plan.confirmation or Confirmation()
     message.preview.extend(plan.notes)
+    message.sets_aside = plan.fate is Fate.SET_ASIDE
     if estimate := copy_estimate(plan.estimate):
         message.copy_estimate.CopyFrom(estimate)
     message.changes.CopyFrom(preview_response(plan.topics or Preview()))
@@ -142,6 +149,7 @@ def preview(wanted: Operation, plan: Plan) -> v1.Operation:
             deleted_topics=sorted(confirmed.deleted),
             risk_codes=confirmed.risk_codes,
             changes_mode=confirmed.changes_mode,
+            cannot_set_aside=is_seen and plan.fate is Fate.CANNOT_BE_SET_ASIDE,
         )
     )
     message.confirmation.time.FromMilliseconds(confirmed.at)
@@ -176,6 +184,7 @@ def result(name: str, found: Result, describe: Describe) -> v1.MirrorTopicResult
         reason=found.reason,
         message=found.message,
         truncations=convert_mirrors.partition_truncations(found.truncations),
+        trimmed_offsets=found.trimmed,
         is_pending=found.is_pending or found.is_unfinished,
     )
     if found.note and message.HasField("mirror_topic"):
@@ -226,12 +235,19 @@ def request_of(step: steps.Step) -> Any:
     match step:
         case Change():
             return convert_mirrors.change_request(step)
-        case Restore(name, link, Use.RESTORE, tails, start, ignores):
+        case Restore(name, link, Use.RESTORE, tails, start, ignores, consent):
             return v1.TruncateAndRestoreMirrorTopicRequest(
-                name=name, link=link, start_offset=start, ignore_transactions=ignores, keep_diverged=tails is Tails.KEEP
+                name=name,
+                link=link,
+                start_offset=start,
+                ignore_transactions=ignores,
+                keep_diverged=tails is Tails.KEEP,
+                discard=consent.discards,
             )
         case Restore(name, link, use, tails):
-            return convert_mirrors.change_request(Change(Action(use), link, [name], tails=tails))
+            return convert_mirrors.change_request(
+                Change(Action(use), link, [name], tails=tails, discards=step.consent.discards)
+            )
         case steps.ResumeLink(link):
             return v1.ResumeLinkRequest(name=link)
         case steps.ChangeMode(link):

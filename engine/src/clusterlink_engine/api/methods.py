@@ -14,6 +14,7 @@ from clusterlink_engine.api.operations import operation_methods, plan_failback, 
 from clusterlink_engine.api.overview import OverviewMethods
 from clusterlink_engine.api.previews import consequences, preview_response
 from clusterlink_engine.api.readiness import get_link_readiness
+from clusterlink_engine.api.record_sets import record_set_methods
 from clusterlink_engine.api.request_limits import check_link_update
 from clusterlink_engine.api.routes import route_methods
 from clusterlink_engine.api.verifications import verification_methods
@@ -27,8 +28,11 @@ from clusterlink_engine.lifecycle.commands.link_removal import delete_with_autom
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, ends_of
 from clusterlink_engine.lifecycle.commands.restore import Restore
 from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop
+from clusterlink_engine.lifecycle.last_copies import Consent
+from clusterlink_engine.model.continuation import Tails
 from clusterlink_engine.model.links import EARLIEST, LATEST, Link
 from clusterlink_engine.model.mirrors import Phase, Stop
+from clusterlink_engine.operations import last_copies
 from clusterlink_engine.operations.previews import Preview
 from clusterlink_proto import v1
 
@@ -55,6 +59,7 @@ def methods_of(leader: Leader) -> Mapping[str, Mapping[str, Method]]:
             **_mirror_methods(leader),
             **_stop_methods(leader),
             **_restore_methods(leader),
+            **record_set_methods(leader.sets),
             **verification_methods(leader.commands.verifications),
         },
         "RouteService": route_methods(leader),
@@ -235,7 +240,11 @@ async def _list_mirrors(leader: Leader, request: v1.ListMirrorTopicsRequest) -> 
 
 async def _rebuild(leader: Leader, request: v1.RebuildMirrorTopicRequest) -> v1.MirrorTopic:
     outcome = await leader.commands.rebuilds.rebuild(
-        request.name, request.link, dict(request.accepted_log_ends), validate_only=request.validate_only
+        request.name,
+        request.link,
+        dict(request.accepted_log_ends),
+        discards=request.discard,
+        validate_only=request.validate_only,
     )
     message = _done(leader, outcome)
     if request.validate_only and not message.note:
@@ -247,9 +256,10 @@ async def _rebuild(leader: Leader, request: v1.RebuildMirrorTopicRequest) -> v1.
         is_same = await flow.source.cluster.unchanged({message.source_topic: message.source_topic_id})
         if start == LATEST and not mirror.origin.start and not (is_same and leader.state.started_late(mirror, link)):
             start = EARLIEST
-        message.consequences.extend(
-            consequences(Rebuild(leader.means.descriptions.look(mirror).described, not is_same, start))
-        )
+        compared = [(mirror, outcome.pair)] if outcome.pair else []
+        said = await last_copies.describe(leader.last_copies, compared, Tails.DELETE, discards=request.discard)
+        described = leader.means.descriptions.look(mirror).described
+        message.consequences.extend(consequences(Rebuild(described, not is_same, start, " ".join(said.notes))))
         await add_estimate(leader, message, PlannedCopy(link, [mirror.source_topic], mirror.direction, start))
     return message
 
@@ -324,6 +334,7 @@ def _restore_methods(leader: Leader) -> dict[str, Method]:
             tails=convert_mirrors.tails(keeps=request.keep_diverged),
             start=request.start_offset,
             ignores_transactions=request.ignore_transactions,
+            consent=Consent(request.discard, discards_shown=bool(request.accepted or request.saved)),
             accepted=ends_of(convert_mirrors.given_truncations(request.accepted)),
             saved=convert_mirrors.given_truncations(request.saved),
         )

@@ -6,7 +6,7 @@ from functools import partial
 from typing import Any
 
 from clusterlink_engine.aio import now_ms
-from clusterlink_engine.api import audit, convert_mirrors
+from clusterlink_engine.api import audit, convert_mirrors, record_sets
 from clusterlink_engine.api import convert_operations as convert
 from clusterlink_engine.api.calls import Method
 from clusterlink_engine.api.lag_messages import missing_records_of
@@ -18,6 +18,7 @@ from clusterlink_engine.model.continuation import Use
 from clusterlink_engine.model.operations import Confirmation, Kind, Operation
 from clusterlink_engine.operations import steps
 from clusterlink_engine.operations.failback import Failback
+from clusterlink_engine.operations.last_copies import describe_sets
 from clusterlink_engine.operations.launch import Launched
 from clusterlink_engine.operations.plan import SAVE_RECORDS, Plan, State
 from clusterlink_engine.operations.runner import Run
@@ -32,8 +33,9 @@ def operation_methods(leader: Leader) -> dict[str, Method]:
     async def start(request: v1.StartOperationRequest) -> v1.Operation:
         wanted = convert.operation(request)
         if request.validate_only:
-            plan = await operations.preview(wanted, uses_latest=request.use_latest_preview)
-            return await _with_details(leader, convert.preview(wanted, plan), wanted, plan, {})
+            plan = await operations.preview(wanted)
+            message = convert.preview(wanted, plan, is_seen=not request.use_latest_preview)
+            return await _with_details(leader, message, wanted, plan, {})
         wanted = wanted.model_copy(update={"caller": audit.current_caller(), "client": audit.current_client()})
         return await _described(leader, await operations.begin(wanted, only_reports=request.resume))
 
@@ -54,7 +56,7 @@ def operation_methods(leader: Leader) -> dict[str, Method]:
 async def plan_failover(leader: Leader, request: v1.PlanFailoverRequest) -> v1.RecoveryPlan:
     """Return what is left of the failover of a link."""
     wanted = convert.operation(v1.StartOperationRequest(failover=request, validate_only=True))
-    return await _recovery_plan(leader, await leader.operations.planner(wanted).preview(uses_latest=False), {})
+    return await _recovery_plan(leader, await leader.operations.planner(wanted).preview(), {})
 
 
 async def plan_failback(leader: Leader, request: v1.PlanFailbackRequest) -> v1.RecoveryPlan:
@@ -65,12 +67,16 @@ async def plan_failback(leader: Leader, request: v1.PlanFailbackRequest) -> v1.R
     confirmed = Confirmation(at=convert.milliseconds(request.confirmed_at), risk_codes=tuple(request.accepted_codes))
     wanted = convert.operation(v1.StartOperationRequest(failback=options, validate_only=True))
     planner = Failback(leader.means, wanted.model_copy(update={"confirmation": confirmed}))
-    plan = await (planner.next_for_client() if request.HasField("confirmed_at") else planner.preview(uses_latest=False))
+    plan = await (planner.next_for_client() if request.HasField("confirmed_at") else planner.preview())
     return await _recovery_plan(leader, plan, {})
 
 
 async def _described(leader: Leader, run: Run, *, has_results: bool = True) -> v1.Operation:
     message, plan = convert.summary(run), replace(run.plan, steps=())
+    if has_results:
+        found = leader.operations.sets_of(run.operation)
+        message.record_sets.extend(record_sets.messages(leader.sets, found))
+        message.record_sets_text = describe_sets(leader.sets, found)
     return await _with_details(
         leader, message, run.operation, plan if has_results else replace(plan, results={}), run.warnings
     )

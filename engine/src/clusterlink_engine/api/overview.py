@@ -9,7 +9,7 @@ from weakref import WeakValueDictionary
 
 from clusterlink_engine import __version__
 from clusterlink_engine.aio import CallerTurns, Turns
-from clusterlink_engine.api import convert_operations, convert_problems, convert_routes
+from clusterlink_engine.api import convert_operations, convert_problems, convert_routes, record_sets
 from clusterlink_engine.api.convert_mirrors import age_ms, mirror_lag
 from clusterlink_engine.api.copies import copy_progress
 from clusterlink_engine.api.routes import all_routes
@@ -34,7 +34,7 @@ from clusterlink_proto import v1
 _MAX_GROUPS = 1000
 _MAX_OFFSETS = 20_000
 
-_MAX_OPERATIONS = 100
+_MAX_OPERATIONS = _MAX_RECORD_SETS = 100
 _MAX_PROBLEMS = 100  # Further problems are only counted.
 
 
@@ -90,6 +90,9 @@ class OverviewMethods:
         response.operations.extend(
             map(convert_operations.summary, self._leader.operations.unfinished()[:_MAX_OPERATIONS])
         )
+        sets = self._leader.sets.list()
+        response.record_sets.extend(record_sets.messages(self._leader.sets, sets[:_MAX_RECORD_SETS]))
+        response.record_set_count = len(sets)
         return response
 
     def _describe(self, mirror: MirrorTopic) -> Described:

@@ -55,6 +55,7 @@ from clusterlink_engine.runtime.link import LinkRuntime, Local, is_mirrored
 from clusterlink_engine.runtime.roles import Listeners
 from clusterlink_engine.security import msk_iam
 from clusterlink_engine.security.expiry import to_report
+from clusterlink_engine.set_aside.topic import SetTopic
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.start_retries import StartRetries
 from clusterlink_engine.state.provisioning import StateTopicProvisioner
@@ -169,6 +170,7 @@ class Process:
         self._certificates = OfProcess(settings)
         self._turns = CallerTurns(current_caller)
         self._event_topic = EventTopic(self._topics, admin, settings, self._turns)
+        self._set_topic = SetTopic(self._topics, admin, settings)
 
         # Mirroring.
         gaps = LocalGapStrategy(
@@ -315,6 +317,7 @@ class Process:
             self._membership,
             self._journal,
             self._event_topic,
+            self._set_topic,
             self._turns,
             about=self._about(),
             initial=ShardAssignment(

@@ -70,7 +70,10 @@ _OF_TOPICS: Mapping[Action, Advice] = {
     ),
     Action.CANCEL: Advice("Cancel", "lets it mirror as before", "mirror promote --cancel", 'status = "ACTIVE"'),
     Action.REBUILD: Advice(
-        "Rebuild", "deletes the topic with its data, and copies it again", "mirror rebuild", 'on_failed = "REBUILD"'
+        "Rebuild",
+        "sets aside what only it has, deletes it, and copies it again",
+        "mirror rebuild",
+        'on_failed = "REBUILD"',
     ),
     Action.REPAIR: Advice(
         "Repair",
@@ -85,7 +88,7 @@ _OF_TOPICS: Mapping[Action, Advice] = {
     Action.ACKNOWLEDGE: Advice("Acknowledge", "accepts that these records stay behind", "mirror acknowledge"),
     Action.RESTORE: Advice(
         "Restore",
-        "saves these records, and shows what a restore would discard",
+        "saves these records, and shows what a restore would set aside",
         "mirror truncate-and-restore --dry-run --save-to discarded",
     ),
 }
@@ -97,7 +100,7 @@ def advice(action: Action, link: str, name: str = "") -> Advice:
         command = command_line("failover", [link], dry_run=True)
         return Advice("Fail over all", "shows what a failover would lose", command, _FAILED_OVER)
     if action is Action.UNDO_FAILOVER:
-        command = command_line("failover", [link], undo=True, dry_run=True)
+        command = command_line("failover", [link], undo=True, keep_diverged=True, dry_run=True)
         return Advice("Undo the failover", "shows what it takes to mirror again after a drill", command)
     if action is Action.LIST_MIRROR_TOPICS:
         return Advice(

@@ -28,6 +28,7 @@ class Feature(StrEnum):
 
     STATE = "the engine's state"
     EVENTS = "the history"
+    SET_ASIDE = "setting records aside"
     WORK = "several engine processes"
     RECORDS = "mirroring"
     MARKERS = "gaps filled by markers"
@@ -55,6 +56,7 @@ class Scope(StrEnum):
 
     STATE_TOPIC = "the state topic"
     EVENTS_TOPIC = "the events topic"
+    SET_ASIDE_TOPIC = "the set-aside topic"
     SOURCE_TOPICS = "source topics"
     MIRROR_TOPICS = "mirror topics"
     ENGINE_GROUP = "the engine's group"
@@ -147,6 +149,16 @@ RIGHTS: tuple[Permission, ...] = (
     *_optional(_LOCAL, Scope.EVENTS_TOPIC, Feature.EVENTS, CREATE="to create it", READ=""),
     *_optional(_LOCAL, Scope.EVENTS_TOPIC, Feature.EVENTS, WRITE="without it, the last events are kept only in memory"),
     *_optional(_LOCAL, Scope.EVENTS_TOPIC, Feature.EVENTS, ALTER_CONFIGS="to apply a changed `events.retention_ms`"),
+    *_optional(
+        _LOCAL,
+        Scope.SET_ASIDE_TOPIC,
+        Feature.SET_ASIDE,
+        CREATE="to create it",
+        READ="",
+        WRITE="without it, a command that would delete the last copy of a record needs a confirmed preview or `--discard`",
+        ALTER_CONFIGS="to apply a changed `set_aside.retention_ms`",
+        DELETE="to free the disk space of dropped sets",
+    ),
     *_on(_LOCAL, Scope.ENGINE_GROUP, Feature.WORK, READ="to coordinate the engine processes"),
     *_on(_LOCAL, Scope.ENGINE_TRANSACTIONS, Feature.TRANSACTIONS, WRITE=""),
     *_on(_LOCAL, Scope.MIRROR_TOPICS, Feature.RECORDS, READ="to read the producer state of partitions"),

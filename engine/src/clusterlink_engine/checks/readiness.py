@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import NamedTuple
@@ -13,7 +13,7 @@ from clusterlink_engine.checks.facts.move import Access, Commits, Coverage, Cuto
 from clusterlink_engine.checks.facts.survey import Survey, mirrored_topics, own_users
 from clusterlink_engine.checks.finding import MAX_TEXT, Finding, Severity, one_for_each_code
 from clusterlink_engine.checks.selection import judge
-from clusterlink_engine.errors import NotFoundError, Side
+from clusterlink_engine.errors import KafkaError, NotFoundError, Side
 from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup, copied_groups
 from clusterlink_engine.lifecycle.status.lags import Lags
@@ -58,12 +58,14 @@ class Readiness:
         tasks: Tasks,
         protection: Callable[[Route], Protection] = lambda _: Protection(),
         certificates: Callable[[Link], Certificates] = lambda _: Certificates((), 0),
+        set_aside_obstacle: Callable[[], Awaitable[str]] | None = None,
     ) -> None:
         """Start without any knowledge. `tasks` continue the readings that take longer than a caller waits."""
         self._state, self._local_worker, self._coordinator = parts
         self._lags = lags
         self._protection = protection
         self._certificates = certificates
+        self._set_aside_obstacle, self._cannot_set_aside = set_aside_obstacle, ""
         self._missing_for_failback = missing_for_failback
         self._local_security = local_security
         self._turns = turns
@@ -99,12 +101,17 @@ class Readiness:
         if only is None:  # A preview has just read the log ends itself.
             mirrors = [mirror for direction in directions for mirror in self._following(name, direction)]
             waits.append(self._tasks.start("reading log ends", self._lags.look(mirrors)))
+            waits.append(self._tasks.start("checking the set-aside topic", self._check_set_aside()))
         if waits:
             await asyncio.wait(waits, timeout=seconds)
         report = await self._judge(name, max_lag, only, surveys, is_orderly=is_orderly)
         if only is None and max_lag == MaxLag():
             self._keep_verdict(report)
         return report
+
+    async def _check_set_aside(self) -> None:
+        with suppress(KafkaError):  # The last result counts.
+            self._cannot_set_aside = await self._set_aside_obstacle() if self._set_aside_obstacle else ""
 
     def not_ready_reason(self, link: Link) -> str:
         """Return why a link was not ready for a failover at the last look. Empty if it was, or mirrors nothing."""
@@ -231,6 +238,7 @@ class Readiness:
             ],
             copied_groups=await copied_groups(state, self._local_worker, copying, lags),
             failback_needs=failback,
+            cannot_set_aside=self._cannot_set_aside,
             routes=routes,
             protections={route.name: self._protection(route) for route in routes},
             commits=survey.known(Side.REMOTE, "commits").value or Commits(),

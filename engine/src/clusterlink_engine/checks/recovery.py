@@ -55,7 +55,7 @@ def recovery(
                 "the former source."
             )
         may_undo = inbound and all(route.active is Side.REMOTE for route in routes)
-        undo = command_line("failover", [link.name], undo=True) if may_undo else ""
+        undo = command_line("failover", [link.name], undo=True, keep_diverged=True) if may_undo else ""
         return Recovery("FAILED_OVER", text, *_after_failover(link, topics, side), terraform, undo)
     if not restored:
         return None
@@ -76,7 +76,7 @@ def _after_failover(link: Link, topics: Sequence[MirrorTopic], side: Side) -> tu
     if side is Side.REMOTE:
         command = command_line("mirror truncate-and-restore", link=link.name, all=True, dry_run=True)
         return "Make the topics of the local cluster mirrors again.", command
-    text = "Fail back when the remote cluster has returned. Its topics become mirrors, and lose what only they have."
+    text = "Fail back when the remote cluster has returned. Its topics become mirrors, and what only they have is set aside."
     return text, command_line("failback", [link.name], save_to="saved")
 
 

@@ -148,6 +148,7 @@ _COMMANDS = (
     ("status", "show what needs attention, the worst first", _of("status")),
     ("failover", "go on without the remote cluster: all routes and topics of a link", _of("recovery", "add_failover")),
     ("failback", "return to the remote cluster after a failover", _of("recovery", "add_failback")),
+    ("set-aside", "list, save and drop records that had to give up their offsets", _of("set_aside")),
     ("cancel", "end an operation that `status` shows", _of("recovery", "add_cancel")),
     ("events", "show what happened to links and mirror topics, and who did it", _of("events")),
     ("mirror", "create, show, pause, promote, fail over and reverse mirror topics", _mirror),

@@ -3,13 +3,12 @@
 import argparse
 import sys
 from collections.abc import Iterable, Sequence
-from functools import partial
 
 import grpc
 
 from clusterlink_engine.api.plain import to_plain
 from clusterlink_engine.cli.mirror import restore
-from clusterlink_engine.cli.mirror.restore import add_tail_options, save, save_all
+from clusterlink_engine.cli.mirror.restore import add_tail_options, save_all
 from clusterlink_engine.cli.route.progress import add_dead_gateway
 from clusterlink_engine.cli.shared import waiting
 from clusterlink_engine.cli.shared.common import (
@@ -24,7 +23,6 @@ from clusterlink_engine.cli.shared.output import for_scripts, is_for_scripts, pr
 from clusterlink_engine.cli.shared.parser import EXIT_FAILURE, Parser
 from clusterlink_engine.printable import command_line, printable
 from clusterlink_proto import v1
-from clusterlink_proto.follow import Save
 
 _REPEAT = f"Repeat it at any time to watch it again. The exit code is {waiting.EXIT_WAITING} if it is not complete yet."
 
@@ -47,7 +45,7 @@ def add_failover(parser: Parser) -> None:
     parser.add_argument(
         "--undo",
         action="store_true",
-        help="after a drill, make the topics mirrors again; what was written to them is discarded unless you keep it, "
+        help="after a drill, make the topics mirrors again; what was written to them is set aside, "
         "and the remote topics are only read",
     )
     add_tail_options(parser)
@@ -60,7 +58,7 @@ def add_failback(parser: Parser) -> None:
         "Makes the former sources of a link mirrors, waits until they have caught up, and moves routes and topics back to "
         f"the remote cluster. It stops while clients without a gateway run, and names them. {_REPEAT}"
     )
-    _add_common(parser, "only show what is left to do, and what would be discarded")
+    _add_common(parser, "only show what is left to do, and what would be set aside")
     add_tail_options(parser, may_trim=False)
     parser.add_argument(
         "--unattended", action="store_true", help="let the engine move applications after this command has ended"
@@ -90,8 +88,8 @@ def _fail_over(channel: grpc.Channel, options: argparse.Namespace) -> int:
             raise UsageError("--dead-gateway and --skip-offsets are for a failover, not for --undo; remove them")
         fixed = {"action": v1.MIRROR_TOPIC_ACTION_UNDO_FAILOVER, "names": [], "all": True, "start_offset": ""}
         return restore.run(channel, argparse.Namespace(**vars(options) | fixed, ignore_transactions=False))
-    if options.keep_diverged or options.trim or options.save_to:
-        raise UsageError("--keep-diverged, --trim and --save-to are for --undo; add it, or remove them")
+    if options.keep_diverged or options.trim or options.discard or options.save_to:
+        raise UsageError("--keep-diverged, --trim, --discard and --save-to are for --undo; add it, or remove them")
     wanted = v1.PlanFailoverRequest(
         link=options.link, dead_gateways=options.dead_gateway, skip_offsets=options.skip_offsets
     )
@@ -105,15 +103,13 @@ def _fail_back(channel: grpc.Channel, options: argparse.Namespace) -> int:
         ignore_transactions=options.ignore_transactions,
         accept_risks=options.yes,
         keep_diverged=options.keep_diverged,
+        discard=options.discard,
     )
     request = v1.StartOperationRequest(failback=wanted, unattended=options.unattended, validate_only=True)
     preview: v1.Operation = ask(channel, request)
-    keep = None if options.save_to is None else partial(save, channel, folder=options.save_to)
-    if options.dry_run and keep:
+    if options.dry_run:
         save_all(channel, preview.plan.discards, options.save_to)
-    note = "Discarded records are saved first." if keep else "--save-to DIR would keep the discarded records."
-    is_losing = any(discards.messages_truncated for discards in preview.plan.discards)
-    return _run(channel, options, request, preview, note if is_losing else "", keep)
+    return _run(channel, options, request, preview)
 
 
 def _cancel(channel: grpc.Channel, options: argparse.Namespace) -> int:
@@ -127,8 +123,6 @@ def _run(
     options: argparse.Namespace,
     request: v1.StartOperationRequest,
     preview: v1.Operation,
-    note: str = "",
-    keep: Save | None = None,
 ) -> int:
     shown = preview.plan
     if options.dry_run:
@@ -137,9 +131,9 @@ def _run(
             print_warning(text)
         print_dry_run("")
         return 0
-    if shown.preview and not is_confirmed(options, _text([*shown.preview, *shown.warnings, note])):
+    if shown.preview and not is_confirmed(options, _text([*shown.preview, *shown.warnings])):
         return EXIT_FAILURE
-    found = waiting.carry_out(channel, options, request, preview, keep)
+    found = waiting.carry_out(channel, options, request, preview)
     plan = found.plan
     has_failed = found.state in (v1.OPERATION_STATE_FAILED, v1.OPERATION_STATE_CANCELLED) and not plan.needs_user
     plan.warnings[:] = dict.fromkeys([*shown.warnings, *plan.warnings])

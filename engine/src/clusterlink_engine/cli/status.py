@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator
 import grpc
 
 from clusterlink_engine.api.plain import to_plain
+from clusterlink_engine.cli import set_aside
 from clusterlink_engine.cli.route import commands as route_commands
 from clusterlink_engine.cli.shared.advice import action_lines
 from clusterlink_engine.cli.shared.call import explain
@@ -101,7 +102,7 @@ def _print(options: argparse.Namespace, status: v1.Status) -> int:
         for route in status.routes:
             for text in route.protection.unprotected:
                 print(printable(f"Not protected by route {route.name}: {text}."))
-        for line in (*_not_ready_lines(status.links), *_slowed_lines(status.links)):
+        for line in (*_not_ready_lines(status.links), *_slowed_lines(status.links), *set_aside.status_lines(status)):
             print(line)
         print()
         processes = ", ".join(
@@ -231,6 +232,8 @@ def _for_scripts(status: v1.Status) -> dict[str, object]:
         "causes": [to_plain(problem) for problem in status.causes],
         "links": [_link_summary(link) for link in status.links],
         "routes": [to_plain(route) for route in status.routes],
+        "record_sets": [to_plain(each) for each in status.record_sets],
+        "record_set_count": status.record_set_count,
         "processes": [
             {"host": process.host, "pid": process.pid, "shards": process.shards} for process in status.engine.processes
         ],

@@ -4,28 +4,20 @@ import logging
 from collections.abc import Sequence
 from itertools import chain
 
-from clusterlink_engine.admin import partitions
-from clusterlink_engine.admin.destruction import EngineTopic
 from clusterlink_engine.admin.log_reader import committed_batches
 from clusterlink_engine.admin.log_writer import LogWriter
+from clusterlink_engine.admin.own_topic import OwnTopic
 from clusterlink_engine.admin.single_batches import LogOffset
 from clusterlink_engine.admin.topic_admin import TopicAdmin
-from clusterlink_engine.admin.topics import Topics, read_offsets
+from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.aio import CallerTurns
 from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.model.events import Event, decode, encode
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.wire.metadata import TopicInfo
-from clusterlink_engine.wire.records.record import values
+from clusterlink_engine.wire.records.record import messages, values
 
 log = logging.getLogger(__name__)
-
-# The time of a record is that of the broker. Otherwise it would refuse the events of an engine whose clock is an hour
-# ahead, and delete events at once, or never, after a clock was wrong.
-_POLICY, _RETENTION, _TIME = "cleanup.policy", "retention.ms", "message.timestamp.type"
-
-# A broker deletes whole segments, and the newest one only after it is full or this old.
-_SEGMENT_SHARE = 10
 
 
 class EventTopic:
@@ -44,20 +36,11 @@ class EventTopic:
             settings: Settings of the engine.
             turns: Used to decode events, because callers read them.
         """
-        self.name, retention_ms = settings.events_topic, settings.events.retention_ms
+        self.name, replicas = settings.events_topic, settings.state.replication_factor
+        limit = {"max.message.bytes": str(1024 * 1024)}
+        self._own = OwnTopic(topics, admin, self.name, replicas, settings.events.retention_ms, limit)
         self._topics = topics
         self._turns = turns
-        self._admin = admin
-        self._settings = {
-            _POLICY: "delete",
-            _RETENTION: str(retention_ms),
-            _TIME: "LogAppendTime",
-            "segment.ms": str(retention_ms // _SEGMENT_SHARE),
-            "retention.bytes": "-1",
-            "max.message.bytes": str(1024 * 1024),
-            "compression.type": "producer",
-        }
-        self._replication_factor = settings.state.replication_factor
         self._writer = LogWriter(topics.cluster)
         self._found: TopicInfo | None = None
         self._corrected = ""  # Id of the topic whose settings are correct, or cannot be changed.
@@ -71,7 +54,7 @@ class EventTopic:
         records = [(int(event.time.timestamp() * 1000), encode(event)) for event in events]
         topic = await self._present()
         try:
-            await self._writer.append(topic, records)
+            await self._writer.append(topic, messages(records))
         except KafkaError:
             self._found = None
             raise
@@ -84,12 +67,10 @@ class EventTopic:
         """
         topic = await self._present()
         try:
-            first = await read_offsets(self._topics.cluster, topic, partitions.log_starts)
-            end = await read_offsets(self._topics.cluster, topic, partitions.high_watermarks)
+            return await self._own.ends(topic)
         except KafkaError:
             self._found = None
             raise
-        return first[0], end[0]
 
     async def read(self, first: int, end: int) -> list[tuple[int, Event]]:
         """Return the events in a range of offsets, in their order. Records of other clients are omitted.
@@ -135,30 +116,15 @@ class EventTopic:
             KafkaError: The cluster does not respond.
         """
         if self._found is None:
-            found = await self._topics.find(self.name)
-            if found is None:
-                await self._topics.create_own(self.name, self._replication_factor, self._settings)
-                found = await self._topics.visible(self.name)
+            found = await self._own.present()
             if found.topic_id != self._corrected:
-                await self._correct_settings()
+                try:
+                    await self._own.correct_settings()
+                except KafkaError as error:
+                    log.warning("cannot set how long the topic %s keeps events: %s", self.name, error)
                 self._corrected = found.topic_id
             self._found = found
         return self._found
-
-    async def _correct_settings(self) -> None:
-        """Give an existing topic these settings. The retention may have changed, and another client may have created it."""
-        try:
-            present = (await self._admin.settings([self.name]))[self.name]
-            changes = {
-                key: self._settings[key]
-                for key in (_POLICY, _RETENTION, _TIME)
-                if present.get(key) != self._settings[key]
-            }
-            if changes:
-                await self._admin.alter(self.name, changes, EngineTopic())
-                log.info("changed settings of the events topic %s: %s", self.name, changes)
-        except KafkaError as error:
-            log.warning("cannot set how long the topic %s keeps events: %s", self.name, error)
 
 
 async def _do_not_wait(_size: int, _throttle_ms: int) -> None:

@@ -34,6 +34,7 @@ from clusterlink_engine.lifecycle.commands.rebuild import Rebuilds
 from clusterlink_engine.lifecycle.commands.repair import Repairs
 from clusterlink_engine.lifecycle.commands.restore import Restores
 from clusterlink_engine.lifecycle.commands.stopping import StopCommands
+from clusterlink_engine.lifecycle.last_copies import LastCopies
 from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
 from clusterlink_engine.lifecycle.status.continuations import Continuations
@@ -66,6 +67,8 @@ from clusterlink_engine.routes.history import RouteHistory
 from clusterlink_engine.routes.protection import look
 from clusterlink_engine.routes.stage import RouteParts
 from clusterlink_engine.routes.switchover import Switchovers
+from clusterlink_engine.set_aside.sets import RecordSets
+from clusterlink_engine.set_aside.topic import SetTopic
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.wire.cluster import Cluster
@@ -173,6 +176,7 @@ class Leader:
         membership: Membership,
         journal: Journal,
         event_topic: EventTopic,
+        set_topic: SetTopic,
         turns: CallerTurns,
         *,
         about: WorkerReport,
@@ -205,13 +209,14 @@ class Leader:
             may_write=membership.lease.confirmed,
         )
         parts, destroyed = Parts(state, local_worker, self.coordinator), DestructionHistory(journal)
-        creation = Creation(parts, tasks, destroyed)
+        creation = Creation(parts, tasks)
         verifications = Verifications(state, self.coordinator, settings, journal.add, tasks)
         adoption = Adoption(parts, verifications)
-        self.reconciler = MirrorTopicReconciler(
-            state, all_steps(parts, self.guard, creation, adoption, destroyed), tasks
-        )
         self.status = Status(parts, journal, self.local)
+        self.sets = RecordSets(state, set_topic, journal)
+        self.last_copies = LastCopies(parts, self.sets)
+        steps = all_steps(parts, self.guard, creation, adoption, destroyed, self.status.continuations, self.last_copies)
+        self.reconciler = MirrorTopicReconciler(state, steps, tasks)
         attachment = Attachment(parts, self.status.continuations, adoption)
         mirror_topics = MirrorTopics(
             parts, topics, self.reconciler, creation, destroyed, self.status.writers, attachment
@@ -225,6 +230,7 @@ class Leader:
             settings.local_cluster,
             settings.state.topic,
             settings.events_topic,
+            settings.set_aside_topic,
             lambda: not self.journal.problem,
             gap_filling=settings.replication.gap_filling,
             write_guard=lambda: self.guard.method,
@@ -242,6 +248,7 @@ class Leader:
             tasks=tasks,
             protection=self.routing.protection,
             certificates=self.certificates.facts,
+            set_aside_obstacle=set_topic.obstacle,
         )
         self.means = self._means(parts)
         self.operations = Operations(self.means, tasks)
@@ -261,7 +268,7 @@ class Leader:
             Previews(parts, descriptions, status.lags, self.readiness, launch, self.turns),
             self.estimates,
             status.lags,
-            status.former_sources,
+            self.last_copies,
             status.overview,
             self.settings.local_cluster.servers_for_clients,
         )
@@ -270,13 +277,13 @@ class Leader:
         settings, status, tasks = self.settings, self.status, self._tasks
         stops, restores = (
             StopCommands(parts, self.reconciler, status.lags),
-            Restores(parts, status.writers, status.continuations),
+            Restores(parts, status.writers, status.continuations, self.last_copies),
         )
-        repairs = Repairs(parts, status.writers, status.continuations, self.journal)
+        repairs = Repairs(parts, status.writers, status.continuations, self.last_copies, self.journal)
         return Commands(
             Links(parts, self.local, settings.limits, settings.state.topic),
             mirror_topics,
-            Rebuilds(parts, mirror_topics, status.writers),
+            Rebuilds(parts, mirror_topics, status.writers, status.continuations, self.last_copies),
             stops,
             restores,
             BulkChanges(self.state, mirror_topics, stops, restores, repairs, status.former_sources, self.turns, tasks),
@@ -293,6 +300,7 @@ class Leader:
         self._tasks.start("comparing the clusters of links", self.readiness.run())
         self._tasks.start("listing older source topics", older_sources.add_missing(self.state))
         self._tasks.start("repairing mirror topics", self.commands.bulk_changes.repairs.keep())
+        self._tasks.start("forgetting expired sets", self.sets.forget_gone())
         self._tasks.start("permissions", self.permissions.run())
         self._tasks.start("state topic", self.state.keep())
         self._tasks.start("guarding mirror topics with ACLs", self.guard.run())
@@ -308,6 +316,7 @@ class Leader:
         self._report("STOPPED", f"{self._process} stops leading.")
         await self.journal.flush(_EVENTS_SECONDS)
         self._event_topic.close()
+        self.sets.topic.close()
 
     def _give_up(self, error: CutOffError) -> None:
         log.warning("this process gives up the lead: %s", error)

@@ -91,6 +91,8 @@ async def _forget(parts: Parts, mirror: MirrorTopic) -> None:
     left = diverged.above(mirror.diverged, {index: min(start, theirs.get(index, 0)) for index, start in ours.items()})
     if left != mirror.diverged:
         await state.change(
-            state.mirrors, mirror.name, lambda stored: stored.changed(diverged=left) if stored == mirror else None
+            state.mirrors,
+            mirror.name,
+            lambda stored: stored.changed(diverged=left).with_secured({}) if stored == mirror else None,
         )
         log.info("both topics of %s have deleted a diverged range", mirror.name)

@@ -4,14 +4,15 @@ No client can cut off the end of a log, so copying can only continue at that end
 lacks, the user chooses between a new copy and a stored range in which the two logs differ.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from enum import StrEnum
 from types import MappingProxyType
 from typing import NamedTuple
 
-from clusterlink_engine.model import diverged
+from clusterlink_engine.model import diverged, spans
 from clusterlink_engine.model.common_end import Common
 from clusterlink_engine.model.diverged import MAX_RANGES, Diverged, Ranges
+from clusterlink_engine.model.spans import Spans
 
 
 class Use(StrEnum):
@@ -29,10 +30,10 @@ class Tails(StrEnum):
     """What a user has chosen for records that only the topic has which becomes the mirror."""
 
     DELETE = "DELETE"
-    """The topic is deleted and copied again."""
+    """They are set aside, and the topic is deleted and copied again."""
     KEEP = "KEEP"
     TRIM = "TRIM"
-    """All records of the partition up to the end of the tail are deleted."""
+    """They are set aside, and all records of the partition up to the end of the tail are deleted."""
 
 
 class Truncation(NamedTuple):
@@ -45,6 +46,11 @@ class Truncation(NamedTuple):
     is_of_mirror: bool = False
 
 
+def offsets_of(truncations: Iterable[Truncation]) -> Spans:
+    """Return the offsets of truncations."""
+    return spans.union(*({cut.partition: [(cut.offset, cut.offset + cut.size)]} for cut in truncations))
+
+
 class Standing(NamedTuple):
     """Log of a partition that is to become the mirror, beside that of its source.
 
@@ -55,6 +61,7 @@ class Standing(NamedTuple):
         source_end: End of the source's committed records.
         expected: Offset up to which both were equal according to the stored state.
         common: Where they part.
+        expired: Offset below which the retention that the owners of both topics have chosen has ended.
     """
 
     start: int
@@ -63,6 +70,12 @@ class Standing(NamedTuple):
     source_end: int
     expected: int
     common: Common
+    expired: int = 0
+
+    @property
+    def first_kept(self) -> int:
+        """First offset whose record must not be lost. An expired record before the source's start needs no copy."""
+        return max(self.start, min(self.expired, self.source_start, self.common.end))
 
     @property
     def tail(self) -> int:
@@ -97,6 +110,8 @@ class Continuation(NamedTuple):
         obstacle: Why only a new copy is possible, whatever the logs have, as a clause. Empty if there is no such reason.
         is_open: Whether a transaction has not ended, whose marker will move a log end.
         retention_ms: Time after which the source deletes records, or -1.
+        working: The other partitions, in a repair. A trim can delete their records too.
+        begins_to_follow: Whether it will delete the records that its source has deleted before.
     """
 
     partitions: Mapping[int, Standing]
@@ -105,6 +120,8 @@ class Continuation(NamedTuple):
     obstacle: str = ""
     is_open: bool = False
     retention_ms: int = -1
+    working: Mapping[int, Standing] = MappingProxyType({})
+    begins_to_follow: bool = False
 
     @property
     def ends(self) -> dict[int, int]:
@@ -147,7 +164,7 @@ class Continuation(NamedTuple):
     def kept(self, ranges: Ranges, now: int) -> dict[int, tuple[Diverged, ...]]:
         """Return the ranges of the mirror topic after it has continued at the time `now`."""
         found = diverged.below(ranges, self.ends)
-        for index, (_, end, _, _, _, common) in self.partitions.items():
+        for index, (_, end, _, _, _, common, _) in self.partitions.items():
             if common.end < end:
                 entry = common.end if common.last_equal is None else common.last_equal + 1
                 new = Diverged(common.end, end, entry, now + self.retention_ms if self.retention_ms >= 0 else 0)
@@ -158,26 +175,65 @@ class Continuation(NamedTuple):
         """Return the new log starts of the partitions that have a tail or a range."""
         return {index: some[-1].end for index, some in self.kept(self.ranges, 0).items()}
 
+    @property
+    def logs(self) -> dict[int, Standing]:
+        """All partitions, in their order."""
+        return dict(sorted({**self.working, **self.partitions}.items()))
+
+    @property
+    def equal(self) -> Spans:
+        """Offsets at which both logs have the same records."""
+        both = {index: [(max(log.start, log.source_start), log.common.end)] for index, log in self.logs.items()}
+        return spans.without(both, diverged.offsets(self.ranges))
+
+    @property
+    def elsewhere(self) -> Spans:
+        """Offsets that need no further copy, because the source has their records, or they are gone or have expired."""
+        return spans.union(self.equal, spans.below({index: log.first_kept for index, log in self.logs.items()}))
+
+    @property
+    def tails(self) -> Spans:
+        """Offsets of the tails."""
+        return spans.union({index: [(log.common.end, log.end)] for index, log in self.partitions.items()})
+
+    def new_starts(self, trimmed: Mapping[int, int]) -> dict[int, int]:
+        """Return the offsets below which records are deleted if the topic continues, and is trimmed up to some offsets."""
+        followed = {index: min(log.source_start, log.end) for index, log in self.logs.items() if self.begins_to_follow}
+        return followed | {index: max(end, followed.get(index, 0)) for index, end in trimmed.items()}
+
+    def removed(self, tails: Tails) -> dict[int, int]:
+        """Return the offsets below which records are deleted with this choice."""
+        if self.is_copied_again(tails):
+            return self.ends
+        return self.new_starts(self.trimmed() if tails is Tails.TRIM else {})
+
+    def trim_sizes(self, tails: Tails) -> dict[int, int]:
+        """Return how many offsets each partition loses by a trim, with those whose records its source has."""
+        logs, is_trim = self.logs, tails is Tails.TRIM and not self.is_copied_again(tails)
+        ends = self.trimmed() if is_trim else {}
+        return {index: max(end - logs[index].start, 0) for index, end in ends.items() if index in logs}
+
     def lacks(self, index: int, first: int, end: int) -> bool:
         """Return whether the source lacks the records of a partition from the offset `first` to `end`."""
-        standing = self.partitions.get(index)
-        is_outside = standing is not None and (first >= standing.common.end or end <= standing.source_start)
+        log = self.logs.get(index)
+        is_outside = log is not None and (first >= log.common.end or end <= log.source_start)
         return is_outside or any(each.first <= first and end <= each.end for each in self.ranges.get(index, ()))
 
     def losses(self, tails: Tails) -> list[Truncation]:
-        """Return the records that are destroyed and that the source lacks. Each log's last entry ends at its end."""
-        is_deleted, trimmed = self.is_copied_again(tails), self.trimmed() if tails is Tails.TRIM else {}
-        found = []
-        for index, (start, end, source_start, _, _, common) in sorted(self.partitions.items()):
-            first = max(common.end, start) if is_deleted or index in trimmed else end
-            if is_deleted or index in trimmed:
-                older = min(source_start, first, trimmed.get(index, end))
-                found += [Truncation(index, start, older - start, is_before_log_start=True)] * (older > start)
-                for each in self.ranges.get(index, ()):
-                    low, high = max(each.first, start, older), min(each.end, first)
-                    found += [Truncation(index, low, high - low)] * (low < high)
-            found.append(Truncation(index, first, end - first))
-        working = sorted(trimmed.keys() - self.partitions.keys())
-        return found + [
-            Truncation(index, each.first, each.end - each.first) for index in working for each in self.ranges[index]
-        ]
+        """Return the records that are deleted and that the source lacks.
+
+        Each partition that continues has a last entry that ends at its log end, also if it is empty.
+        """
+        removed, found = self.removed(tails), []
+        only_here = spans.without(spans.below(removed), self.elsewhere)
+        for index, log in self.logs.items():
+            tail = max(log.common.end, log.start) if removed.get(index, 0) >= log.end else log.end
+            for first, end in spans.common({index: only_here.get(index, ())}, {index: [(0, tail)]}).get(index, ()):
+                older = min(max(log.source_start, first), end)
+                if first < older:
+                    found.append(Truncation(index, first, older - first, is_before_log_start=True))
+                if older < end:
+                    found.append(Truncation(index, older, end - older))
+            if index in self.partitions:
+                found.append(Truncation(index, tail, log.end - tail))
+        return found

@@ -1,9 +1,10 @@
 """Ranges of offsets in which a mirror has kept its own records, and lacks those of its source. Pure."""
 
 from collections.abc import Mapping
-from datetime import UTC, datetime
 from typing import NamedTuple
 
+from clusterlink_engine.model.record_sets import day_of
+from clusterlink_engine.model.spans import Spans
 from clusterlink_engine.printable import some_of
 
 MAX_RANGES = 16
@@ -31,6 +32,11 @@ Ranges = Mapping[int, tuple[Diverged, ...]]
 def size(ranges: Ranges) -> int:
     """Return the number of offsets in ranges."""
     return sum(each.end - each.first for some in ranges.values() for each in some)
+
+
+def offsets(ranges: Ranges) -> Spans:
+    """Return the offsets in ranges."""
+    return {index: [(each.first, each.end) for each in some] for index, some in ranges.items()}
 
 
 def above(ranges: Ranges, starts: Mapping[int, int]) -> dict[int, tuple[Diverged, ...]]:
@@ -66,8 +72,7 @@ def until(ends_at: int) -> str:
     """Return for how long a range lasts, as a part of a sentence."""
     if not ends_at:
         return "until the mirror is trimmed"
-    day = datetime.fromtimestamp(ends_at / 1000, UTC)
-    return f"until about {day.day} {day:%B %Y}"
+    return f"until about {day_of(ends_at)}"
 
 
 def warning(ranges: Ranges) -> str:

@@ -51,7 +51,7 @@ def counted_apart(lag: TopicLag, now: int) -> str:
     elif lag.failed_topics:
         text = f" The loss of {failed} is unknown."
     if lag.left_out:
-        text += f" The start offset has left out up to {counted(lag.left_out, 'older record')} on purpose."
+        text += f" A start offset or a trim has left out up to {counted(lag.left_out, 'older record')} on purpose."
     if lag.diverged:
         text += f" In diverged ranges, up to {counted(lag.diverged, 'record')} of the source are replaced by others."
     return text

@@ -6,10 +6,12 @@ from typing import Any, TypedDict, Unpack
 
 from pydantic import Field, SerializerFunctionWrapHandler, model_serializer
 
-from clusterlink_engine.model.diverged import Diverged, Ranges, above
+from clusterlink_engine.model import spans
+from clusterlink_engine.model.diverged import Diverged, Ranges, above, offsets
 from clusterlink_engine.model.doubts import LastBatches
 from clusterlink_engine.model.lag import TopicLag, missing
 from clusterlink_engine.model.links import EARLIEST, Direction, Link
+from clusterlink_engine.model.spans import Span, Spans
 from clusterlink_engine.model.states import MirrorError, MirrorWarning
 from clusterlink_engine.model.stored import Named, Stored
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, FORCED, desired_settings, is_only_compacted
@@ -19,7 +21,7 @@ class Phase(StrEnum):
     """Lifecycle phase of a mirror topic. Each phase is stored before its first step is taken."""
 
     CLEARING = "CLEARING"
-    """The topic that the mirror replaces is being deleted by its id (`replaces`). It may already be gone."""
+    """The topic that the mirror replaces (`replaces`) has its last copies set aside, and is deleted. It may be gone."""
     CREATING = "CREATING"
     """The topic may already exist. Nothing was written to it."""
     COMPARING = "COMPARING"
@@ -217,7 +219,12 @@ class Replacement(Stored):
     restoring: bool = False
     """Whether a restore or undo is in progress: the mirror lacks records below `end_offsets`, or the offsets of its groups."""
     saved_ends: dict[int, int] = Field(default_factory=dict)
-    """Log ends of that topic up to which a user has saved or given up its records. It is not deleted if it has more."""
+    """Only earlier engines use it."""
+    given_up: dict[int, tuple[Span, ...]] = Field(default_factory=dict)
+    """Offsets of that topic, or of the one that continues or is deleted, whose records the request has given up."""
+    own_block: dict[str, str] = Field(default_factory=dict)
+    """Settings that block the producers of that topic, with their earlier values, which are empty for a default. Stored
+    before they are changed."""
     fills_source: bool = False
     """Whether the topic continues instead, and its source gets markers up to that offset. An undo only reads its source."""
 
@@ -232,6 +239,7 @@ class MirrorTopicChanges(TypedDict, total=False):
     retention_ms: int
     repairs_itself: bool
     diverged: dict[int, tuple[Diverged, ...]]
+    secured: dict[str, dict[int, tuple[Span, ...]]]
     desired: dict[str, str]
     warnings: dict[MirrorWarning, str]
     end_offsets: dict[int, int]
@@ -293,6 +301,8 @@ class MirrorTopic(Named):
     """Time of the last restore or undo in milliseconds since 1970. Only Terraform needs it, so it is 0 for others."""
     diverged: dict[int, tuple[Diverged, ...]] = Field(default_factory=dict)
     """Ranges in which both topics differ, by partition. Trimmed ones stay while the source has their offsets."""
+    secured: dict[str, dict[int, tuple[Span, ...]]] = Field(default_factory=dict)
+    """Parts of these ranges whose records are set aside or given up, by the id of each topic."""
     origin: Origin = Origin()
     replacement: Replacement = Replacement()
     end_offsets: dict[int, int] = Field(default_factory=dict)
@@ -333,6 +343,24 @@ class MirrorTopic(Named):
     def visible_ranges(self) -> Ranges:
         """Diverged ranges that were not trimmed."""
         return above(self.diverged, self.origin.first_offsets)
+
+    def unsecured(self, topic_id: str) -> Spans:
+        """Return the offsets in diverged ranges at which one of both topics may have the only copy of a record."""
+        return spans.without(offsets(self.visible_ranges), self.secured.get(topic_id, {})) if self.diverged else {}
+
+    def with_secured(self, more: Mapping[str, Spans]) -> "MirrorTopic":
+        """Return the record with further parts of its ranges as secured, and without those of ranges that have ended."""
+        ranges = offsets(self.diverged)
+        found = {
+            topic_id: spans.common(spans.union(self.secured.get(topic_id, {}), more.get(topic_id, {})), ranges)
+            for topic_id in (self.topic_id, self.source_topic_id)
+        }
+        return self.changed(secured={topic_id: some for topic_id, some in found.items() if some})
+
+    @property
+    def follows_log_start(self) -> bool:
+        """Whether the mirror deletes what its source deletes. It waits until its side of each range is set aside."""
+        return not self.own_retention and not self.unsecured(self.topic_id)
 
     @property
     def overrides(self) -> dict[str, str]:
@@ -417,8 +445,9 @@ class MirrorTopic(Named):
         return kept | desired_settings(source, include=include, overrides=self.overrides)
 
     def with_source_retention(self, retention: Mapping[str, str]) -> "MirrorTopic":
-        """Return the record that remembers the retention of its source, if a restore could not take it from the mirror."""
-        is_needed = self.own_retention or not retention.keys().isdisjoint(self.remote_config)
+        """Return the record that remembers the retention of its source, if the mirror does not get it at a failover."""
+        is_synced = retention.keys() <= self.desired.keys()
+        is_needed = self.own_retention or not is_synced or not retention.keys().isdisjoint(self.remote_config)
         if not is_needed or self.direction is Direction.LOCAL_TO_REMOTE:
             return self
         return self.changed(remote_config={**self.remote_config, **retention})

@@ -103,6 +103,9 @@ class Operation(Named):
     accepts_risks: bool = False
     waits_for_copy: bool = False
     saves_records: bool = False
+    discards: bool = False
+    discards_shown: bool = False
+    """Whether its user has seen a preview which said that records cannot be set aside, and so are discarded."""
     is_unattended: bool = False
     resumes: bool = False
     """Whether a failback still has to resume what is paused. It does not undo a later pause."""

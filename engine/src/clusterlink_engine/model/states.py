@@ -112,7 +112,7 @@ LOST_AT_SOURCE = frozenset(
 
 ONLY_COPY = (
     "The mirror topic may have the only copy of records that the source has lost. A failover keeps them, and a rebuild "
-    "deletes them."
+    "takes them out of the topic."
 )
 
 

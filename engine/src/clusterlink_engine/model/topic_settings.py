@@ -8,6 +8,7 @@ settings that mirroring needs override all of them.
 import re
 from collections.abc import Collection, Mapping
 from decimal import Decimal
+from math import inf
 
 from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.model.numbers import whole_number
@@ -309,6 +310,21 @@ def kept_retention(
         present = whole_number(own.get("retention.ms"), -1)
         return kept if retention_ms > 0 and not 0 <= present <= retention_ms else {}
     return kept if has_older_records or differing(retention, source) else {}
+
+
+def longer_than_default(
+    names: Collection[str], source: Mapping[str, str], defaults: Mapping[str, str]
+) -> dict[str, str]:
+    """Return those of some retention settings of a source that keep more than the defaults. Unknown ones have no limit.
+
+    After a failover the mirror may be the only copy, and no owner has chosen that a default deletes its records.
+    """
+
+    def limit(value: str | None) -> float:
+        return number if (number := whole_number(value, -1)) >= 0 else inf
+
+    longer = (name for name in names if name not in defaults or limit(source.get(name)) > limit(defaults[name]))
+    return {name: source.get(name, FORCED[name]) for name in longer}
 
 
 def is_only_compacted(settings: Mapping[str, str]) -> bool:

@@ -44,6 +44,7 @@ class Result(Enum):
     CREATED = auto()
     CREATED_WITH_FILLERS = auto()
     ATTACHED = auto()
+    ATTACHED_WITH_OLDER_RECORDS = auto()
     FOUND = auto()
     COMPARED = auto()
     KEPT = auto()
@@ -117,6 +118,11 @@ _NOTHING_COPIED = Refusal(
     'No record of "{m.source_topic}" has been copied yet, so a failover is not possible. Delete the mirror topic '
     '"{m.name}" instead.',
 )
+_BEING_CLEARED = Refusal(
+    "MIRROR_TOPIC_NOT_READY",
+    'The topic "{m.name}" is being deleted for a new copy, so a failover is not possible. If its source is down and the '
+    "topic still exists, the engine takes that back within a minute. Then fail over again.",
+)
 _NOT_ADOPTED = Refusal(
     "MIRROR_TOPIC_NOT_READY",
     'The topic "{m.name}" is still being compared with its source. Wait for that, or delete the mirror topic, which leaves '
@@ -183,6 +189,11 @@ def _has_fillers(mirror: MirrorTopic) -> bool:
     """Return whether the topic is not a copy of its source yet, so that consumers must not see it."""
     former = mirror.before if mirror.phase is DELETING and mirror.before is not None else mirror
     return former.phase in (CREATING, SEEDING)
+
+
+def _replaces_normal_topic(mirror: MirrorTopic) -> bool:
+    """Return whether a restore or undo has not deleted the topic yet that applications may have written to."""
+    return mirror.phase is CLEARING and mirror.before is not None and mirror.before.phase is STOPPED
 
 
 def is_incomplete(mirror: MirrorTopic) -> bool:
@@ -273,7 +284,8 @@ TABLE: Mapping[Command | Result, Mapping[Phase, Cell]] = {
     Command.FAILOVER: _row(
         SEALING,
         {
-            (CLEARING, CREATING): _NOTHING_COPIED,
+            CLEARING: _BEING_CLEARED,
+            CREATING: _NOTHING_COPIED,
             COMPARING: _NOT_ADOPTED,
             (SEALING, RELEASING): If(lambda mirror: mirror.is_being_reversed, Special.SAME, IN_PROGRESS),
             STOPPED: If(
@@ -325,13 +337,14 @@ TABLE: Mapping[Command | Result, Mapping[Phase, Cell]] = {
         stopped=DETACHING,
         stopping=If(is_remote, DETACHING, _STOPPING),
     ),
-    Command.DELETE_TOPIC: _removal(DELETING, stopped=_HAS_OTHER_DATA),
+    Command.DELETE_TOPIC: _removal(If(_replaces_normal_topic, _HAS_OTHER_DATA, DELETING), stopped=_HAS_OTHER_DATA),
     Command.DELETE_TOPIC_WITH_DATA: _removal(DELETING, stopped=DELETING),
     Result.CLEARED: {CLEARING: CREATING},
     Result.SOURCE_REPLACED: {CREATING: CLEARING},
     Result.CREATED: {CREATING: ACTIVE},
     Result.CREATED_WITH_FILLERS: {CREATING: SEEDING},
     Result.ATTACHED: {CREATING: ACTIVE},
+    Result.ATTACHED_WITH_OLDER_RECORDS: {CREATING: CONTINUING},
     Result.FOUND: {CREATING: COMPARING},
     Result.COMPARED: {COMPARING: CONTINUING},
     Result.KEPT: {CLEARING: CONTINUING},  # In the transaction of the command, so nothing is deleted.

@@ -7,7 +7,7 @@ transaction of the state, so a command and a step never overwrite each other.
 from collections.abc import Collection, Mapping, Sequence
 from typing import Unpack
 
-from clusterlink_engine.model import diverged
+from clusterlink_engine.model import diverged, spans
 from clusterlink_engine.model.continuation import Continuation, Tails
 from clusterlink_engine.model.diverged import Ranges
 from clusterlink_engine.model.links import Direction
@@ -28,6 +28,7 @@ from clusterlink_engine.model.mirrors import (
     TopicDisposal,
 )
 from clusterlink_engine.model.setting_limits import TIERING
+from clusterlink_engine.model.spans import NO_END, Spans
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.model.topic_settings import RETENTION
 from clusterlink_engine.model.transition_table import (
@@ -81,7 +82,7 @@ def _after(mirror: MirrorTopic, result: Result, **changes: Unpack[_Changes]) -> 
 
 def _without_records(mirror: MirrorTopic) -> MirrorTopic:
     """Return the record without what it knows about the records of its topic."""
-    forgotten = ("failures", "desired", "producer_block", "end_offsets", "warnings", "diverged")
+    forgotten = ("failures", "desired", "producer_block", "end_offsets", "warnings", "diverged", "secured")
     origin = mirror.origin.recreated({})
     return mirror.model_copy(update={**{name: {} for name in forgotten}, "origin": origin, "knows_groups": True})
 
@@ -95,6 +96,11 @@ def _kept_settings(mirror: MirrorTopic, source_config: Mapping[str, str]) -> dic
 
 def _without(settings: Mapping[str, str], names: Collection[str]) -> dict[str, str]:
     return {name: value for name, value in settings.items() if name not in names}
+
+
+def everything(mirror: MirrorTopic) -> dict[int, tuple[spans.Span, ...]]:
+    """Return all offsets that the topic of a mirror has or will have."""
+    return spans.below(dict.fromkeys(range(mirror.partition_count), NO_END))
 
 
 # Commands. Each one raises FailedPreconditionError if it is not possible now.
@@ -129,9 +135,7 @@ def resume(mirror: MirrorTopic) -> MirrorTopic | Unchanged:
     return _next(mirror, Command.RESUME, paused=False)
 
 
-def rebuild(
-    mirror: MirrorTopic, source_topic_id: str, saved_ends: Mapping[int, int] | None = None
-) -> MirrorTopic | Unchanged:
+def rebuild(mirror: MirrorTopic, source_topic_id: str, given_up: Spans | None = None) -> MirrorTopic | Unchanged:
     """Delete the topic, and mirror the source topic with this id from the start."""
     # The saved offsets of consumer groups are still valid if the source topic is the same.
     restoring = mirror.is_restoring and source_topic_id == mirror.source_topic_id
@@ -139,7 +143,7 @@ def rebuild(
         _without_records(mirror),
         Command.REBUILD,
         topic_id="",
-        replacement=Replacement(replaces=mirror.topic_id, restoring=restoring, saved_ends=dict(saved_ends or {})),
+        replacement=Replacement(replaces=mirror.topic_id, restoring=restoring, given_up=spans.union(given_up or {})),
         end_offsets=mirror.end_offsets if restoring else {},
         producer_block=mirror.producer_block,
         before=mirror,
@@ -200,12 +204,8 @@ def fail_over(
     """
     if mirror.phase is Phase.DETACHING and can_take_back(mirror):
         mirror = mirror.before or mirror
-    if mirror.phase is Phase.CONTINUING:  # A trim has not deleted anything yet, so its ranges stay.
-        firsts = mirror.origin.first_offsets.items() - {
-            (index, some[-1].end) for index, some in mirror.diverged.items()
-        }
-        origin = mirror.origin.model_copy(update={"first_offsets": dict(firsts)})
-        mirror = mirror.model_copy(update={"origin": origin})
+    if mirror.phase is Phase.CONTINUING:
+        mirror = mirror.model_copy(update={"origin": _untrimmed(mirror)})
     options = mirror.stopping.options.plus(options or StopOptions())
     return _next(
         mirror,
@@ -242,7 +242,6 @@ def restore(
     partition_count: int,
     replication_factor: int,
     source_config: dict[str, str],
-    saved_ends: Mapping[int, int] | None = None,
     kept_retention: Mapping[str, str] | None = None,
 ) -> MirrorTopic | Unchanged:
     """Delete the former source, whose id is `replaces`, and re-create it as the mirror."""
@@ -262,15 +261,13 @@ def restore(
             kept_settings=_kept_settings(mirror, source_config),
             is_restored=True,
         ),
-        replacement=Replacement(replaces=replaces, restoring=True, saved_ends=dict(saved_ends or {})),
+        replacement=Replacement(replaces=replaces, restoring=True),
         end_offsets=mirror.end_offsets,
         before=mirror,
     )
 
 
-def undo(
-    mirror: MirrorTopic, *, replaces: str, partition_count: int, saved_ends: Mapping[int, int]
-) -> MirrorTopic | Unchanged:
+def undo(mirror: MirrorTopic, *, replaces: str, partition_count: int) -> MirrorTopic | Unchanged:
     """Delete the topic of a stopped mirror topic, whose id is `replaces`, and re-create it as the mirror."""
     return _next(
         _without_records(mirror),
@@ -278,16 +275,20 @@ def undo(
         topic_id="",
         paused=False,
         partition_count=partition_count,
-        replacement=Replacement(replaces=replaces, restoring=True, saved_ends=dict(saved_ends)),
+        replacement=Replacement(replaces=replaces, restoring=True),
         producer_block=mirror.producer_block,
         before=mirror,
     )
 
 
-def restoring(mirror: MirrorTopic, found: Continuation, now: int) -> MirrorTopic:
+def restoring(mirror: MirrorTopic, found: Continuation, given_up: Spans, now: int) -> MirrorTopic:
     """Complete the result of `restore` or `undo` with what the comparison of both topics has shown."""
-    ends = {index: standing.read_until for index, standing in found.partitions.items()}
-    return mirror.model_copy(update={"end_offsets": ends, "restored_at": now * mirror.is_managed_by_terraform})
+    changes = {
+        "end_offsets": {index: standing.read_until for index, standing in found.partitions.items()},
+        "restored_at": now * mirror.is_managed_by_terraform,
+        "replacement": mirror.replacement.model_copy(update={"given_up": spans.union(given_up)}),
+    }
+    return mirror.model_copy(update=changes)
 
 
 def in_place(
@@ -309,19 +310,29 @@ def in_place(
         topic_id=mirror.replacement.replaces,
         partition_count=len(found.partitions),
         origin=origin.model_copy(update={"has_stale_groups": True}),
-        replacement=Replacement(restoring=True, fills_source=not is_undo),
+        replacement=Replacement(restoring=True, fills_source=not is_undo, given_up=mirror.replacement.given_up),
+        secured=before.secured,
         end_offsets={index: standing.source_end for index, standing in found.partitions.items()},
         desired=desired,
         warnings=warnings,
     )
-    return _at_ends(kept, found, before.diverged if is_undo else before.visible_ranges, tails, now)
+    continued = _at_ends(kept, found, before.diverged if is_undo else before.visible_ranges, tails, now)
+    return continued.with_secured({kept.topic_id: kept.replacement.given_up})
 
 
 def repair(
-    mirror: MirrorTopic, found: Continuation, tails: Tails, now: int, warnings: Mapping[MirrorWarning, str]
+    mirror: MirrorTopic,
+    found: Continuation,
+    tails: Tails,
+    now: int,
+    warnings: Mapping[MirrorWarning, str],
+    secured: Spans | None = None,
 ) -> MirrorTopic | Unchanged:
-    """Continue the partitions of `found`, which have failed. A trim also ends the ranges of the others."""
-    after = _at_ends(mirror, found, mirror.diverged, tails, now)
+    """Continue the partitions of `found`, which have failed. A trim also ends the ranges of the others.
+
+    `secured` are the offsets whose records are set aside or given up.
+    """
+    after = _at_ends(mirror, found, mirror.diverged, tails, now).with_secured({mirror.topic_id: secured or {}})
     firsts = after.origin.first_offsets.items() - mirror.origin.first_offsets.items()
     counts = {index: mirror.origin.repairs.get(index, 0) + 1 for index in {*found.partitions, *dict(firsts)}}
     return _next(
@@ -337,15 +348,26 @@ def _at_ends(mirror: MirrorTopic, found: Continuation, ranges: Ranges, tails: Ta
     """Return the record of a mirror whose partitions continue at their log ends."""
     firsts = mirror.origin.first_offsets | (found.trimmed() if tails is Tails.TRIM else {})
     offsets = {"start_offsets": mirror.origin.start_offsets | found.ends, "first_offsets": firsts}
-    return mirror.model_copy(
-        update={"origin": mirror.origin.model_copy(update=offsets), "diverged": found.kept(ranges, now)}
-    )
+    # A log that was cut can have new records at offsets that were secured before.
+    secured = {topic_id: spans.without(some, found.tails) for topic_id, some in mirror.secured.items()}
+    origin = mirror.origin.model_copy(update=offsets)
+    return mirror.model_copy(update={"origin": origin, "diverged": found.kept(ranges, now), "secured": secured})
+
+
+def _untrimmed(mirror: MirrorTopic) -> Origin:
+    """Return the origin of a topic that is CONTINUING, without its trim. That has deleted nothing yet, so its ranges stay."""
+    firsts = mirror.origin.first_offsets.items() - {(index, some[-1].end) for index, some in mirror.diverged.items()}
+    return mirror.origin.model_copy(update={"first_offsets": dict(firsts)})
 
 
 def remove(mirror: MirrorTopic, disposal: TopicDisposal, *, with_link: bool = False) -> MirrorTopic | Unchanged:
     """Begin to detach or delete the topic. Until that is complete, one can replace the other."""
     with_link = mirror.with_link if mirror.phase is Phase.DETACHING else with_link
-    found = _next(mirror, Command[disposal.name], before=mirror.before or mirror, with_link=with_link)
+    before, replacement = mirror.before or mirror, mirror.replacement
+    if before.phase is Phase.SEEDING:  # KEEP_TOPIC deletes such a topic too, but gives up no record.
+        given_up = {} if disposal is TopicDisposal.KEEP_TOPIC else everything(mirror)
+        replacement = replacement.model_copy(update={"given_up": given_up})
+    found = _next(mirror, Command[disposal.name], before=before, with_link=with_link, replacement=replacement)
     return IN_PROGRESS if found == mirror else found
 
 
@@ -354,7 +376,14 @@ def remove(mirror: MirrorTopic, disposal: TopicDisposal, *, with_link: bool = Fa
 
 def cleared(mirror: MirrorTopic, source_topic_id: str, partition_count: int) -> MirrorTopic:
     """Note that the replaced topic is gone, and which source topic the new one will follow."""
-    return _after(mirror, Result.CLEARED, source_topic_id=source_topic_id, partition_count=partition_count)
+    replacement = Replacement(replaces=mirror.replacement.replaces, restoring=mirror.is_restoring)
+    return _after(
+        mirror,
+        Result.CLEARED,
+        source_topic_id=source_topic_id,
+        partition_count=partition_count,
+        replacement=replacement,
+    )
 
 
 def source_replaced(mirror: MirrorTopic) -> MirrorTopic:
@@ -392,8 +421,9 @@ def attached(
     replication_factor: int,
     desired: dict[str, str],
     progress: Sequence[PartitionProgress] = (),
+    has_older_records: bool = False,
 ) -> MirrorTopic:
-    """Note that a new mirror topic continues a detached topic.
+    """Note that a new mirror topic continues a detached topic. If it `has_older_records`, these are set aside first.
 
     `progress` has the record of each partition. Fillers from offset 0 on were its head. Without that knowledge, the
     topic would look as if its source had overtaken it, and would be SEEDING for a minute.
@@ -401,7 +431,7 @@ def attached(
     heads = {index: each.fillers[1] for index, each in enumerate(progress) if each.fillers[1] and not each.fillers[0]}
     continued = _after(
         mirror,
-        Result.ATTACHED,
+        Result.ATTACHED_WITH_OLDER_RECORDS if has_older_records else Result.ATTACHED,
         topic_id=topic_id,
         partition_count=len(found.partitions),
         replication_factor=replication_factor,
@@ -440,6 +470,12 @@ def adopting(
 def compared(mirror: MirrorTopic) -> MirrorTopic:
     """Note that the adopted topic has the records of its source."""
     return _after(mirror, Result.COMPARED)
+
+
+def retained(mirror: MirrorTopic, retention: Mapping[str, str]) -> MirrorTopic:
+    """Let a topic that is CONTINUING keep all its records, because they cannot be set aside: no trim, and this retention."""
+    kept = mirror.origin.kept_retention if mirror.own_retention else dict(retention)
+    return mirror.model_copy(update={"origin": _untrimmed(mirror).model_copy(update={"kept_retention": kept})})
 
 
 def seeded(mirror: MirrorTopic) -> MirrorTopic:
@@ -515,6 +551,7 @@ def turned(
         ),
         producer_block=mirror.producer_block,
         diverged=diverged.below(mirror.visible_ranges, ends),
+        secured=mirror.secured,
         desired=desired,
         warnings=warnings,
     )
@@ -522,7 +559,8 @@ def turned(
 
 def prepared(mirror: MirrorTopic, desired: dict[str, str]) -> MirrorTopic:
     """Note that the new mirror has the settings of a mirror topic, which end the block."""
-    return _after(mirror, Result.PREPARED, desired=desired, producer_block={})
+    replacement = mirror.replacement.model_copy(update={"given_up": {}})
+    return _after(mirror, Result.PREPARED, desired=desired, producer_block={}, replacement=replacement)
 
 
 def refused(mirror: MirrorTopic) -> MirrorTopic:

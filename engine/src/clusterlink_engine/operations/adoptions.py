@@ -30,7 +30,7 @@ class Adoptions:
         self._results: dict[str, Result] | None = None
         self._unstarted: list[str] = []
 
-    async def preview(self, *, uses_latest: bool) -> Plan:  # noqa: ARG002 - nothing is discarded
+    async def preview(self) -> Plan:
         """Compare the ends of the topics, and return what the rest costs."""
         means, at, names = self._means, now_ms(), await self._names()
         outcomes = await means.changes.run(replace(self._change(names), validate_only=True)) if names else []

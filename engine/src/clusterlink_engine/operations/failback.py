@@ -1,6 +1,6 @@
 """Plan the way of a link back to its remote cluster: restore, catch up, switch routes over, and reverse the rest."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 from itertools import chain
 
@@ -47,15 +47,17 @@ class Failback:
 
     def __init__(self, means: Means, operation: Operation) -> None:
         self._means, self._operation = means, operation
+        self._restored: set[str] = set()
 
-    async def preview(self, *, uses_latest: bool) -> Plan:
+    async def preview(self) -> Plan:
         """Return all that is left to do, and what it discards. The remote cluster must respond."""
-        return await _Look(self._means, self._operation, is_preview=True).preview(uses_latest=uses_latest)
+        return await _Look(self._means, self._operation, is_preview=True).preview()
 
     async def next(self, saved: Saved, *, is_attended: bool) -> Plan:
         """Return the plan of the first stage that is not complete."""
         look = _Look(self._means, self._operation)
         look.require_confirmed()
+        look.require_restored(self._restored)
         plan = await look.next(saved, is_attended=is_attended)
         if plan.stage is not Stage.PREPARING:
             self._operation = self._operation.model_copy(update={"resumes": False})
@@ -67,6 +69,7 @@ class Failback:
 
     def took(self, outcomes: Sequence[Outcome]) -> None:
         """Raise the error of a mirror topic, unless it passes. That of a cluster is retried."""
+        self._restored.update(outcome.name for outcome in outcomes if outcome.truncations is not None)
         for error in (outcome.error for outcome in outcomes if outcome.error):
             if not (error.is_pending or error.reason in ("NOT_TOGETHER", *_PASSING_REASONS)):
                 raise error.again()
@@ -140,7 +143,7 @@ class _Look:
         if leaving:
             raise self._refusal(f"{leaving[0]} is moving to the local cluster. Repeat it when that is complete")
         if later and not self._is_preview:
-            why = f"a failover of {listed(later)} came after it was confirmed. Repeat it to see what it discards now"
+            why = f"a failover of {listed(later)} came after it was confirmed. Repeat it to see what it does now"
             raise self._refusal(why)
 
     def require_confirmed(self) -> None:
@@ -163,6 +166,14 @@ class _Look:
         if new:
             raise self._refusal(f"its preview did not have {new[0]}. Repeat it to see what it does now", NOT_CONFIRMED)
 
+    def require_restored(self, names: Collection[str]) -> None:
+        """Raise FailedPreconditionError if the restore of one of these mirror topics was taken back. It would be again."""
+        if again := [mirror.name for mirror in self._stopped if mirror.name in names]:
+            events = command_line("events", link=self._link.name)
+            raise self._refusal(
+                f"the restore of {listed(again)} was taken back. `{events}` shows why", "RESTORE_REFUSED"
+            )
+
     def _refusal(self, why: str, reason: str = "MIRROR_TOPIC_NOT_READY") -> FailedPreconditionError:
         text = f'The failback of the link "{self._link.name}" cannot go on, because {why}.'
         return FailedPreconditionError(text, field="link", reason=reason)
@@ -171,23 +182,22 @@ class _Look:
     def _changes_mode(self) -> bool:
         return bool(self._stopped or self._away) and self._link.mode is not LinkMode.BIDIRECTIONAL
 
-    async def preview(self, *, uses_latest: bool) -> Plan:
+    async def preview(self) -> Plan:
         """Return the plan of the current stage without its steps, and with sentences about all that is left."""
-        means, stopped, notes = self._means, self._stopped, []
-        shown = restores.latest_shown(means, self._operation, stopped) if uses_latest else {}
+        means, stopped = self._means, self._stopped
         compared = await self._compare()
         plan = await self.next({}, is_attended=True)
-        plan.warnings += [plan.text] * (plan.state is State.WAITING) + restores.growing(means, stopped)
+        plan.warnings += [plan.text] * (plan.state is State.WAITING)
         if plan.state is State.DONE:
             return replace(plan, confirmation=Confirmation(at=self._began_at))
+        notes = plan.notes
         if self._link.paused:
             notes.append("The link is resumed.")
         if self._changes_mode:
             notes.append("The link becomes BIDIRECTIONAL.")
         if paused := [mirror.name for mirror in self._away if mirror.paused]:
             notes.append(f"Mirroring is resumed for {listed(paused)}.")
-        sentences, plan.estimate = await restore_preview.describe(means, self._operation, compared)
-        notes += sentences
+        await restore_preview.describe(means, self._operation, compared, plan)
         if (estimate := plan.estimate) is not None and (not estimate.cost or estimate.cost.is_long or estimate.caveats):
             (plan.warnings if estimate.cost and estimate.cost.is_long else notes).append(estimate.text)
         notes += [
@@ -205,7 +215,7 @@ class _Look:
             risk_codes=tuple(sorted({found.code for found in self._risks})),
             changes_mode=self._changes_mode,
         )
-        plan.confirmation = restores.confirming(confirmation, self._operation, compared, shown)
+        plan.confirmation = restores.confirming(confirmation, self._operation, compared)
         plan.notes = [*notes, *(f"Risk: {_text(found)}" for found in self._risks)]
         plan.discards = {outcome.name: outcome.truncations or () for outcome in compared}
         return replace(plan, state=State.RUNNING, reason="", steps=())

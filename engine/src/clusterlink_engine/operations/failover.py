@@ -33,7 +33,7 @@ class LinkFailover:
         self._means, self._operation, self._has_started = means, operation, has_started
         self._direct: TopicChanges | None = None  # For the mirror topics whose clients have no gateway.
 
-    async def preview(self, *, uses_latest: bool) -> Plan:
+    async def preview(self) -> Plan:
         """Return what would be lost, and the steps."""
         means, scope, at = self._means, Scope.of(self._means.state, self._operation.link), now_ms()
         steps, notes = [], []
@@ -47,7 +47,7 @@ class LinkFailover:
                 )
         live, plan = _direct(scope), Plan()
         if due := [mirror for mirror in live if mirror.stop is not Stop.FAILOVER]:
-            plan = await self._changes(due).preview(uses_latest=uses_latest)
+            plan = await self._changes(due).preview()
         refused = {name for name, result in plan.results.items() if result.has_failed}
         possible = [mirror.name for mirror in due if mirror.name not in refused]
         change = Change(Action.FAILOVER, scope.link.name, possible, options=self._operation.options)

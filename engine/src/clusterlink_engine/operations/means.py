@@ -8,7 +8,7 @@ from clusterlink_engine.checks.descriptions import Descriptions
 from clusterlink_engine.lifecycle.commands.bulk_changes import BulkChanges
 from clusterlink_engine.lifecycle.commands.links import Links
 from clusterlink_engine.lifecycle.commands.restore import Restores
-from clusterlink_engine.lifecycle.status.former_sources import FormerSources
+from clusterlink_engine.lifecycle.last_copies import LastCopies
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.overview import Overview
 from clusterlink_engine.operations.launch import Launch
@@ -29,6 +29,6 @@ class Means:
     previews: Previews
     estimates: CopyEstimates
     lags: Lags
-    former_sources: FormerSources
+    last_copies: LastCopies
     overview: Overview
     local_servers: Sequence[str]

@@ -9,6 +9,7 @@ from clusterlink_engine.checks.copy_estimates import Estimated
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.model.continuation import Truncation
 from clusterlink_engine.model.operations import Confirmation
+from clusterlink_engine.operations.last_copies import Fate
 from clusterlink_engine.operations.previews import Preview
 from clusterlink_engine.operations.steps import Step
 from clusterlink_engine.printable import counted, some_of
@@ -57,13 +58,14 @@ class Result(NamedTuple):
     note: str = ""
     truncations: Sequence[Truncation] = ()
     is_pending: bool = False
+    trimmed: Mapping[int, int] = {}
 
     @classmethod
     def of(cls, outcome: Outcome) -> "Result":
         """Return the result of a command."""
         if (error := outcome.error) is not None:
             return cls(error.reason, str(error), is_pending=error.is_pending)
-        return cls(note=outcome.note, truncations=outcome.truncations or ())
+        return cls(note=outcome.note, truncations=outcome.truncations or (), trimmed=outcome.trimmed)
 
     @property
     def is_unfinished(self) -> bool:
@@ -82,8 +84,9 @@ class Plan:
 
     Attributes:
         steps: What to do now, in this order.
-        discards: Records that restores discard, by mirror topic: in a preview all, otherwise those to save.
+        discards: Last copies that restores delete, by mirror topic: in a preview all, otherwise those to save.
         notes: Sentences of a preview about all that `topics` does not describe.
+        fate: What becomes of the last copies in a preview, if it has any.
         topics: Preview of the change of the mirror topics in `results`.
     """
 
@@ -100,6 +103,7 @@ class Plan:
     seconds_left: float | None = None
     has_started: bool = False
     notes: list[str] = field(default_factory=list)
+    fate: Fate | None = None
     topics: Preview | None = None
     estimate: Estimated | None = None
     confirmation: Confirmation | None = None
@@ -122,8 +126,8 @@ Saved = Mapping[str, Sequence[Truncation]]
 class Planner(Protocol):
     """Rules of one kind of operation. An error of a method ends the operation, unless it is retriable."""
 
-    async def preview(self, *, uses_latest: bool) -> Plan:
-        """Return what the operation would do, with the confirmation for that. See `use_latest_preview` in the API."""
+    async def preview(self) -> Plan:
+        """Return what the operation would do, with the confirmation for that."""
 
     async def next(self, saved: Saved, *, is_attended: bool) -> Plan:
         """Return what is left of what the user has confirmed."""

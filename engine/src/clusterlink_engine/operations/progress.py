@@ -55,6 +55,7 @@ def change_of(operation: Operation, names: Iterable[str] = (), direction: Direct
         ignores_transactions=operation.ignores_transactions,
         start=operation.start,
         tails=operation.tails,
+        discards=operation.discards,
         is_forced=operation.is_forced,
     )
 
@@ -162,7 +163,7 @@ class Tracker:
     def started(self, name: str, found: Result) -> None:
         """Take the result of the command for a mirror topic."""
         self._unstarted.discard(name)
-        self.results[name] = found if found.has_failed else Result(UNFINISHED, truncations=found.truncations)
+        self.results[name] = found if found.has_failed else found._replace(reason=UNFINISHED, note="")
 
     def plan(self) -> Plan:
         """Return where the operation stands, without steps."""
@@ -171,7 +172,8 @@ class Tracker:
         return plan_of(self.results, Stage.COPYING if is_copying else _STAGES[kind], has_started=self.has_started)
 
     def _set(self, name: str, result: Result) -> None:
-        self.results[name] = result._replace(truncations=self.results[name].truncations)
+        before = self.results[name]
+        self.results[name] = result._replace(truncations=before.truncations, trimmed=before.trimmed)
         if result.reason != UNFINISHED:
             self._unstarted.discard(name)
 

@@ -6,26 +6,41 @@ from collections.abc import Sequence
 from clusterlink_engine.aio import now_ms
 from clusterlink_engine.checks.copy_estimates import Estimated, PlannedCopy
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
-from clusterlink_engine.model import diverged
+from clusterlink_engine.model import diverged, spans
 from clusterlink_engine.model.continuation import Continuation, Tails, Use
 from clusterlink_engine.model.links import EARLIEST
 from clusterlink_engine.model.mirrors import MirrorTopic, by_flow
 from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.routes import other_side, source_side
+from clusterlink_engine.operations import last_copies
 from clusterlink_engine.operations.means import Means
+from clusterlink_engine.operations.plan import Plan
 from clusterlink_engine.printable import byte_size, counted, duration, some_of
 
 _Topics = Sequence[tuple[MirrorTopic, Continuation]]
 
 
-async def describe(
-    means: Means, operation: Operation, outcomes: Sequence[Outcome]
-) -> tuple[list[str], Estimated | None]:
-    """Return the sentences of a preview, and the cost of all its copies if they have the same link and direction."""
-    topics = [(each.mirror, each.continuation) for each in outcomes if each.mirror and each.continuation]
+async def describe(means: Means, operation: Operation, outcomes: Sequence[Outcome], plan: Plan) -> None:
+    """Add to a preview what moves where, and the cost of all its copies if they have the same link and direction.
+
+    It raises the errors of `last_copies.describe`.
+    """
+    compared = [(each.mirror, each.pair) for each in outcomes if each.mirror and each.pair]
+    if not compared:
+        return
+    said = await last_copies.describe(means.last_copies, compared, operation.tails, discards=operation.discards)
+    notes, plan.estimate = await _copies(means, operation, [(mirror, pair.found) for mirror, pair in compared])
+    plan.fate = said.fate
+    plan.notes += [*said.notes, *notes]
+    plan.warnings += said.warnings
+    if operation.kind.use is Use.RESTORE:
+        for link in sorted({mirror.link for mirror, _ in compared}):
+            some = [each for each in compared if each[0].link == link]
+            plan.notes += await last_copies.describe_return(means.last_copies, means.state.link(link), some)
+
+
+async def _copies(means: Means, operation: Operation, topics: _Topics) -> tuple[list[str], Estimated | None]:
     tails, use = operation.tails, operation.kind.use
-    if not topics:
-        return [], None
     is_alike = len(by_flow(mirror for mirror, _ in topics)) == 1
     way = topics[0][0].direction.reversed if use is Use.RESTORE else topics[0][0].direction
     source, own = (
@@ -61,13 +76,9 @@ async def describe(
         elif any(found.tail for _, found in kept):
             notes.append(_differing(kept))
     if deleted:
-        lost = sum(cut.size for _, found in deleted for cut in found.losses(tails))
-        has, they = ("has", "It is") if len(deleted) == 1 else ("have", "They are")
-        why = (
-            f"{has} {counted(lost, 'offset')} that {source} lacks"
-            if lost
-            else f"cannot continue, because {deleted[0][1].why_not(tails)}"
-        )
+        differs, they = ("differs", "It is") if len(deleted) == 1 else ("differ", "They are")
+        has_tail = any(found.tail for _, found in deleted)
+        why = f"{differs} from {source}" if has_tail else f"cannot continue, because {deleted[0][1].why_not(tails)}"
         notes.append(
             f"{_named(deleted)} {why}. {they} deleted on {own} and copied again: "
             f"{_cost(of_deleted, 'with only one copy', is_late=True)}."
@@ -89,7 +100,7 @@ def _continued_at(mirror: MirrorTopic, found: Continuation) -> dict[int, int]:
 
 
 def _named(topics: _Topics) -> str:
-    return f"{counted(len(topics), 'topic')} ({some_of([mirror.name for mirror, _ in topics], 3)})"
+    return last_copies.named([mirror.name for mirror, _ in topics])
 
 
 def _cost(estimate: Estimated | None, words: str, *, is_late: bool = False) -> str:
@@ -105,7 +116,10 @@ def _differing(topics: _Topics) -> str:
         sum(found.tail for _, found in topics),
     )
     until = diverged.until(now_ms() + max(retentions) if min(retentions) >= 0 else 0)
-    return f"Then {counted(count, 'offset')} {'differs' if count == 1 else 'differ'} between the clusters {until}."
+    return (
+        f"Then {counted(count, 'offset')} {'differs' if count == 1 else 'differ'} between the clusters {until}. The source's "
+        "records there are set aside too."
+    )
 
 
 def _trimmed(topics: _Topics) -> str:
@@ -114,8 +128,9 @@ def _trimmed(topics: _Topics) -> str:
         for mirror, found in topics
         for index, end in found.trimmed().items()
     ]
-    lost = sum(cut.size for _, found in topics for cut in found.losses(Tails.TRIM))
+    removed = sum(sum(found.trim_sizes(Tails.TRIM).values()) for _, found in topics)
+    shared = sum(spans.size(spans.common(found.equal, spans.below(found.trimmed()))) for _, found in topics)
     return (
-        f"The mirror loses all records of {some_of(places, 3)}. Its source lacks {counted(lost, 'offset')} of them, and has "
-        "the only copy of the others."
+        f"The mirror loses all records of {some_of(places, 3)}: {counted(removed, 'offset')}. Its source then has the only "
+        f"copy of {shared:,} of them."
     )

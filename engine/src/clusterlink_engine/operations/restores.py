@@ -1,20 +1,20 @@
-"""Plan restores, undos and repairs, so that they discard only what the user has confirmed, and saved if that is wanted."""
+"""Plan restores, undos and repairs, so that they change only what the user has confirmed."""
 
 import asyncio
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 
 from clusterlink_engine.aio import all_of
 from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, unsaved
-from clusterlink_engine.lifecycle.commands.restore import Restore, Shown
+from clusterlink_engine.lifecycle.commands.restore import Restore
+from clusterlink_engine.lifecycle.last_copies import Consent
 from clusterlink_engine.model.continuation import Use
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.operations import Confirmation, Operation, checksum, loss_of
 from clusterlink_engine.operations.means import Means
 from clusterlink_engine.operations.plan import SAVE_RECORDS, Plan, Saved, Stage, listed
 from clusterlink_engine.operations.steps import restore
-from clusterlink_engine.printable import some_of
 
 AT_ONCE = 20
 """Restores in one plan. Each is checked on both clusters, and a plan should be quick."""
@@ -26,39 +26,22 @@ _SINGLE_COPIES = 5
 def wanted(operation: Operation, mirror: MirrorTopic) -> Restore:
     """Return the command of an operation for a mirror topic, without its confirmation."""
     use = operation.kind.use or Use.RESTORE
-    return Restore(mirror.name, mirror.link, use, operation.tails, operation.start, operation.ignores_transactions)
+    consent = Consent(operation.discards, operation.discards_shown or operation.saves_records)
+    options = operation.tails, operation.start, operation.ignores_transactions
+    return Restore(mirror.name, mirror.link, use, *options, consent)
 
 
-def latest_shown(means: Means, operation: Operation, mirrors: Iterable[MirrorTopic]) -> dict[str, Shown]:
-    """Return what the latest previews have said, by mirror topic."""
-    found = ((mirror.name, means.restores.take_shown(mirror, wanted(operation, mirror).use)) for mirror in mirrors)
-    return {name: shown for name, shown in found if shown}
-
-
-def confirming(
-    confirmation: Confirmation, operation: Operation, outcomes: Iterable[Outcome], shown: Mapping[str, Shown]
-) -> Confirmation:
-    """Add what a preview discards and deletes to its confirmation. What an earlier preview has `shown` takes precedence."""
+def confirming(confirmation: Confirmation, operation: Operation, outcomes: Iterable[Outcome]) -> Confirmation:
+    """Add the log ends in a preview, and the topics that it deletes, to its confirmation."""
     losses: dict[int, tuple[int, ...]] = {}
     deleted = set()
     for outcome in outcomes:
-        if (found := outcome.continuation) is not None and (mirror := outcome.mirror) is not None:
-            ends, is_kept = shown.get(mirror.name) or (found.trimmed() | found.ends, False)
-            losses |= loss_of(mirror, ends)
-            if found.is_copied_again(operation.tails) and not is_kept:
+        if outcome.pair is not None and (mirror := outcome.mirror) is not None:
+            found = outcome.pair.found
+            losses |= loss_of(mirror, found.trimmed() | found.ends)
+            if found.is_copied_again(operation.tails):
                 deleted.add(checksum(mirror.name, mirror.direction))
     return confirmation.model_copy(update={"losses": losses, "deleted": frozenset(deleted)})
-
-
-def growing(means: Means, mirrors: Iterable[MirrorTopic]) -> list[str]:
-    """Return the warning of a preview about former sources that still receive records, if there are any."""
-    names = [mirror.name for mirror in mirrors if (found := means.former_sources.of(mirror)) and found.is_growing]
-    text = (
-        f"The former source was written to in the last minute: {some_of(names)}. Stop the producers there first, because "
-        "these topics become mirrors. The engine cannot notice a producer that pauses for long. After a drill, undo the "
-        "failover instead."
-    )
-    return [text] if names else []
 
 
 async def require_unused(
@@ -101,7 +84,7 @@ async def plan_restores(
     discards = {outcome.name: outcome.truncations or () for outcome in outcomes if not outcome.error}
     missing = {name: cuts for name, cuts in discards.items() if unsaved(cuts, saved.get(name, ()))}
     if operation.saves_records and missing:
-        text = f"The records that are discarded of {listed([*missing])} must be saved first (--save-to)."
+        text = f"The client is to save the records of {listed([*missing])} first (--save-to)."
         plan = Plan.waiting(Stage.RESTORING, SAVE_RECORDS, text)
         plan.discards = missing
         return plan, refused

@@ -17,7 +17,10 @@ from clusterlink_engine.errors import ClusterlinkError, FailedPreconditionError,
 from clusterlink_engine.lifecycle.reconciler import Reconciler
 from clusterlink_engine.lifecycle.step import alone
 from clusterlink_engine.model.continuation import Truncation
-from clusterlink_engine.model.operations import Kind, Operation
+from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.mirrors import Phase
+from clusterlink_engine.model.operations import Kind, Operation, checksum
+from clusterlink_engine.model.record_sets import Cause, RecordSet
 from clusterlink_engine.operations.adoptions import Adoptions
 from clusterlink_engine.operations.failback import Failback
 from clusterlink_engine.operations.failover import LinkFailover
@@ -117,9 +120,9 @@ class Operations:
             self._means, operation, has_started=has_started
         )
 
-    async def preview(self, wanted: Operation, *, uses_latest: bool) -> Plan:
+    async def preview(self, wanted: Operation) -> Plan:
         """Return what an operation would do. See `Planner.preview`."""
-        plan = await self.planner(wanted).preview(uses_latest=uses_latest)
+        plan = await self.planner(wanted).preview()
         for run in self._replaced_by(wanted):
             plan.state = State.RUNNING
             plan.notes.append(f"The failback that is in progress ({run.name}) is cancelled.")
@@ -147,9 +150,8 @@ class Operations:
             operation = wanted.model_copy(update={"name": name, "started_at": now_ms()})
             if same is not None:  # Who repeats a command may not know that another user wants the records.
                 saves = wanted.saves_records or same.operation.saves_records
-                operation = operation.model_copy(
-                    update={"started_at": same.operation.started_at, "saves_records": saves}
-                )
+                kept = {"started_at": same.operation.started_at, "saves_records": saves}
+                operation = operation.model_copy(update=kept)
             planner = self.planner(operation, has_started=only_reports)
             if operation.kind.is_stored and not only_reports:
                 await self._state.write(operation)
@@ -173,6 +175,19 @@ class Operations:
             text = f'There is no operation "{name}". It may have ended; `clusterlink status` shows the others.'
             raise NotFoundError(text, field="id", reason="OPERATION_NOT_FOUND")
         return self._runs[name]
+
+    def sets_of(self, operation: Operation) -> list[RecordSet]:
+        """Return what an operation has set aside, for the topics that are past the step in which it can still be more."""
+        since, confirmed = min(operation.started_at, operation.confirmation.at), operation.confirmation.topics
+
+        def is_own(found: RecordSet) -> bool:
+            mirror = self._state.mirrors.get(found.mirror_topic)
+            is_past = mirror is None or mirror.phase not in (Phase.CLEARING, Phase.CONTINUING)
+            is_named = any(checksum(found.mirror_topic, way) in confirmed for way in Direction)
+            return is_past and is_named and found.is_complete and found.cause is not Cause.DIVERGED
+
+        recent = (found for found in self._means.last_copies.sets.list(operation.link) if found.updated_at >= since)
+        return list(filter(is_own, recent)) if operation.kind.use else []
 
     def unfinished(self) -> list[Run]:
         """Return the operations that have not ended, the oldest first."""

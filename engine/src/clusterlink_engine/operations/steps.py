@@ -91,6 +91,6 @@ async def change_mode(means: Means, link: str, *, validate_only: bool) -> None:
 async def restore(means: Means, step: Restore, *, validate_only: bool) -> Outcome:
     """Start or check a restore, an undo or a repair."""
     try:
-        return await means.changes.continue_in_place(step, validate_only=validate_only, is_shown=False)
+        return await means.changes.continue_in_place(step, validate_only=validate_only)
     except ClusterlinkError as error:
         return Outcome(step.name, means.state.mirrors.get(step.name), error)

@@ -33,22 +33,19 @@ class TopicChanges:
         self._tracker: Tracker | None = None
         self._are_unused = False
 
-    async def preview(self, *, uses_latest: bool) -> Plan:
+    async def preview(self) -> Plan:
         """Return the result that each mirror topic would have."""
         means, operation, at, names = self._means, self._operation, now_ms(), self._names()
-        shown = restores.latest_shown(means, operation, self._stored(names)) if self._is_restore and uses_latest else {}
         outcomes, results = await self._validate(names)
         topics = await means.previews.of_change(change_of(operation, direction=operation.direction), outcomes)
         changing = await means.descriptions.of(
             name for name, result in results.items() if result.is_unfinished or not (result.reason or result.note)
         )
         plan = Plan(results=results, total=len(results), topics=topics.without_repetitions())
-        compared = [outcome for outcome in outcomes if outcome.continuation and outcome.name in changing]
+        compared = [outcome for outcome in outcomes if outcome.pair and outcome.name in changing]
         confirmed = frozenset(checksum(name, target_of(operation, topic)) for name, topic in changing.items())
-        plan.confirmation = restores.confirming(Confirmation(at=at, topics=confirmed), operation, compared, shown)
-        plan.notes, plan.estimate = await restore_preview.describe(means, operation, compared)
-        if operation.kind is Kind.TRUNCATE_AND_RESTORE:
-            plan.warnings = restores.growing(means, self._stored([outcome.name for outcome in compared]))
+        plan.confirmation = restores.confirming(Confirmation(at=at, topics=confirmed), operation, compared)
+        await restore_preview.describe(means, operation, compared, plan)
         return plan
 
     async def next(self, saved: Saved, *, is_attended: bool) -> Plan:  # noqa: ARG002 - the runner holds the steps back

@@ -180,8 +180,9 @@ class Replicator:
             if cursor.core.is_overtaken:  # It is unknown how long ago, so assume that it just happened.
                 self._watch_fillers(cursor)
             self.watch.watch(mirror.source_topic)
+        follows = mirror.follows_log_start
         for cursor in self.cursors(mirror.name):
-            cursor.retain(by_itself=bool(mirror.own_retention))
+            cursor.retain(by_itself=not follows)
             cursor.write.merging.topic_bytes = max(whole_number(mirror.desired.get(MAX_BYTES), merging.MAX_BYTES), 0)
 
     def set_awaited(self, topic: str, *, is_awaited: bool) -> None:

@@ -34,6 +34,7 @@ from clusterlink_engine.model.mirrors import (
 )
 from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.properties import PROPERTIES
+from clusterlink_engine.model.record_sets import RecordSet
 from clusterlink_engine.model.routes import ProducerSequence, Route
 from clusterlink_engine.model.secret_fields import SECRET_FIELDS, SecretField, place_of, replace_secrets
 from clusterlink_engine.model.shards import ShardAssignment
@@ -43,7 +44,7 @@ from clusterlink_engine.model.synced import GuardAcl, SavedOffsets, SyncedAcls, 
 from clusterlink_engine.state.keyring import Keyring, key_id_of
 from clusterlink_proto.link.table import FIELDS
 
-VERSION = 13
+VERSION = 14
 
 # A record is written in the oldest version that has all it uses, down to this one, so that a rollback stays possible.
 PLAIN_VERSION = 9
@@ -83,8 +84,13 @@ _LATER_FIELDS: Mapping[str, tuple[int, object]] = {
     "repairs_itself": (13, False),
     "restored_at": (13, 0),
     "lanes": (13, []),
+    "given_up": (14, {}),
+    "own_block": (14, {}),
+    "secured": (14, {}),
+    "discards": (14, False),
+    "discards_shown": (14, False),
 }
-_LATER_KINDS: Mapping[type[Stored], int] = {Route: 10, OlderTopics: 11, Operation: 13}
+_LATER_KINDS: Mapping[type[Stored], int] = {Route: 10, OlderTopics: 11, Operation: 13, RecordSet: 14}
 
 # Longest topic prefix before version 10, which also added filters of the type REGEX.
 _MAX_PLAIN_PREFIX = 12
@@ -141,6 +147,7 @@ KINDS: dict[str, type[Stored]] = {
     "older": OlderTopics,
     "route": Route,
     "operation": Operation,
+    "set": RecordSet,
     "claim": Claim,
 }
 
@@ -167,7 +174,7 @@ def encode(key: str, value: Stored, keyring: Keyring = _NO_KEYS) -> bytes:
     content = value.model_dump(mode="json")
     if isinstance(value, MirrorTopic):
         content = _flat(content)
-    elif isinstance(value, DetachedMirror | PartitionProgress | Route | ShardAssignment):
+    elif isinstance(value, DetachedMirror | PartitionProgress | Route | ShardAssignment | Operation):
         content = _without_unused(content)
     versions = _shorten_link(value, content) if isinstance(value, Link) else _versions_in(content)
     version = max([_LATER_KINDS.get(type(value), PLAIN_VERSION), *versions])

@@ -8,6 +8,7 @@ from clusterlink_engine.model.active_side import OlderTopics
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import DetachedMirror, Failure, FormerMirror, MirrorTopic, PartitionProgress
 from clusterlink_engine.model.operations import Operation
+from clusterlink_engine.model.record_sets import RecordSet
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.shards import ShardAssignment
 from clusterlink_engine.model.start_offsets import older_partitions, record_name
@@ -41,6 +42,7 @@ class View:
         self.older: dict[str, OlderTopics] = {}
         self.routes: dict[str, Route] = {}
         self.operations: dict[str, Operation] = {}
+        self.sets: dict[str, RecordSet] = {}
         self.listeners: list[Listener] = []
         # Partitions that have failed, or have warnings or fillers, by mirror topic and partition number.
         self._notable: dict[str, dict[int, PartitionProgress]] = {}
@@ -60,6 +62,7 @@ class View:
             "older": self.older,
             "route": self.routes,
             "operation": self.operations,
+            "set": self.sets,
         }
 
     def apply(self, changes: Mapping[str, Stored | None]) -> None:

@@ -3,7 +3,7 @@
 import json
 from functools import partial
 from http import HTTPStatus
-from typing import Any, cast
+from typing import Any
 
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
@@ -20,7 +20,7 @@ from clusterlink_engine.api.request_limits import admit_list, check_sizes
 from clusterlink_engine.errors import ClusterlinkError, InvalidArgumentError, NotFoundError, PermissionDeniedError
 from clusterlink_engine.web.backend import JSON, Backend, require_json
 from clusterlink_proto import v1
-from clusterlink_proto.discarded import lines
+from clusterlink_proto.discarded import line
 
 _JSON_LINES = "application/jsonl"
 
@@ -99,24 +99,25 @@ def error_response(refusal: FailedCall) -> Response:
 def _response(request: Message, response: Message | FailedCall, headers: Headers) -> Response:
     if isinstance(response, FailedCall):
         return error_response(response)
-    if isinstance(response, v1.ReadDiscardedRecordsResponse) and headers.get("accept") == _JSON_LINES:
-        return _part_of_file(cast("v1.ReadDiscardedRecordsRequest", request), response)
+    if headers.get("accept") == _JSON_LINES:
+        if isinstance(response, v1.ReadRecordSetResponse):
+            text = "".join(line(response.source_topic, record.partition, record) for record in response.records)
+            return _part_of_file(text, response.next_position if response.HasField("next_position") else -1)
+        if isinstance(request, v1.ReadDiscardedRecordsRequest) and isinstance(
+            response, v1.ReadDiscardedRecordsResponse
+        ):
+            # A link that can restore has no prefix.
+            text = "".join(line(request.name, request.partition, record) for record in response.records)
+            return _part_of_file(text, response.next_offset)
     return Response(to_json(response), media_type=JSON)
 
 
-def _part_of_file(request: v1.ReadDiscardedRecordsRequest, response: v1.ReadDiscardedRecordsResponse) -> Response:
-    """Return discarded records in the format of `--save-to`, with the offset for the next request in a header.
+def _part_of_file(text: str, next_offset: int) -> Response:
+    """Return records in the format of `--save-to`, with the offset for the next request in a header, or -1 after a set.
 
     The console joins the parts. So the engine never has a whole file in memory, and the limits of the API apply to each part.
     """
-    mirror = v1.MirrorTopic(source_topic=request.name)  # A link that can restore has no prefix.
-    part = v1.PartitionTruncation(
-        partition=request.partition,
-        offset_truncated_to=request.offset,
-        messages_truncated=response.next_offset - request.offset,
-    )
-    text = "".join(lines(lambda _: response, mirror, [part]))
-    return Response(text, headers={"next-offset": str(response.next_offset)}, media_type=_JSON_LINES)
+    return Response(text, headers={"next-offset": str(next_offset)}, media_type=_JSON_LINES)
 
 
 def _method(request: Request) -> tuple[Any, Any]:

@@ -192,6 +192,7 @@ class Failover:
         failback_needs: Permissions that a failback lacks.
         routes: Routes of the link.
         protections: State of their acknowledgements, by name.
+        cannot_set_aside: Why no record can be set aside, as a clause. Empty if no reason is known.
         commits: Last measurement of the transactions in the remote cluster.
         has_remote_site: Whether a process of the engine runs at the remote site.
     """
@@ -208,3 +209,4 @@ class Failover:
     protections: Mapping[str, Protection] = field(default_factory=dict)
     commits: Commits = field(default_factory=Commits)
     has_remote_site: bool = False
+    cannot_set_aside: str = ""

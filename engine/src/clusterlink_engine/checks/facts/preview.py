@@ -61,11 +61,12 @@ class Removal(NamedTuple):
 
 
 class Rebuild(NamedTuple):
-    """Rebuild of a FAILED or DEGRADED mirror topic, from the start offset `start`."""
+    """Rebuild of a FAILED or DEGRADED mirror topic, from the start offset `start`. `last_copies` has sentences."""
 
     mirror: Described
     is_source_replaced: bool = False
     start: str = EARLIEST
+    last_copies: str = ""
 
 
 class Retention(NamedTuple):

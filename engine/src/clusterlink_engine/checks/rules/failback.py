@@ -44,6 +44,17 @@ def failback_would_work(facts: Failover) -> Iterator[Finding]:
         yield dated(Finding(code, Severity.OK, text), known)
 
 
+@rule(Failover, "SET_ASIDE")
+def records_can_be_set_aside(facts: Failover) -> Iterator[Finding]:
+    """Check that a failback or an undo could set aside the records that only one cluster has."""
+    if facts.topics and facts.cannot_set_aside:
+        text = (
+            f"Records cannot be set aside, because {facts.cannot_set_aside}. A failback or an undo would lose those that "
+            "only one cluster has, or be refused."
+        )
+        yield Finding("SET_ASIDE", Severity.WARNING, text, command_line("link check", [facts.link.name]))
+
+
 @rule(Failover, "FAILBACK_SPEED")
 def failback_would_keep_up(facts: Failover) -> Iterator[Finding]:
     """Check that a failback could copy transactions to a distant remote cluster as fast as producers commit them."""

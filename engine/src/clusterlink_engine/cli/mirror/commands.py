@@ -13,6 +13,7 @@ from clusterlink_engine.cli.shared.call import explain, reason_of
 from clusterlink_engine.cli.shared.common import (
     UsageError,
     add_direction_option,
+    add_discard_option,
     add_properties,
     add_question,
     ask,
@@ -88,6 +89,7 @@ def add(mirror: Any) -> None:
         mirror, "rebuild", "delete a FAILED or DEGRADED mirror topic and copy it again; asks for confirmation", _rebuild
     )
     _add_name(rebuild)
+    add_discard_option(rebuild)
     add_question(rebuild)
     text = "remove the warnings of a mirror topic after `clusterlink verify` found no differences"
     _add_name(verb(mirror, "clear-warnings", text, _clear_warnings))
@@ -359,7 +361,9 @@ def _update(channel: grpc.Channel, options: argparse.Namespace) -> int:
 
 def _rebuild(channel: grpc.Channel, options: argparse.Namespace) -> int:
     mirror = _get(channel, options)
-    request = v1.RebuildMirrorTopicRequest(name=options.name, link=options.link, validate_only=True)
+    request = v1.RebuildMirrorTopicRequest(
+        name=options.name, link=options.link, discard=options.discard, validate_only=True
+    )
     if mirror.allowed_actions:  # An older engine would ignore `validate_only`, and rebuild at once.
         preview = ask(channel, request)
         request.accepted_log_ends.update(preview.idle_log_ends)

@@ -3,7 +3,6 @@
 import argparse
 import sys
 from collections.abc import Iterable, Sequence
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +12,7 @@ from clusterlink_engine.cli.mirror.commands import show_mirror
 from clusterlink_engine.cli.shared import waiting
 from clusterlink_engine.cli.shared.common import (
     UsageError,
+    add_discard_option,
     add_question,
     add_transactions_option,
     ask,
@@ -24,8 +24,8 @@ from clusterlink_engine.cli.shared.common import (
 from clusterlink_engine.cli.shared.estimates import show_with_estimate
 from clusterlink_engine.cli.shared.output import is_for_scripts, name_of, print_error, print_warning, table
 from clusterlink_engine.cli.shared.parser import EXIT_FAILURE, Parser
-from clusterlink_engine.printable import command_line, counted, printable
-from clusterlink_proto import discarded, v1
+from clusterlink_engine.printable import command_line, printable
+from clusterlink_proto import v1
 
 _Restore = v1.TruncateAndRestoreMirrorTopicResponse
 
@@ -45,7 +45,7 @@ def add(mirror: Any) -> None:
     """Add the commands."""
     text = (
         "turn the former sources of stopped mirror topics into their mirrors; records that only a former source has "
-        "are discarded unless you keep them"
+        "are set aside"
     )
     restore = _command(mirror, "truncate-and-restore", text, _RESTORE, "restore all stopped mirror topics of the link")
     add_tail_options(restore, may_trim=False)
@@ -65,13 +65,19 @@ def add(mirror: Any) -> None:
 def _command(mirror: Any, name: str, text: str, action: int, of_all: str) -> Parser:
     parser = verb(mirror, name, text, _change)
     parser.set_defaults(
-        action=action, start_offset="", ignore_transactions=False, save_to=None, keep_diverged=False, trim=False
+        action=action,
+        start_offset="",
+        ignore_transactions=False,
+        save_to=None,
+        keep_diverged=False,
+        trim=False,
+        discard=False,
     )
     parser.add_names("names", "MIRROR_TOPIC")
     parser.add_argument("--link", default="", required=action == _ADOPT, metavar="LINK", help="name of the link")
     parser.add_argument("--all", action="store_true", help=of_all)
     parser.add_argument(
-        "--dry-run", action="store_true", help="only validate, and show what would be copied or discarded"
+        "--dry-run", action="store_true", help="only validate, and show what would be copied or set aside"
     )
     waiting.add_options(parser, started="the operation has started")
     add_question(parser)
@@ -84,13 +90,14 @@ def add_tail_options(parser: argparse.ArgumentParser, *, may_trim: bool = True) 
         "--save-to",
         type=Path,
         metavar="DIR",
-        help="first save the records that would be discarded, in one file of JSON lines for each topic; also with --dry-run",
+        help="also save the records that the topics lose, in one file of JSON lines for each topic; also with --dry-run",
     )
     text = (
         "keep records that the source lacks, and continue behind them; the clusters differ there until retention "
         "deletes them; a compacted topic cannot keep them"
     )
     parser.add_argument("--keep-diverged", action="store_true", help=text)
+    add_discard_option(parser)
     if may_trim:
         text = (
             "delete all records of a partition that differs from its source, so that it is exact at once; needs the "
@@ -117,6 +124,7 @@ def run(channel: grpc.Channel, options: argparse.Namespace) -> int:
         ignore_transactions=options.ignore_transactions,
         keep_diverged=options.keep_diverged,
         trim=options.trim,
+        discard=options.discard,
     )
     request = v1.StartOperationRequest(change=change, validate_only=True)
     preview: v1.Operation = ask(channel, request)
@@ -132,7 +140,7 @@ def run(channel: grpc.Channel, options: argparse.Namespace) -> int:
     for mirror in (result.mirror_topic for result in results.values() if result.mirror_topic.note):
         print(f"Nothing to do for {mirror.name}: {mirror.note}.", file=sys.stderr)
     if options.dry_run:
-        save_all(channel, stopped if options.save_to is not None else (), options.save_to)
+        save_all(channel, stopped, options.save_to)
         for text in preview.warnings:
             print_warning(text)
         _show(options, list(results.values()), preview.copy_estimate if preview.HasField("copy_estimate") else None)
@@ -140,11 +148,10 @@ def run(channel: grpc.Channel, options: argparse.Namespace) -> int:
         for text in () if is_for_scripts(options) else preview.preview:
             print(printable(text), file=sys.stderr)
         return EXIT_FAILURE * is_refused
-    if stopped and not _is_confirmed(options, stopped, preview):
+    if stopped and not _is_confirmed(options, [results[found.mirror_topic.name] for found in stopped], preview):
         return EXIT_FAILURE
     if names := [name for name, result in results.items() if result.reason or not result.mirror_topic.note]:
-        keep = None if options.save_to is None else partial(save, channel, folder=options.save_to)
-        found = waiting.carry_out(channel, options, request, preview, keep)
+        found = waiting.carry_out(channel, options, request, preview)
         results.update((result.name, result) for result in waiting.results_of(found, names))
         if found.state == v1.OPERATION_STATE_WAITING:
             print_error(f"{found.text} `{command_line('cancel', [found.id])}` ends that wait.")
@@ -187,38 +194,25 @@ def _restore_of(result: v1.MirrorTopicResult) -> _Restore:
     return _Restore(mirror_topic=mirror, messages_truncated=count, partitions=result.truncations)
 
 
-def _is_confirmed(options: argparse.Namespace, previews: Sequence[_Restore], preview: v1.Operation) -> bool:
+def _is_confirmed(options: argparse.Namespace, results: Sequence[v1.MirrorTopicResult], preview: v1.Operation) -> bool:
     lines = [*map(printable, preview.preview)]
-    if count := sum(found.messages_truncated for found in previews):
-        table([_header(options), *_rows(options, previews)], sys.stderr)
-        saved = (
-            "--save-to DIR would keep their records." if options.save_to is None else "Their records are saved first."
-        )
-        lines.append(f"{counted(count, 'offset')} will be discarded. {saved}")
+    if any(cut.messages_truncated for result in results for cut in result.truncations):
+        table(_table(options, results), sys.stderr)
     if preview.copy_estimate.is_long:
         lines.append(preview.copy_estimate.text)
     return is_confirmed(options, "\n".join([*lines, *preview.warnings]))
 
 
-def save_all(channel: grpc.Channel, restores: Iterable[_Restore], folder: Path) -> None:
-    """Save the records that the restores of a preview would discard. It raises the errors of `save`."""
-    for found in restores:
-        if found.messages_truncated:
-            print(save(channel, found, folder), file=sys.stderr)
-
-
-def save(channel: grpc.Channel, found: _Restore, folder: Path) -> str:
-    """Save the records that a restore would discard, and return a sentence about that.
+def save_all(channel: grpc.Channel, restores: Iterable[_Restore], folder: Path | None) -> None:
+    """Save the records that the restores of a preview would delete, if there is a folder for them.
 
     Raises:
-        UsageError: The file cannot be written.
+        UsageError: A file cannot be written.
     """
-    try:
-        path, count = discarded.save(partial(ask, channel), found.mirror_topic, found.partitions, folder)
-    except OSError as error:
-        text = f"the records cannot be saved there: {error.strerror}; nothing was changed for {found.mirror_topic.name}"
-        raise UsageError(f"{folder}: {text}") from error
-    return f"Saved {counted(count, 'record')} of {found.mirror_topic.name} to {path}."
+    if folder is not None:
+        with waiting.saving(channel, folder) as saver:
+            for found in (found for found in restores if found.messages_truncated):
+                print(saver.save_first(found), file=sys.stderr)
 
 
 def _show(
@@ -227,13 +221,26 @@ def _show(
     restores, response = [*map(_restore_of, results)], v1.ChangeMirrorTopicsResponse(results=results)
     for result in (result for result in response.results if result.reason == "UNFINISHED"):
         result.reason = result.message = ""  # Scripts take a reason for a failure.
-    rows = [_header(options), *_rows(options, restores)]
+    rows = _table(options, results)
     show_with_estimate(options, restores[0] if _is_single(options) else response, rows, estimate)
     return 0
 
 
 def _by_partition(options: argparse.Namespace) -> bool:
     return _is_single(options) and options.action != _ADOPT
+
+
+def _table(options: argparse.Namespace, results: Sequence[v1.MirrorTopicResult]) -> list[tuple[str, ...]]:
+    """Return the table with its header. That of a trim also has the offsets whose records the source has."""
+    rows = [_header(options), *_rows(options, [*map(_restore_of, results)])]
+    if not options.trim:
+        return rows
+    if _by_partition(options):
+        left = dict(results[0].trimmed_offsets)  # A partition can have several rows.
+        sizes = [str(left.pop(cut.partition, 0)) for cut in results[0].truncations]
+    else:
+        sizes = [str(sum(result.trimmed_offsets.values())) for result in results]
+    return [(*row, size) for row, size in zip(rows, ["REMOVED", *sizes], strict=True)]
 
 
 def _header(options: argparse.Namespace) -> tuple[str, ...]:

@@ -94,6 +94,14 @@ def add_direction_option(parser: argparse.ArgumentParser, text: str) -> None:
     parser.add_argument("--direction", type=lambda name: name.upper().replace("-", "_"), choices=choices, help=text)
 
 
+def add_discard_option(parser: argparse.ArgumentParser) -> None:
+    """Add `--discard`."""
+    text = (
+        "delete the records that the other cluster lacks for good, instead of setting them aside; needs the role admin"
+    )
+    parser.add_argument("--discard", action="store_true", help=text)
+
+
 def add_transactions_option(parser: argparse.ArgumentParser) -> None:
     """Add the option of a reverse or restore for an engine that cannot see transactions."""
     parser.add_argument(

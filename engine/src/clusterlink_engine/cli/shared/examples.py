@@ -10,6 +10,9 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
         "clusterlink events --mirror-topic orders --limit 20",
         "clusterlink events --follow -o json",
     ),
+    "set-aside list": ("clusterlink set-aside list", "clusterlink set-aside list dr --topic orders -o json"),
+    "set-aside save": ("clusterlink set-aside save dr saved/", "clusterlink set-aside save dr saved/ --topic orders"),
+    "set-aside drop": ("clusterlink set-aside drop dr --topic orders", "clusterlink set-aside drop dr --all --yes"),
     "mirror list": ("clusterlink mirror list --link dr", "clusterlink mirror list -o json"),
     "mirror describe": ("clusterlink mirror describe orders",),
     "mirror create": (
@@ -37,7 +40,7 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "mirror truncate-and-restore": (
         "clusterlink mirror truncate-and-restore orders --dry-run",
         "clusterlink mirror truncate-and-restore orders",
-        "clusterlink mirror truncate-and-restore --link dr --all --save-to discarded",
+        "clusterlink mirror truncate-and-restore --link dr --all --save-to saved",
     ),
     "mirror repair": ("clusterlink mirror repair orders --keep-diverged", "clusterlink mirror repair orders --trim"),
     "mirror adopt": ("clusterlink mirror adopt orders --link dr", "clusterlink mirror adopt --link dr --all"),

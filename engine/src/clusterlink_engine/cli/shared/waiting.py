@@ -5,16 +5,19 @@ import math
 import shutil
 import sys
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, nullcontext
 from functools import partial
+from pathlib import Path
 from typing import Self, TypeVar
 
 import grpc
 
-from clusterlink_engine.cli.shared.common import ask
+from clusterlink_engine.cli.shared.common import UsageError, ask
 from clusterlink_engine.printable import printable
 from clusterlink_proto import v1
-from clusterlink_proto.follow import ABSENT_SECONDS, Follower, Pace, Save
+from clusterlink_proto.discarded import Saver
+from clusterlink_proto.follow import ABSENT_SECONDS, SAVED, Follower, Pace
 
 EXIT_WAITING = 3
 
@@ -101,21 +104,31 @@ def carry_out(
     options: argparse.Namespace,
     request: v1.StartOperationRequest,
     preview: v1.Operation,
-    save: Save | None = None,
 ) -> v1.Operation:
     """Start the operation of a preview, wait for as long as the options say, and return it."""
-    with Wait(options.timeout) as wait:
-
-        def keep(discards: v1.TruncateAndRestoreMirrorTopicResponse) -> str:
-            text = save(discards) if save else ""
-            wait.clear()
-            print(text, file=sys.stderr)
-            return ""
-
-        follower = Follower(request, preview, partial(ask, channel), _code_of, keep if save else None)
-        for line in follower.follow(wait.pause, until_started=not options.wait):
-            wait.show(*line)
+    folder = getattr(options, "save_to", None)
+    with Wait(options.timeout) as wait, saving(channel, folder) if folder else nullcontext() as saver:
+        follower = Follower(request, preview, partial(ask, channel), _code_of, saver)
+        for text, stage in follower.follow(wait.pause, until_started=not options.wait):
+            if stage.startswith(SAVED):
+                wait.clear()
+                print(text, file=sys.stderr)
+            else:
+                wait.show(text, stage)
+    if follower.operation.record_sets_text and not folder:
+        print(printable(follower.operation.record_sets_text), file=sys.stderr)
     return follower.operation
+
+
+@contextmanager
+def saving(channel: grpc.Channel, folder: Path) -> Iterator[Saver]:
+    """Provide what saves records in a folder, and turn the errors of its files into a UsageError."""
+    try:
+        yield Saver(partial(ask, channel), folder)
+    except BrokenPipeError:
+        raise
+    except OSError as error:
+        raise UsageError(f"{folder}: the records cannot be saved there: {error.strerror}; none was lost") from error
 
 
 def _code_of(error: Exception) -> grpc.StatusCode | None:

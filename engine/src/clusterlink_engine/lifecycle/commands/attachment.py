@@ -1,6 +1,7 @@
 """Plan a new mirror topic whose topic exists: attach a detached one again, or adopt one of unknown origin."""
 
-from clusterlink_engine.errors import AlreadyExistsError, FailedPreconditionError, Side
+from clusterlink_engine.aio import both
+from clusterlink_engine.errors import AlreadyExistsError, FailedPreconditionError, KafkaError, Side
 from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.status.continuations import Continuations, End
 from clusterlink_engine.lifecycle.steps.adoption import Adoption, not_adopted
@@ -97,6 +98,7 @@ class Attachment:
             found._replace(partitions={**known, **found.partitions}),
             topic_id=topic_id,
             replication_factor=own.topic.replication_factor,
+            has_older_records=not mirror.own_retention and await _starts_earlier(own, source),
             progress=[self._state.progress(mirror.name, topic_id, index) for index in range(len(own.topic.partitions))],
             # If the mirror topic is paused, the topic config sync does not store them. After a failover, the default
             # retention would delete old records.
@@ -131,6 +133,15 @@ class Attachment:
         if refusal := self.adoption.refusal(mirror.name, adopting):
             raise refusal
         return adopting
+
+
+async def _starts_earlier(own: End, source: End) -> bool:
+    """Return whether a topic may have records that its source has deleted."""
+    try:
+        ours, theirs = await both(own.end.topics.log_starts(own.topic), source.end.topics.log_starts(source.topic))
+    except KafkaError:
+        return True
+    return any(start < theirs.get(index, 0) for index, start in ours.items())
 
 
 def _exists(mirror: MirrorTopic, side: Side) -> AlreadyExistsError:

@@ -20,6 +20,7 @@ from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.lifecycle.commands.repair import Repairs
 from clusterlink_engine.lifecycle.commands.restore import Restore, Restores
 from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop, StopCommands
+from clusterlink_engine.lifecycle.last_copies import Consent
 from clusterlink_engine.lifecycle.status.former_sources import FormerSources
 from clusterlink_engine.model.continuation import Tails, Use
 from clusterlink_engine.model.links import Direction
@@ -78,6 +79,7 @@ class Change:
         ignores_transactions: Whether a reverse or restore goes on although open transactions may be invisible.
         start: Where restored topics start. See `Restore`.
         tails: See `Restore`.
+        discards: See `Consent`.
         is_automatic: Whether adopted topics count as automatic mirror topics, because the link selects them.
         is_forced: Whether a promote or deletion goes on although gateways use the topic.
     """
@@ -94,6 +96,7 @@ class Change:
     ignores_transactions: bool = False
     start: str = ""
     tails: Tails = Tails.DELETE
+    discards: bool = False
     is_automatic: bool = False
     is_forced: bool = False
 
@@ -176,6 +179,7 @@ class BulkChanges:
             ("start_offset", change.start, (Action.TRUNCATE_AND_RESTORE,)),
             ("keep_diverged", change.tails is Tails.KEEP, _IN_PLACE),
             ("trim", change.tails is Tails.TRIM, (Action.UNDO_FAILOVER, Action.REPAIR)),
+            ("discard", change.discards, _IN_PLACE),
             ("force", change.is_forced, (Action.PROMOTE, Action.DELETE)),
         ):
             if is_set and change.action not in actions:
@@ -237,7 +241,9 @@ class BulkChanges:
                     name, link, Use(change.action), change.tails, change.start, change.ignores_transactions
                 )
                 # An undo deletes the topic that applications may have used, so only a confirmed operation may do that.
-                wanted = wanted._replace(may_delete=only or wanted.use is not Use.UNDO)
+                wanted = wanted._replace(
+                    consent=Consent(change.discards), may_delete=only or wanted.use is not Use.UNDO
+                )
                 return await self.continue_in_place(wanted, validate_only=only)
             case Action.ADOPT:
                 return await self._adopt(change, name)
@@ -245,10 +251,10 @@ class BulkChanges:
         await topics.delete(name, link, disposal, is_forced=change.is_forced, validate_only=only)
         return Outcome(name, None)
 
-    async def continue_in_place(self, wanted: Restore, *, validate_only: bool, is_shown: bool = True) -> Outcome:
+    async def continue_in_place(self, wanted: Restore, *, validate_only: bool) -> Outcome:
         """Start or check a restore, an undo or a repair. It raises the errors of `Restores.run`."""
         command = self.repairs if wanted.use is Use.REPAIR else self.restores
-        return await command.run(wanted, validate_only=validate_only, is_shown=is_shown)
+        return await command.run(wanted, validate_only=validate_only)
 
     async def _adopt(self, change: Change, name: str) -> Outcome:
         if name in self.state.mirrors:

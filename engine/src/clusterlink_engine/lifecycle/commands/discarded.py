@@ -1,24 +1,18 @@
-"""Read the records that a restore, undo or trim would discard, so that a user can save them."""
+"""Read the records that a restore, undo or trim would delete, so that a user can save them without setting them aside."""
 
 import asyncio
 from collections.abc import Sequence
 from contextlib import aclosing
 
 from clusterlink_engine.admin import partitions as logs
-from clusterlink_engine.admin import single_batches
-from clusterlink_engine.admin.log_reader import committed_batches
 from clusterlink_engine.admin.topics import read_offsets
-from clusterlink_engine.errors import FailedPreconditionError, InvalidArgumentError, ProtocolViolationError
+from clusterlink_engine.errors import FailedPreconditionError, InvalidArgumentError
 from clusterlink_engine.lifecycle.status.continuations import Continuations
 from clusterlink_engine.model.continuation import Use
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
-from clusterlink_engine.replication.throttle import pause
+from clusterlink_engine.set_aside.reading import Log, portions, torn
 from clusterlink_engine.wire.records.batch import Batch, TornBatchError
-from clusterlink_engine.wire.records.contents import Record, records_of
-
-# A response ends after the record with which it reaches this size.
-_PAGE_BYTES = 1024 * 1024
-_EACH_BYTES = 32
+from clusterlink_engine.wire.records.contents import Page, Record, records_of
 
 
 async def read_discarded(
@@ -55,37 +49,18 @@ async def read_discarded(
             reason="MIRROR_TOPIC_NOT_READY",
         )
     start = max(start, (await source.topics.log_starts(topic))[partition])
-    at, page = single_batches.LogOffset(topic.name, topic.topic_id, partition, start), _Page(start, end)
+    log, page = Log(source, topic), Page()
 
-    async def obey(_size: int, throttle_ms: int) -> None:
-        await asyncio.sleep(pause(throttle_ms))
+    def fill(batches: Sequence[Batch]) -> bool:
+        return any(
+            page.add(record) for batch in batches for record in records_of(batch) if start <= record.offset < end
+        )
 
     try:
-        async with aclosing(
-            committed_batches(source.cluster, topic.partitions[partition].leader, at, end, obey)
-        ) as portions:
-            async for batches in portions:
-                if await asyncio.to_thread(page.fill, batches):
+        async with aclosing(portions(log, partition, (start, end), end)) as found:
+            async for portion in found:
+                if await asyncio.to_thread(fill, portion.batches):
                     return page.records, page.records[-1].offset + 1
     except TornBatchError as error:
-        raise ProtocolViolationError(f"In {topic.name}-{partition}, {error}.", side=source.cluster.side) from error
+        raise torn(log, partition, error) from error
     return page.records, end
-
-
-class _Page:
-    """Records of one response."""
-
-    def __init__(self, start: int, end: int) -> None:
-        self.records: list[Record] = []
-        self._wanted = range(start, end)
-        self._room = _PAGE_BYTES
-
-    def fill(self, batches: Sequence[Batch]) -> bool:
-        """Add the wanted records of batches, and return whether the page is full."""
-        for record in (record for batch in batches for record in records_of(batch) if record.offset in self._wanted):
-            self.records.append(record)
-            parts = (record.key, record.value, *(part for header in record.headers for part in header))
-            self._room -= sum(_EACH_BYTES + len(part or b"") for part in parts)
-            if self._room <= 0:
-                return True
-        return False

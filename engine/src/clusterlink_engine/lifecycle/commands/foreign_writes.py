@@ -1,4 +1,4 @@
-"""Keep a rebuild or deletion from destroying records that another client has written to a mirror since the preview."""
+"""Refuse a rebuild or deletion while another client writes to the mirror, or has done so since the preview."""
 
 from collections.abc import Mapping
 
@@ -25,9 +25,7 @@ class ForeignWrites:
 
     async def preview(self, mirror: MirrorTopic, topic: TopicInfo) -> Ends:
         """Return the log ends that a user accepts with a preview."""
-        ends, _ = await self._read(mirror, topic)
-        self._writers.show(topic, ends)
-        return ends
+        return (await self._read(mirror, topic))[0]
 
     async def require_none(self, mirror: MirrorTopic, topic: TopicInfo, accepted: Mapping[int, int]) -> Ends:
         """Wait until no other client writes, and return the log ends. See `Writers.require_stopped`."""
@@ -35,9 +33,7 @@ class ForeignWrites:
         async def read(_: TopicInfo) -> Ends:
             return (await self._read(mirror, topic))[0]
 
-        latest = self._writers.take_shown(topic.name, topic.topic_id)
-        shown = accepted or latest
-        known = {} if shown is None else {**(await self._read(mirror, topic))[1], **shown}
+        known = {**(await self._read(mirror, topic))[1], **accepted} if accepted else {}
         return await self._writers.require_stopped(
             self._local_worker.flow(mirror).destination.cluster, topic, read, known
         )

@@ -275,7 +275,8 @@ class MirrorTopics:
         """Delete a mirror topic, and detach or delete its topic. The topic of a STOPPED one is kept by default.
 
         A topic that is being created or seeded is always deleted, because it contains fillers that
-        consumers must not see. If the cluster rejects the deletion, the mirror topic is not changed.
+        consumers must not see. With KEEP_TOPIC, what its source lacks is set aside.
+        If the cluster rejects the deletion, the mirror topic is not changed.
         With `validate_only`, only check the request. For `with_link`, see `DetachedMirror`.
 
         Raises:
@@ -290,10 +291,10 @@ class MirrorTopics:
             phase = transition_table.outcome(mirror, Command[disposal.name])
             if not is_forced:
                 check_not_in_use(mirror, self._state.routes.values())
-            if disposal is TopicDisposal.DELETE_TOPIC and mirror.phase in MIRRORED and self._foreign.failed(mirror):
-                await self._require_unwritten(mirror, validate_only=validate_only)
             if validate_only:
                 return
+            if disposal is TopicDisposal.DELETE_TOPIC and mirror.phase in MIRRORED and self._foreign.failed(mirror):
+                await self._require_unwritten(mirror)
             log_kept_block(mirror)
             if mirror.phase is Phase.STOPPED and phase is Phase.DETACHING:
                 await self._state.transact(lambda: removal_changes(self._state, mirror))
@@ -319,14 +320,10 @@ class MirrorTopics:
             await self._state.transact(changes)
         return mirror.name not in self._state.mirrors
 
-    async def _require_unwritten(self, mirror: MirrorTopic, *, validate_only: bool) -> None:
+    async def _require_unwritten(self, mirror: MirrorTopic) -> None:
         present = await self._local_worker.flow(mirror).destination.topics.find(mirror.name)
         if present is not None and present.topic_id == mirror.topic_id:
-            await (
-                self._foreign.preview(mirror, present)
-                if validate_only
-                else self._foreign.require_none(mirror, present, {})
-            )
+            await self._foreign.require_none(mirror, present, {})
 
     async def _plan(
         self, spec: MirrorTopicSpec, name: str, client_token: str, link: Link, source: TopicInfo

@@ -4,7 +4,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from clusterlink_engine.errors import ClusterlinkError, RequestError
-from clusterlink_engine.model.continuation import Continuation, Truncation
+from clusterlink_engine.lifecycle.status.continuations import Pair
+from clusterlink_engine.model.continuation import Truncation
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.transition_table import Unchanged
@@ -35,8 +36,9 @@ class Outcome(NamedTuple):
         mirror: Its current record. None if it does not exist any more.
         error: Reason why it was not changed. None if the command succeeded.
         note: Why a command that succeeded had nothing to do. Empty if it had.
-        truncations: Records that a restore discards.
-        continuation: Comparison of both topics, in the preview of a restore, undo or repair.
+        truncations: Records that a restore deletes, and that the other topic lacks.
+        pair: Comparison of both topics, in the preview of a restore, undo, repair or rebuild.
+        trimmed: Number of all offsets that a trim removes, by partition.
         idle_ends: Log ends of the failed or paused partitions, in the preview of a rebuild.
     """
 
@@ -45,8 +47,9 @@ class Outcome(NamedTuple):
     error: ClusterlinkError | None = None
     note: str = ""
     truncations: Sequence[Truncation] | None = None
+    trimmed: Mapping[int, int] = {}
     idle_ends: Mapping[int, int] = {}
-    continuation: Continuation | None = None
+    pair: Pair | None = None
 
     def record(self) -> MirrorTopic:
         """Return the record after a command that does not delete it, or raise the error."""

@@ -8,14 +8,19 @@ from clusterlink_engine.errors import FailedPreconditionError
 from clusterlink_engine.lifecycle.commands.foreign_writes import ForeignWrites
 from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
+from clusterlink_engine.lifecycle.last_copies import Consent, LastCopies
 from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.status.continuations import Continuations, End, Pair
 from clusterlink_engine.lifecycle.status.writers import Writers
 from clusterlink_engine.lifecycle.steps.creation import require_creation, source_of
 from clusterlink_engine.model import transition_table, transitions
+from clusterlink_engine.model.continuation import Tails, offsets_of
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.protection import check_not_awaited
+from clusterlink_engine.model.spans import Spans
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.transition_table import Command, Unchanged
+from clusterlink_engine.printable import some_of
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.wire.metadata import TopicInfo
 
@@ -25,18 +30,33 @@ log = logging.getLogger(__name__)
 class Rebuilds:
     """Command rebuild."""
 
-    def __init__(self, parts: Parts, mirror_topics: MirrorTopics, writers: Writers) -> None:
+    def __init__(
+        self,
+        parts: Parts,
+        mirror_topics: MirrorTopics,
+        writers: Writers,
+        continuations: Continuations,
+        last_copies: LastCopies,
+    ) -> None:
+        self._continuations, self._last_copies = continuations, last_copies
         self._state, self._local_worker = parts.state, parts.local_worker
         self._mirror_topics, self._foreign = mirror_topics, ForeignWrites(parts, writers)
 
     async def rebuild(
-        self, name: str, link: str, accepted: Mapping[int, int] | None = None, *, validate_only: bool = False
+        self,
+        name: str,
+        link: str,
+        accepted: Mapping[int, int] | None = None,
+        *,
+        discards: bool = False,
+        validate_only: bool = False,
     ) -> Outcome:
         """Delete the topic of a FAILED or DEGRADED mirror, and mirror the source topic again from the start.
 
         This has no effect on a healthy mirror topic. If a rebuild is already in progress, wait for
         it. So a caller that got no response can repeat the request. With `validate_only`, only check it.
-        `accepted` has the `idle_ends` of the preview that a user has accepted.
+        `accepted` has the `idle_ends` of the preview that a user has accepted. Records that the source lacks are set
+        aside, unless it `discards` them.
 
         Raises:
             NotFoundError: The mirror topic does not exist.
@@ -56,16 +76,42 @@ class Rebuilds:
             if not note:
                 check_not_awaited(mirror, self._state.routes.values(), "A rebuild")
                 source, present = await self._check_rebuild(mirror)
+                pair = (
+                    await self._compare(mirror, source, present)
+                    if present and not (discards and _offline(present))
+                    else None
+                )
                 if validate_only:
-                    return Outcome(
-                        name, mirror, idle_ends=await self._foreign.preview(mirror, present) if present else {}
+                    ends = await self._foreign.preview(mirror, present) if present else {}
+                    return Outcome(name, mirror, idle_ends=ends, pair=pair)
+                given_up: Spans = transitions.everything(mirror) if discards else {}
+                if present:
+                    await self._foreign.require_none(mirror, present, accepted or {})
+                if present and pair and not discards:
+                    lacking, consent = (
+                        offsets_of(pair.found.losses(Tails.DELETE)),
+                        Consent(discards_shown=bool(accepted)),
                     )
-                ends = await self._foreign.require_none(mirror, present, accepted or {}) if present else {}
-                await self._state.transact(partial(self._rebuild_changes, name, source.topic_id, ends))
+                    given_up = await self._last_copies.given_up(
+                        mirror, End(pair.end, present), consent, deleted=lacking
+                    )
+                await self._state.transact(partial(self._rebuild_changes, name, source.topic_id, given_up))
                 log.info("mirror topic %s is deleted and mirrored again from the start", name)
             elif validate_only or mirror.phase not in (Phase.CLEARING, Phase.CREATING):
                 return Outcome(name, mirror, note=note)
         return Outcome(name, await self._mirror_topics.until_created(name), note=note)
+
+    async def _compare(self, mirror: MirrorTopic, source: TopicInfo, topic: TopicInfo) -> Pair:
+        flow = self._local_worker.flow(mirror)
+        if offline := _offline(topic):
+            raise FailedPreconditionError(
+                f'The topic "{mirror.name}" was not deleted: partition {some_of(offline)} has no leader, so it may have '
+                "records that its source lacks. Wait for the leader, or delete the records for good with --discard.",
+                field="name",
+                reason="MIRROR_TOPIC_NOT_READY",
+            )
+        found = await self._continuations.of_whole(mirror, End(flow.destination, topic))
+        return Pair(flow.destination, topic, End(flow.source, source), found)
 
     async def _needs_rebuild(self, mirror: MirrorTopic) -> bool:
         """Return whether a mirror topic is FAILED or DEGRADED, or will fail because one of its topics was replaced."""
@@ -76,8 +122,8 @@ class Rebuilds:
         present = await flow.destination.topics.find(mirror.name)
         return source.topic_id != mirror.source_topic_id or present is None or present.topic_id != mirror.topic_id
 
-    def _rebuild_changes(self, name: str, source_topic_id: str, ends: Mapping[int, int]) -> dict[str, Stored | None]:
-        rebuilt = transitions.rebuild(self._state.mirror(name), source_topic_id, ends)
+    def _rebuild_changes(self, name: str, source_topic_id: str, given_up: Spans) -> dict[str, Stored | None]:
+        rebuilt = transitions.rebuild(self._state.mirror(name), source_topic_id, given_up)
         if isinstance(rebuilt, Unchanged):
             return {}
         is_invalid = name in self._state.offsets and not rebuilt.is_restoring
@@ -97,3 +143,7 @@ class Rebuilds:
                 reason="TOPIC_REPLACED",
             )
         return source, present
+
+
+def _offline(topic: TopicInfo) -> list[int]:
+    return [index for index, partition in topic.partitions.items() if partition.leader < 0]

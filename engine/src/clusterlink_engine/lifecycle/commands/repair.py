@@ -3,14 +3,17 @@
 import asyncio
 import logging
 from datetime import UTC, datetime
+from functools import partial
 
+from clusterlink_engine.admin.destruction import require_copies
 from clusterlink_engine.aio import now_ms
 from clusterlink_engine.errors import ClusterlinkError, FailedPreconditionError
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.lifecycle.commands.restore import Restore
+from clusterlink_engine.lifecycle.last_copies import LastCopies
 from clusterlink_engine.lifecycle.parts import Parts
-from clusterlink_engine.lifecycle.status.continuations import Continuations, Pair
+from clusterlink_engine.lifecycle.status.continuations import Continuations, End, Pair
 from clusterlink_engine.lifecycle.status.writers import Ends, Writers
 from clusterlink_engine.model import transition_table, transitions
 from clusterlink_engine.model.continuation import Continuation, Tails, Use
@@ -18,6 +21,8 @@ from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.properties import AUTO_REPAIR, value_of
 from clusterlink_engine.model.protection import check_not_awaited
+from clusterlink_engine.model.record_sets import Cause
+from clusterlink_engine.model.spans import Spans
 from clusterlink_engine.model.states import MirrorError
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.transition_table import Command, Unchanged
@@ -36,10 +41,13 @@ _PARTED = frozenset({MirrorError.FOREIGN_WRITE, MirrorError.UNEXPECTED_TRUNCATIO
 class Repairs:
     """Command repair, and the loop that gives it for mirror topics that repair themselves."""
 
-    def __init__(self, parts: Parts, writers: Writers, continuations: Continuations, journal: Journal) -> None:
+    def __init__(
+        self, parts: Parts, writers: Writers, continuations: Continuations, last_copies: LastCopies, journal: Journal
+    ) -> None:
+        self._last_copies = last_copies
         self._state, self._writers, self._continuations, self._journal = parts.state, writers, continuations, journal
 
-    async def run(self, wanted: Restore, *, validate_only: bool, is_shown: bool = True) -> Outcome:
+    async def run(self, wanted: Restore, *, validate_only: bool) -> Outcome:
         """Repair a mirror topic. It has the arguments and errors of `Restores.run`."""
         name, state, tails = wanted.name, self._state, wanted.tails
         async with state.locked("mirror", name, validate_only=validate_only):
@@ -56,18 +64,26 @@ class Repairs:
             truncations = wanted.losses(found)
             wanted.require_saved(truncations)
             if validate_only:
-                if is_shown:
-                    self._writers.show(pair.own, found.trimmed() | found.ends)
-                return Outcome(name, mirror, truncations=truncations, continuation=found)
+                return Outcome(name, mirror, truncations=truncations, trimmed=found.trim_sizes(wanted.tails), pair=pair)
             await self._require_final(pair, pair.own, wanted)
+            given_up = await wanted.given_up(self._last_copies, mirror, pair)
             if tails is Tails.TRIM:
+                await self._secure(mirror, End(pair.end, pair.own), found, given_up)
                 starts = some_of([f"{end} in partition {index}" for index, end in found.trimmed().items()], 25)
                 self._report(
                     mirror, "TRIMMING", f"The records of the mirror are being deleted below the offsets {starts}."
                 )
-            await state.transact(lambda: self._records(mirror, found, tails))
+            await state.transact(lambda: self._records(mirror, found, tails, given_up))
             log.info("mirror topic %s continues in the partitions %s", name, some_of(sorted(found.partitions)))
-            return Outcome(name, state.mirror(name), truncations=truncations)
+            return Outcome(name, state.mirror(name), truncations=truncations, trimmed=found.trim_sizes(wanted.tails))
+
+    async def _secure(self, mirror: MirrorTopic, own: End, found: Continuation, given_up: Spans) -> None:
+        """Set aside the last copies that a trim deletes. The partitions stay as they are meanwhile."""
+        secure = partial(self._last_copies.secure, mirror, own, Cause.TRIM, found, found.trimmed(), given_up)
+        evidence, before = await secure(), None
+        while evidence.last_copies and evidence != before:
+            evidence, before = await secure(), evidence
+        require_copies(own.end.cluster, mirror.name, evidence)
 
     async def _require_final(self, pair: Pair, topic: TopicInfo, wanted: Restore) -> None:
         """Wait until no other client writes to the failed partitions. Only a trim is bound to the ends of its preview."""
@@ -77,8 +93,7 @@ class Repairs:
                 index: end for index, end in (await pair.end.topics.log_ends(topic)).items() if index in pair.found.ends
             }
 
-        latest = self._writers.take_shown(topic.name, topic.topic_id)
-        accepted = (wanted.accepted or latest) if wanted.tails is Tails.TRIM else None
+        accepted = wanted.accepted if wanted.tails is Tails.TRIM else None
         if accepted and (
             more := [index for index, end in pair.found.trimmed().items() if end > accepted.get(index, 0)]
         ):
@@ -95,12 +110,14 @@ class Repairs:
             )
             raise FailedPreconditionError(text, field="name", reason="MIRROR_TOPIC_NOT_READY")
 
-    def _records(self, mirror: MirrorTopic, found: Continuation, tails: Tails) -> dict[str, Stored | None]:
+    def _records(
+        self, mirror: MirrorTopic, found: Continuation, tails: Tails, given_up: Spans
+    ) -> dict[str, Stored | None]:
         stored = self._state.mirror(mirror.name)
         if stored.origin != mirror.origin:
             text = f'The mirror topic "{mirror.name}" has changed during the repair; repeat the command.'
             raise FailedPreconditionError(text, field="name", reason="MIRROR_TOPIC_NOT_READY")
-        changed = transitions.repair(stored, found, tails, now_ms(), self._state.record_warnings(stored))
+        changed = transitions.repair(stored, found, tails, now_ms(), self._state.record_warnings(stored), given_up)
         gone = [key_of("partition", f"{mirror.name}/{index}") for index in found.partitions]
         return {} if isinstance(changed, Unchanged) else {**dict.fromkeys(gone), key_of("mirror", mirror.name): changed}
 

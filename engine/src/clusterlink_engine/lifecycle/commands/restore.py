@@ -1,8 +1,9 @@
 """Restore and undo: make one topic of a STOPPED mirror topic the mirror of the other.
 
-The topic continues at its end if `model.continuation` allows that. Otherwise it is deleted and re-created, which also
-deletes the committed offsets of its consumer groups. The engine saves them before, and commits them again when the mirror
-has the records. In both cases, offsets above the common records are lowered.
+The topic continues at its end if `model.continuation` allows that. Otherwise its last copies are set aside, and it is
+deleted and re-created. That also deletes the committed offsets of its consumer groups. The engine saves them before,
+and commits them again when the mirror has the records. In both cases, offsets above the common records
+are lowered.
 """
 
 import logging
@@ -16,18 +17,20 @@ from clusterlink_engine.aio import now_ms
 from clusterlink_engine.errors import FailedPreconditionError, InvalidArgumentError
 from clusterlink_engine.lifecycle.commands.failback import prepare_failback
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, unsaved
+from clusterlink_engine.lifecycle.last_copies import Consent, LastCopies
 from clusterlink_engine.lifecycle.parts import Parts
-from clusterlink_engine.lifecycle.status.continuations import Continuations, Pair
+from clusterlink_engine.lifecycle.status.continuations import Continuations, End, Pair
 from clusterlink_engine.lifecycle.status.writers import Ends, Writers, require_unwritten
 from clusterlink_engine.lifecycle.steps.creation import require_creation
 from clusterlink_engine.lifecycle.steps.group_restore import clamped
 from clusterlink_engine.lifecycle.steps.late_seals import describe_unsealed
 from clusterlink_engine.model import failovers, transition_table, transitions
 from clusterlink_engine.model.active_side import has_moved
-from clusterlink_engine.model.continuation import Continuation, Tails, Truncation, Use
+from clusterlink_engine.model.continuation import Continuation, Tails, Truncation, Use, offsets_of
 from clusterlink_engine.model.links import EARLIEST, Direction
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.protection import check_not_awaited
+from clusterlink_engine.model.spans import Spans
 from clusterlink_engine.model.specs import check_start_offset
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.synced import SavedOffsets
@@ -36,7 +39,6 @@ from clusterlink_engine.model.transition_table import Command, Unchanged
 from clusterlink_engine.printable import some_of
 from clusterlink_engine.runtime.flow import ClusterHandle
 from clusterlink_engine.state.records import key_of
-from clusterlink_engine.wire.metadata import TopicInfo
 
 log = logging.getLogger(__name__)
 
@@ -51,8 +53,8 @@ class Restore(NamedTuple):
         tails: What happens to records that only the topic has which becomes the mirror.
         start: Where a restored topic starts, in the format of `Link.mirror_start_offset`. Empty for the earliest offset.
         ignores_transactions: Whether to go on although open transactions may be invisible.
-        accepted: Log ends in the preview that a user has accepted. No later records are discarded. By default it is the
-            latest preview.
+        consent: Whether records without another copy may be deleted.
+        accepted: Log ends in the caller's own preview. The command is refused if the topic has received records since.
         may_delete: Whether that preview has said that the topic is deleted.
         saved: Records of which the caller has a copy. If it is given, no others are discarded.
         discards: What it would discard now, if that was looked up.
@@ -64,13 +66,14 @@ class Restore(NamedTuple):
     tails: Tails = Tails.DELETE
     start: str = ""
     ignores_transactions: bool = False
+    consent: Consent = Consent()
     accepted: Ends | None = None
     may_delete: bool = True
     saved: Collection[Truncation] = ()
     discards: Collection[Truncation] = ()
 
     def losses(self, found: Continuation) -> list[Truncation]:
-        """Return the records that it destroys."""
+        """Return the records that it deletes, and that the other topic lacks."""
         return [cut._replace(is_of_mirror=self.use is not Use.RESTORE) for cut in found.losses(self.tails)]
 
     def require_saved(self, discarded: Collection[Truncation]) -> None:
@@ -84,24 +87,23 @@ class Restore(NamedTuple):
                 reason="RECORDS_NOT_SAVED",
             )
 
-
-class Shown(NamedTuple):
-    """What a preview has said of a topic: its log ends, and whether it continues."""
-
-    ends: Ends
-    is_kept: bool
+    async def given_up(self, last_copies: LastCopies, mirror: MirrorTopic, pair: Pair) -> Spans:
+        """Return the last copies that it gives up. It raises the errors of `LastCopies.given_up`."""
+        if pair.own is None:
+            return {}
+        deleted, own = offsets_of(self.losses(pair.found)), End(pair.end, pair.own)
+        return await last_copies.given_up(mirror, own, self.consent, deleted=deleted, kept=pair.found.tails)
 
 
 class Restores:
     """Commands truncate-and-restore and undo."""
 
-    def __init__(self, parts: Parts, writers: Writers, continuations: Continuations) -> None:
-        self._writers, self._continuations = writers, continuations
+    def __init__(self, parts: Parts, writers: Writers, continuations: Continuations, last_copies: LastCopies) -> None:
+        self._writers, self._continuations, self._last_copies = writers, continuations, last_copies
         self._parts, self._state, self._local_worker = parts, parts.state, parts.local_worker
-        self._shown_as_kept: set[str] = set()
 
-    async def run(self, wanted: Restore, *, validate_only: bool, is_shown: bool = True) -> Outcome:
-        """Start a restore or undo. With `validate_only`, only check it. That counts as a preview if it `is_shown`.
+    async def run(self, wanted: Restore, *, validate_only: bool) -> Outcome:
+        """Start a restore or undo. With `validate_only`, only check it.
 
         Raises:
             NotFoundError: The mirror topic does not exist.
@@ -129,22 +131,19 @@ class Restores:
             saved = await _saved_offsets(pair, name, is_deleted=is_deleted)
             wanted.require_saved(truncations)
             if validate_only:
-                if own is not None and is_shown:
-                    self._show(own, found, wanted.tails)
-                return Outcome(name, mirror, truncations=truncations, continuation=found)
+                return Outcome(name, mirror, truncations=truncations, trimmed=found.trim_sizes(wanted.tails), pair=pair)
             if own is not None:
-                latest = self._writers.take_shown(own.name, own.topic_id)
                 ends = await self._writers.require_stopped(
-                    end.cluster, own, end.topics.log_ends, wanted.accepted or latest or found.ends
+                    end.cluster, own, end.topics.log_ends, wanted.accepted or found.ends
                 )
                 if ends != found.ends and not is_deleted:
                     raise _in_transaction(name, end)
-            change = await self._change(mirror, pair, wanted, is_deleted=is_deleted)
+            change = await self._change(mirror, pair, wanted, await wanted.given_up(self._last_copies, mirror, pair))
             await state.transact(lambda: self._records(change(state.mirror(name)), saved))
             log.info(
                 "%s of mirror topic %s: the topic %s", wanted.use, name, "is re-created" if is_deleted else "continues"
             )
-            return Outcome(name, state.mirror(name), truncations=truncations)
+            return Outcome(name, state.mirror(name), truncations=truncations, trimmed=found.trim_sizes(wanted.tails))
 
     async def preview(self, mirror: MirrorTopic, wanted: Restore) -> Outcome:
         """Compare both topics for a user who is asked, without the checks that depend on earlier steps of a failback.
@@ -153,19 +152,8 @@ class Restores:
             FailedPreconditionError: One of the topics was replaced.
             KafkaError: A cluster does not respond.
         """
-        _, own, _, found = await self._compare(mirror, wanted)
-        if own is not None:
-            self._show(own, found, wanted.tails)
-        return Outcome(mirror.name, mirror, truncations=wanted.losses(found), continuation=found)
-
-    def _show(self, own: TopicInfo, found: Continuation, tails: Tails) -> None:
-        self._writers.show(own, found.ends)
-        (self._shown_as_kept.discard if found.is_copied_again(tails) else self._shown_as_kept.add)(own.name)
-
-    def take_shown(self, mirror: MirrorTopic, use: Use) -> Shown | None:
-        """Return what the latest preview has said of the topic that becomes the mirror, and forget it."""
-        ends = self._writers.take_shown(mirror.name, mirror.source_topic_id if use is Use.RESTORE else mirror.topic_id)
-        return Shown(ends, mirror.name in self._shown_as_kept) if ends else None
+        pair = await self._compare(mirror, wanted)
+        return Outcome(mirror.name, mirror, truncations=wanted.losses(pair.found), pair=pair)
 
     async def require_stopped(self, mirror: MirrorTopic, use: Use, accepted: Ends) -> None:
         """Check that no client writes to the topic that becomes the mirror. See `Writers.require_stopped`."""
@@ -200,10 +188,11 @@ class Restores:
         return pair
 
     async def _change(
-        self, mirror: MirrorTopic, pair: Pair, wanted: Restore, *, is_deleted: bool
+        self, mirror: MirrorTopic, pair: Pair, wanted: Restore, given_up: Spans
     ) -> Callable[[MirrorTopic], MirrorTopic | Unchanged]:
         """Return the transition of the stored record."""
         end, own, (source_end, source), found = pair
+        is_deleted = found.is_copied_again(wanted.tails)
         is_remote, is_undo = mirror.direction is Direction.REMOTE_TO_LOCAL, wanted.use is Use.UNDO
         present: Mapping[str, str] = {}
         explicit: Mapping[str, str] = {}
@@ -228,7 +217,7 @@ class Restores:
 
         def change(stored: MirrorTopic) -> MirrorTopic | Unchanged:
             if is_undo:
-                changed = transitions.undo(stored, replaces=replaces, partition_count=count, saved_ends=found.ends)
+                changed = transitions.undo(stored, replaces=replaces, partition_count=count)
             else:
                 changed = transitions.restore(
                     stored,
@@ -237,12 +226,11 @@ class Restores:
                     replication_factor=replicas,
                     source_config=own_config({**explicit, **block}, include=include),
                     start=wanted.start or EARLIEST,
-                    saved_ends=found.ends,
                     kept_retention=retention,
                 )
             if isinstance(changed, Unchanged):
                 return changed
-            changed = transitions.restoring(changed, found, now_ms())
+            changed = transitions.restoring(changed, found, given_up, now_ms())
             # Settings that the topic gets if a failover comes before the next step.
             desired = desired_settings({**present, **block}, include=(), overrides={})
             return (

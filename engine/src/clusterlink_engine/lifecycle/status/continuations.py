@@ -2,13 +2,14 @@
 
 import asyncio
 from collections.abc import Hashable, Mapping
+from functools import partial
 from typing import NamedTuple
 
 from clusterlink_engine.admin.log_comparison import Log, find_common
 from clusterlink_engine.admin.open_transactions import sees_all_transactions
-from clusterlink_engine.admin.partitions import high_watermarks
+from clusterlink_engine.admin.partitions import high_watermarks, offsets_at
 from clusterlink_engine.admin.topics import read_offsets
-from clusterlink_engine.aio import all_of, both
+from clusterlink_engine.aio import all_of, both, now_ms
 from clusterlink_engine.errors import FailedPreconditionError
 from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.status.log_ends import copied_ends
@@ -18,7 +19,7 @@ from clusterlink_engine.model.diverged import Ranges
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.numbers import whole_number
 from clusterlink_engine.model.states import MirrorError, MirrorWarning
-from clusterlink_engine.model.topic_settings import has_policy, retention_of
+from clusterlink_engine.model.topic_settings import has_policy, is_only_compacted, retention_of
 from clusterlink_engine.runtime.flow import ClusterHandle
 from clusterlink_engine.wire.metadata import TopicInfo
 
@@ -93,7 +94,10 @@ class Continuations:
             expected = {index: mirror.end_offsets.get(index, 0) for index in own.partitions}
         found = await self.between(mirror, End(end, own), source, expected, mirror.visible_ranges)
         if use is not Use.RESTORE and self._has_fillers(mirror, found):
-            found = found._replace(obstacle="its first copy is not complete, or has fillers")
+            found = self._behind_fillers(mirror, found)._replace(
+                obstacle="its first copy is not complete, or has fillers"
+            )
+        found = found._replace(begins_to_follow=use is Use.UNDO and not mirror.own_retention)
         # The engine's own empty transactions may be open on a working mirror.
         if use is not Use.REPAIR and await end.topics.has_open_transaction(name):
             found = found._replace(is_open=True)
@@ -101,12 +105,49 @@ class Continuations:
             found = found._replace(obstacle=found.obstacle or _HANGING)
         return Pair(end, own, source, found)
 
+    async def of_whole(self, mirror: MirrorTopic, own: End, *, without_source: bool = False) -> Continuation:
+        """Compare all partitions of a mirror whose topic is to be deleted. A source that was replaced has none of its records.
+
+        With `without_source`, that is assumed. So a source that is gone for good does not keep a user from going on.
+        """
+        source_end = self._local_worker.flow(mirror).source
+        source = None if without_source else await source_end.topics.find(mirror.source_topic)
+        starts, ends = await both(own.end.topics.log_starts(own.topic), own.end.topics.log_ends(own.topic))
+        # Only the engine's own batches are known to come from the source. Foreign ones may be unnoticed yet.
+        copied = await copied_ends(
+            self._state, own.end.cluster, {mirror.name: ends}, _READ_SECONDS, {mirror.name: mirror}
+        )
+        expected = dict.fromkeys(ends, 0) | copied.get(mirror.name, {})
+        expected |= {
+            index: min(end, expected[index]) for index, end in self._state.exact_ends(mirror).items() if index in ends
+        }
+        if source is not None and source.topic_id == mirror.source_topic_id:
+            found = await self.between(mirror, own, End(source_end, source), expected, mirror.visible_ranges)
+        else:
+            alone = {
+                index: Standing(start, ends[index], 0, 0, expected[index], Common(start, None, differs=False))
+                for index, start in starts.items()
+            }
+            found = Continuation(alone)
+        return self._behind_fillers(mirror, found)._replace(obstacle="it is copied again")
+
+    async def at_start(self, mirror: MirrorTopic, own: End, source: End) -> Continuation:
+        """Return both logs of a topic that is CONTINUING. Its command has compared them, and has stored the ranges."""
+        found = await self.between(mirror, own, source, {}, mirror.diverged)
+        return found._replace(begins_to_follow=not mirror.own_retention)
+
     async def between(
         self, mirror: MirrorTopic, own: End, source: End, expected: Mapping[int, int | None], ranges: Ranges
     ) -> Continuation:
         """Compare the partitions that `expected` names, which were equal up to these offsets. None stands for the log end."""
         ours, theirs = await both(_offsets(own), _offsets(source))
         is_compacted = has_policy(ours.settings, "compact") or has_policy(theirs.settings, "compact")
+        expired = await _expired(own, ours, theirs)
+
+        def working(index: int) -> Standing:
+            end, common = ours.ends[index], Common(ours.ends[index], None, differs=False)
+            source_offsets = theirs.starts.get(index, 0), theirs.stable.get(index, 0)
+            return Standing(ours.starts[index], end, *source_offsets, end, common, expired.get(index, 0))
 
         async def standing(index: int) -> Standing:
             start, end, hint = ours.starts[index], ours.ends[index], expected[index]
@@ -122,7 +163,7 @@ class Continuations:
                 )
                 if common.last_equal is None and start < source_start:  # Its own records before that prove nothing.
                     common = common._replace(end=min(common.end, max(hint, start)))
-            return Standing(start, end, source_start, source_end, hint, common)
+            return Standing(start, end, source_start, source_end, hint, common, expired.get(index, 0))
 
         indexes = sorted(expected.keys() & ours.ends.keys())
         return Continuation(
@@ -132,6 +173,7 @@ class Continuations:
             obstacle="" if theirs.ends.keys() >= set(indexes) else "it has more partitions than its source",
             is_open=any(ours.stable[index] < ours.ends[index] for index in indexes),
             retention_ms=whole_number(retention_of(theirs.settings).get("retention.ms"), -1),
+            working={index: working(index) for index in ours.ends.keys() - expected.keys()},
         )
 
     async def _common(
@@ -188,15 +230,38 @@ class Continuations:
             if end < ends[index] or failures[index].error is not MirrorError.FOREIGN_WRITE
         }
 
-    def _has_fillers(self, mirror: MirrorTopic, found: Continuation) -> bool:
-        def until(index: int) -> int:
-            return max(
-                self._state.progress(mirror.name, mirror.topic_id, index).fillers[1],
-                mirror.origin.first_offsets.get(index, 0),
-            )
+    def _fillers_end(self, mirror: MirrorTopic, index: int) -> int:
+        progress = self._state.progress(mirror.name, mirror.topic_id, index)
+        return max(progress.fillers[1], mirror.origin.first_offsets.get(index, 0))
 
-        is_seeding = any(standing.start < until(index) for index, standing in found.partitions.items())
+    def _has_fillers(self, mirror: MirrorTopic, found: Continuation) -> bool:
+        is_seeding = any(log.start < self._fillers_end(mirror, index) for index, log in found.partitions.items())
         return is_seeding or MirrorWarning.FILLERS_MAY_REMAIN in self._state.warnings(mirror)
+
+    def _behind_fillers(self, mirror: MirrorTopic, found: Continuation) -> Continuation:
+        """Let the logs start behind their fillers, which may be billions. Clients may have written where others were due."""
+        logs = {
+            index: log._replace(start=max(log.start, min(self._fillers_end(mirror, index), log.expected, log.end)))
+            for index, log in found.partitions.items()
+        }
+        return found._replace(partitions=logs)
+
+
+async def _expired(own: End, ours: _Offsets, theirs: _Offsets) -> dict[int, int]:
+    """Return the offsets below which the retention of both topics has ended, if a log starts before its source."""
+    limits = [
+        -1 if is_only_compacted(settings) else whole_number(retention_of(settings).get("retention.ms"), -1)
+        for settings in (ours.settings, theirs.settings)
+    ]
+    if min(limits) < 0 or all(start >= theirs.starts.get(index, 0) for index, start in ours.starts.items()):
+        return {}
+    first_timed, first_live = await all_of(
+        read_offsets(own.end.cluster, own.topic, partial(offsets_at, timestamp=time))
+        for time in (0, max(now_ms() - max(limits), 0))
+    )
+    # Records without timestamps expire only with a later one that has.
+    timed = [index for index, offset in first_timed.items() if 0 <= offset != first_live[index]]
+    return {index: ours.ends[index] if first_live[index] < 0 else first_live[index] for index in timed}
 
 
 async def _offsets(side: End) -> _Offsets:

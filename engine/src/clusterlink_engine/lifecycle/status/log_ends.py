@@ -52,14 +52,19 @@ async def read_offsets(watch: MetadataWatch, topic_ids: Mapping[str, str], read:
     return offsets
 
 
-async def copied_ends(view: View, cluster: Cluster, log_ends: Offsets, seconds: float) -> Offsets:
-    """Return where the engine's batches end in partitions of mirror topics that it does not write at the moment."""
+async def copied_ends(
+    view: View, cluster: Cluster, log_ends: Offsets, seconds: float, mirrors: Mapping[str, MirrorTopic] | None = None
+) -> Offsets:
+    """Return where the engine's batches end in partitions of mirror topics that it does not write at the moment.
+
+    `mirrors` replaces the stored records.
+    """
     topics: Mapping[str, TopicInfo] = {}
     if names := [name for name, ends in log_ends.items() if ends]:
         with suppress(KafkaError, TimeoutError):
             topics = await asyncio.wait_for(cluster.topics(names), seconds)
     by_leader: dict[int, list[tuple[MirrorTopic, int]]] = {}
-    for mirror in filter(None, map(view.mirrors.get, topics)):
+    for mirror in filter(None, map((mirrors or view.mirrors).get, topics)):
         for index, partition in topics[mirror.name].partitions.items():
             if index in log_ends[mirror.name]:
                 by_leader.setdefault(partition.leader, []).append((mirror, index))

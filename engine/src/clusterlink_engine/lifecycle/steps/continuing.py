@@ -6,16 +6,20 @@ from functools import partial
 from time import monotonic
 
 from clusterlink_engine.admin.brokers import topic_settings
-from clusterlink_engine.admin.destruction import OwnerChose
+from clusterlink_engine.admin.destruction import OwnerChose, require_copies
 from clusterlink_engine.aio import all_of, both
+from clusterlink_engine.errors import FailedPreconditionError
+from clusterlink_engine.lifecycle.last_copies import LastCopies, progress_of
 from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.status.continuations import Continuations, End
 from clusterlink_engine.lifecycle.steps.group_restore import GroupRestore
 from clusterlink_engine.lifecycle.steps.skipped_offsets import advance_ends
 from clusterlink_engine.lifecycle.steps.storing import store_step
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.failovers import MAX_SKIP_OFFSETS
 from clusterlink_engine.model.mirrors import MirrorTopic
-from clusterlink_engine.model.topic_settings import differing, mirror_settings
+from clusterlink_engine.model.record_sets import Cause
+from clusterlink_engine.model.topic_settings import differing, kept_retention, mirror_settings, retention_of
 from clusterlink_engine.runtime.flow import ClusterHandle, ReplicationFlow
 from clusterlink_engine.state.records import key_of
 
@@ -30,13 +34,18 @@ _DECISIVE = ("compression.type", "message.timestamp.type")
 class Continuing:
     """Step of mirror topics in the phase CONTINUING. Each part of it can be repeated."""
 
-    def __init__(self, parts: Parts, groups: GroupRestore) -> None:
+    def __init__(
+        self, parts: Parts, groups: GroupRestore, continuations: Continuations, last_copies: LastCopies
+    ) -> None:
         self._parts, self._groups = parts, groups
+        self._continuations, self._last_copies = continuations, last_copies
         self._state, self._local_worker, self._coordinator = parts
         self._fill_until: dict[str, float] = {}
 
     async def prepare(self, mirror: MirrorTopic) -> str | None:
-        """Give the topic the settings of a mirror topic, lower the offsets of its groups, and start mirroring.
+        """Set aside what the topic is to lose, give it the settings of a mirror topic, and start mirroring.
+
+        The offsets of its groups are lowered, too.
 
         Raises:
             KafkaError: A cluster does not respond, or rejects a request.
@@ -44,6 +53,9 @@ class Continuing:
         if mirror.producer_block:  # Its settings would be taken for those of the source.
             return "the producers of the source are being released"
         await self._coordinator.wait_until_stopped(mirror.name)
+        if waits_for := await self._secure_start(mirror):
+            return waits_for
+        await self._last_copies.try_to_secure_ranges(self._state.mirror(mirror.name))
         await self._fill_source(mirror)
         await self._groups.commit(mirror)
         flow, include = self._local_worker.flow(mirror), self._state.links[mirror.link].topic_config_sync.include
@@ -57,6 +69,33 @@ class Continuing:
         saved = [key_of("offsets", mirror.name)] * (mirror.name in self._state.offsets)
         if await store_step(self._state, mirror, prepared, others=dict.fromkeys(saved)):
             log.info("mirror topic %s continues at the end of its topic", mirror.name)
+        return None
+
+    async def _secure_start(self, mirror: MirrorTopic) -> str | None:
+        """Set aside the last copies that a trim deletes, and those that the source has deleted before the mirror follows it."""
+        flow = self._local_worker.flow(mirror)
+        topic, source = await both(
+            flow.destination.topics.find(mirror.name), flow.source.topics.find(mirror.source_topic)
+        )
+        if not (topic and source) or (topic.topic_id, source.topic_id) != (mirror.topic_id, mirror.source_topic_id):
+            return None  # Its partitions fail before they delete anything.
+        own = End(flow.destination, topic)
+        found = await self._continuations.at_start(mirror, own, End(flow.source, source))
+        trimmed = {index: some[-1].end for index, some in mirror.diverged.items() if index not in mirror.visible_ranges}
+        is_trim = any(found.logs[index].start < end for index, end in trimmed.items())
+        starts, given_up = found.new_starts(trimmed), mirror.replacement.given_up
+        try:
+            cause = Cause.TRIM if is_trim else Cause.OLDER
+            evidence = await self._last_copies.secure(mirror, own, cause, found, starts, given_up)
+        except FailedPreconditionError as error:
+            settings, _ = await flow.source.admin.settings_and_own(mirror.source_topic)
+            retention = kept_retention({**settings, **retention_of(settings)}, settings, has_older_records=True)
+            if await store_step(self._state, mirror, partial(transitions.retained, retention=retention)):
+                self._last_copies.sets.report_kept(mirror, error)
+            return "it keeps its records, because they cannot be set aside"
+        if evidence.last_copies:
+            return progress_of(evidence)
+        require_copies(own.end.cluster, mirror.name, evidence)
         return None
 
     async def _fill_source(self, mirror: MirrorTopic) -> None:

@@ -1,13 +1,10 @@
-"""Create the topic of a mirror: the steps of the phases CLEARING, CREATING and SEEDING."""
+"""Create the topic of a mirror: the steps of the phases CREATING and SEEDING."""
 
 import asyncio
 import logging
 from collections.abc import Mapping
 from functools import partial
 
-from clusterlink_engine.admin.destruction import Accepted, written_since_preview
-from clusterlink_engine.admin.log_tails import written_between
-from clusterlink_engine.admin.open_transactions import described, open_transactions
 from clusterlink_engine.admin.permission_probe import attempt, verdict
 from clusterlink_engine.aio import Tasks
 from clusterlink_engine.core.topic_rules import MAX_PARTITIONS
@@ -20,10 +17,9 @@ from clusterlink_engine.errors import (
     is_retriable,
 )
 from clusterlink_engine.lifecycle.parts import Parts
-from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
 from clusterlink_engine.lifecycle.steps.seeding import Seeding, hasten_deletion
 from clusterlink_engine.lifecycle.steps.start_plan import plan_start, source_is_gone
-from clusterlink_engine.lifecycle.steps.storing import Change, link_of, store_step, undo_step
+from clusterlink_engine.lifecycle.steps.storing import Change, link_of, store_step
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.acls import AclOperation, AclResourceType
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Replacement, Seed
@@ -44,51 +40,19 @@ _POLL_SECONDS = 0.1
 
 
 class Creation:
-    """Steps of mirror topics in the phases CLEARING, CREATING and SEEDING.
+    """Steps of mirror topics in the phases CREATING and SEEDING.
 
     Attributes:
         new: Mirror topics that a command has just stored. No earlier attempt can have created their
             topics.
     """
 
-    def __init__(self, parts: Parts, tasks: Tasks, history: DestructionHistory) -> None:
+    def __init__(self, parts: Parts, tasks: Tasks) -> None:
         self.new: set[str] = set()
         self._state, self._local_worker, self._coordinator = parts
         self._tasks = tasks
         self._seedings: dict[str, tuple[Seeding, asyncio.Future[None]]] = {}  # By topic id.
-        self._history = history
         self._uncleaned: set[str] = set()  # Ids of source topics whose fillers stayed. A new engine leader tries again.
-
-    async def clear(self, mirror: MirrorTopic) -> str | None:
-        """Delete the topic that the mirror replaces. A rebuilt mirror starts with the source topic as it is after that.
-
-        Raises:
-            FailedPreconditionError: The cluster rejects the deletion. The mirror topic was not
-                changed.
-            KafkaError: A cluster does not respond.
-        """
-        await self._coordinator.wait_until_stopped(mirror.name)
-        flow = self._local_worker.flow(mirror)
-        # A transaction coordinator knows topics by name. So the marker that ends an open transaction would be written to the
-        # new topic.
-        unfinished = (await open_transactions(flow.destination.cluster)).get(mirror.name)
-        if unfinished:
-            return described(unfinished)
-        if mirror.replacement.replaces:
-            try:
-                await _accepted(flow.destination, mirror)
-                await self._history.before_deletion(flow.destination.topics, mirror, mirror.replacement.replaces)
-                reason = await _accepted(flow.destination, mirror)  # The history can take seconds.
-                await flow.destination.topics.delete_by_id(mirror.replacement.replaces, reason)
-            except (BrokerRefusedError, FailedPreconditionError) as error:
-                await undo_step(self._state, mirror, error)
-        source_id, count = mirror.source_topic_id, mirror.partition_count
-        if not mirror.is_restoring:
-            source = await source_of(flow.source, mirror.source_topic)
-            source_id, count = source.topic_id, len(source.partitions)
-        cleared = partial(transitions.cleared, source_topic_id=source_id, partition_count=count)
-        await store_step(self._state, mirror, cleared, others=dict.fromkeys(self._state.partition_keys(mirror.name)))
-        return None
 
     async def create(self, mirror: MirrorTopic) -> str | None:
         """Create the topic. If the cluster rejects it, remove a new mirror topic, and try again for a rebuilt one.
@@ -314,24 +278,3 @@ def _field_of(error: BrokerRefusedError) -> str:
         return "mirror_topic.replication_factor"
     is_of_topic = error.side is Side.REMOTE or error.name.endswith(("AUTHORIZATION_FAILED", "TOPIC_EXCEPTION"))
     return SOURCE_FIELD if is_of_topic else "mirror_topic.config"
-
-
-async def _accepted(end: ClusterHandle, mirror: MirrorTopic) -> Accepted:
-    """Return the reason to delete the topic that a mirror replaces.
-
-    Raises:
-        FailedPreconditionError: The topic has received records since the command.
-        KafkaError: The cluster does not respond.
-    """
-    saved = mirror.replacement.saved_ends
-    topic = await end.topics.find(mirror.name) if saved else None
-    if topic is None or topic.topic_id != mirror.replacement.replaces:
-        return Accepted(mirror)
-    if mirror.before is not None and mirror.before.phase is Phase.STOPPED:
-        ends = await end.topics.log_ends(topic)
-    else:  # The engine has written to the other partitions of a mirror that is rebuilt.
-        ends = {index: at for index, at in (await end.topics.reachable_log_ends(topic)).items() if index in saved}
-    reason = Accepted(mirror, await written_between(end.cluster, topic, saved, ends))
-    if not reason.covers_topic(topic.topic_id):
-        raise written_since_preview(mirror.name, end.cluster)
-    return reason

@@ -1,15 +1,15 @@
 """Delete or detach a mirror topic: the steps of the phases DELETING and DETACHING."""
 
+import asyncio
 import logging
 from collections.abc import Mapping
 from contextlib import suppress
 
-from clusterlink_engine.admin.destruction import Accepted
 from clusterlink_engine.coordination.assignment import ASSIGNMENT
 from clusterlink_engine.errors import BrokerRefusedError, ClusterlinkError, KafkaError, is_retriable
 from clusterlink_engine.lifecycle.parts import Parts
-from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
 from clusterlink_engine.lifecycle.status.log_ends import copied_ends
+from clusterlink_engine.lifecycle.steps.clearing import Clearing, lift_own_block
 from clusterlink_engine.lifecycle.steps.storing import link_of, record_keys, removal_changes, store_step, undo_step
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.diverged import above
@@ -25,8 +25,8 @@ _READ_SECONDS = 10.0
 class Removal:
     """Steps of mirror topics in the phases DELETING and DETACHING."""
 
-    def __init__(self, parts: Parts, history: DestructionHistory) -> None:
-        self._history = history
+    def __init__(self, parts: Parts, clearing: Clearing) -> None:
+        self._clearing = clearing
         self._state, self._local_worker, self._coordinator = parts
 
     async def delete(self, mirror: MirrorTopic) -> str | None:
@@ -39,10 +39,9 @@ class Removal:
         """
         await self._coordinator.wait_until_stopped(mirror.name)
         topics = self._local_worker.flow(mirror).destination.topics
+        if waits_for := await self._clearing.delete(mirror):
+            return waits_for
         try:
-            if topic_id := mirror.topic_id or mirror.replacement.replaces:
-                await self._history.before_deletion(topics, mirror, topic_id)
-                await topics.delete_by_id(topic_id, Accepted(mirror))
             if not mirror.topic_id:
                 await topics.delete_if_unused(mirror.name)
         except BrokerRefusedError as error:
@@ -67,6 +66,13 @@ class Removal:
             KafkaError: The local cluster does not respond.
         """
         await self._coordinator.wait_until_stopped(mirror.name)
+        try:
+            await asyncio.wait_for(lift_own_block(self._local_worker.flow(mirror).destination, mirror), _READ_SECONDS)
+        except (KafkaError, TimeoutError):
+            if mirror.direction is Direction.REMOTE_TO_LOCAL:
+                raise
+            text = "the remote topic %s may still block producers; to end that, restore these settings: %s"
+            log.warning(text, mirror.name, mirror.replacement.own_block)
         if mirror.direction is Direction.LOCAL_TO_REMOTE:
             await store_step(self._state, mirror, lambda _: None, others=removal_changes(self._state, mirror))
             log.info("mirror topic %s removed; its topic on the remote cluster remains", mirror.name)

@@ -10,7 +10,7 @@ Each step gets one mirror topic, or a joint stop. A joint stop enters the next p
 """
 
 import logging
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from functools import partial
 
 from clusterlink_engine.admin.destruction import OwnerChose
@@ -26,10 +26,11 @@ from clusterlink_engine.lifecycle.steps.storing import Change, store_step, store
 from clusterlink_engine.lifecycle.steps.wait_timers import WaitTimers
 from clusterlink_engine.lifecycle.write_guard import WriteGuard
 from clusterlink_engine.model import failovers, transitions
-from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.mirrors import MirrorTopic, Stop
 from clusterlink_engine.model.setting_limits import is_harmless
 from clusterlink_engine.model.states import MirrorError, MirrorWarning
-from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, FORCED, own_settings
+from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, FORCED, RETENTION, longer_than_default, own_settings
 
 log = logging.getLogger(__name__)
 
@@ -167,6 +168,13 @@ class Sealing:
         )
         return {MirrorWarning.SETTINGS_REFUSED: text}
 
+    async def _retention_of_source(self, mirror: MirrorTopic, unchosen: Collection[str]) -> dict[str, str]:
+        """Return the retention settings that a failed-over topic gets in place of shorter defaults of the local cluster."""
+        if not unchosen or mirror.stop is not Stop.FAILOVER or mirror.direction is Direction.LOCAL_TO_REMOTE:
+            return {}
+        defaults = await self._local_worker.flow(mirror).destination.topics.default_settings()
+        return longer_than_default(unchosen, mirror.remote_config, defaults)
+
     async def _change_settings(self, mirror: MirrorTopic) -> dict[str, BrokerRefusedError]:
         admin = self._local_worker.flow(mirror).destination.admin
         present, explicit = await admin.settings_and_own(mirror.name)
@@ -174,8 +182,9 @@ class Sealing:
         # `desired` is only renewed while the source responds, and the user may have changed the mirror topic since.
         latest = {name: value for name, value in mirror.overrides.items() if name in FORCED}
         wanted = own_settings({**following, **mirror.desired, **latest}, present)
-        changes = {name: value for name, value in wanted.items() if explicit.get(name) != value}
-        refusals = await admin.alter_what_is_allowed(mirror.name, changes, OwnerChose(mirror))
+        kept = await self._retention_of_source(mirror, [name for name in RETENTION if wanted.get(name, "") is None])
+        changes = {name: value for name, value in (wanted | kept).items() if explicit.get(name) != value}
+        refusals = await admin.alter_what_is_allowed(mirror.name, changes, OwnerChose(mirror, kept))
         # A cluster also rejects a setting that cannot be edited if the topic has the wanted value already.
         after = {**present, **{name: value for name, value in changes.items() if value and name not in refusals}}
         return {

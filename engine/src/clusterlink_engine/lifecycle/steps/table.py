@@ -1,11 +1,15 @@
 """Table of the steps: when each one is due, and which mirror topics it handles together."""
 
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
 
+from clusterlink_engine.lifecycle.last_copies import LastCopies
 from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.status.continuations import Continuations
 from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
 from clusterlink_engine.lifecycle.step import Step, Waits, alone
 from clusterlink_engine.lifecycle.steps.adoption import Adoption
+from clusterlink_engine.lifecycle.steps.clearing import Clearing
 from clusterlink_engine.lifecycle.steps.continuing import Continuing
 from clusterlink_engine.lifecycle.steps.creation import Creation
 from clusterlink_engine.lifecycle.steps.group_restore import GroupRestore
@@ -24,6 +28,14 @@ _CANCEL_SECONDS = 0.1
 # Partitions of thousands of stopped topics may have no leader for days, so they are looked at less often.
 _LEADERLESS_SECONDS = 5.0
 
+# Longest time for which a new record of the source in a diverged range has only one copy.
+_RANGE_SECONDS = 1.0
+
+
+def _has_unsecured_ranges(mirror: MirrorTopic) -> bool:
+    is_copying = mirror.phase in (Phase.ACTIVE, Phase.PROMOTING) and not mirror.paused
+    return is_copying and bool(mirror.unsecured(mirror.topic_id) or mirror.unsecured(mirror.source_topic_id))
+
 
 def _jointly(
     when: Phase, run: Callable[[Sequence[MirrorTopic]], Awaitable[str | None]], cancel_seconds: float | None = None
@@ -40,18 +52,29 @@ def _jointly(
 
 
 def all_steps(
-    parts: Parts, guard: WriteGuard, creation: Creation, adoption: Adoption, history: DestructionHistory
+    parts: Parts,
+    guard: WriteGuard,
+    creation: Creation,
+    adoption: Adoption,
+    history: DestructionHistory,
+    continuations: Continuations,
+    last_copies: LastCopies,
 ) -> tuple[Step[MirrorTopic], ...]:
     """Return the steps of all phases that are not stable, and the side steps."""
-    blocks, removal, reversal = ProducerBlocks(parts), Removal(parts, history), Reversal(parts)
+    clearing = Clearing(parts, continuations, last_copies, history)
+    blocks, removal, reversal = ProducerBlocks(parts), Removal(parts, clearing), Reversal(parts)
     sealing, promotion = Sealing(parts, guard, reversal), Promotion(parts, blocks)
     groups = GroupRestore(parts)
     restore_offsets = groups.restore_offsets
     return (
-        alone(Phase.CLEARING, creation.clear),
+        alone(Phase.CLEARING, clearing.clear),
         alone(Phase.CREATING, creation.create),
         Step(Phase.COMPARING, adoption.compare, lambda mirror: mirror.link),
-        alone(Phase.CONTINUING, Continuing(parts, groups).prepare, cancel_seconds=_CANCEL_SECONDS),
+        alone(
+            Phase.CONTINUING,
+            Continuing(parts, groups, continuations, last_copies).prepare,
+            cancel_seconds=_CANCEL_SECONDS,
+        ),
         alone(Phase.SEEDING, creation.seed),
         Step(Phase.PROMOTING, promotion.catch_up, lambda mirror: (mirror.link, mirror.direction), _CANCEL_SECONDS),
         _jointly(Phase.SEALING, sealing.seal),
@@ -61,6 +84,10 @@ def all_steps(
         # After a detach has replaced it, an attempt must not delete the topic when its cluster returns.
         alone(Phase.DELETING, removal.delete, cancel_seconds=_CANCEL_SECONDS),
         alone(lambda mirror: mirror.producer_block and not mirror.needs_block, blocks.release),
+        replace(
+            alone(_has_unsecured_ranges, last_copies.secure_ranges, _RANGE_SECONDS, _CANCEL_SECONDS),
+            activity="setting its diverged records aside",
+        ),
         alone(lambda mirror: mirror.stopping.unsealed, LateSeals(parts).write, _LEADERLESS_SECONDS),
         alone(lambda mirror: mirror.is_restoring and mirror.phase is Phase.ACTIVE, restore_offsets),
         alone(

@@ -41,15 +41,16 @@ export async function call(method, request = {}, signal = undefined) {
 }
 
 /**
- * Read some of the records that a restore would discard, as lines of the file that the command line saves.
+ * Read some records, as lines of the file that the command line saves.
  *
- * @param {object} request Fields of a ReadDiscardedRecordsRequest.
+ * @param {string} name ReadDiscardedRecords or ReadRecordSet.
+ * @param {object} request Fields of its request.
  * @param {AbortSignal} signal Cancels the call.
  * @returns {Promise<{lines: Blob, next: number}>} Part of the file, and the offset for the next request.
  * @throws {ApiError} The call failed.
  */
-export async function readDiscarded(request, signal) {
-  const method = "MirrorTopicService/ReadDiscardedRecords";
+export async function readLines(name, request, signal) {
+  const method = `MirrorTopicService/${name}`;
   const response = await post(method, request, signal, "application/jsonl");
   if (!response.ok) await parse(method, response);
   const next = response.headers.get("Next-Offset");

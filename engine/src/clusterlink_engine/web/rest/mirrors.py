@@ -127,7 +127,7 @@ def _obstacle(action: Action, view: View, link: v1.Link, mirror: v1.MirrorTopic)
     if not _is_stopped(mirror):
         return _elsewhere(view, link, mirror)
     return (
-        f'A restore discards records of the former source of "{mirror.name}", so send it to the cluster '
+        f'A restore changes the former source of "{mirror.name}", so send it to the cluster '
         f'"{view.other_id(link)}". The link must be BIDIRECTIONAL.'
     )
 

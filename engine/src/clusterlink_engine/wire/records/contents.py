@@ -14,6 +14,8 @@ from clusterlink_engine.wire.records.record import MAX_RECORDS
 _BASE_TIMESTAMP = struct.Struct(">q")
 _BASE_TIMESTAMP_AT = ATTRIBUTES_AT + 6  # After the attributes and the last offset delta.
 
+_EACH_BYTES = 32  # What a field takes besides its contents.
+
 
 class Record(NamedTuple):
     """Record as a consumer sees it. The timestamp is in milliseconds since 1970."""
@@ -23,6 +25,21 @@ class Record(NamedTuple):
     key: bytes | None
     value: bytes | None
     headers: list[tuple[str, bytes | None]]
+
+
+class Page:
+    """Records of one response of the API. It ends after the record with which it reaches a megabyte."""
+
+    def __init__(self) -> None:
+        self.records: list[Record] = []
+        self._room = 1024 * 1024
+
+    def add(self, record: Record) -> bool:
+        """Add a record, and return whether the page is full."""
+        self.records.append(record)
+        parts = (record.key, record.value, *(part for header in record.headers for part in header))
+        self._room -= sum(_EACH_BYTES + len(part or b"") for part in parts)
+        return self._room <= 0
 
 
 class _Fields:
@@ -36,6 +53,10 @@ class _Fields:
         value, self.position = read_signed_varint(self._data, self.position)
         return value
 
+    def skip(self) -> None:
+        size = self.number()
+        self.position += max(size, 0)
+
     def nullable(self) -> bytes | None:
         size = self.number()
         if size < 0:
@@ -46,8 +67,24 @@ class _Fields:
         return self._data[self.position - size : self.position]
 
 
-def records_of(batch: Batch) -> Iterator[Record]:
-    """Yield the records of a batch.
+class Body(NamedTuple):
+    """Record whose contents are still encoded.
+
+    Attributes:
+        payload: Key and value, with their lengths.
+        header_count: Number of its headers.
+        headers: The headers.
+    """
+
+    offset: int
+    timestamp: int
+    payload: bytes
+    header_count: int
+    headers: bytes
+
+
+def bodies_of(batch: Batch) -> Iterator[Body]:
+    """Yield the records of a batch, so that they can be written again byte for byte.
 
     Raises:
         TornBatchError: The records are damaged, or there are more than MAX_RECORDS.
@@ -57,17 +94,42 @@ def records_of(batch: Batch) -> Iterator[Record]:
         if header.records > MAX_RECORDS:
             raise ValueError(f"{header.records} records are too many")
         (base_timestamp,) = _BASE_TIMESTAMP.unpack_from(batch.view, _BASE_TIMESTAMP_AT)
-        fields = _Fields(bytes(decompress(header.attributes & CODEC_BITS, batch.view[HEADER_BYTES:])))
+        data = bytes(decompress(header.attributes & CODEC_BITS, batch.view[HEADER_BYTES:]))
+        fields = _Fields(data)
         for _ in range(header.records):
-            fields.number()  # The length.
+            end = fields.number() + fields.position
             fields.position += 1  # The attributes.
             created, offset = int64(base_timestamp + fields.number()), header.base_offset + fields.number()
-            key, value = fields.nullable(), fields.nullable()
-            headers = [
-                ((fields.nullable() or b"").decode(errors="replace"), fields.nullable()) for _ in range(fields.number())
-            ]
-            yield Record(
-                offset, header.max_timestamp if header.attributes & TIMESTAMP_TYPE_BIT else created, key, value, headers
-            )
+            first = fields.position
+            fields.skip()
+            fields.skip()
+            payload, count = data[first : fields.position], fields.number()
+            if not fields.position <= end <= len(data):
+                raise ValueError("a record ends after the batch")
+            timestamp = header.max_timestamp if header.attributes & TIMESTAMP_TYPE_BIT else created
+            yield Body(offset, timestamp, payload, count, data[fields.position : end])
+            fields.position = end
     except (IndexError, ValueError) as error:
-        raise TornBatchError(f"the batch at offset {header.base_offset} cannot be decoded: {error}") from error
+        raise _torn(batch, error) from error
+
+
+def records_of(batch: Batch) -> Iterator[Record]:
+    """Yield the records of a batch.
+
+    Raises:
+        TornBatchError: The records are damaged, or there are more than MAX_RECORDS.
+    """
+    for body in bodies_of(batch):
+        payload, fields = _Fields(body.payload), _Fields(body.headers)
+        try:
+            headers = [
+                ((fields.nullable() or b"").decode(errors="replace"), fields.nullable())
+                for _ in range(body.header_count)
+            ]
+        except (IndexError, ValueError) as error:
+            raise _torn(batch, error) from error
+        yield Record(body.offset, body.timestamp, payload.nullable(), payload.nullable(), headers)
+
+
+def _torn(batch: Batch, error: Exception) -> TornBatchError:
+    return TornBatchError(f"the batch at offset {batch.header.base_offset} cannot be decoded: {error}")

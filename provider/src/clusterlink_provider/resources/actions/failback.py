@@ -10,9 +10,15 @@ from clusterlink_provider.framework.diagnostics import DiagnosticError, sentence
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ActionContext, Context
 from clusterlink_provider.framework.schema import Schema, optional
-from clusterlink_provider.resources.actions.mirror_changes import IGNORE_TRANSACTIONS, KEEP_DIVERGED, SAVE_TO
+from clusterlink_provider.resources.actions.mirror_changes import (
+    DISCARD,
+    IGNORE_TRANSACTIONS,
+    KEEP_DIVERGED,
+    SAVE_TO,
+    later_records,
+)
 from clusterlink_provider.resources.actions.running import LINK, Run, WithoutRules, timeout_attribute
-from clusterlink_provider.resources.actions.saving import saver
+from clusterlink_provider.resources.actions.saving import saving
 from clusterlink_provider.resources.session import Session
 
 _DEFAULT_TIMEOUT: Final = "1h"
@@ -25,13 +31,13 @@ class FailbackAction(WithoutRules):
     type_name = "clusterlink_failback"
     schema = Schema(
         description="Returns a link to its remote cluster after a failover, as `clusterlink failback` does. Records that only "
-        "that cluster has are lost unless `save_to` or `keep_diverged` keeps them. While clients without a gateway "
-        "run, it fails and names "
-        "them; invoke it again when they are stopped.",
+        "that cluster has are set aside. While clients without a gateway run, it fails and names them; "
+        "invoke it again when they are stopped.",
         attributes={
             "link": LINK,
             "save_to": SAVE_TO,
             "keep_diverged": KEEP_DIVERGED,
+            "discard": DISCARD,
             "accept_risks": optional(
                 "Whether routes move although their checks find risks. Default `false`.", cty.BOOL
             ),
@@ -54,10 +60,10 @@ class FailbackAction(WithoutRules):
         except EngineError as error:
             context.diagnostics.warning("Failback would fail", sentence(error.message))
             return
-        saved = [f"Discarded records are first saved in {config['save_to']}."] * bool(
-            config["save_to"] and plan.discards
-        )
-        texts = [*plan.preview, *saved, *plan.warnings] or [plan.text]
+        notes = [later_records(config)] if plan.discards else []
+        if plan.discards and config["save_to"]:
+            notes.append(f"The records that the topics lose are saved in {config['save_to']}.")
+        texts = [*plan.preview, *notes, *plan.warnings] or [plan.text]
         context.diagnostics.warning(f"Failback of the link {config['link']}", "\n".join(texts))
 
     def invoke(self, context: ActionContext[Session], config: Object) -> Iterator[str]:
@@ -66,8 +72,9 @@ class FailbackAction(WithoutRules):
         request.use_latest_preview = True
         preview = run.session.client.preview_operation(request)
         del preview.confirmation.risk_codes[:]  # Only `accept_risks` accepts risks: the user has seen an earlier plan.
-        follower = run.follower(request, preview, saver(run, config))
-        yield from run.follow(follower, lambda: _REPEAT)
+        with saving(run, config) as saver:
+            follower = run.follower(request, preview, saver)
+            yield from run.follow(follower, lambda: _REPEAT)
         found = follower.operation
         if found.state == v1.OPERATION_STATE_RUNNING:
             raise DiagnosticError.of(
@@ -89,5 +96,6 @@ def _request(config: Object) -> v1.StartOperationRequest:
         ignore_transactions=config["ignore_transactions"],
         accept_risks=config["accept_risks"],
         keep_diverged=config["keep_diverged"],
+        discard=config["discard"],
     )
     return v1.StartOperationRequest(failback=wanted, unattended=config["unattended"], validate_only=True)

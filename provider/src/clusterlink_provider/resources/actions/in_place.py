@@ -7,8 +7,16 @@ from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.diagnostics import Diagnostics
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.schema import Schema, optional
-from clusterlink_provider.resources.actions.mirror_changes import KEEP_DIVERGED, SAVE_TO, MirrorTopicAction, change
+from clusterlink_provider.resources.actions.mirror_changes import (
+    DISCARD,
+    KEEP_DIVERGED,
+    SAVE_TO,
+    MirrorTopicAction,
+    change,
+    later_records,
+)
 from clusterlink_provider.resources.actions.running import LINK, timeout_attribute, topics_attribute
+from clusterlink_provider.resources.session import Session
 
 _TIMEOUT: Final = "1h"
 _TAILS: Final = {
@@ -18,6 +26,7 @@ _TAILS: Final = {
         "This needs the role `admin`. Default `false`.",
         cty.BOOL,
     ),
+    "discard": DISCARD,
     "save_to": SAVE_TO,
 }
 
@@ -44,8 +53,8 @@ class _InPlaceAction(MirrorTopicAction):
 
     def request(self, config: Object) -> v1.StartOperationRequest:
         """Return the request for the preview."""
-        keeps, trims = bool(config.get("keep_diverged")), bool(config.get("trim"))
-        return change(config, v1.ChangeMirrorTopicsRequest(action=self.action, keep_diverged=keeps, trim=trims))
+        options = {name: bool(config.get(name)) for name in ("keep_diverged", "trim", "discard")}
+        return change(config, v1.ChangeMirrorTopicsRequest(action=self.action, **options))  # type: ignore[arg-type]
 
 
 class UndoFailoverAction(_InPlaceAction):
@@ -57,10 +66,14 @@ class UndoFailoverAction(_InPlaceAction):
     effect = "They become mirrors again, and their sources are only read."
     schema = _schema(
         "Makes topics that were failed over mirrors again, as `clusterlink failover --undo` does after a drill. One that has "
-        "got records is deleted and copied again, unless `keep_diverged` or `trim` is set. It is refused while applications "
-        "or a route use them.",
+        "got records is deleted and copied again, unless `keep_diverged` or `trim` is set. These records are set aside. It is "
+        "refused while applications or a route use them.",
         "all that were failed over to the local cluster",
     )
+
+    def caution(self, session: Session, preview: v1.Operation, config: Object) -> str:  # noqa: ARG002
+        """Return what happens to records that arrive after the plan."""
+        return later_records(config)
 
 
 class RepairAction(_InPlaceAction):

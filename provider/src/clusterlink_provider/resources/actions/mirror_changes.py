@@ -16,7 +16,7 @@ from clusterlink_provider.framework.provider import ActionContext, Context
 from clusterlink_provider.framework.schema import Schema, optional, required
 from clusterlink_provider.resources import cutover_texts, validators
 from clusterlink_provider.resources.actions.running import Run, WithoutRules, names_in
-from clusterlink_provider.resources.actions.saving import saver
+from clusterlink_provider.resources.actions.saving import saving
 from clusterlink_provider.resources.mirror_topic.convert import FORWARD, REVERSED
 from clusterlink_provider.resources.session import Session
 from clusterlink_provider.resources.texts import counted, some_of
@@ -41,9 +41,14 @@ KEEP_DIVERGED: Final = optional(
     "offsets until retention deletes them. A compacted topic cannot keep them. Default `false`.",
     cty.BOOL,
 )
+DISCARD: Final = optional(
+    "Whether records that the other cluster lacks are deleted for good, instead of being set aside. This needs the role "
+    "`admin`. Default `false`.",
+    cty.BOOL,
+)
 SAVE_TO: Final = optional(
-    "Folder on the machine that runs Terraform, in which the records that would be lost are saved first: one file of JSON "
-    "lines for each topic. This needs the role `admin`. Default: they are not saved.",
+    "Folder on the machine that runs Terraform, in which the records that the topics lose are saved too: one file of JSON "
+    "lines for each topic. This needs the role `admin`. Default: they are only set aside.",
     cty.STRING,
     validators.not_blank,
 )
@@ -52,6 +57,14 @@ IGNORE_TRANSACTIONS: Final = optional(
     "open transactions. If such a transaction ends later, the new mirror fails. Default `false`.",
     cty.BOOL,
 )
+
+
+def later_records(config: Object) -> str:
+    """Return what a plan has to add to the engine's preview of a restore or undo, because the apply comes later."""
+    fate = "deleted for good" if config.get("discard") else "set aside"
+    if config.get("keep_diverged") or config.get("trim"):
+        return f"Records that arrive before the apply count too, and those that a topic loses are {fate}."
+    return f"If records arrive before the apply, their topic is deleted and copied again, and they are {fate}."
 
 
 class MirrorTopicAction(WithoutRules, ABC):
@@ -142,10 +155,11 @@ class MirrorTopicAction(WithoutRules, ABC):
             raise DiagnosticError.of(
                 "Mirror topics not found", f"{_reasons(missing)} Nothing was changed.", ("mirror_topics",)
             )
-        follower = run.follower(request, preview, saver(run, config))
-        yield from run.follow(
-            follower, lambda: self._known(follower.operation), lambda: self._count(follower.operation)
-        )
+        with saving(run, config) as saver:
+            follower = run.follower(request, preview, saver)
+            yield from run.follow(
+                follower, lambda: self._known(follower.operation), lambda: self._count(follower.operation)
+            )
         found = follower.operation
         done = [result.mirror_topic for result in found.changes.results if not result.reason and self.shows_warnings]
         cutover_texts.report_warnings(context.diagnostics, done)

@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Callable, Iterator
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import grpc
 
@@ -15,6 +15,9 @@ from clusterlink_provider.framework.provider import ActionContext
 from clusterlink_provider.framework.schema import Attribute, optional, required
 from clusterlink_provider.resources import durations, stop_options, validators
 from clusterlink_provider.resources.session import Session, require
+
+if TYPE_CHECKING:
+    from clusterlink_proto.discarded import Saver
 
 _LOOK_SECONDS: Final = 0.5
 
@@ -91,10 +94,10 @@ class Run:
             yield text
 
     def follower(
-        self, request: v1.StartOperationRequest, preview: v1.Operation, save: follow.Save | None
+        self, request: v1.StartOperationRequest, preview: v1.Operation, saver: "Saver | None"
     ) -> follow.Follower:
         """Return the client of an operation that has not started yet."""
-        return follow.Follower(request, preview, self.session.client.call_operation, _code_of, save)
+        return follow.Follower(request, preview, self.session.client.call_operation, _code_of, saver)
 
     def follow(
         self, follower: follow.Follower, known: Callable[[], str], count: Callable[[], str] = str
@@ -114,6 +117,8 @@ class Run:
             if error.is_engine_away:
                 raise self._lost(error, known()) from error
             raise
+        if text := follower.operation.record_sets_text:
+            yield text
 
     def heard(self) -> None:
         """Record that the engine has responded."""

@@ -1,38 +1,38 @@
-"""Saving the records that a restore discards."""
+"""Saving the records that a topic loses."""
 
-from functools import partial
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Any, Final
 
-from clusterlink_proto import follow, v1
 from clusterlink_provider.framework.diagnostics import DiagnosticError
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.resources.actions.running import Run
-from clusterlink_provider.resources.texts import counted
+
+if TYPE_CHECKING:
+    from clusterlink_proto.discarded import Saver
 
 _READ_SECONDS: Final = 60.0
 
 
-def saver(run: Run, config: Object) -> follow.Save | None:
-    """Return what saves records in the folder `save_to`, or None if there is none."""
-    return partial(_save, run, Path(config["save_to"])) if config.get("save_to") else None
-
-
-def _save(run: Run, folder: Path, discards: v1.TruncateAndRestoreMirrorTopicResponse) -> str:
-    from clusterlink_proto import discarded  # Not for every start of the provider.
-
-    name = discards.mirror_topic.name
+@contextmanager
+def saving(run: Run, config: Object) -> Iterator["Saver | None"]:
+    """Provide what saves records in the folder `save_to`, or None if there is none."""
+    if not config.get("save_to"):
+        yield None
+        return
+    from clusterlink_proto.discarded import Saver  # Not for every start of the provider.
 
     def not_saved(why: str) -> DiagnosticError:
-        return DiagnosticError.of("Records were not saved", f"{name} was not restored: {why}.", ("save_to",))
+        return DiagnosticError.of("Records were not saved", f"{why}. None was lost.", ("save_to",))
 
-    def read(request: v1.ReadDiscardedRecordsRequest) -> v1.ReadDiscardedRecordsResponse:
+    def read(request: Any) -> Any:
         if why := run.why_ended():
-            raise not_saved(f"its records were not saved {why}")
-        return run.session.client.read_discarded_records(request, seconds=_READ_SECONDS)
+            raise not_saved(f"The records were not saved {why}")
+        return run.session.client.read_records(request, seconds=_READ_SECONDS)
 
+    folder = Path(config["save_to"]).absolute()
     try:
-        path, count = discarded.save(read, discards.mirror_topic, discards.partitions, folder)
+        yield Saver(read, folder)
     except OSError as error:
-        raise not_saved(f"its records cannot be saved in {folder}: {error.strerror}; check `save_to`") from error
-    return f"Saved {counted(count, 'record')} of {name} to {path.absolute()}."
+        raise not_saved(f"The records cannot be saved in {folder}: {error.strerror}; check `save_to`") from error

@@ -9,11 +9,13 @@ from clusterlink_provider.framework.schema import Schema, optional
 from clusterlink_provider.resources import validators
 from clusterlink_provider.resources.actions.mirror_changes import (
     DIRECTION,
+    DISCARD,
     IGNORE_TRANSACTIONS,
     KEEP_DIVERGED,
     SAVE_TO,
     MirrorTopicAction,
     change,
+    later_records,
     possible,
 )
 from clusterlink_provider.resources.actions.running import LINK, timeout_attribute, topics_attribute
@@ -38,7 +40,7 @@ class TruncateAndRestoreAction(MirrorTopicAction):
         description="Makes the former source topics of mirror topics that were failed over or promoted their mirrors. "
         "One that has "
         "records which the other topic lacks is deleted and copied again, unless `keep_diverged` is set. These records "
-        "are lost unless `save_to` keeps them. No consumer group may be active on them. The link must be `BIDIRECTIONAL`.",
+        "are set aside. No consumer group may be active on them. The link must be `BIDIRECTIONAL`.",
         attributes={
             "link": LINK,
             "direction": DIRECTION,
@@ -51,6 +53,7 @@ class TruncateAndRestoreAction(MirrorTopicAction):
             ),
             "save_to": SAVE_TO,
             "keep_diverged": KEEP_DIVERGED,
+            "discard": DISCARD,
             "ignore_transactions": IGNORE_TRANSACTIONS,
             "start_offset": optional(
                 "Start of the copies: `earliest`, `latest` or an RFC 3339 time. Default `earliest`.",
@@ -82,15 +85,21 @@ class TruncateAndRestoreAction(MirrorTopicAction):
             start_offset=config["start_offset"],
             ignore_transactions=config["ignore_transactions"],
             keep_diverged=config["keep_diverged"],
+            discard=config["discard"],
         )
         return change(config, request)
 
     def caution(self, session: Session, preview: v1.Operation, config: Object) -> str:
         """Return what is lost or saved, and on which cluster."""
-        saved = f"Such records are first saved in {config['save_to']}." if config["save_to"] else ""
+        saved = f"The records that the topics lose are saved in {config['save_to']}." if config["save_to"] else ""
         cluster = session.cluster(config["link"], is_remote=config["direction"] == convert.REVERSED)
         where = f"They are on {cluster}."
-        return " ".join(filter(None, [_loss(preview), saved, where, preview.copy_estimate.text, *preview.warnings]))
+        return " ".join(
+            filter(
+                None,
+                [_loss(preview), later_records(config), saved, where, preview.copy_estimate.text, *preview.warnings],
+            )
+        )
 
     def outcome(self, preview: v1.Operation, found: v1.Operation) -> str:  # noqa: ARG002
         """Return what was lost. The engine has discarded no more than the preview said."""
@@ -101,7 +110,7 @@ def _loss(preview: v1.Operation) -> str:
     """Return how many records only the former source topics have. That is unknown for a restore in progress."""
     results, texts = preview.changes.results, []
     lost = [(result.name, cut) for result in results for cut in result.truncations if cut.messages_truncated]
-    if lost:
+    if lost and not preview.sets_aside:
         records, partitions = (
             sum(cut.messages_truncated for _, cut in lost),
             len({(name, cut.partition) for name, cut in lost}),

@@ -44,6 +44,7 @@ class EngineSettings:
         security: Security settings of the local cluster.
         state_topic: Name of the state topic, which exists.
         events_topic: Name of the events topic.
+        set_aside_topic: Name of the topic of the sets.
         stores_events: Returns whether events can be written to it.
         gap_filling: Value of the setting `replication.gap_filling`.
         write_guard: Returns how foreign writes are handled, or None while this is unknown.
@@ -54,6 +55,7 @@ class EngineSettings:
     security: Security
     state_topic: str
     events_topic: str
+    set_aside_topic: str
     stores_events: Callable[[], bool] = lambda: True
     gap_filling: str = "auto"
     write_guard: Callable[[], WriteGuardMethod | None] = lambda: None
@@ -77,7 +79,9 @@ async def gather(
     local = ProbedCluster(Side.LOCAL, engine.bootstrap_servers, engine.security, seconds)
     try:
         to_remote, to_local = await asyncio.gather(remote.connect(link), local.connect(link))
-        look_up = partial(subjects_of, link, topics, engine.state_topic, engine.events_topic, routed=routed)
+        look_up = partial(
+            subjects_of, link, topics, engine.state_topic, engine.events_topic, engine.set_aside_topic, routed=routed
+        )
         try:
             subjects = await asyncio.wait_for(look_up(remote.cluster), seconds * STEP)
         except TimeoutError:

@@ -62,6 +62,7 @@ async def subjects_of(
     topics: Mapping[str, str],
     state_topic: str,
     events_topic: str,
+    set_aside_topic: str,
     remote: Cluster | None,
     routed: Routed | None = None,
 ) -> Subjects:
@@ -81,6 +82,7 @@ async def subjects_of(
     return {
         (Side.LOCAL, Scope.STATE_TOPIC): ResourceNames((state_topic,)),
         (Side.LOCAL, Scope.EVENTS_TOPIC): ResourceNames((events_topic,)),
+        (Side.LOCAL, Scope.SET_ASIDE_TOPIC): ResourceNames((set_aside_topic,)),
         (Side.LOCAL, Scope.ENGINE_GROUP): ResourceNames((group_name,)),
         # This id is never used, so the check cannot disturb a transaction.
         (Side.LOCAL, Scope.ENGINE_TRANSACTIONS): ResourceNames((f"{group_name}-check",)),

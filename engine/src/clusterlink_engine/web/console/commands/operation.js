@@ -1,10 +1,11 @@
 /** The dialog of every operation of the engine: show its preview, start it, watch it, and save records for it. */
 
-import { ApiError, call, readDiscarded } from "../api.js";
+import { ApiError, call, readLines } from "../api.js";
 import { openDialog } from "../dialog.js";
 import { h } from "../dom.js";
 import { duration } from "../format.js";
 import { caution } from "../parts.js";
+import { saveFile } from "./record_sets.js";
 import { may } from "./roles.js";
 
 const SERVICE = "OperationService";
@@ -12,12 +13,6 @@ const LOOK_MS = 500;
 
 // Time for which the engine may be unavailable. Another process takes over meanwhile.
 const ABSENT_MS = 60_000;
-
-// Characters of a name in the name of its file. File systems allow 255 bytes.
-const MAX_NAME = 230;
-
-// Time for the browser to begin to save a file.
-const SAVE_MS = 60_000;
 
 /**
  * Ask for an operation. Closing the dialog ends only the watching.
@@ -46,7 +41,7 @@ export function openOperation({ request, describe, started, saving, ...dialog },
       preview = await call(`${SERVICE}/StartOperation`, { ...request(values), validate_only: true }, signal);
       const shown = describe(preview);
       const losing = losses(preview);
-      if (!losing.length) return shown;
+      if (!losing.length || preview.sets_aside) return shown;
       const isComplete = losing.every(isSaved);
       return {
         ...shown,
@@ -76,8 +71,9 @@ export function openOperation({ request, describe, started, saving, ...dialog },
         return started(found.changes ? found : await call(`${SERVICE}/GetOperation`, { id: found.id }, signal));
       }
       if (found.state === "FAILED") throw new ApiError(found.text, { reason: found.reason });
+      const aside = found.record_sets_text ? [found.record_sets_text] : [];
       const rest = found.state === "WAITING" && h("p", null, "Then repeat this command to go on.");
-      return h("div", { class: "preview", role: "status" }, sentences([found.text], found.warnings), rest);
+      return h("div", { class: "preview", role: "status" }, sentences([found.text, ...aside], found.warnings), rest);
     },
   });
 }
@@ -107,6 +103,11 @@ export function progress({ text, seconds_left: seconds }) {
 export function sentences(texts, warnings = []) {
   const lines = texts.flatMap((text) => text.split("\n"));
   return [lines.map((line) => h("p", null, line)), warnings.map((warning) => caution(warning))];
+}
+
+/** Return whether a preview deletes records that are not set aside. */
+export function discardsRecords(preview) {
+  return !preview.sets_aside && losses(preview).length > 0;
 }
 
 /** Return the mirror topics whose topics lose records in a preview, with their truncations. */
@@ -150,13 +151,11 @@ async function download({ link, file }, losing, signal) {
     for (const { partition, offset_truncated_to: start, messages_truncated: count, of_mirror } of truncations) {
       const request = { name, link, partition, of_mirror, offset: start, end_offset: start + count };
       while (request.offset < request.end_offset) {
-        const { lines, next } = await readDiscarded(request, signal);
+        const { lines, next } = await readLines("ReadDiscardedRecords", request, signal);
         parts.push(lines);
         request.offset = next;
       }
     }
   }
-  const href = URL.createObjectURL(new Blob(parts, { type: "application/jsonl" }));
-  Object.assign(document.createElement("a"), { href, download: `${file.slice(0, MAX_NAME)}.jsonl` }).click();
-  setTimeout(() => URL.revokeObjectURL(href), SAVE_MS);
+  saveFile(file, parts);
 }

@@ -1,7 +1,7 @@
 /** Failover and failback of a whole link. */
 
 import { CHANGES, describeChange, summary } from "./changes.js";
-import { losses, openOperation, sentences } from "./operation.js";
+import { discardsRecords, openOperation, sentences } from "./operation.js";
 import { OPTIONS, count } from "./stop_options.js";
 
 /** Ask whether to fail all routes and mirror topics of a link over to the local cluster. */
@@ -27,12 +27,12 @@ export function failOver(link, done) {
 export function failBack(link, role, done) {
   const describe = (found) => ({
     body: sentences(found.preview.length ? found.preview : [found.text], found.warnings),
-    confirm: !found.plan.is_done && (losses(found).length ? "Discard them and fail back" : "Fail back"),
+    confirm: !found.plan.is_done && (discardsRecords(found) ? "Discard them and fail back" : "Fail back"),
     isDangerous: found.confirmation.deleted_topics.length > 0,
   });
   const command = {
     title: `Fail back ${link}`,
-    fields: [OPTIONS.keep_diverged, OPTIONS.unattended, OPTIONS.accept_risks, OPTIONS.ignore_transactions],
+    fields: ["keep_diverged", "discard", "unattended", "accept_risks", "ignore_transactions"].map((n) => OPTIONS[n]),
     request: ({ unattended, ...values }) => ({ failback: { link, ...values }, unattended }),
     describe,
     saving: { link, file: link, role },

@@ -4,7 +4,7 @@ import { h } from "../dom.js";
 import { counted, number } from "../format.js";
 import { someOf } from "../parts.js";
 import { leftOut, outcomes, summary } from "./changes.js";
-import { losses, openOperation, sentences } from "./operation.js";
+import { discardsRecords, losses, openOperation, sentences } from "./operation.js";
 import { OPTIONS } from "./stop_options.js";
 
 const START_OFFSET = {
@@ -20,7 +20,7 @@ const COMMANDS = {
     all: "stopped mirror topics",
     verb: "Restore",
     done: "being restored",
-    fields: [START_OFFSET, OPTIONS.keep_diverged, OPTIONS.ignore_transactions],
+    fields: [START_OFFSET, OPTIONS.keep_diverged, OPTIONS.discard, OPTIONS.ignore_transactions],
     values: { start_offset: "earliest" },
   },
   UNDO_FAILOVER: {
@@ -28,17 +28,24 @@ const COMMANDS = {
     all: "mirror topics",
     verb: "Undo the failover of",
     done: "mirrored again",
-    fields: [OPTIONS.keep_diverged, OPTIONS.trim],
+    fields: [OPTIONS.keep_diverged, OPTIONS.trim, OPTIONS.discard],
   },
   REPAIR: {
     title: "Repair",
     all: "failed mirror topics",
     verb: "Repair",
     done: "repaired",
-    fields: [OPTIONS.keep_diverged, OPTIONS.trim],
+    fields: [OPTIONS.keep_diverged, OPTIONS.trim, OPTIONS.discard],
     values: { keep_diverged: true },
   },
-  TRIM: { action: "REPAIR", title: "Trim", verb: "Trim", done: "trimmed", fields: [], values: { trim: true } },
+  TRIM: {
+    action: "REPAIR",
+    title: "Trim",
+    verb: "Trim",
+    done: "trimmed",
+    fields: [OPTIONS.discard],
+    values: { trim: true },
+  },
   ADOPT: { title: "Adopt", all: "existing topics", verb: "Adopt", done: "being compared", fields: [] },
 };
 
@@ -60,8 +67,8 @@ export function restore({ link, name }, role, done, code = "TRUNCATE_AND_RESTORE
     const losing = losses(found);
     const discarding = `Discard them and ${verb.split(" ")[0].toLowerCase()}`;
     return {
-      body: [discarded(losing), sentences(found.preview, found.warnings), leftOut(results)],
-      confirm: losing.length ? discarding : `${verb} ${counted(ready.length, "mirror topic")}`,
+      body: [discarded(losing, found.sets_aside), sentences(found.preview, found.warnings), leftOut(results)],
+      confirm: discardsRecords(found) ? discarding : `${verb} ${counted(ready.length, "mirror topic")}`,
       isDangerous: losing.length > 0 || found.confirmation.deleted_topics.length > 0,
     };
   };
@@ -78,13 +85,13 @@ export function restore({ link, name }, role, done, code = "TRUNCATE_AND_RESTORE
   openOperation(command, done);
 }
 
-function discarded(losing) {
+function discarded(losing, setsAside) {
   const partitions = losing.flatMap(({ name, truncations }) =>
     truncations.filter((entry) => entry.messages_truncated).map((entry) => ({ name, ...entry })),
   );
   const total = partitions.reduce((sum, entry) => sum + entry.messages_truncated, 0);
   return [
-    h("p", { class: "figure" }, `${counted(total, "record")} will be discarded`),
+    h("p", { class: "figure" }, `${counted(total, "record")} will be ${setsAside ? "set aside" : "discarded"}`),
     total > 0 &&
       h(
         "details",

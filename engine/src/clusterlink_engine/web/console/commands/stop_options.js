@@ -39,6 +39,13 @@ export const OPTIONS = {
     kind: "checkbox",
     help: "Copying continues behind them. The clusters differ there until retention deletes them.",
   },
+  discard: {
+    name: "discard",
+    label: "Do not set records aside",
+    kind: "checkbox",
+    help: "Records that the other cluster lacks are deleted for good. This needs the role admin.",
+    isRare: true,
+  },
   trim: { name: "trim", label: "Delete all records of partitions that differ", kind: "checkbox", isRare: true },
   wait_for_copy: { name: "wait_for_copy", label: "Wait for the first copy", kind: "checkbox", isRare: true },
   force: { name: "force", label: "Go on although gateways use the topics", kind: "checkbox", isRare: true },

@@ -7,6 +7,7 @@ import { consequences, copyEstimate } from "../findings.js";
 import { counted } from "../format.js";
 import { icon } from "../parts.js";
 import { fromLines, toLines } from "./properties.js";
+import { OPTIONS } from "./stop_options.js";
 
 const SERVICE = "MirrorTopicService";
 
@@ -64,8 +65,10 @@ export function rebuildTopic(topic, done) {
   let accepted = {};
   openDialog({
     title: `Rebuild ${topic.name}`,
-    preview: async (_, signal) => {
-      const planned = await call(`${SERVICE}/RebuildMirrorTopic`, { ...target, validate_only: true }, signal);
+    fields: [OPTIONS.discard],
+    preview: async (values, signal) => {
+      const request = { ...target, ...values, validate_only: true };
+      const planned = await call(`${SERVICE}/RebuildMirrorTopic`, request, signal);
       if (planned.note) return { body: h("p", null, noteOf(planned)) };
       accepted = planned.idle_log_ends;
       const found = await call(`${SERVICE}/GetMirrorTopic`, target, signal);
@@ -83,8 +86,8 @@ export function rebuildTopic(topic, done) {
         isDangerous: true,
       };
     },
-    run: async () => {
-      const found = await call(`${SERVICE}/RebuildMirrorTopic`, { ...target, accepted_log_ends: accepted });
+    run: async (values) => {
+      const found = await call(`${SERVICE}/RebuildMirrorTopic`, { ...target, ...values, accepted_log_ends: accepted });
       done();
       return noteOf(found) || `${topic.name} is being rebuilt.`;
     },

@@ -21,6 +21,7 @@ import { nextSteps } from "./failover.js";
 import { consumerGroups, groupsFeed } from "./groups.js";
 import { charts, historyFeed } from "./history.js";
 import { operationSection } from "./operations.js";
+import { recordSetSection } from "./record_sets.js";
 import { problemCards } from "./problems.js";
 import { routeSection } from "./routes.js";
 import { linkSettings } from "./settings.js";
@@ -48,6 +49,7 @@ export const link = {
     return [
       about(summary, problems, context),
       operationSection(context, name),
+      recordSetSection(context, name),
       nextSteps(summary, context),
       readiness(summary, context),
       problemCards(problems, context, 1),

@@ -11,6 +11,7 @@ import { eventsFeed, recentEvents } from "./events.js";
 import { nextSteps } from "./failover.js";
 import { charts, historyFeed } from "./history.js";
 import { operationSection } from "./operations.js";
+import { recordSetSection } from "./record_sets.js";
 import { problemList } from "./problems.js";
 import { routeSection } from "./routes.js";
 import { byState, topology } from "./topology.js";
@@ -39,6 +40,7 @@ export const overview = {
       copySection(links),
       linkSection(context),
       routeSection(routes, query),
+      recordSetSection(context),
       charts(feeds.history, query, changed),
       section("Latest events", recentEvents(feeds.events, EVENTS), h("p", null, to(["events"], "All events"))),
       missingRole(role) && h("p", { class: "quiet" }, missingRole(role)),

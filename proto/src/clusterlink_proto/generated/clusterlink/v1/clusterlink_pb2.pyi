@@ -2797,11 +2797,14 @@ class RebuildMirrorTopicRequest(google.protobuf.message.Message):
     LINK_FIELD_NUMBER: builtins.int
     VALIDATE_ONLY_FIELD_NUMBER: builtins.int
     ACCEPTED_LOG_ENDS_FIELD_NUMBER: builtins.int
+    DISCARD_FIELD_NUMBER: builtins.int
     name: builtins.str
     link: builtins.str
     """If it is set, the mirror topic must belong to this link."""
     validate_only: builtins.bool
     """Changes nothing, and returns the mirror topic with the consequences."""
+    discard: builtins.bool
+    """As in TruncateAndRestoreMirrorTopicRequest."""
     @property
     def accepted_log_ends(self) -> google.protobuf.internal.containers.ScalarMap[builtins.int, builtins.int]:
         """`idle_log_ends` of the preview that a user has accepted. See TruncateAndRestoreMirrorTopicRequest.accepted."""
@@ -2813,8 +2816,9 @@ class RebuildMirrorTopicRequest(google.protobuf.message.Message):
         link: builtins.str = ...,
         validate_only: builtins.bool = ...,
         accepted_log_ends: collections.abc.Mapping[builtins.int, builtins.int] | None = ...,
+        discard: builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["accepted_log_ends", b"accepted_log_ends", "link", b"link", "name", b"name", "validate_only", b"validate_only"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["accepted_log_ends", b"accepted_log_ends", "discard", b"discard", "link", b"link", "name", b"name", "validate_only", b"validate_only"]) -> None: ...
 
 global___RebuildMirrorTopicRequest = RebuildMirrorTopicRequest
 
@@ -3034,6 +3038,7 @@ class TruncateAndRestoreMirrorTopicRequest(google.protobuf.message.Message):
     SAVED_FIELD_NUMBER: builtins.int
     ACCEPTED_FIELD_NUMBER: builtins.int
     KEEP_DIVERGED_FIELD_NUMBER: builtins.int
+    DISCARD_FIELD_NUMBER: builtins.int
     name: builtins.str
     link: builtins.str
     start_offset: builtins.str
@@ -3046,6 +3051,8 @@ class TruncateAndRestoreMirrorTopicRequest(google.protobuf.message.Message):
     """Whether a topic with records that its new source lacks continues with a diverged range, instead of being deleted.
     A compacted one is still deleted.
     """
+    discard: builtins.bool
+    """Whether records that the other cluster lacks are deleted without setting them aside. It needs the role admin."""
     @property
     def saved(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___PartitionTruncation]:
         """`partitions` of an earlier response, whose records the caller has saved. If any are given, the call
@@ -3054,8 +3061,9 @@ class TruncateAndRestoreMirrorTopicRequest(google.protobuf.message.Message):
 
     @property
     def accepted(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___PartitionTruncation]:
-        """`partitions` of the preview that a user has accepted. The default is the latest preview of any caller. The call fails
-        with TOPIC_STILL_WRITTEN if the topic has received records since, or while another client writes there.
+        """`partitions` of the caller's own preview. The call fails with TOPIC_STILL_WRITTEN if the topic has received records
+        since. If records cannot be set aside, a call with `accepted` or `saved` deletes them, and any other one fails with
+        CANNOT_SET_ASIDE.
         """
 
     def __init__(
@@ -3069,8 +3077,9 @@ class TruncateAndRestoreMirrorTopicRequest(google.protobuf.message.Message):
         saved: collections.abc.Iterable[global___PartitionTruncation] | None = ...,
         accepted: collections.abc.Iterable[global___PartitionTruncation] | None = ...,
         keep_diverged: builtins.bool = ...,
+        discard: builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["accepted", b"accepted", "ignore_transactions", b"ignore_transactions", "keep_diverged", b"keep_diverged", "link", b"link", "name", b"name", "saved", b"saved", "start_offset", b"start_offset", "validate_only", b"validate_only"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["accepted", b"accepted", "discard", b"discard", "ignore_transactions", b"ignore_transactions", "keep_diverged", b"keep_diverged", "link", b"link", "name", b"name", "saved", b"saved", "start_offset", b"start_offset", "validate_only", b"validate_only"]) -> None: ...
 
 global___TruncateAndRestoreMirrorTopicRequest = TruncateAndRestoreMirrorTopicRequest
 
@@ -3136,6 +3145,7 @@ class DiscardedRecord(google.protobuf.message.Message):
     KEY_FIELD_NUMBER: builtins.int
     VALUE_FIELD_NUMBER: builtins.int
     HEADERS_FIELD_NUMBER: builtins.int
+    PARTITION_FIELD_NUMBER: builtins.int
     offset: builtins.int
     timestamp_ms: builtins.int
     """Milliseconds since 1970, as a consumer sees them."""
@@ -3143,6 +3153,8 @@ class DiscardedRecord(google.protobuf.message.Message):
     """Not set if it is null."""
     value: builtins.bytes
     """Not set if it is null."""
+    partition: builtins.int
+    """Only in a set: the partition that had the record."""
     @property
     def headers(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___RecordHeader]: ...
     def __init__(
@@ -3153,15 +3165,199 @@ class DiscardedRecord(google.protobuf.message.Message):
         key: builtins.bytes | None = ...,
         value: builtins.bytes | None = ...,
         headers: collections.abc.Iterable[global___RecordHeader] | None = ...,
+        partition: builtins.int = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["_key", b"_key", "_value", b"_value", "key", b"key", "value", b"value"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["_key", b"_key", "_value", b"_value", "headers", b"headers", "key", b"key", "offset", b"offset", "timestamp_ms", b"timestamp_ms", "value", b"value"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["_key", b"_key", "_value", b"_value", "headers", b"headers", "key", b"key", "offset", b"offset", "partition", b"partition", "timestamp_ms", b"timestamp_ms", "value", b"value"]) -> None: ...
     @typing.overload
     def WhichOneof(self, oneof_group: typing.Literal["_key", b"_key"]) -> typing.Literal["key"] | None: ...
     @typing.overload
     def WhichOneof(self, oneof_group: typing.Literal["_value", b"_value"]) -> typing.Literal["value"] | None: ...
 
 global___DiscardedRecord = DiscardedRecord
+
+@typing.final
+class RecordSet(google.protobuf.message.Message):
+    """Records of one topic that one command has set aside."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    ID_FIELD_NUMBER: builtins.int
+    LINK_FIELD_NUMBER: builtins.int
+    MIRROR_TOPIC_FIELD_NUMBER: builtins.int
+    SOURCE_TOPIC_FIELD_NUMBER: builtins.int
+    CLUSTER_FIELD_NUMBER: builtins.int
+    TOPIC_FIELD_NUMBER: builtins.int
+    TOPIC_ID_FIELD_NUMBER: builtins.int
+    CAUSE_FIELD_NUMBER: builtins.int
+    RECORDS_FIELD_NUMBER: builtins.int
+    BYTES_FIELD_NUMBER: builtins.int
+    NEWER_RECORDS_FIELD_NUMBER: builtins.int
+    CREATED_AT_FIELD_NUMBER: builtins.int
+    EXPIRES_AT_FIELD_NUMBER: builtins.int
+    IS_COMPLETE_FIELD_NUMBER: builtins.int
+    id: builtins.str
+    link: builtins.str
+    """The link and its mirror topic may not exist any more."""
+    mirror_topic: builtins.str
+    source_topic: builtins.str
+    cluster: builtins.str
+    """Topic that had the records: its cluster ("local" or "remote"), its name and its id."""
+    topic: builtins.str
+    topic_id: builtins.str
+    cause: builtins.str
+    """RESTORE, UNDO, REBUILD or DELETE if the topic was deleted. TRIM, or OLDER if it began to follow a source that had
+    deleted them. DIVERGED for one side of a diverged range.
+    """
+    records: builtins.int
+    bytes: builtins.int
+    """Their size in the topic of the sets."""
+    newer_records: builtins.int
+    """Number of those that were written to a former source after its failover."""
+    is_complete: builtins.bool
+    """False while it is being written, or if its command was interrupted and has deleted nothing."""
+    @property
+    def created_at(self) -> google.protobuf.timestamp_pb2.Timestamp: ...
+    @property
+    def expires_at(self) -> google.protobuf.timestamp_pb2.Timestamp:
+        """Time from which its first records may be gone. Not set if there is no limit."""
+
+    def __init__(
+        self,
+        *,
+        id: builtins.str = ...,
+        link: builtins.str = ...,
+        mirror_topic: builtins.str = ...,
+        source_topic: builtins.str = ...,
+        cluster: builtins.str = ...,
+        topic: builtins.str = ...,
+        topic_id: builtins.str = ...,
+        cause: builtins.str = ...,
+        records: builtins.int = ...,
+        bytes: builtins.int = ...,
+        newer_records: builtins.int = ...,
+        created_at: google.protobuf.timestamp_pb2.Timestamp | None = ...,
+        expires_at: google.protobuf.timestamp_pb2.Timestamp | None = ...,
+        is_complete: builtins.bool = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["created_at", b"created_at", "expires_at", b"expires_at"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["bytes", b"bytes", "cause", b"cause", "cluster", b"cluster", "created_at", b"created_at", "expires_at", b"expires_at", "id", b"id", "is_complete", b"is_complete", "link", b"link", "mirror_topic", b"mirror_topic", "newer_records", b"newer_records", "records", b"records", "source_topic", b"source_topic", "topic", b"topic", "topic_id", b"topic_id"]) -> None: ...
+
+global___RecordSet = RecordSet
+
+@typing.final
+class ListRecordSetsRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    LINK_FIELD_NUMBER: builtins.int
+    link: builtins.str
+    """Empty for all links."""
+    def __init__(
+        self,
+        *,
+        link: builtins.str = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["link", b"link"]) -> None: ...
+
+global___ListRecordSetsRequest = ListRecordSetsRequest
+
+@typing.final
+class ListRecordSetsResponse(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    SETS_FIELD_NUMBER: builtins.int
+    @property
+    def sets(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___RecordSet]:
+        """The oldest first."""
+
+    def __init__(
+        self,
+        *,
+        sets: collections.abc.Iterable[global___RecordSet] | None = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["sets", b"sets"]) -> None: ...
+
+global___ListRecordSetsResponse = ListRecordSetsResponse
+
+@typing.final
+class ReadRecordSetRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    ID_FIELD_NUMBER: builtins.int
+    POSITION_FIELD_NUMBER: builtins.int
+    id: builtins.str
+    """If it is empty, the call only checks the role of the caller."""
+    position: builtins.int
+    """0 at first, then `next_position`."""
+    def __init__(
+        self,
+        *,
+        id: builtins.str = ...,
+        position: builtins.int = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["id", b"id", "position", b"position"]) -> None: ...
+
+global___ReadRecordSetRequest = ReadRecordSetRequest
+
+@typing.final
+class ReadRecordSetResponse(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    RECORDS_FIELD_NUMBER: builtins.int
+    NEXT_POSITION_FIELD_NUMBER: builtins.int
+    SOURCE_TOPIC_FIELD_NUMBER: builtins.int
+    next_position: builtins.int
+    """Not set at the end of the set."""
+    source_topic: builtins.str
+    """As in RecordSet."""
+    @property
+    def records(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___DiscardedRecord]:
+        """It can be empty before the end."""
+
+    def __init__(
+        self,
+        *,
+        records: collections.abc.Iterable[global___DiscardedRecord] | None = ...,
+        next_position: builtins.int | None = ...,
+        source_topic: builtins.str = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["_next_position", b"_next_position", "next_position", b"next_position"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_next_position", b"_next_position", "next_position", b"next_position", "records", b"records", "source_topic", b"source_topic"]) -> None: ...
+    def WhichOneof(self, oneof_group: typing.Literal["_next_position", b"_next_position"]) -> typing.Literal["next_position"] | None: ...
+
+global___ReadRecordSetResponse = ReadRecordSetResponse
+
+@typing.final
+class DropRecordSetsRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    LINK_FIELD_NUMBER: builtins.int
+    IDS_FIELD_NUMBER: builtins.int
+    link: builtins.str
+    """If it is set, the sets must belong to this link."""
+    @property
+    def ids(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """At most 10000."""
+
+    def __init__(
+        self,
+        *,
+        link: builtins.str = ...,
+        ids: collections.abc.Iterable[builtins.str] | None = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["ids", b"ids", "link", b"link"]) -> None: ...
+
+global___DropRecordSetsRequest = DropRecordSetsRequest
+
+@typing.final
+class DropRecordSetsResponse(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+
+global___DropRecordSetsResponse = DropRecordSetsResponse
 
 @typing.final
 class RecordHeader(google.protobuf.message.Message):
@@ -3259,6 +3455,7 @@ class ChangeMirrorTopicsRequest(google.protobuf.message.Message):
     FORCE_FIELD_NUMBER: builtins.int
     KEEP_DIVERGED_FIELD_NUMBER: builtins.int
     TRIM_FIELD_NUMBER: builtins.int
+    DISCARD_FIELD_NUMBER: builtins.int
     INCLUDE_PARTITIONS_FIELD_NUMBER: builtins.int
     action: global___MirrorTopicAction.ValueType
     link: builtins.str
@@ -3293,6 +3490,8 @@ class ChangeMirrorTopicsRequest(google.protobuf.message.Message):
     """Whether partitions with such records, or with a diverged range, lose all their records up to there, so that they are
     exact at once. Only allowed for an undo or repair. It needs the role admin.
     """
+    discard: builtins.bool
+    """As in TruncateAndRestoreMirrorTopicRequest. Only allowed for a restore, undo or repair."""
     include_partitions: builtins.bool
     """As in ListMirrorTopicsRequest."""
     @property
@@ -3320,10 +3519,11 @@ class ChangeMirrorTopicsRequest(google.protobuf.message.Message):
         force: builtins.bool = ...,
         keep_diverged: builtins.bool = ...,
         trim: builtins.bool = ...,
+        discard: builtins.bool = ...,
         include_partitions: builtins.bool = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["options", b"options"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["action", b"action", "all", b"all", "direction", b"direction", "force", b"force", "ignore_transactions", b"ignore_transactions", "include_partitions", b"include_partitions", "keep_diverged", b"keep_diverged", "link", b"link", "names", b"names", "options", b"options", "start_offset", b"start_offset", "together", b"together", "topic_disposal", b"topic_disposal", "trim", b"trim", "validate_only", b"validate_only"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["action", b"action", "all", b"all", "direction", b"direction", "discard", b"discard", "force", b"force", "ignore_transactions", b"ignore_transactions", "include_partitions", b"include_partitions", "keep_diverged", b"keep_diverged", "link", b"link", "names", b"names", "options", b"options", "start_offset", b"start_offset", "together", b"together", "topic_disposal", b"topic_disposal", "trim", b"trim", "validate_only", b"validate_only"]) -> None: ...
 
 global___ChangeMirrorTopicsRequest = ChangeMirrorTopicsRequest
 
@@ -3435,12 +3635,29 @@ class MirrorTopicResult(google.protobuf.message.Message):
 
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 
+    @typing.final
+    class TrimmedOffsetsEntry(google.protobuf.message.Message):
+        DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: builtins.int
+        VALUE_FIELD_NUMBER: builtins.int
+        key: builtins.int
+        value: builtins.int
+        def __init__(
+            self,
+            *,
+            key: builtins.int = ...,
+            value: builtins.int = ...,
+        ) -> None: ...
+        def ClearField(self, field_name: typing.Literal["key", b"key", "value", b"value"]) -> None: ...
+
     NAME_FIELD_NUMBER: builtins.int
     MIRROR_TOPIC_FIELD_NUMBER: builtins.int
     REASON_FIELD_NUMBER: builtins.int
     MESSAGE_FIELD_NUMBER: builtins.int
     TRUNCATIONS_FIELD_NUMBER: builtins.int
     IS_PENDING_FIELD_NUMBER: builtins.int
+    TRIMMED_OFFSETS_FIELD_NUMBER: builtins.int
     name: builtins.str
     reason: builtins.str
     """Stable reason of the error, such as MIRROR_TOPIC_STOPPED. Empty if the action succeeded.
@@ -3456,7 +3673,11 @@ class MirrorTopicResult(google.protobuf.message.Message):
 
     @property
     def truncations(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___PartitionTruncation]:
-        """Only for a restore, undo or repair: the offsets that are discarded."""
+        """Only for a restore, undo or repair: the offsets that are deleted, and that the other topic lacks."""
+
+    @property
+    def trimmed_offsets(self) -> google.protobuf.internal.containers.ScalarMap[builtins.int, builtins.int]:
+        """Only for a trim: the number of all offsets that it removes, by partition."""
 
     def __init__(
         self,
@@ -3467,9 +3688,10 @@ class MirrorTopicResult(google.protobuf.message.Message):
         message: builtins.str = ...,
         truncations: collections.abc.Iterable[global___PartitionTruncation] | None = ...,
         is_pending: builtins.bool = ...,
+        trimmed_offsets: collections.abc.Mapping[builtins.int, builtins.int] | None = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["mirror_topic", b"mirror_topic"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["is_pending", b"is_pending", "message", b"message", "mirror_topic", b"mirror_topic", "name", b"name", "reason", b"reason", "truncations", b"truncations"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["is_pending", b"is_pending", "message", b"message", "mirror_topic", b"mirror_topic", "name", b"name", "reason", b"reason", "trimmed_offsets", b"trimmed_offsets", "truncations", b"truncations"]) -> None: ...
 
 global___MirrorTopicResult = MirrorTopicResult
 
@@ -3496,12 +3718,15 @@ class Status(google.protobuf.message.Message):
     CAUSES_FIELD_NUMBER: builtins.int
     CAUSE_COUNT_FIELD_NUMBER: builtins.int
     OPERATIONS_FIELD_NUMBER: builtins.int
+    RECORD_SETS_FIELD_NUMBER: builtins.int
+    RECORD_SET_COUNT_FIELD_NUMBER: builtins.int
     problem_count: builtins.int
     """Number of all problems. 0 if everything is healthy."""
     role: builtins.str
     """Role of the caller: viewer, operator or admin."""
     cause_count: builtins.int
     """Number of all causes."""
+    record_set_count: builtins.int
     @property
     def engine(self) -> global___Engine: ...
     @property
@@ -3524,6 +3749,10 @@ class Status(google.protobuf.message.Message):
     def operations(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Operation]:
         """At most 100 operations that have not ended, the oldest first. They have no `changes` and no `plan`."""
 
+    @property
+    def record_sets(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___RecordSet]:
+        """The 100 sets of records that expire first, and the number of all."""
+
     def __init__(
         self,
         *,
@@ -3536,9 +3765,11 @@ class Status(google.protobuf.message.Message):
         causes: collections.abc.Iterable[global___Problem] | None = ...,
         cause_count: builtins.int = ...,
         operations: collections.abc.Iterable[global___Operation] | None = ...,
+        record_sets: collections.abc.Iterable[global___RecordSet] | None = ...,
+        record_set_count: builtins.int = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["engine", b"engine"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["cause_count", b"cause_count", "causes", b"causes", "engine", b"engine", "links", b"links", "operations", b"operations", "problem_count", b"problem_count", "problems", b"problems", "role", b"role", "routes", b"routes"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["cause_count", b"cause_count", "causes", b"causes", "engine", b"engine", "links", b"links", "operations", b"operations", "problem_count", b"problem_count", "problems", b"problems", "record_set_count", b"record_set_count", "record_sets", b"record_sets", "role", b"role", "routes", b"routes"]) -> None: ...
 
 global___Status = Status
 
@@ -6202,12 +6433,14 @@ class StartOperationRequest(google.protobuf.message.Message):
     unattended: builtins.bool
     """Whether applications are blocked or moved also while no client watches."""
     save_records: builtins.bool
-    """Whether it waits with the reason SAVE_RECORDS before it discards records."""
+    """Whether it waits with the reason SAVE_RECORDS before it deletes records. If they are set aside, a client can save
+    `record_sets` afterwards instead.
+    """
     wait_for_copy: builtins.bool
     """Whether a promote or reverse waits for the first copy of a mirror topic. Otherwise it refuses that topic."""
     use_latest_preview: builtins.bool
-    """With `validate_only`: whether the user sees no more than the latest earlier preview, as with a plan of Terraform. Then
-    records that came after that one are not confirmed.
+    """With `validate_only`: whether no user sees this preview, as in an apply of Terraform. Then its confirmation gives up
+    no record that cannot be set aside.
     """
     resume: builtins.bool
     """Whether the caller repeats the request because a new engine leader does not know the operation. Then it only reports
@@ -6259,6 +6492,7 @@ class Failback(google.protobuf.message.Message):
     IGNORE_TRANSACTIONS_FIELD_NUMBER: builtins.int
     ACCEPT_RISKS_FIELD_NUMBER: builtins.int
     KEEP_DIVERGED_FIELD_NUMBER: builtins.int
+    DISCARD_FIELD_NUMBER: builtins.int
     link: builtins.str
     ignore_transactions: builtins.bool
     """As in ReverseMirrorTopicRequest."""
@@ -6266,6 +6500,7 @@ class Failback(google.protobuf.message.Message):
     """As in SwitchoverRequest. Otherwise only the risks in the preview are accepted."""
     keep_diverged: builtins.bool
     """As in TruncateAndRestoreMirrorTopicRequest."""
+    discard: builtins.bool
     def __init__(
         self,
         *,
@@ -6273,8 +6508,9 @@ class Failback(google.protobuf.message.Message):
         ignore_transactions: builtins.bool = ...,
         accept_risks: builtins.bool = ...,
         keep_diverged: builtins.bool = ...,
+        discard: builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["accept_risks", b"accept_risks", "ignore_transactions", b"ignore_transactions", "keep_diverged", b"keep_diverged", "link", b"link"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["accept_risks", b"accept_risks", "discard", b"discard", "ignore_transactions", b"ignore_transactions", "keep_diverged", b"keep_diverged", "link", b"link"]) -> None: ...
 
 global___Failback = Failback
 
@@ -6291,8 +6527,11 @@ class Confirmation(google.protobuf.message.Message):
     RISK_CODES_FIELD_NUMBER: builtins.int
     CHANGES_MODE_FIELD_NUMBER: builtins.int
     DELETED_TOPICS_FIELD_NUMBER: builtins.int
+    CANNOT_SET_ASIDE_FIELD_NUMBER: builtins.int
     changes_mode: builtins.bool
     """Whether the link becomes BIDIRECTIONAL."""
+    cannot_set_aside: builtins.bool
+    """Whether the preview has said that records cannot be set aside, and are lost."""
     @property
     def time(self) -> google.protobuf.timestamp_pb2.Timestamp: ...
     @property
@@ -6323,9 +6562,10 @@ class Confirmation(google.protobuf.message.Message):
         risk_codes: collections.abc.Iterable[builtins.str] | None = ...,
         changes_mode: builtins.bool = ...,
         deleted_topics: collections.abc.Iterable[builtins.int] | None = ...,
+        cannot_set_aside: builtins.bool = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["time", b"time"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["changes_mode", b"changes_mode", "deleted_topics", b"deleted_topics", "losses", b"losses", "mirror_topics", b"mirror_topics", "risk_codes", b"risk_codes", "routes", b"routes", "time", b"time"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["cannot_set_aside", b"cannot_set_aside", "changes_mode", b"changes_mode", "deleted_topics", b"deleted_topics", "losses", b"losses", "mirror_topics", b"mirror_topics", "risk_codes", b"risk_codes", "routes", b"routes", "time", b"time"]) -> None: ...
 
 global___Confirmation = Confirmation
 
@@ -6425,6 +6665,9 @@ class Operation(google.protobuf.message.Message):
     PREVIEW_FIELD_NUMBER: builtins.int
     COPY_ESTIMATE_FIELD_NUMBER: builtins.int
     CONFIRMATION_FIELD_NUMBER: builtins.int
+    SETS_ASIDE_FIELD_NUMBER: builtins.int
+    RECORD_SETS_FIELD_NUMBER: builtins.int
+    RECORD_SETS_TEXT_FIELD_NUMBER: builtins.int
     id: builtins.str
     """Empty in a preview."""
     kind: builtins.str
@@ -6456,6 +6699,9 @@ class Operation(google.protobuf.message.Message):
     can_cancel: builtins.bool
     caller: builtins.str
     """Who has started it, as in Event."""
+    sets_aside: builtins.bool
+    """Only in a preview: whether it sets records aside."""
+    record_sets_text: builtins.str
     @property
     def warnings(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
         """What the user should know besides."""
@@ -6489,6 +6735,10 @@ class Operation(google.protobuf.message.Message):
     def confirmation(self) -> global___Confirmation:
         """Only in a preview."""
 
+    @property
+    def record_sets(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___RecordSet]:
+        """What it has set aside so far, apart from diverged ranges, and a sentence about that."""
+
     def __init__(
         self,
         *,
@@ -6514,9 +6764,12 @@ class Operation(google.protobuf.message.Message):
         preview: collections.abc.Iterable[builtins.str] | None = ...,
         copy_estimate: global___CopyEstimate | None = ...,
         confirmation: global___Confirmation | None = ...,
+        sets_aside: builtins.bool = ...,
+        record_sets: collections.abc.Iterable[global___RecordSet] | None = ...,
+        record_sets_text: builtins.str = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["_seconds_left", b"_seconds_left", "changes", b"changes", "confirmation", b"confirmation", "copy_estimate", b"copy_estimate", "plan", b"plan", "seconds_left", b"seconds_left", "started_at", b"started_at"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["_seconds_left", b"_seconds_left", "caller", b"caller", "can_cancel", b"can_cancel", "changes", b"changes", "confirmation", b"confirmation", "copy_estimate", b"copy_estimate", "done_count", b"done_count", "has_started", b"has_started", "id", b"id", "kind", b"kind", "link", b"link", "mirror_topic_count", b"mirror_topic_count", "plan", b"plan", "preview", b"preview", "reason", b"reason", "records_to_save", b"records_to_save", "seconds_left", b"seconds_left", "stage", b"stage", "started_at", b"started_at", "state", b"state", "text", b"text", "title", b"title", "warnings", b"warnings"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["_seconds_left", b"_seconds_left", "caller", b"caller", "can_cancel", b"can_cancel", "changes", b"changes", "confirmation", b"confirmation", "copy_estimate", b"copy_estimate", "done_count", b"done_count", "has_started", b"has_started", "id", b"id", "kind", b"kind", "link", b"link", "mirror_topic_count", b"mirror_topic_count", "plan", b"plan", "preview", b"preview", "reason", b"reason", "record_sets", b"record_sets", "record_sets_text", b"record_sets_text", "records_to_save", b"records_to_save", "seconds_left", b"seconds_left", "sets_aside", b"sets_aside", "stage", b"stage", "started_at", b"started_at", "state", b"state", "text", b"text", "title", b"title", "warnings", b"warnings"]) -> None: ...
     def WhichOneof(self, oneof_group: typing.Literal["_seconds_left", b"_seconds_left"]) -> typing.Literal["seconds_left"] | None: ...
 
 global___Operation = Operation

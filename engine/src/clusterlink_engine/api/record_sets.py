@@ -1,0 +1,65 @@
+"""Methods and messages for the sets of records that were set aside."""
+
+import asyncio
+from collections.abc import Sequence
+
+from clusterlink_engine.api import convert_mirrors
+from clusterlink_engine.api.calls import Method
+from clusterlink_engine.errors import NotFoundError
+from clusterlink_engine.model.record_sets import RecordSet
+from clusterlink_engine.set_aside.sets import RecordSets
+from clusterlink_engine.wire.records.contents import Record
+from clusterlink_proto import v1
+
+
+def record_set_methods(sets: RecordSets) -> dict[str, Method]:
+    """Return the methods by name."""
+
+    async def list_all(request: v1.ListRecordSetsRequest) -> v1.ListRecordSetsResponse:
+        return v1.ListRecordSetsResponse(sets=messages(sets, sets.list(request.link)))
+
+    async def read(request: v1.ReadRecordSetRequest) -> v1.ReadRecordSetResponse:
+        if not request.id:
+            return v1.ReadRecordSetResponse()
+        topic = sets.get(request.id).source_topic
+        return await asyncio.to_thread(_page, topic, *await sets.read(request.id, request.position))
+
+    async def drop(request: v1.DropRecordSetsRequest) -> v1.DropRecordSetsResponse:
+        if others := [name for name in request.ids if request.link not in ("", sets.get(name).link)]:
+            text = f'The set "{others[0]}" does not belong to the link "{request.link}", so nothing was dropped.'
+            raise NotFoundError(text, field="ids", reason="RECORD_SET_NOT_FOUND")
+        await sets.drop(set(request.ids))
+        return v1.DropRecordSetsResponse()
+
+    return {"ListRecordSets": list_all, "ReadRecordSet": read, "DropRecordSets": drop}
+
+
+def messages(sets: RecordSets, found: Sequence[RecordSet]) -> list[v1.RecordSet]:
+    """Describe sets."""
+    return [_message(each, sets.expires_at(each.created_at)) for each in found]
+
+
+def _message(found: RecordSet, expires_at: int) -> v1.RecordSet:
+    message = v1.RecordSet(
+        id=found.name,
+        link=found.link,
+        mirror_topic=found.mirror_topic,
+        source_topic=found.source_topic,
+        cluster=found.side,
+        topic=found.topic,
+        topic_id=found.topic_id,
+        cause=found.cause,
+        records=found.tally.records,
+        bytes=found.tally.size,
+        newer_records=found.tally.newer,
+        is_complete=found.is_complete,
+    )
+    message.created_at.FromMilliseconds(found.created_at)
+    if expires_at:
+        message.expires_at.FromMilliseconds(expires_at)
+    return message
+
+
+def _page(topic: str, records: Sequence[tuple[int, Record]], position: int | None) -> v1.ReadRecordSetResponse:
+    described = (convert_mirrors.record(record, partition) for partition, record in records)
+    return v1.ReadRecordSetResponse(records=described, next_position=position, source_topic=topic)

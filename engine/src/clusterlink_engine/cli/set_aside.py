@@ -1,0 +1,117 @@
+"""Commands `clusterlink set-aside list`, `save` and `drop`."""
+
+import argparse
+import sys
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+import grpc
+
+from clusterlink_engine.cli.shared.common import UsageError, add_question, ask, is_confirmed, require_link, verb
+from clusterlink_engine.cli.shared.output import is_for_scripts, show, table
+from clusterlink_engine.cli.shared.parser import EXIT_FAILURE, Parser, add_global_options
+from clusterlink_engine.cli.shared.waiting import saving
+from clusterlink_engine.printable import byte_size, command_line, counted, some_of
+from clusterlink_proto import v1
+
+_HEADER = ("SET", "LINK", "TOPIC", "CLUSTER", "CAUSE", "RECORDS", "SIZE", "LAST DAY")
+
+# Sets in `status`, so that it fits on one screen.
+_MAX_SHOWN = 5
+
+# Ids in one request.
+_AT_ONCE = 5_000
+
+
+def add(parser: Parser) -> None:
+    """Add the commands."""
+    add_global_options(parser, is_shown=False)
+    verbs = parser.add_commands()
+    listing = verb(verbs, "list", "list the sets of records, with their counts and last days", _list)
+    listing.add_argument("link", nargs="?", default="", metavar="LINK", help="name of the link; by default all")
+    save = verb(verbs, "save", "write sets to files of JSON lines; needs the role admin", _save)
+    save.add_argument("link", metavar="LINK", help="name of the link")
+    save.add_argument("folder", type=Path, metavar="DIR", help="folder that gets one file for each set")
+    drop = verb(verbs, "drop", "delete sets for good; needs the role admin, and asks for confirmation", _drop)
+    drop.add_argument("link", metavar="LINK", help="name of the link")
+    drop.add_argument("--all", action="store_true", help="drop all sets of the link")
+    add_question(drop)
+    for each in (listing, save, drop):
+        each.add_argument(
+            "--topic", action="append", default=[], metavar="MIRROR_TOPIC", help="only its sets; repeatable"
+        )
+        each.add_argument("--set", action="append", default=[], metavar="ID", help="only this set; repeatable")
+
+
+def status_lines(status: v1.Status) -> Iterator[str]:
+    """Yield what `status` says about sets. They are no problem, but they expire."""
+    if sets := status.record_sets[:_MAX_SHOWN]:
+        yield ""
+        yield "Set aside, because they had to give up their offsets:"
+        for each in sets:
+            where = f"{each.mirror_topic} ({each.link}, {each.cluster} cluster)"
+            yield f"  {counted(each.records, 'record')} of {where}, last day {_last_day(each)}"
+        if more := status.record_set_count - len(sets):
+            yield f"  and {counted(more, 'more set')}: {command_line('set-aside list')}"
+        yield f"  Save them: {command_line('set-aside save', [sets[0].link, 'saved/'])}"
+
+
+def _selected(channel: grpc.Channel, options: argparse.Namespace) -> list[v1.RecordSet]:
+    """Return the sets that the options name. The sets of a deleted link stay, so it is looked up only if it has none."""
+    sets = ask(channel, v1.ListRecordSetsRequest(link=options.link)).sets
+    if options.link and not sets:
+        require_link(channel, options.link)
+    unknown = {*options.topic} - {each.mirror_topic for each in sets} | {*options.set} - {each.id for each in sets}
+    if unknown:
+        listing = command_line("set-aside list", [options.link] if options.link else [])
+        raise UsageError(f"there is no set for {some_of(sorted(unknown))}; `{listing}` shows all")
+    is_all = not (options.topic or options.set)
+    return [each for each in sets if is_all or each.mirror_topic in options.topic or each.id in options.set]
+
+
+def _list(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    return _show(options, _selected(channel, options))
+
+
+def _save(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    sets = _selected(channel, options)
+    with saving(channel, options.folder) as saver:
+        for each in sets:
+            print(saver.save_set(each), file=sys.stderr)
+    return _show(options, sets) if is_for_scripts(options) or not sets else 0
+
+
+def _drop(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    if options.all == bool(options.topic or options.set):
+        raise UsageError("name what to drop with --topic or --set, or use --all")
+    sets = _selected(channel, options)
+    if not sets:
+        return _show(options, sets)
+    table([_HEADER, *map(_row, sets)], sys.stderr)
+    records = counted(sum(each.records for each in sets), "record")
+    if not is_confirmed(options, f"This gives up {records}, which may have no other copy."):
+        return EXIT_FAILURE
+    for start in range(0, len(sets), _AT_ONCE):
+        ask(
+            channel,
+            v1.DropRecordSetsRequest(link=options.link, ids=[each.id for each in sets[start : start + _AT_ONCE]]),
+        )
+    print(f"Dropped {counted(len(sets), 'set')}.", file=sys.stderr)
+    return _show(options, sets) if is_for_scripts(options) else 0
+
+
+def _show(options: argparse.Namespace, sets: Sequence[v1.RecordSet]) -> int:
+    if not sets and not is_for_scripts(options):
+        print("No records are set aside.", file=sys.stderr)
+        return 0
+    return show(options, v1.ListRecordSetsResponse(sets=sets), _HEADER, map(_row, sets))
+
+
+def _row(each: v1.RecordSet) -> tuple[str, ...]:
+    cause = each.cause if each.is_complete else f"{each.cause} (incomplete)"
+    amounts = f"{each.records:,}", byte_size(each.bytes)
+    return each.id, each.link, each.mirror_topic, each.cluster, cause, *amounts, _last_day(each)
+
+
+def _last_day(each: v1.RecordSet) -> str:
+    return f"{each.expires_at.ToDatetime():%Y-%m-%d}" if each.HasField("expires_at") else "none"

@@ -1,0 +1,203 @@
+"""Delete a topic whose records are not given up: for a new copy (the step of CLEARING), or with its first copy.
+
+The order keeps the time short for which producers are blocked: set aside what only the topic has, block its producers, look
+again at its final end, and delete it. Until the deletion, everything can be taken back.
+"""
+
+import logging
+from functools import partial
+
+from clusterlink_engine.admin.destruction import OtherCopies, Requested
+from clusterlink_engine.admin.open_transactions import described, open_transactions
+from clusterlink_engine.errors import (
+    BrokerRefusedError,
+    ClusterTimeoutError,
+    FailedPreconditionError,
+    KafkaError,
+    is_retriable,
+)
+from clusterlink_engine.lifecycle.last_copies import LastCopies, progress_of
+from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.status.continuations import Continuations, End
+from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
+from clusterlink_engine.lifecycle.steps.creation import source_of
+from clusterlink_engine.lifecycle.steps.producer_blocks import is_applied
+from clusterlink_engine.lifecycle.steps.storing import store_step, undo_step
+from clusterlink_engine.lifecycle.steps.wait_timers import WaitTimers
+from clusterlink_engine.model import transitions
+from clusterlink_engine.model.continuation import Continuation, Use
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.model.record_sets import Cause
+from clusterlink_engine.model.topic_settings import BLOCK
+from clusterlink_engine.runtime.flow import ClusterHandle
+
+log = logging.getLogger(__name__)
+
+# Time for which the source may fail before the step goes on without it.
+_SOURCE_SECONDS = 10.0
+
+# Time after which a cluster that has accepted the block, and does not apply it, counts as allowing none.
+_BLOCK_SECONDS = 5.0
+
+
+class Clearing:
+    """Deletion of the topics of mirror topics in the phases CLEARING and DELETING."""
+
+    def __init__(
+        self, parts: Parts, continuations: Continuations, last_copies: LastCopies, history: DestructionHistory
+    ) -> None:
+        self._state, self._local_worker, self._coordinator = parts
+        self._continuations, self._last_copies, self._history = continuations, last_copies, history
+        self._timers = WaitTimers()
+
+    async def clear(self, mirror: MirrorTopic) -> str | None:
+        """Delete the topic that the mirror replaces. A rebuilt mirror starts with the source topic as it is after that.
+
+        Raises:
+            FailedPreconditionError: The topic cannot be deleted. The mirror topic was not changed.
+            KafkaError: A cluster does not respond.
+        """
+        await self._coordinator.wait_until_stopped(mirror.name)
+        flow = self._local_worker.flow(mirror)
+        # A transaction coordinator knows topics by name. So the marker that ends an open transaction would be written to the
+        # new topic.
+        if unfinished := (await open_transactions(flow.destination.cluster)).get(mirror.name):
+            return described(unfinished)
+        if waits_for := await self.delete(mirror):
+            return waits_for
+        source_id, count = mirror.source_topic_id, mirror.partition_count
+        if not mirror.is_restoring:
+            source = await source_of(flow.source, mirror.source_topic)
+            source_id, count = source.topic_id, len(source.partitions)
+        cleared = partial(transitions.cleared, source_topic_id=source_id, partition_count=count)
+        await store_step(self._state, mirror, cleared, others=dict.fromkeys(self._state.partition_keys(mirror.name)))
+        return None
+
+    async def delete(self, mirror: MirrorTopic) -> str | None:
+        """Delete the topic of a mirror topic, or the one that it replaces, and return what that still waits for.
+
+        It raises the errors of `clear`.
+        """
+        end, topic_id = self._local_worker.flow(mirror).destination, mirror.topic_id or mirror.replacement.replaces
+        reason: Requested | OtherCopies | str = Requested(mirror)
+        try:
+            if not Requested(mirror).covers_topic(topic_id):
+                topic = await end.topics.find(mirror.name) if topic_id else None
+                if topic is None or topic.topic_id != topic_id:
+                    return None
+                reason = await self._evidence(mirror, End(end, topic))
+            return reason if isinstance(reason, str) else await self._delete(mirror, topic_id, reason)
+        except (BrokerRefusedError, FailedPreconditionError) as error:
+            if not is_retriable(error) and mirror.before is not None:
+                await self._take_back(self._state.mirror(mirror.name), topic_id, error)
+            await undo_step(self._state, mirror, error)
+
+    async def _delete(self, mirror: MirrorTopic, topic_id: str, reason: Requested | OtherCopies) -> str | None:
+        topics = self._local_worker.flow(mirror).destination.topics
+        await self._history.before_deletion(topics, mirror, reason)
+        # The history can take seconds, and a cluster may allow no block.
+        if isinstance(reason, OtherCopies) and await topics.log_ends(await topics.visible(mirror.name)) != reason.ends:
+            return "the topic still receives records"
+        if self._state.mirror(mirror.name).phase is not mirror.phase:
+            return "another command has come"
+        await topics.delete_by_id(topic_id, reason)
+        return None
+
+    async def _evidence(self, mirror: MirrorTopic, own: End) -> OtherCopies | str:
+        """Return the evidence for the final end of a topic, or what that waits for."""
+        if not mirror.replacement.own_block:
+            if (evidence := await self._secure(mirror, own)).last_copies:
+                return progress_of(evidence)
+            if not await self._announce_block(mirror, own):
+                return "another command has come"
+        if not await self._is_blocked(own):
+            return "the brokers are applying the producer block"
+        if await own.end.topics.has_open_transaction(mirror.name):
+            return "a transaction on the topic has not ended"
+        evidence = await self._secure(mirror, own)
+        return progress_of(evidence) if evidence.last_copies else evidence
+
+    async def _secure(self, mirror: MirrorTopic, own: End) -> OtherCopies:
+        before = mirror.before or mirror
+        try:
+            found = await self._compare(mirror, own)
+            self._timers.reset(mirror.name, "source")
+        except KafkaError as error:
+            if error.side is own.end.cluster.side or not self._has_waited_for_source(mirror, error):
+                raise
+            if mirror.phase is Phase.CLEARING:  # The topic may be needed for a failover now.
+                text = (
+                    f'The topic "{mirror.name}" was not deleted, because it cannot be compared with its source: {error}'
+                )
+                raise FailedPreconditionError(text, reason="CLUSTER_UNAVAILABLE") from error
+            found = await self._continuations.of_whole(before, own, without_source=True)
+        return await self._last_copies.secure(
+            before, own, _cause(mirror), found, found.ends, mirror.replacement.given_up
+        )
+
+    def _has_waited_for_source(self, mirror: MirrorTopic, error: KafkaError) -> bool:
+        waited = error.waited if isinstance(error, ClusterTimeoutError) else 0.0
+        return self._timers.has_expired(mirror.name, "source", _SOURCE_SECONDS - waited)
+
+    async def _compare(self, mirror: MirrorTopic, own: End) -> Continuation:
+        before, cause = mirror.before or mirror, _cause(mirror)
+        if cause in (Cause.RESTORE, Cause.UNDO):
+            return (await self._continuations.of(before, Use[cause])).found
+        if cause is Cause.REBUILD:
+            await source_of(self._local_worker.flow(mirror).source, mirror.source_topic)
+        return await self._continuations.of_whole(before, own)
+
+    async def _announce_block(self, mirror: MirrorTopic, own: End) -> bool:
+        _, explicit = await own.end.admin.settings_and_own(mirror.name)
+        block = {"own_block": {name: explicit.get(name, "") for name in BLOCK}}
+        return await store_step(
+            self._state, mirror, lambda stored: stored.changed(replacement=stored.replacement.model_copy(update=block))
+        )
+
+    async def _is_blocked(self, own: End) -> bool:
+        """Block the producers of a topic. Return whether that has its effect, or the cluster allows no block."""
+        try:
+            await own.end.admin.alter(own.topic.name, BLOCK)
+            if await is_applied(own.end, own.topic.name, blocked=True):
+                return True
+        except BrokerRefusedError as error:
+            if is_retriable(error):
+                raise
+            log.warning("the producers of %s are not blocked before its deletion: %s", own.topic.name, error)
+            return True
+        return self._timers.has_expired(own.topic.name, "block", _BLOCK_SECONDS)
+
+    async def _take_back(self, mirror: MirrorTopic, topic_id: str, error: Exception) -> None:
+        await lift_own_block(self._local_worker.flow(mirror).destination, mirror)
+        # An earlier request may have deleted the topic after all.
+        if (
+            topic := await self._local_worker.flow(mirror).destination.topics.find(mirror.name)
+        ) and topic.topic_id == topic_id:
+            await self._last_copies.sets.take_back(topic_id, _cause(mirror))
+        self._history.not_deleted(mirror, error)
+
+
+async def lift_own_block(end: ClusterHandle, mirror: MirrorTopic) -> None:
+    """Let producers write to a topic again that was to be deleted.
+
+    Raises:
+        KafkaError: A retry may succeed.
+    """
+    block = mirror.replacement.own_block
+    topic = await end.topics.find(mirror.name) if block else None
+    if topic is not None and topic.topic_id == (mirror.topic_id or mirror.replacement.replaces):
+        try:
+            await end.admin.alter(mirror.name, {name: value or None for name, value in block.items()})
+        except BrokerRefusedError as error:
+            if is_retriable(error):
+                raise
+            log.warning("the settings of %s were not restored to %s: %s", mirror.name, block, error)
+
+
+def _cause(mirror: MirrorTopic) -> Cause:
+    before = mirror.before or mirror
+    if mirror.phase is Phase.DELETING:
+        return Cause.DELETE
+    if before.phase is not Phase.STOPPED:
+        return Cause.REBUILD
+    return Cause.UNDO if before.direction is mirror.direction else Cause.RESTORE

@@ -1,0 +1,171 @@
+"""Say which records only one cluster has, what becomes of them, and what the other direction moves."""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from datetime import UTC, datetime
+from enum import Enum, auto
+from typing import NamedTuple
+
+from clusterlink_engine.admin.topic_groups import committed_offsets
+from clusterlink_engine.aio import all_of, both, now_ms
+from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.lifecycle.last_copies import LastCopies
+from clusterlink_engine.lifecycle.status.continuations import End, Pair
+from clusterlink_engine.model import spans
+from clusterlink_engine.model.continuation import Tails, offsets_of
+from clusterlink_engine.model.filters import select
+from clusterlink_engine.model.links import Link
+from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.model.record_sets import RecordSet, Tally, day_of, total
+from clusterlink_engine.printable import byte_size, command_line, counted, duration, printable, some_of
+from clusterlink_engine.set_aside.sets import RecordSets
+
+# Speed at which one core sets records aside.
+_BYTES_PER_SECOND, _RECORDS_PER_SECOND = 30e6, 80_000
+
+# A timestamp that is further ahead says nothing about the time of the write.
+_MAX_SKEW_MS = 3_600_000
+
+_LATE_PRODUCER = (
+    "A producer has written to the old cluster since the failover. Stop it or move it first, because these topics become "
+    "mirrors. If the applications have never left that cluster, undo the failover instead."
+)
+
+Compared = Sequence[tuple[MirrorTopic, Pair]]
+
+
+class Fate(Enum):
+    """What becomes of the last copies that a command deletes."""
+
+    SET_ASIDE = auto()
+    DISCARDED = auto()
+    CANNOT_BE_SET_ASIDE = auto()
+
+
+class Said(NamedTuple):
+    """Sentences of a preview about last copies."""
+
+    fate: Fate | None = None
+    notes: Sequence[str] = ()
+    warnings: Sequence[str] = ()
+
+
+async def describe(last_copies: LastCopies, compared: Compared, tails: Tails, *, discards: bool) -> Said:
+    """Say how many last copies give up their offsets or lie in new ranges, and where they go.
+
+    Raises:
+        FailedPreconditionError: Those that are deleted do not fit on the disks of the local cluster.
+        KafkaError: A cluster does not respond.
+    """
+
+    async def count(mirror: MirrorTopic, pair: Pair) -> tuple[Tally, Tally]:
+        if pair.own is None:
+            return Tally(), Tally()
+        own, deleted = End(pair.end, pair.own), offsets_of(pair.found.losses(tails))
+        kept = spans.without(pair.found.tails, deleted)
+        return await both(last_copies.tally(mirror, own, deleted), last_copies.tally(mirror, own, kept))
+
+    tallies = await all_of(count(*each) for each in compared)
+    having = [each for each, found in zip(compared, tallies, strict=True) if total(found).records]
+    if not having:
+        return Said()
+    deleted, every = total(found for found, _ in tallies), total(total(found) for found in tallies)
+    has = "has" if len(having) == 1 else "have"
+    what = f"{named([mirror.name for mirror, _ in having])} {has} {_records(every)} that only {_cluster(having)} has."
+    warnings = [_LATE_PRODUCER] if every.newer else []
+    if discards:
+        fate, where = Fate.DISCARDED, "They are not set aside, so they are lost when they are deleted."
+    elif why := await last_copies.sets.topic.obstacle():
+        fate = Fate.CANNOT_BE_SET_ASIDE
+        where = f"They cannot be set aside, because {why}. So they are lost when they are deleted."
+    else:
+        await last_copies.sets.require_room(deleted.size)
+        seconds = max(every.size / _BYTES_PER_SECOND + every.records / _RECORDS_PER_SECOND, 1)
+        until = _until(last_copies.sets.expires_at(now_ms()))
+        fate, where = Fate.SET_ASIDE, f"They are set aside {until}: {byte_size(every.size)}, about {duration(seconds)}."
+    return Said(fate, [what + _newer(every), where], warnings)
+
+
+async def describe_return(last_copies: LastCopies, link: Link, compared: Compared) -> list[str]:
+    """Say what restores copy to the former sources. After a drill, these are the records and offsets of the test.
+
+    Raises:
+        KafkaError: A cluster does not respond.
+    """
+
+    async def count(mirror: MirrorTopic, pair: Pair) -> Tally:
+        logs = pair.found.partitions
+        ends = await pair.source.end.topics.stable_ends(pair.source.topic)
+        firsts = {index: logs[index].common.end if index in logs else 0 for index in ends}
+        if pair.found.obstacle:  # The topic may be empty, and get all records. Only the new ones are news.
+            firsts = {index: mirror.end_offsets.get(index, 0) for index in ends}
+        return await last_copies.tally(mirror, pair.source, spans.without(spans.below(ends), spans.below(firsts)))
+
+    records, groups = total(await all_of(count(*each) for each in compared)), ""
+    with suppress(KafkaError):  # The restore itself waits until a cluster that has returned knows its groups.
+        moved = {group for some in await all_of(_moved_groups(link, *each) for each in compared) for group in some}
+        groups = f" and the offsets of {counted(len(moved), 'group')} ({some_of(sorted(moved), 3)})" if moved else ""
+    if not (records.records or groups):
+        return []
+    cluster = _cluster(compared)
+    return [
+        f"{cluster[0].upper()}{cluster[1:]} gets {_records(records, 'new record')}{groups}. After a drill these are the "
+        f"test's, so run `{command_line('failover', [link.name], undo=True, keep_diverged=True)}` instead."
+    ]
+
+
+async def _moved_groups(link: Link, mirror: MirrorTopic, pair: Pair) -> list[str]:
+    """Return the copied groups that are further on the new source than the failover has left them."""
+    sync = link.consumer_offset_sync
+    if not sync.enable:
+        return []
+    ours, theirs = await all_of(
+        committed_offsets(end.cluster, mirror.name, with_undecided=False) for end in (pair.end, pair.source.end)
+    )
+
+    def has_moved(group: str) -> bool:
+        known = ours.get(group, {})
+        return any(index not in known or known[index].offset < now.offset for index, now in theirs[group].items())
+
+    return [printable(group) for group in select(sync.group_filters, theirs) if has_moved(group)]
+
+
+def describe_sets(sets: RecordSets, found: Sequence[RecordSet]) -> str:
+    """Say what an operation has set aside, and how to get it. Empty if that is nothing."""
+    if not found:
+        return ""
+    tally, links = total(each.tally for each in found), sorted({each.link for each in found})
+    topics = counted(len({each.mirror_topic for each in found}), "topic")
+    until = _until(sets.expires_at(min(each.created_at for each in found)))
+    was, them = ("was", "it") if tally.records == 1 else ("were", "them")
+    command = command_line("set-aside save", [links[0], "saved/"])
+    return f"{_records(tally)} of {topics} {was} set aside {until}. Save {them}: {command}"
+
+
+def named(names: Sequence[str]) -> str:
+    """Return the number of topics, with the first names."""
+    return f"{counted(len(names), 'topic')} ({some_of(names, 3)})"
+
+
+def _cluster(compared: Compared) -> str:
+    sides = {pair.end.cluster.side for _, pair in compared}
+    return f"the {sides.pop()} cluster" if len(sides) == 1 else "one cluster"
+
+
+def _records(tally: Tally, noun: str = "record") -> str:
+    return counted(tally.records, noun) if tally.is_exact else f"about {counted(tally.records, noun)}"
+
+
+def _newer(tally: Tally) -> str:
+    if not tally.newer:
+        return ""
+    count = f"{'' if tally.is_exact else 'About '}{tally.newer:,} {'is' if tally.newer == 1 else 'are'}"
+    if not 0 < tally.newest_at <= now_ms() + _MAX_SKEW_MS:
+        return f" {count} newer than the failover."
+    day = "" if day_of(tally.newest_at) == day_of(now_ms()) else f" on {day_of(tally.newest_at)}"
+    time = datetime.fromtimestamp(tally.newest_at / 1000, UTC)
+    return f" {count} newer than the failover, the last from {time:%H:%M} UTC{day}."
+
+
+def _until(expires_at: int) -> str:
+    return f"until {day_of(expires_at)}" if expires_at else "without a time limit"

@@ -1,0 +1,1 @@
+"""Records that are set aside in a topic of the engine, because they must give up their offsets."""

@@ -1,0 +1,138 @@
+"""Read the records of a topic that may be their last copy: all of them, or enough to count them."""
+
+import asyncio
+from collections.abc import AsyncGenerator, Mapping
+from contextlib import aclosing
+from types import MappingProxyType
+from typing import NamedTuple
+
+from clusterlink_engine.admin.log_reader import portions_between
+from clusterlink_engine.admin.partitions import offsets_at
+from clusterlink_engine.admin.single_batches import LogOffset
+from clusterlink_engine.aio import all_of
+from clusterlink_engine.core.batch_header import BatchHeader, has_records
+from clusterlink_engine.errors import ClusterTimeoutError, ProtocolViolationError
+from clusterlink_engine.model.record_sets import AtFailover, Tally, total
+from clusterlink_engine.model.spans import Span, Spans
+from clusterlink_engine.replication.throttle import pause
+from clusterlink_engine.runtime.flow import ClusterHandle
+from clusterlink_engine.wire.metadata import TopicInfo
+from clusterlink_engine.wire.protocol import fetch
+from clusterlink_engine.wire.records.batch import Batch, TornBatchError
+
+# A tally reads so much of each span, and extrapolates the rest.
+_SAMPLE_BYTES = 1024 * 1024
+
+# What the engine's headers add to a record after compression.
+_HEADER_BYTES = 8
+
+# Spans that are counted at the same time. Each holds one response.
+_AT_ONCE = 16
+
+
+class Log(NamedTuple):
+    """Topic on one cluster of a link. `failover` has the partitions of a former source."""
+
+    end: ClusterHandle
+    topic: TopicInfo
+    failover: Mapping[int, AtFailover] = MappingProxyType({})
+
+    def tally(self, index: int, header: BatchHeader, records: int) -> Tally:
+        """Return the tally of some records of a batch."""
+        known = self.failover.get(index)
+        size = records * (header.size // max(header.records, 1) + _HEADER_BYTES)
+        if records and known and known.is_newer(header.last_offset, header.max_timestamp, header.leader_epoch):
+            return Tally(records, size, records, header.max_timestamp if header.max_timestamp > known.at else 0)
+        return Tally(records, size)
+
+
+class Portion(NamedTuple):
+    """Batches with records, up to the offset `until`. `is_stable` is false behind the last stable offset."""
+
+    batches: list[Batch]
+    until: int
+    is_stable: bool
+
+
+async def portions(log: Log, index: int, span: Span, stable_end: int) -> AsyncGenerator[Portion, None]:
+    """Yield the committed records of a span. Behind an open transaction, yield all, because they may be committed.
+
+    Raises:
+        KafkaError: A request failed, or the broker has not returned all records.
+    """
+    cluster, topic, (offset, last) = log.end.cluster, log.topic, span
+    for end, isolation in ((min(last, stable_end), fetch.READ_COMMITTED), (last, fetch.READ_UNCOMMITTED)):
+        if offset >= end:
+            continue
+        at = LogOffset(topic.name, topic.topic_id, index, offset)
+        try:
+            async with aclosing(
+                portions_between(cluster, topic.partitions[index].leader, at, end, _obey, isolation)
+            ) as found:
+                async for batches, until in found:
+                    offset = min(until, end)
+                    wanted = [each for each in batches if each.header.base_offset < end and has_records(each.header)]
+                    yield Portion(wanted, offset, isolation == fetch.READ_COMMITTED)
+                    if offset == end:
+                        break
+        except TornBatchError as error:
+            raise torn(log, index, error) from error
+        if offset < end:  # Silence is no evidence that a log has no records. Tiered storage can be slow.
+            text = f"{topic.name}-{index} has returned no records from offset {offset} on."
+            raise ClusterTimeoutError(text, side=cluster.side)
+
+
+def torn(log: Log, index: int, error: TornBatchError) -> ProtocolViolationError:
+    """Return the error for damaged records."""
+    return ProtocolViolationError(f"In {log.topic.name}-{index}, {error}.", side=log.end.cluster.side)
+
+
+async def _obey(_size: int, throttle_ms: int) -> None:
+    await asyncio.sleep(pause(throttle_ms))
+
+
+class Tallies:
+    """Counts records for previews, with a bounded amount of reading. All methods raise KafkaError."""
+
+    def __init__(self) -> None:
+        self._slots = asyncio.Semaphore(_AT_ONCE)
+
+    async def of(self, log: Log, spans: Spans) -> Tally:
+        """Return the amount of the committed records at some offsets."""
+        if not spans:
+            return Tally()
+        starts, stable = await all_of([log.end.topics.log_starts(log.topic), log.end.topics.stable_ends(log.topic)])
+
+        async def count(index: int, first: int, end: int) -> Tally:
+            async with self._slots:
+                return await _count(log, index, (max(first, starts[index]), end), stable[index])
+
+        return total(await all_of(count(index, *span) for index, some in spans.items() for span in some))
+
+
+async def _count(log: Log, index: int, span: Span, stable_end: int) -> Tally:
+    first, end = span
+    found = await _sample(log, index, span, stable_end)
+    if found.is_exact or index not in log.failover:
+        return found
+    # The records that came after the failover are at the end, which the sample has not reached. A marker may follow them.
+    last = await _sample(log, index, (max(first, end - 2), end), stable_end)
+    if not last.newer:
+        return found
+    key, leader = (log.topic.name, index), log.topic.partitions[index].leader
+    since = (await offsets_at(log.end.cluster, leader, [key], log.failover[index].at))[key].offset
+    newer = await _sample(log, index, (since, end), stable_end) if first <= since < end else last
+    return found._replace(newer=max(found.newer, newer.newer), newest_at=max(newer.newest_at, last.newest_at))
+
+
+async def _sample(log: Log, index: int, span: Span, stable_end: int) -> Tally:
+    (first, end), found = span, Tally()
+    async with aclosing(portions(log, index, span, stable_end)) as each:
+        async for batches, until, _ in each:
+            for header in (batch.header for batch in batches):
+                inside = min(header.last_offset + 1, end) - max(header.base_offset, first)
+                found = total([found, log.tally(index, header, max(min(header.records, inside), 0))])
+            if found.size >= _SAMPLE_BYTES and until < end:
+                records, size, newer = (amount * (end - first) // (until - first) for amount in found[:3])
+                return Tally(records, size, newer, found.newest_at, is_exact=False)
+    return found

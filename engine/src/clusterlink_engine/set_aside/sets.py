@@ -1,0 +1,300 @@
+"""Sets of records: fill, list, read and drop them. Only the engine leader does that."""
+
+import asyncio
+import logging
+from collections import Counter
+from collections.abc import Collection, Iterable, Sequence
+from contextlib import suppress
+from datetime import UTC, datetime
+from secrets import token_hex
+from typing import NamedTuple
+
+from clusterlink_engine.aio import now_ms
+from clusterlink_engine.errors import (
+    BrokerRefusedError,
+    ClusterlinkError,
+    FailedPreconditionError,
+    KafkaError,
+    NotFoundError,
+    ProtocolViolationError,
+    Side,
+    is_retriable,
+)
+from clusterlink_engine.events.journal import Journal
+from clusterlink_engine.model import spans
+from clusterlink_engine.model.events import Event, EventKind
+from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.model.record_sets import Cause, RecordSet
+from clusterlink_engine.model.spans import Spans
+from clusterlink_engine.printable import byte_size, counted
+from clusterlink_engine.set_aside.encoding import unpacked
+from clusterlink_engine.set_aside.reading import Log
+from clusterlink_engine.set_aside.topic import CANNOT_SET_ASIDE, Contents, SetTopic
+from clusterlink_engine.set_aside.writing import Slice
+from clusterlink_engine.state.records import key_of
+from clusterlink_engine.state.store import StateStore
+from clusterlink_engine.wire.records.batch import Batch, TornBatchError
+from clusterlink_engine.wire.records.contents import Page, Record
+
+log = logging.getLogger(__name__)
+
+NO_ROOM = "NO_ROOM_TO_SET_ASIDE"
+
+# Sets that are written at the same time. Each holds one response, and one batch of it without compression.
+_AT_ONCE = 4
+
+_LOOK_SECONDS = 30.0
+
+# A retention of a hundred years has no last day.
+_FOR_EVER_MS = 100 * 365 * 86_400_000
+
+# A set that has rested for longer is not continued, because its records would expire too early.
+_RESUME_SHARE = 30
+
+# A response ends after so many offsets of other sets, so that a caller does not wait for long.
+_MAX_SKIPPED = 1_000_000
+
+
+class Occasion(NamedTuple):
+    """Why the records of a topic are set aside. Attempts with the same values fill the same set."""
+
+    mirror: MirrorTopic
+    log: Log
+    cause: Cause
+    key: str = ""
+
+
+class RecordSets:
+    """Stored sets, and the topic that has their records."""
+
+    def __init__(self, state: StateStore, topic: SetTopic, journal: Journal) -> None:
+        self.topic, self._state, self._journal = topic, state, journal
+        self._slots = asyncio.Semaphore(_AT_ONCE)
+        self._filling: Counter[str] = Counter()
+
+    def list(self, link: str = "") -> Sequence[RecordSet]:
+        """Return the sets of a link, or all, the oldest first."""
+        found = (each for each in self._state.sets.values() if link in ("", each.link))
+        return sorted(found, key=lambda each: (each.created_at, each.name))
+
+    def get(self, name: str) -> RecordSet:
+        """Return a set, or raise NotFoundError."""
+        if name not in self._state.sets:
+            text = f'There is no set "{name}". It may have expired; `clusterlink set-aside list` shows the others.'
+            raise NotFoundError(text, field="id", reason="RECORD_SET_NOT_FOUND")
+        return self._state.sets[name]
+
+    def expires_at(self, created_at: int) -> int:
+        """Return the time from which brokers may delete the first records of a set, or 0 if they never do."""
+        return created_at + self.topic.retention_ms if 0 <= self.topic.retention_ms < _FOR_EVER_MS else 0
+
+    async def fill(self, occasion: Occasion, wanted: Spans) -> Spans:
+        """Set records aside for a few seconds, and return all offsets that the set has then. Repeat it for the rest.
+
+        Raises:
+            FailedPreconditionError: The topic of the sets does not take them.
+            KafkaError: A cluster does not respond, or the topic with the records cannot be read.
+            StateError: The progress was not stored.
+        """
+        if not wanted:
+            return {}
+        async with self._slots:
+            before = await self._open(occasion)
+            self._filling[before.name] += 1
+            try:
+                after = await self._filled(before, occasion.log, wanted)
+                if after.extents and after != before:
+                    await self._state.write(after)
+            finally:
+                self._filling -= Counter([before.name])
+        if after.extents and not _is_whole(after, await self.topic.contents()):
+            return {}  # Another client has deleted records of the topic of the sets.
+        if after.extents and after.is_complete and not before.is_complete:
+            self._report(
+                after,
+                "SET_ASIDE",
+                f"Set aside as {after.name}: {_described(after)}.",
+                "{topics} topics have records set aside.",
+            )
+        return after.spans
+
+    async def _open(self, occasion: Occasion) -> RecordSet:
+        """Return the set that an earlier attempt has begun, or a new one."""
+        mirror, (end, topic, _), cause, key = occasion
+        since = now_ms() - self.topic.retention_ms // _RESUME_SHARE if self.topic.retention_ms >= 0 else 0
+        for found in reversed([*self._state.sets.values()]):
+            is_same = (found.topic_id, found.cause, found.occasion) == (topic.topic_id, cause, key)
+            if is_same and found.updated_at > since and _is_whole(found, await self.topic.contents()):
+                return found
+        return RecordSet(
+            name=token_hex(6),
+            link=mirror.link,
+            mirror_topic=mirror.name,
+            source_topic=mirror.source_topic,
+            topic=topic.name,
+            topic_id=topic.topic_id,
+            side=end.cluster.side,
+            cause=cause,
+            occasion=key,
+        )
+
+    async def _filled(self, record_set: RecordSet, source: Log, wanted: Spans) -> RecordSet:
+        if missing := spans.without(wanted, record_set.spans):
+            if record_set.extents:
+                await self.require_room(record_set.tally.size * spans.size(missing) // spans.size(record_set.spans))
+            try:
+                record_set = await Slice(self.topic, source, record_set).write(missing)
+            except BrokerRefusedError as error:
+                if is_retriable(error):
+                    raise
+                text = f'The records of "{record_set.topic}" cannot be set aside: {error}'
+                raise FailedPreconditionError(text, reason=CANNOT_SET_ASIDE) from error
+        return record_set.model_copy(update={"is_complete": not spans.without(wanted, record_set.spans)})
+
+    async def require_room(self, size: int) -> None:
+        """Raise FailedPreconditionError if so many bytes would fill the disk of a local broker."""
+        free = await self.topic.free_bytes() if size else None
+        if free is not None and size > free:
+            raise FailedPreconditionError(
+                f"Setting the records aside needs about {byte_size(size)}, but a local broker has only {byte_size(free)} "
+                "free. Free disk space, leave them where they are with --keep-diverged, or delete them for good with "
+                "--discard.",
+                reason=NO_ROOM,
+            )
+
+    async def read(self, name: str, position: int) -> tuple[Sequence[tuple[int, Record]], int | None]:
+        """Return the next records of a set with their partitions, and the position of the rest, or None at its end.
+
+        Raises:
+            NotFoundError: The set does not exist, or its records are gone.
+            KafkaError: The local cluster does not respond.
+        """
+        record_set, contents = self.get(name), await self.topic.contents()
+        if contents is None or not _has_records(record_set, contents):
+            text = f'The records of the set "{name}" are gone, because the topic "{self.topic.name}" has lost them.'
+            raise NotFoundError(text, field="id", reason="RECORD_SET_NOT_FOUND")
+        left = spans.common({0: record_set.extents}, {0: [(max(position, contents.start), contents.end)]}).get(0, ())
+        if not left:
+            return [], None
+        (first, end), page, partitions = left[0], Page(), list[int]()
+        end = min(end, first + _MAX_SKIPPED)
+
+        def take(batches: Iterable[Batch]) -> int | None:
+            for offset, partition, record in unpacked(batches, name, (first, end)):
+                partitions.append(partition)
+                if page.add(record):
+                    return offset + 1
+            return None
+
+        try:
+            async with self.topic.batches(contents.topic, first, end) as portions:
+                async for batches in portions:
+                    if (full_at := await asyncio.to_thread(take, batches)) is not None:
+                        end = full_at
+                        break
+        except TornBatchError as error:
+            raise ProtocolViolationError(f"In {self.topic.name}, {error}.", side=Side.LOCAL) from error
+        return [*zip(partitions, page.records, strict=True)], end if end < left[-1][1] else None
+
+    async def drop(self, names: Collection[str]) -> None:
+        """Forget sets, and delete their records unless those of other sets come before them.
+
+        Raises:
+            RequestError: A set does not exist, or is being written.
+            StateError: Nothing was dropped.
+        """
+        dropped = [self.get(name) for name in names]
+
+        def require_idle() -> None:
+            if busy := self._filling.keys() & set(names):
+                text = f'The set "{min(busy)}" is still being written, so nothing was dropped. Try again later.'
+                raise FailedPreconditionError(text, field="ids", reason="RECORD_SET_IN_USE")
+
+        await self._state.write(gone=[key_of("set", name) for name in names], guard=require_idle)
+        try:
+            await self._delete_records(dropped)
+        except KafkaError as error:
+            log.warning("the records of dropped sets stay until their retention ends: %s", error)
+
+    async def _delete_records(self, dropped: Sequence[RecordSet]) -> None:
+        # Only a run from the log start on goes. Other records may belong to sets of a state that was lost.
+        contents = await self.topic.contents()
+        if contents is None or self._filling:
+            return
+        own = ({0: each.extents} for each in dropped if each.kept_in == contents.topic.topic_id)
+        (_, end), *_ = spans.union({0: [(-1, contents.start)]}, *own)[0]
+        end = min([end, *(each.extents[0][0] for each in self._state.sets.values() if _has_records(each, contents))])
+        if end > contents.start:
+            await self.topic.delete_below(contents.topic, end)
+
+    async def take_back(self, topic_id: str, cause: Cause) -> None:
+        """Drop what was set aside for the deletion of a topic that stays. It raises the errors of `drop`."""
+        if names := [each.name for each in self.list() if (each.topic_id, each.cause) == (topic_id, cause)]:
+            await self.drop(names)
+
+    async def forget_gone(self) -> None:
+        """Forget the sets whose records have expired or were deleted, again and again."""
+        while True:
+            with suppress(ClusterlinkError):  # The next look tries again.
+                await self._forget_gone()
+            await asyncio.sleep(_LOOK_SECONDS)
+
+    async def _forget_gone(self) -> None:
+        known = self.list()
+        if not known or await self.topic.obstacle():
+            return
+        contents = await self.topic.contents()
+        if contents is None:  # Brokers that have just started may not know the topic yet.
+            await asyncio.sleep(_LOOK_SECONDS)
+            contents = await self.topic.contents()
+        gone = [each for each in known if not _has_records(each, contents) and self._state.sets.get(each.name) is each]
+        if gone:
+            await self._state.write(gone=[key_of("set", each.name) for each in gone])
+        for each in gone:
+            is_early = not 0 < self.expires_at(each.created_at) <= now_ms()
+            why = f'was deleted from the topic "{self.topic.name}" by another client' if is_early else "has expired"
+            text, together = f"The set {each.name} with {_described(each)} {why}.", "Sets of {topics} topics are gone."
+            self._report(each, "SET_LOST" if is_early else "SET_EXPIRED", text, together, is_loss=is_early)
+
+    def report_kept(self, mirror: MirrorTopic, error: Exception) -> None:
+        """Report that a topic which continues is neither trimmed nor follows the log start of its source."""
+        text = f"The mirror keeps its older records until its retention ends, and is not trimmed. {error}"
+        log.warning("mirror topic %s: %s", mirror.name, text)
+        event = Event(
+            time=datetime.now(UTC),
+            kind=EventKind.STATE,
+            link=mirror.link,
+            mirror_topics=(mirror.name,),
+            state="RECORDS_KEPT",
+            message=text,
+        )
+        self._journal.add(event)
+
+    def _report(self, record_set: RecordSet, state: str, text: str, together: str, *, is_loss: bool = False) -> None:
+        event = Event(
+            time=datetime.now(UTC),
+            kind=EventKind.DATA_LOSS if is_loss else EventKind.STATE,
+            link=record_set.link,
+            mirror_topics=(record_set.mirror_topic,),
+            state=state,
+            message=text,
+            records_lost=record_set.tally.records if is_loss else 0,
+        )
+        self._journal.add(event, together)
+
+
+def _described(record_set: RecordSet) -> str:
+    return f"{counted(record_set.tally.records, 'record')} of the {record_set.side} cluster"
+
+
+def _is_whole(record_set: RecordSet, contents: Contents | None) -> bool:
+    """Return whether the topic of the sets has all records of a set."""
+    if contents is None or contents.topic.topic_id != record_set.kept_in:
+        return False
+    return contents.start <= record_set.extents[0][0] and record_set.extents[-1][1] <= contents.end
+
+
+def _has_records(record_set: RecordSet, contents: Contents | None) -> bool:
+    if contents is None or contents.topic.topic_id != record_set.kept_in:
+        return False
+    return contents.start < record_set.extents[-1][1]

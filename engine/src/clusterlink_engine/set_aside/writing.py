@@ -1,0 +1,102 @@
+"""Write the records of a set to the topic of the sets, a few seconds at a time and in bounded memory."""
+
+import asyncio
+from collections.abc import Iterator, Sequence
+from contextlib import aclosing
+from time import monotonic
+
+from clusterlink_engine.aio import all_of, now_ms
+from clusterlink_engine.errors import BrokerRefusedError
+from clusterlink_engine.model import spans
+from clusterlink_engine.model.record_sets import RecordSet, Tally, total
+from clusterlink_engine.model.spans import Span, Spans
+from clusterlink_engine.set_aside.encoding import Packer
+from clusterlink_engine.set_aside.reading import Log, Portion, portions, torn
+from clusterlink_engine.set_aside.topic import SetTopic
+from clusterlink_engine.wire.error_codes import Code
+from clusterlink_engine.wire.metadata import TopicInfo
+from clusterlink_engine.wire.records.batch import Batch, TornBatchError
+
+# Time after which the progress is stored. A crash repeats at most this much work.
+_SLICE_SECONDS = 5.0
+
+# Beyond this number, the last extent grows instead. Then a reader may see the records of an interrupted write twice.
+_MAX_EXTENTS = 500
+
+
+class Slice:
+    """Writes of one set between two stores of its record."""
+
+    def __init__(self, topic: SetTopic, log: Log, record_set: RecordSet) -> None:
+        self._topic, self._log, self._set = topic, log, record_set
+        self._packer = Packer(record_set, log.end.cluster.cluster_id, now_ms())
+        self._target: TopicInfo | None = None
+        self._written: Span | None = None
+        self._tally, self._size = Tally(), 0
+
+    async def write(self, wanted: Spans) -> RecordSet:
+        """Write the first records at some offsets, and return the set with all that was acknowledged.
+
+        Raises:
+            KafkaError: A request failed. Some records may have been written.
+            FailedPreconditionError: The topic of the sets has the wrong settings.
+        """
+        topics, topic, until = self._log.end.topics, self._log.topic, monotonic() + _SLICE_SECONDS
+        starts, stable = await all_of([topics.log_starts(topic), topics.stable_ends(topic)])
+        gone = spans.common(wanted, spans.below(starts))
+        done: dict[int, list[Span]] = {}
+        for index, some in spans.without(wanted, gone).items():
+            for first, end in some:
+                if not done or monotonic() < until:
+                    done.setdefault(index, []).append(
+                        (first, await self._copy(index, (first, end), stable[index], until))
+                    )
+        await self._append(self._packer.flush())
+        changes: dict[str, object] = {
+            "spans": spans.union(self._set.spans, gone, done),
+            "tally": total([self._set.tally, self._tally._replace(size=self._size)]),
+        }
+        if self._target is not None and self._written is not None:
+            changes |= {
+                "kept_in": self._set.kept_in or self._target.topic_id,
+                "extents": _extended(self._set.extents, self._written),
+                "created_at": self._set.created_at or now_ms(),
+                "updated_at": now_ms(),
+            }
+        return self._set.model_copy(update=changes)
+
+    async def _copy(self, index: int, span: Span, stable_end: int, until: float) -> int:
+        """Copy a span until a time, and return the offset that was reached."""
+        offset = span[0]
+        try:
+            async with aclosing(portions(self._log, index, span, stable_end)) as found:
+                async for portion in found:
+                    await self._append(self._packed(index, portion, (offset, portion.until)))
+                    offset = portion.until
+                    if monotonic() > until:
+                        break
+        except TornBatchError as error:
+            raise torn(self._log, index, error) from error
+        except BrokerRefusedError as error:
+            if error.code != Code.OFFSET_OUT_OF_RANGE:  # Otherwise retention was faster. The next slice sees how far.
+                raise
+        return offset
+
+    def _packed(self, index: int, portion: Portion, wanted: Span) -> Iterator[Batch]:
+        for batch in portion.batches:
+            before = self._packer.records
+            yield from self._packer.add(batch, index, wanted, is_stable=portion.is_stable)
+            self._tally = total([self._tally, self._log.tally(index, batch.header, self._packer.records - before)])
+
+    async def _append(self, batches: Iterator[Batch]) -> None:
+        while (batch := await asyncio.to_thread(next, batches, None)) is not None:
+            self._target = self._target or (await self._topic.prepared()).topic
+            first, end = await self._topic.append(self._target, batch)
+            self._written = first if self._written is None else self._written[0], end
+            self._size += batch.header.size
+
+
+def _extended(extents: Sequence[Span], new: Span) -> tuple[Span, ...]:
+    if extents and (extents[-1][1] == new[0] or len(extents) >= _MAX_EXTENTS):
+        return (*extents[:-1], (extents[-1][0], new[1]))
+    return (*extents, new)

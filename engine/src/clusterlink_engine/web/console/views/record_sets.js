@@ -1,0 +1,48 @@
+/** Records that were set aside. */
+
+import { downloadSet, dropSet } from "../commands/record_sets.js";
+import { may } from "../commands/roles.js";
+import { h } from "../dom.js";
+import { byteSize, counted, number } from "../format.js";
+import { commandLine, section } from "../parts.js";
+import { table } from "../table.js";
+
+const CAUSES = {
+  RESTORE: "Failback or restore",
+  UNDO: "Undo",
+  REBUILD: "Rebuild",
+  DELETE: "Deletion",
+  TRIM: "Trim",
+  OLDER: "Older than its source",
+  DIVERGED: "Diverged range",
+};
+
+/** Describe the sets of the status, or those of one link. Nothing if there are none. */
+export function recordSetSection({ status, role, refresh, query }, link = undefined) {
+  const all = status.value?.record_sets ?? [];
+  const rows = all.filter((one) => !link || one.link === link);
+  if (!rows.length) return null;
+  const button = (label, onclick) => h("button", { type: "button", onclick }, `${label}\u00a0…`);
+  const commands = (one) => [
+    button("Download", () => downloadSet(one)),
+    " ",
+    button("Drop", () => dropSet(one, refresh)),
+  ];
+  const columns = [
+    { title: "Mirror topic", cell: (one) => one.mirror_topic },
+    !link && { title: "Link", cell: (one) => one.link },
+    { title: "From", cell: (one) => `${one.cluster} cluster` },
+    { title: "Cause", cell: (one) => `${CAUSES[one.cause] ?? one.cause}${one.is_complete ? "" : " (incomplete)"}` },
+    { title: "Records", numeric: true, cell: (one) => number(one.records) },
+    { title: "Size", numeric: true, cell: (one) => byteSize(one.bytes) },
+    { title: "Last day", cell: (one) => one.expires_at?.slice(0, 10) ?? "none" },
+    may(role, "admin") && { title: "Commands", cell: commands },
+  ].filter(Boolean);
+  const more = status.value.record_set_count - all.length;
+  return section(
+    "Set aside",
+    h("p", null, "These records had to give up their offsets, and may have no other copy."),
+    table({ id: "sets", label: "sets", rows, columns, key: (one) => one.id, text: (one) => one.mirror_topic, query }),
+    more > 0 && [h("p", null, `There are ${counted(more, "more set")}:`), commandLine("clusterlink set-aside list")],
+  );
+}

@@ -1,0 +1,181 @@
+"""No step deletes the last copy of a record: it is on the other cluster, it is set aside, or the request says so."""
+
+import base64
+import json
+import re
+import time
+
+import pytest
+
+from clusterlink_proto import v1
+from tests.support import groups, produce, set_aside, sources, topics
+from tests.support.cutover import RECORDS, as_json, linked, wait_for_state
+from tests.support.produce import Record
+from tests.support.set_aside import Found, in_topic
+from tests.support.waiting import wait_until
+
+BOTH_WAYS = v1.LINK_MODE_BIDIRECTIONAL
+DAY_MS = 86_400_000
+
+
+def write(cluster, name, count, seed):
+    produce.write(cluster.bootstrap_servers, name, produce.random_bytes(count, 100, 1, seed))
+
+
+def sets_of(engine):
+    return as_json(engine, "set-aside", "list").get("sets", [])
+
+
+def saved(file):
+    def decoded(text):
+        return None if text is None else base64.b64decode(text)
+
+    return [
+        Found(
+            *(line["partition"], line["offset"], decoded(line["key"]), decoded(line["value"])),
+            tuple((header["key"], decoded(header["value"])) for header in line["headers"]),
+            line["timestamp"],
+        )
+        for line in map(json.loads, file.read_text().splitlines())
+    ]
+
+
+@pytest.fixture
+def old(source_cluster):
+    return source_cluster
+
+
+@pytest.fixture
+def new(destination_cluster):
+    return destination_cluster
+
+
+@pytest.fixture
+def engine(old, new, start_engine, topic_name):
+    return linked(old, start_engine(), topic_name, [topic_name], mode=BOTH_WAYS)
+
+
+def test_a_failback_sets_aside_what_a_slow_producer_has_written(old, new, engine, topic_name, tmp_path):
+    name, group = topic_name, f"{topic_name}-group"
+    engine.pause(name)
+    odd = [Record(None, None), Record(b"", b"", [("a", None), ("a", b"1"), ("clusterlink.set", b"mine")], 1)]
+    produce.write(old.bootstrap_servers, name, [*odd, *produce.varied(50)], "gzip")
+    sources.write_transactions(old.bootstrap_servers, name, partitions=1, rounds=5, seed=1)
+    engine.run("failover", "link", "--yes")
+    write(old, name, 3, seed=1)
+    only_old = in_topic(old, name) - in_topic(new, name)
+    write(new, name, 10, seed=2)
+    groups.commit(new.bootstrap_servers, group, name, {0: RECORDS + 5})
+
+    printed = engine.run("failback", "link", "--yes").stderr
+    count = len(only_old)
+    assert f"1 topic ({name}) has {count} records that only the remote cluster has. 3 are newer than" in printed
+    assert re.search(r"the last from \d\d:\d\d UTC", printed)
+    assert f"The remote cluster gets 10 new records and the offsets of 1 group ({group}). After a drill" in printed
+    assert re.search(
+        rf"{count} records of 1 topic were set aside until .*: clusterlink set-aside save link saved/", printed
+    )
+    assert set_aside.aside(engine, new, name) == only_old
+    assert in_topic(old, name) == in_topic(new, name)
+
+    assert f"{count} records of {name} (link, remote cluster), last day" in engine.run("status").stdout
+    (found,) = sets_of(engine)
+    assert (found["cause"], found["records"], found["newer_records"]) == ("RESTORE", count, 3)
+    for _ in range(2):
+        engine.run("set-aside", "save", "link", str(tmp_path / "saved"))
+    (file,) = (tmp_path / "saved").iterdir()
+    assert saved(file) == sorted(only_old)
+    engine.run("set-aside", "drop", "link", "--yes", code=2)
+    engine.run("set-aside", "drop", "link", "--topic", name, "--yes")
+    assert (sets_of(engine), set_aside.aside(engine, new, name)) == ([], set())
+
+
+@pytest.mark.slow_except("--keep-diverged")
+@pytest.mark.parametrize("choice", ["", "--keep-diverged", "--trim", "--discard"])
+def test_after_a_drill_every_record_has_a_second_copy(old, new, engine, topic_name, choice):
+    """Production goes on, and its owner deletes records while the mirror does not follow."""
+    name = topic_name
+    engine.run("failover", "link", "--yes")
+    write(new, name, 10, seed=1)
+    write(old, name, 4, seed=2)
+    topics.delete_records(old.bootstrap_servers, name, {0: 30})
+    before = in_topic(new, name) - in_topic(old, name)
+    printed = engine.run("failover", "link", "--undo", "--yes", *filter(None, [choice])).stderr
+    assert f"has {len(before)} records that only the local cluster has." in printed
+    write(old, name, 20, seed=3)
+    engine.wait_until_caught_up(name, old) if choice != "--keep-diverged" else wait_for_state(
+        engine, [name], "DEGRADED"
+    )
+    wait_until(lambda: topics.log_starts(new.bootstrap_servers, name)[0] >= 30, "the mirror to follow its source")
+
+    if choice == "--trim":
+        removed = RECORDS + 10 - min(record.offset for record in before)
+        assert f"below offset {RECORDS + 10}: {removed} offsets" in printed
+        assert printed.splitlines()[0].split()[-1] == "REMOVED"
+    if choice == "--keep-diverged":
+        wait_until(
+            lambda: in_topic(old, name) <= in_topic(new, name) | set_aside.aside(engine, new, name),
+            "each record of production to have a second copy",
+        )
+        assert len(set_aside.aside(engine, new, name) - before) == 10
+        assert set_aside.aside(engine, new, name) >= before
+    else:
+        assert set_aside.aside(engine, new, name) == (set() if choice == "--discard" else before)
+
+
+def test_a_rebuild_keeps_the_records_of_a_source_that_was_created_again(old, new, engine, topic_name):
+    name, before = topic_name, in_topic(new, topic_name)
+    topics.delete(old.bootstrap_servers, name)
+    topics.create(old.bootstrap_servers, name, is_empty=True)
+    write(old, name, RECORDS + 5, seed=1)
+    wait_for_state(engine, [name], "FAILED")
+    printed = engine.run("mirror", "rebuild", name, "--yes").stderr
+    assert f"has {len(before)} records that only the local cluster has. They are set aside until" in printed
+    engine.wait_until_caught_up(name, old)
+    assert set_aside.aside(engine, new, name) == before
+
+
+@pytest.mark.slow_except("attach")
+@pytest.mark.parametrize("how", ["attach", "adopt"])
+def test_a_topic_that_begins_to_follow_keeps_what_its_source_has_deleted(
+    old, new, engine, start_engine, topic_name, how
+):
+    name, before = topic_name, in_topic(new, topic_name)
+    engine.delete_mirror(name, keep=True)
+    start = min(record.offset for record in before) + 2
+    topics.delete_records(old.bootstrap_servers, name, {0: start})
+    if how == "adopt":
+        engine.stop()
+        engine = start_engine()
+        engine.create_link("link", old.bootstrap_servers)
+    engine.run("mirror", "create", name, "--link", "link", *["--adopt"] * (how == "adopt"))
+    wait_until(lambda: topics.log_starts(new.bootstrap_servers, name) == {0: start}, "the mirror to follow its source")
+    assert set_aside.aside(engine, new, name) == before - in_topic(old, name) != set()
+
+
+@pytest.mark.slow
+def test_records_whose_retention_has_ended_are_not_set_aside(old, new, start_engine, topic_name):
+    name, now = topic_name, int(time.time() * 1000)
+    topics.create(old.bootstrap_servers, name, config={"retention.ms": str(DAY_MS)}, is_empty=True)
+    times = [now - 3 * DAY_MS] * 5 + [now] * 5
+    produce.write(old.bootstrap_servers, name, [Record(b"k", b"v", timestamp=at) for at in times])
+    engine = linked(old, start_engine(), name, [name])
+    engine.delete_mirror(name, keep=True)
+    topics.delete_records(old.bootstrap_servers, name, {0: 7})
+    engine.create_mirror("link", name)
+    wait_until(lambda: topics.log_starts(new.bootstrap_servers, name) == {0: 7}, "the mirror to follow its source")
+    assert sorted(record.offset for record in set_aside.aside(engine, new, name)) == [5, 6]
+
+
+def test_a_default_of_the_cluster_does_not_shorten_the_retention_at_a_failover(old, new, start_engine, topic_name):
+    names = {f"{topic_name}-long": 30 * DAY_MS, f"{topic_name}-short": 6 * DAY_MS}
+    for name, retention in names.items():
+        topics.create(old.bootstrap_servers, name, config={"retention.ms": str(retention)}, is_empty=True)
+    sync = v1.TopicConfigSync(include=["segment.ms"])
+    engine = linked(old, start_engine(), topic_name, list(names), topic_config_sync=sync)
+    engine.run("failover", "link", "--yes")
+    wanted = [str(30 * DAY_MS), str(7 * DAY_MS)]
+    wait_until(
+        lambda: [topics.settings(new.bootstrap_servers, name)["retention.ms"] for name in names] == wanted,
+        "the longer of the source's retention and the default",
+    )

@@ -1,0 +1,55 @@
+"""Read records without the engine: those of a topic, and those that are set aside, as any consumer can."""
+
+from typing import NamedTuple
+
+from tests.support import reading, topics
+
+_OWN = ("set", "cluster", "topic", "topic.id", "partition", "offset", "timestamp")
+
+
+class Found(NamedTuple):
+    """Record with its place in the topic that had it."""
+
+    partition: int
+    offset: int
+    key: bytes | None
+    value: bytes | None
+    headers: tuple
+    timestamp: int
+
+
+def topic_of(engine):
+    """Return the name of the topic of an engine's sets."""
+    return f"{engine.state_topic}-set-aside"
+
+
+def _contents(cluster, name):
+    servers = cluster.bootstrap_servers
+    if not topics.exists(servers, name):
+        return
+    starts, ends = topics.log_starts(servers, name), topics.log_ends(servers, name)
+    with reading.consumer(servers, "read_committed") as reader:
+        for index, end in ends.items():
+            for offset, content in reading.records(reader, name, index, starts[index], end):
+                yield index, offset, content
+
+
+def in_topic(cluster, name):
+    """Return the committed records of a topic."""
+    found = _contents(cluster, name)
+    return {Found(index, offset, key, value, headers, at) for index, offset, (key, value, headers, _, at) in found}
+
+
+def with_places(cluster, topic):
+    """Yield each record of the topic of the sets, after the engine's headers by their short names."""
+    for _, _, (key, value, headers, _, _) in _contents(cluster, topic):
+        first = max(at for at, (name, _) in enumerate(headers) if name == "clusterlink.set")
+        place = {name.removeprefix("clusterlink."): text.decode() for name, text in headers[first:]}
+        assert place.keys() >= set(_OWN)
+        numbers = [int(place[name]) for name in ("partition", "offset", "timestamp")]
+        yield place, Found(*numbers[:2], key, value, headers[:first], numbers[2])
+
+
+def aside(engine, cluster, name):
+    """Return the records of a topic that an engine on this cluster has set aside."""
+    return {record for place, record in with_places(cluster, topic_of(engine)) if place["topic"] == name}
