@@ -10,7 +10,7 @@ from benchmarks import report
 from benchmarks.cases.alone import alone
 from benchmarks.cases.clients import clients
 from benchmarks.cases.cutover import cutover
-from benchmarks.cases.failback import failback
+from benchmarks.cases.failback import failback, set_aside
 from benchmarks.cases.failover import failover
 from benchmarks.cases.gaps import gaps
 from benchmarks.cases.gateway import gateway
@@ -53,6 +53,7 @@ CASES: dict[str, Callable[[Options], Result]] = {
     "cutover": cutover,
     "failover": failover,
     "failback": failback,
+    "set-aside": set_aside,
     "remote_site": remote_site,
     "scale": scale,
     "gateway": gateway,

@@ -1,4 +1,4 @@
-"""The failback of a topic to a cluster that is far away, with a short history and with ten times as much."""
+"""Failbacks: to a cluster that is far away, with a short history and with ten times as much; and with tails."""
 
 import subprocess
 import sys
@@ -21,6 +21,7 @@ _ROUND_TRIP_SECONDS = 0.06
 _PARTITIONS = 4
 _FACTOR = 10
 _LONG_PART, _NEW_PART = 0.5, 0.01
+_TOPICS, _TAIL = 20, 1000
 
 
 def failback(options: Options) -> Result:
@@ -75,8 +76,52 @@ def _measure(clusters: ClusterPair, endpoints: Endpoints, history: int, new: int
     return seconds, written / new_bytes
 
 
-def _run(command: str, endpoint: str) -> None:
-    words = [sys.executable, "-P", "-m", "clusterlink_engine", command, LINK, "--yes", "--engine", endpoint]
+def set_aside(options: Options) -> Result:
+    """Measure `clusterlink failback` of topics with tails, with and without setting these aside."""
+    what = (
+        f"{_TOPICS} topics, each with {_TAIL:,} records of 1 kB that only the old primary has; the whole command, until the "
+        "old primary is the source again"
+    )
+    result = options.result("set-aside", "Failback with records to set aside", what)
+    with pair.running(options.kafka) as clusters:
+        rounds(result, options.runs, {"set-aside": partial(_compare_with_discard, clusters)})
+    return result
+
+
+def _compare_with_discard(clusters: ClusterPair) -> Rows:
+    aside, discard = (_fail_back_with_tails(clusters, *flags) for flags in ((), ("--discard",)))
+    return {
+        "setting aside: the command takes, s": {"figure": aside},
+        "with --discard: the command takes, s": {"figure": discard},
+        "time with setting aside, to that with --discard": {"figure": aside / discard},
+    }
+
+
+def _fail_back_with_tails(clusters: ClusterPair, *flags: str) -> float:
+    topics = {f"tail-{time.monotonic_ns()}-{number}": 1 for number in range(_TOPICS)}
+    endpoints = Endpoints(clusters.source.bootstrap_servers, clusters.destination.bootstrap_servers)
+    clusters.create(clusters.source, topics)
+
+    def write() -> None:
+        for name in topics:
+            Backlog(_TAIL).write(clusters.source.bootstrap_servers, name, 1)
+
+    write()
+    with describe(endpoints, clusters.new_directory()) as engine, engine.api() as api:
+        mirror(api, endpoints, topics)
+        clusters.wait_equal(topics, TIMEOUT)
+        _run("failover", engine.endpoint)
+        write()
+        began = time.monotonic()
+        _run("failback", engine.endpoint, *flags)
+        seconds = time.monotonic() - began
+    for cluster in (clusters.source, clusters.destination):
+        clusters.delete(cluster, topics)
+    return seconds
+
+
+def _run(command: str, endpoint: str, *flags: str) -> None:
+    words = [sys.executable, "-P", "-m", "clusterlink_engine", command, LINK, "--yes", "--engine", endpoint, *flags]
     done = subprocess.run(words, capture_output=True, text=True, timeout=TIMEOUT, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
 

@@ -510,6 +510,9 @@ def _(s: Scene) -> None:
     for attribute in ("retention_ms = 0", 'config = { "retention.ms" = "1000" }', "retention_ms = 3600000"):
         s.write(link() + mirror(attribute, link_name=name))
         s.show("plan")
+    s.terraform.run("plan", "-out=shorter.tfplan", "-input=false")
+    s.engine.topics["orders"].retention_ms = -1
+    s.show("apply", "shorter.tfplan")
 
 
 @scene("A mirror topic that an operator has failed over")

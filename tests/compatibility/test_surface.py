@@ -41,6 +41,7 @@ def _is_wider(promised, facts):
         ("d84a2196", {"gateway", "rest-v3", "json-later-commands", "json-recovery-commands"}),
         ("bfc934bc", {"json-recovery-commands"}),
         ("709aa223", set()),
+        ("d2a9bcc9", set()),
     ],
 )
 def test_every_part_is_frozen(commit, not_yet_released):

@@ -116,7 +116,7 @@ def test_a_failover_and_a_failback_that_saves_the_discarded_records(
     )
     browser.click("Restore all …")
     browser.click("Preview")
-    browser.wait_for("2,503 records will be discarded")
+    browser.wait_for("2,503 records will be set aside")
     browser.click("Download the records")
     browser.wait_for("The records are downloaded.")
     browser.click("2 partitions")
@@ -125,12 +125,12 @@ def test_a_failover_and_a_failback_that_saves_the_discarded_records(
 
     produce.write(source, names[1], produce.varied(1))
     browser.wait_for("The topic has received more records.")
-    assert not browser.offers("Discard them and restore")
+    assert not browser.offers("Restore 2 mirror topics")
     browser.click("Download the records")
     wait_until(file.exists, "the second download")
     engine.run("mirror", "truncate-and-restore", *names, "--dry-run", "--save-to", str(tmp_path))
     assert file.read_bytes() == b"".join((tmp_path / f"{name}.jsonl").read_bytes() for name in names)
-    browser.click("Discard them and restore")
+    browser.click("Restore 2 mirror topics")
     browser.wait_for("2 mirror topics are being restored.")
     wait_until(lambda: {engine.state(name) for name in names} == {"ACTIVE"}, "the restore")
 
@@ -175,7 +175,7 @@ def test_an_operator_restores_but_cannot_download(
     browser.click("Preview")
     browser.wait_for("With the role admin, you can download these records first.")
     assert not browser.offers("Download the records")
-    browser.click("Discard them and restore")
+    browser.click("Restore 1 mirror topic")
     browser.wait_for("1 mirror topic is being restored.")
     browser.errors()  # The browser reports the calls before the sign-in.
 
@@ -219,16 +219,16 @@ def test_a_failback_takes_one_button(source_cluster, start_engine, topic_name, b
     browser.open(engine.http_address)
     browser.driver.execute_cdp_cmd("Browser.setDownloadBehavior", {"behavior": "allow", "downloadPath": str(tmp_path)})
     browser.click("Fail back …")
-    browser.wait_for("has 3 offsets that the local cluster lacks")
+    browser.wait_for("has 3 records that only the remote cluster has")
     browser.click("Download the records")
     browser.wait_for("The records are downloaded.")
-    browser.click("Discard them and fail back")
+    browser.click("Fail back")
     browser.wait_for("Now: ")
     browser.click("Stop watching")
 
     browser.click("Fail back …")
-    wait_until(lambda: browser.offers("Fail back") or browser.offers("Discard them and fail back"), "the preview")
-    browser.click("Fail back" if browser.offers("Fail back") else "Discard them and fail back")
+    wait_until(lambda: browser.offers("Fail back"), "the preview")
+    browser.click("Fail back")
     wait_until(lambda: "has failed back" in browser.text, "the failback")
     assert len((tmp_path / "dr.jsonl").read_text().splitlines()) == 3
     assert engine.mirror(topic_name).direction == v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL

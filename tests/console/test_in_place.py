@@ -21,7 +21,7 @@ def test_a_topic_continues_in_each_use(source_cluster, destination_cluster, star
     write(new, 3)
     browser.open(f"{page}/topics/{name}")
     browser.click("Undo the failover …")
-    browser.wait_for("3 records will be discarded")
+    browser.wait_for("3 records will be set aside")
     browser.wait_for("It is deleted on the local cluster and copied again")
     browser.driver.find_element(By.XPATH, "//label[starts-with(normalize-space(), 'Keep records')]").click()
     browser.wait_for("Then 3 offsets differ between the clusters")
@@ -38,7 +38,7 @@ def test_a_topic_continues_in_each_use(source_cluster, destination_cluster, star
 
     browser.click("Trim …")
     browser.wait_for(f"The mirror loses all records of {name}-0 below offset {RECORDS + 11}")
-    browser.click("Discard them and trim")
+    browser.click("Trim 1 mirror topic")
     wait_for_state(engine, [name], "ACTIVE")
     assert assert_differ_as_stored(engine, old, new, name) == []
 

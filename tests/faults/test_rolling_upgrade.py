@@ -21,7 +21,7 @@ import clusterlink_engine
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.state import records
 from clusterlink_proto import v1
-from tests.support import cutover, groups, topics
+from tests.support import cutover, groups, set_aside, topics
 from tests.support.compare import compare_compacted
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal, caught_up
@@ -181,14 +181,16 @@ def test_a_released_commit_can_read_the_state(commit: str, tmp_path: Path) -> No
 
 
 @pytest.mark.slow
-def test_the_last_release_can_fail_over_and_back_and_read_the_state_afterwards(
+@pytest.mark.parametrize("commit", ["709aa223", "d2a9bcc9"])
+def test_a_release_can_fail_over_and_back_and_read_the_state_afterwards(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,
     log_directory: Path,
     topic_name: str,
     tmp_path: Path,
+    commit: str,
 ) -> None:
-    _unpack("709aa223", tmp_path)
+    _unpack(commit, tmp_path)
     old, new = (_Release(destination_cluster, log_directory, f"_{topic_name}", code) for code in (tmp_path, None))
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join(map(str, tmp_path.glob("*/src")))}
     with ExitStack() as stack:
@@ -208,3 +210,35 @@ def test_the_last_release_can_fail_over_and_back_and_read_the_state_afterwards(
         assert engine.code.is_relative_to(tmp_path)
         cutover.add_records(source_cluster, topic_name, 5)
         engine.wait_until_caught_up(topic_name, source_cluster)
+
+
+@pytest.mark.slow
+def test_an_upgrade_secures_a_range_and_a_deletion_that_the_last_release_has_begun(
+    source_cluster, destination_cluster, log_directory, topic_name, tmp_path
+):
+    _unpack("d2a9bcc9", tmp_path)
+    old, new = (_Release(destination_cluster, log_directory, f"_{topic_name}", code) for code in (tmp_path, None))
+    kept, cleared = names = [f"{topic_name}-kept", f"{topic_name}-cleared"]
+    with ExitStack() as stack:
+        stack.callback((engine := old.process()).close)
+        engine.start()
+        cutover.linked(source_cluster, engine, topic_name, names, mode=v1.LINK_MODE_BIDIRECTIONAL)
+        engine.run("failover", "link", "--yes")
+        for name in names:
+            cutover.add_records(source_cluster, name, 3)
+        engine.restore(kept, keep_diverged=True)
+        cutover.wait_for_state(engine, [kept], "DEGRADED")
+        producer = cutover.transactional(source_cluster, cleared)
+        producer.begin_transaction()
+        producer.produce(cleared, b"shown")
+        producer.flush()
+        engine.restore(cleared)  # It waits for the transaction.
+        engine.kill()
+        producer.produce(cleared, b"later")
+        producer.commit_transaction()
+
+        stack.callback((engine := new.process()).close)
+        engine.start()
+        cutover.wait_for_state(engine, [cleared], "ACTIVE")
+        wait_until(lambda: len(engine.status().record_sets) == 2, "both sets")
+        assert [len(set_aside.aside(engine, destination_cluster, name)) for name in names] == [3, 5]

@@ -157,7 +157,7 @@ def test_what_a_command_destroys_is_in_the_history_with_its_offsets(
     cutover.add_records(source_cluster, topic_name, 7)
     engine.crash_at("delete_topic:1:after")
     with suppress(grpc.RpcError):
-        engine.restore(topic_name)
+        engine.restore(topic_name, discard=True)
     engine.wait()
     engine.start()
     cutover.wait_for_state(engine, [topic_name], "ACTIVE")

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from clusterlink_engine.cli import main
 from clusterlink_proto import v1
 from tests.support import groups, produce, sources, topics
 from tests.support.cutover import RECORDS, add_records, linked, transactional, wait_for_detail, wait_for_state
@@ -42,9 +43,8 @@ def test_a_failback_keeps_each_topic_without_a_tail(
 
     preview = engine.run("failback", "link", "--dry-run").stdout
     assert f"1 topic ({whole}) continues where it is: " in preview
-    assert (
-        f"1 topic ({longer}) has 3 offsets that the local cluster lacks. It is deleted on the remote cluster" in preview
-    )
+    assert f"1 topic ({longer}) has 3 records that only the remote cluster has." in preview
+    assert f"1 topic ({longer}) differs from the local cluster. It is deleted on the remote cluster" in preview
     assert "with only one copy" in preview
     assert "--keep-diverged would delete nothing, and copy" in preview
     assert "Then 3 offsets differ between the clusters until" in preview
@@ -124,6 +124,7 @@ def test_an_undo_only_reads_the_primary(
     )
     write(old, quiet, 1, seed=6)
     wait_until(lambda: engine.mirror(quiet).former_source.growing, "the engine to notice that it gets more")
+    wait_until(lambda: main.main(["status", "--engine", engine.endpoint]), "the next overview")
     assert "clusterlink failover link --undo" in engine.run("status", code=1).stdout
     undo = ["failover", "link", "--undo", "--yes", "--save-to", str(tmp_path), *filter(None, [choice])]
     with groups.member(new.bootstrap_servers, f"other-{group}", tested):

@@ -8,8 +8,9 @@ import time
 import pytest
 
 from clusterlink_proto import v1
-from tests.support import groups, produce, set_aside, sources, topics
+from tests.support import groups, produce, rights, set_aside, sources, topics, ways
 from tests.support.cutover import RECORDS, as_json, linked, wait_for_state
+from tests.support.mirrored import refused
 from tests.support.produce import Record
 from tests.support.set_aside import Found, in_topic
 from tests.support.waiting import wait_until
@@ -179,3 +180,24 @@ def test_a_default_of_the_cluster_does_not_shorten_the_retention_at_a_failover(o
         lambda: [topics.settings(new.bootstrap_servers, name)["retention.ms"] for name in names] == wanted,
         "the longer of the source's retention and the default",
     )
+
+
+def test_without_the_permission_only_a_confirmed_preview_deletes(old, secured_clusters, start_engine, topic_name):
+    (_, local), state_topic, name = secured_clusters, f"_state-{topic_name}", topic_name
+    granted = [right for right in rights.local(name, state_topic) if not right[1].endswith("-set-aside")]
+    rights.grant(local.bootstrap_servers, "alice", granted)
+    settings = ways.plain_text("alice", "s").settings()
+    engine = start_engine(local.sasl_bootstrap_servers, state_topic=state_topic, settings=settings)
+    linked(old, engine, name, [name], mode=BOTH_WAYS)
+    lacking = f'the engine lacks CREATE, WRITE, READ, DESCRIBE_CONFIGS on the local topic "{state_topic}-set-aside"'
+    assert lacking in engine.run("link", "readiness", "link", code=3).stdout
+    engine.run("failover", "link", "--yes")
+    write(old, name, 3, seed=1)
+    before = in_topic(old, name)
+
+    with refused("CANNOT_SET_ASIDE"):
+        engine.restore(name)
+    assert (engine.state(name), in_topic(old, name)) == ("STOPPED", before)
+    shown = engine.run("mirror", "truncate-and-restore", name, "--yes").stderr
+    assert f"They cannot be set aside, because {lacking}. So they are lost when they are deleted." in shown
+    assert (len(before - in_topic(old, name)), sets_of(engine)) == (3, [])

@@ -7,7 +7,7 @@ import grpc
 import pytest
 
 from clusterlink_proto import v1
-from tests.support import aging, cutover, produce, reading, topics
+from tests.support import aging, cutover, produce, reading, set_aside, topics
 from tests.support.cutover import RECORDS, add_records, as_json, linked, wait_for_state
 from tests.support.mirrored import refused
 from tests.support.waiting import wait_until
@@ -58,7 +58,7 @@ def test_a_link_becomes_bidirectional_after_a_failover_and_discarded_records_are
     assert "cannot become DESTINATION" in engine.run("link", "update", "link", "--mode", "DESTINATION", code=1).stderr
 
     (tmp_path / "file").touch()
-    assert "nothing was changed" in engine.run(*restore, "--save-to", str(tmp_path / "file"), code=2).stderr
+    assert "none was lost" in engine.run(*restore, "--save-to", str(tmp_path / "file"), code=2).stderr
     preview = engine.restore(diverged, validate_only=True)
     add_records(source_cluster, diverged, 1)
     with refused("RECORDS_NOT_SAVED"):
@@ -74,8 +74,8 @@ def test_a_link_becomes_bidirectional_after_a_failover_and_discarded_records_are
     assert [one["mirror_topic"]["state"] for one in as_json(engine, *restore, "--save-to", str(folder))["results"]] == [
         "ACTIVE"
     ] * 2
-    assert sorted(path.name for path in folder.iterdir()) == [f"{diverged}.jsonl", f"{diverged}~2.jsonl"]
-    assert _saved(folder / f"{diverged}~2.jsonl") == expected
+    assert sorted(path.name for path in folder.iterdir()) == [f"{diverged}.jsonl"], "the same records are saved once"
+    assert _saved(folder / f"{diverged}.jsonl") == expected
     for name in names:
         engine.wait_until_caught_up(name, destination_cluster)
     assert "it was restored already" in engine.run("mirror", "truncate-and-restore", same).stderr
@@ -117,14 +117,15 @@ def test_old_records_that_the_other_topic_never_had_are_saved(source_cluster, st
     engine.run("mirror", "failover", topic_name)
     add_records(source_cluster, topic_name, 2)
     run = engine.run("mirror", "truncate-and-restore", topic_name, "--save-to", str(tmp_path), "--yes", "--no-wait")
-    assert f"{start - aging.LOG_START + 2} offsets that the local cluster lacks" in run.stderr
+    assert f"has {len(older) + 2} records that only the remote cluster has" in run.stderr
     assert [line[0] for line in _saved(tmp_path / f"{topic_name}.jsonl")] == [*older, start + 5, start + 6]
 
 
 @pytest.mark.slow
-def test_records_that_arrive_before_the_deletion_end_a_restore_that_has_saved(source_cluster, start_engine, topic_name):
+def test_records_that_arrive_after_a_client_has_saved_are_set_aside(
+    source_cluster, destination_cluster, start_engine, topic_name
+):
     engine = linked(source_cluster, start_engine(), topic_name, [topic_name], mode=v1.LINK_MODE_BIDIRECTIONAL)
-    mirrored = len(reading.visible(source_cluster.bootstrap_servers, topic_name))
     engine.run("mirror", "failover", topic_name)
     add_records(source_cluster, topic_name, 3)
     restore, request = engine.mirror_topics.TruncateAndRestoreMirrorTopic, v1.TruncateAndRestoreMirrorTopicRequest
@@ -135,6 +136,5 @@ def test_records_that_arrive_before_the_deletion_end_a_restore_that_has_saved(so
     engine.wait()
     add_records(source_cluster, topic_name, 50)
     engine.start()
-    wait_until(lambda: "has received records since the preview" in engine.log(), "the refusal")
-    wait_for_state(engine, [topic_name], "STOPPED")
-    assert len(reading.visible(source_cluster.bootstrap_servers, topic_name)) == mirrored + 53
+    wait_for_state(engine, [topic_name], "ACTIVE")
+    assert len(set_aside.aside(engine, destination_cluster, topic_name)) == 53

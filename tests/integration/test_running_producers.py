@@ -1,28 +1,27 @@
-"""No restore or rebuild deletes records that its preview has not shown, or a topic whose producer still runs."""
+"""A restore or rebuild is refused while a producer runs, or if records have come since its own preview."""
 
 import threading
 from contextlib import contextmanager
 
-import grpc
 import pytest
 
 from clusterlink_engine.cli import main, recovery
-from clusterlink_engine.cli.mirror import changes, commands, restore
+from clusterlink_engine.cli.mirror import commands, restore
 from clusterlink_proto import v1
-from tests.support import produce, reading, topics
-from tests.support.cutover import RECORDS, add_records, linked, transactional, wait_for_state
+from tests.support import produce, set_aside, topics
+from tests.support.cutover import RECORDS, add_records, as_json, linked, transactional, wait_for_state
 from tests.support.waiting import wait_until
 
 
 @contextmanager
-def _producer(cluster, topic, pause=0.2):
+def _producer(cluster, topic):
     stop, written = threading.Event(), []
 
     def write():
         while not stop.is_set():
             add_records(cluster, topic, 1)
             written.append(1)
-            stop.wait(pause)
+            stop.wait(0.2)
 
     thread = threading.Thread(target=write)
     thread.start()
@@ -37,14 +36,13 @@ def _linked(source, engine, *names):
     return linked(source, engine, names[0], names, mode=v1.LINK_MODE_BIDIRECTIONAL)
 
 
-@pytest.mark.parametrize("pause", [0.2, pytest.param(10, marks=pytest.mark.slow)])
-def test_a_failback_after_a_drill_deletes_nothing(source_cluster, start_engine, topic_name, pause):
+def test_a_failback_after_a_drill_deletes_nothing(source_cluster, start_engine, topic_name):
     quiet, busy = names = f"{topic_name}-a", f"{topic_name}-b"
     engine = _linked(source_cluster, start_engine(), *names)
-    with _producer(source_cluster, busy, pause) as written:
+    with _producer(source_cluster, busy) as written:
         wait_until(lambda: engine.mirror(busy).HasField("last_write_at"), "a write")
         first = engine.run("failover", "link", "--yes").stderr.splitlines()[0]
-        assert first.startswith("The source still responds, and receives " + "about" * (pause < 1))
+        assert first.startswith("The source still responds, and receives about")
         wait_until(lambda: len(written) > 3, "more writes")
         refusal = f'The topic "{busy}" of the remote cluster was not deleted'
         assert refusal in engine.run("failback", "link", "--yes", code=1).stderr
@@ -77,7 +75,9 @@ def test_a_record_between_the_preview_and_the_confirmation_is_kept(
 
 
 @pytest.mark.slow
-def test_a_record_after_the_command_is_kept_by_the_next_engine(source_cluster, start_engine, topic_name):
+def test_a_record_after_the_command_is_set_aside_by_the_next_engine(
+    source_cluster, destination_cluster, start_engine, topic_name
+):
     engine = _linked(source_cluster, start_engine(), topic_name)
     engine.run("failover", "link", "--yes")
     producer = transactional(source_cluster, topic_name)
@@ -89,21 +89,21 @@ def test_a_record_after_the_command_is_kept_by_the_next_engine(source_cluster, s
     producer.produce(topic_name, b"later")
     producer.commit_transaction()
     engine.start()
-    wait_for_state(engine, [topic_name], "STOPPED")
-    assert "later" in str(reading.keys_and_values(source_cluster.bootstrap_servers, topic_name))
+    wait_for_state(engine, [topic_name], "ACTIVE")
+    assert {each.value for each in set_aside.aside(engine, destination_cluster, topic_name)} == {b"shown", b"later"}
 
 
-def test_the_latest_preview_counts_for_a_client_that_cannot_name_it(source_cluster, start_engine, topic_name):
+def test_a_preview_of_another_call_does_not_count(source_cluster, start_engine, topic_name):
     engine = _linked(source_cluster, start_engine(), topic_name)
     engine.run("failover", "link", "--yes")
     assert engine.restore(topic_name, validate_only=True).messages_truncated == 0
     add_records(source_cluster, topic_name, 30)
-    with pytest.raises(grpc.RpcError, match="has received records since the preview"):
-        engine.restore(topic_name)
     assert engine.restore(topic_name).messages_truncated == 30
+    wait_for_state(engine, [topic_name], "ACTIVE")
+    assert [each["records"] for each in as_json(engine, "set-aside", "list")["sets"]] == [30]
 
 
-def test_a_record_in_a_working_partition_prevents_a_rebuild_or_deletion(
+def test_a_record_in_a_working_partition_prevents_a_rebuild(
     source_cluster, destination_cluster, start_engine, topic_name, monkeypatch, capsys
 ):
     def write(partition):
@@ -117,7 +117,5 @@ def test_a_record_in_a_working_partition_prevents_a_rebuild_or_deletion(
     wait_for_state(engine, [topic_name], "FAILED")
     monkeypatch.setattr(commands, "is_confirmed", lambda *_: write(1))
     assert main.main(["mirror", "rebuild", topic_name, "--engine", engine.endpoint]) == 1
-    monkeypatch.setattr(changes, "is_confirmed", lambda *_, **__: write(2))
-    assert main.main(["mirror", "delete", topic_name, "--delete-topic", "--engine", engine.endpoint]) == 1
-    assert "".join(capsys.readouterr()).count("has received records since the preview") == 2
+    assert "has received records since the preview" in "".join(capsys.readouterr())
     assert engine.mirror(topic_name).topic_id == topic_id

@@ -53,7 +53,7 @@ def test_a_disaster_takes_two_commands(source_cluster, destination_cluster, star
     assert shown.startswith("1 problem,")
     assert "clusterlink mirror acknowledge --link dr --all" in shown
     assert "Runbook: docs/operations/runbooks/former-source-has-records.md" in shown
-    assert "6 offsets that the local cluster lacks" in engine.run("failback", "dr", "--dry-run").stdout
+    assert "6 records that only the remote cluster has" in engine.run("failback", "dr", "--dry-run").stdout
 
     consumer = Consumer(
         {

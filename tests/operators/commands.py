@@ -2,11 +2,14 @@
 
 import json
 import time
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
+from unittest.mock import patch
 
 from clusterlink_engine.checks.facts.route import RECENT_MS
 from clusterlink_engine.cli.main import make_parser
+from clusterlink_engine.cli.shared import waiting
 from tests.operators import rest
 from tests.operators.repertoire import UNDO
 from tests.operators.scene import LOCAL, Scene, Violation
@@ -29,6 +32,7 @@ class Command:
         printed: Its outcome.
         preview: JSON of its dry run, if there is one.
         text: What the dry run and the command have told the operator.
+        was_disturbed: Whether outside events have come between its preview and its start.
         accepted: Mirror topics for which it was accepted, as they were before.
     """
 
@@ -39,6 +43,7 @@ class Command:
     printed: Printed = None
     preview: dict = field(default_factory=dict)
     text: str = ""
+    was_disturbed: bool = False
     accepted: list = field(default_factory=list)
 
     @property
@@ -75,7 +80,7 @@ def _is_carried_out(result):
 
 
 def run(play, words):
-    """Run a command after its dry run, and tell the ledger what the operator has agreed to lose.
+    """Run a command after its dry run, and tell the ledger what it moves and what it gives up.
 
     Raises:
         Violation: The dry run has changed something, or was wrong about the command.
@@ -83,7 +88,8 @@ def run(play, words):
     options = make_parser().parse_args(words)
     command = Command(options.parser.prog.removeprefix("clusterlink "), options, play.scene, play.stage.directory)
     dry = _dry_run(play, words, command) if options.parser.option("--dry-run") else None
-    command.printed = printed = play.stage.run([*words, "-o", "json"], _seconds(play, command))
+    with _disturbed(play, words, command):
+        command.printed = printed = play.stage.run([*words, "-o", "json"], _seconds(play, command))
     command.text += printed.stderr
     play.say(printed.stderr)
     if "failed unexpectedly" in command.text:
@@ -97,11 +103,26 @@ def run(play, words):
     else:
         names = [mirror.name for mirror in command.named if _goes_on(printed)]
     command.accepted = [mirror for mirror in command.named if mirror.name in names]
-    if dry is not None and play.was_at_rest:
+    if dry is not None and play.was_at_rest and not command.was_disturbed:
         _compare(dry, command)
     for mirror in command.accepted:
         _LOSSES.get(command.name, lambda *_: None)(command, mirror, play.ledger.copies)
     return command
+
+
+@contextmanager
+def _disturbed(play, words, command):
+    """Play the events of `meanwhile` after the command has shown its own preview, if it starts an operation."""
+    carry_out = waiting.carry_out
+
+    def later(*arguments):
+        if play.meanwhile:
+            play.disturb(words)
+            command.was_disturbed, command.before = True, play.scene
+        return carry_out(*arguments)
+
+    with patch.object(waiting, "carry_out", later):
+        yield
 
 
 def _json(printed):
@@ -159,40 +180,44 @@ def _compare(dry, command):
 
 
 def _of_delete(command, mirror, copies):
-    announced = any(one["code"] == "TOPIC_DELETED" for one in command.preview.get("consequences", ()))
+    """Let `--delete-topic` give all records up. Without it, an incomplete first copy is deleted too."""
     (result,) = [one for one in command.preview["results"] if one["name"] == mirror.name]
-    if announced and (command.options.delete_topic or result["mirror_topic"].get("incomplete")):
-        copies[mirror.place].is_doomed = True
-    elif mirror.place.side != LOCAL and not command.before.is_connected:
-        copies[mirror.place].is_doomed = False  # A detach replaces a deletion that still waits.
+    copy = copies[mirror.place]
+    if command.options.delete_topic or result["mirror_topic"].get("incomplete"):
+        copy.is_doomed = True
+        copy.movable |= copy.had
+        copy.excused |= copy.had if command.options.delete_topic else set()
+    elif mirror.place.side != LOCAL and not command.before.is_connected and copy.is_doomed:
+        copy.is_doomed, copy.excused, copy.movable = (
+            False,
+            set(),
+            set(),
+        )  # A detach replaces a deletion that still waits.
+
+
+def _moves(command, copy, other):
+    copy.movable |= copy.had
+    if command.options.discard:
+        copy.excused |= copy.had - command.before.records(other)
 
 
 def _of_rebuild(command, mirror, copies):
-    """Excuse what is copied again, or was never the source's. Anything else needs the warning about the only copy."""
     if "will be deleted with its data" in command.text:
-        copy, source = copies[mirror.place], copies[mirror.source]
-        copy.excused |= copy.had if "only copy" in command.text else copy.foreign | source.had
+        _moves(command, copies[mirror.place], mirror.source)
 
 
 def _of_restore(command, mirror, copies):
-    """Excuse the records that the preview counts, and those that the other topic has if the preview deletes them."""
-    results = command.preview.get("results") or [
-        {"name": mirror.name, "truncations": command.preview.get("partitions")}
-    ]
     if mirror.is_stopped == (command.name == "mirror repair"):
         return
     own, other = (mirror.source, mirror.place) if command.name.endswith("restore") else (mirror.place, mirror.source)
-    copy = copies[own]
     if " deleted on the " in command.text or "The mirror loses all records" in command.text:
-        copy.excused |= command.before.records(other)
-    for part in next((one.get("truncations") for one in results if one["name"] == mirror.name), None) or ():
-        first = int(part.get("offset_truncated_to", 0))
-        counted = range(first, first + int(part.get("messages_truncated", 0)))
-        copy.excused |= {one for one in copy.had if one.partition == part.get("partition", 0) and one.offset in counted}
+        _moves(command, copies[own], other)
+    elif command.options.discard:
+        copies[own].excused |= copies[own].had - command.before.records(other)
 
 
 def _of_update(command, mirror, copies):
-    if "may delete old records" in command.text and not command.options.retention and mirror.place.side == LOCAL:
+    if not command.options.retention and mirror.place.side == LOCAL and mirror.message.retention_ms:
         copies[mirror.place].excused |= copies[mirror.place].had - command.before.records(mirror.source)
 
 

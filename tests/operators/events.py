@@ -41,13 +41,25 @@ def _write(play, place, cluster, age="now"):
         play.ledger.written(place, logs.append(cluster, place.name, partition, entries, timestamp))
 
 
+def _write_every_minute(play, place, _cluster):
+    """Start a producer that the engine's check for running producers cannot notice."""
+    play.slow_producers[place] = 0.0
+
+
+def write_slowly(play):
+    """Let the producers write whose minute is over."""
+    for place, due_at in play.slow_producers.items():
+        if time.monotonic() >= due_at:
+            play.slow_producers[place] = time.monotonic() + 60
+            happen(play, ["write", place.name, "on", place.side])
+
+
 def _trim(play, place, cluster):
     """Delete all records but the last two offsets of each partition."""
     log = play.scene.logs[place]
     if "delete" in log.settings[POLICY]:
         starts = {index: max(log.starts[index], end - 2) for index, end in log.ends.items()}
-        copy = play.ledger.copies[place]
-        copy.ended |= {record for record in copy.had if record.offset < starts[record.partition]}
+        play.ledger.trimmed(place, starts, play.scene)
         topics.delete_records(cluster.bootstrap_servers, place.name, starts)
 
 
@@ -95,6 +107,7 @@ def _import(play):
 _OF_TOPICS = {
     "create": _create,
     "write": _write,
+    "write-every-minute": _write_every_minute,
     "trim": _trim,
     "set": _set,
     "grow": _grow,

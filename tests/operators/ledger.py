@@ -1,15 +1,16 @@
-"""Invariant 1: no acknowledged record is lost.
+"""Invariant 1: an acknowledged record is on a cluster or set aside, unless its owner deleted it or a request said so.
 
-The ledger demands more than one copy somewhere. Each topic must keep each record that it has ever had, at its offset,
-until there is a reason: its owner has deleted the record, or its retention has ended; compaction has replaced it; one
-of these has happened at a source that the topic follows; or a preview that the operator accepted has counted it.
+A preview excuses nothing. The ledger also demands that each topic keeps each record that it has ever had, at its offset,
+until there is a reason. It needs no other copy if its owner has deleted it, its retention has ended, compaction has replaced
+it, one of these has happened at a source while the topic followed it, or a request has given it up. It may move if a command
+deletes or trims the topic, or if the topic begins to follow a source that has deleted it.
 """
 
 import time
 from dataclasses import dataclass, field
 
 from tests.operators.scene import Violation
-from tests.operators.settings import Choices
+from tests.operators.settings import RETENTION, Choices
 
 
 @dataclass
@@ -21,9 +22,11 @@ class Copy:
         id: Id of the topic that has the records.
         had: Acknowledged records that were seen in it.
         ended: Records that its owner has given up, so that a following mirror may delete them too.
-        excused: Records that it may lose for other reasons.
+        deleted: Those of them that its owner has deleted by hand. Only a mirror that followed then may do the same.
+        excused: Records that it may lose for good for other reasons.
+        movable: Records that it may lose if they have another copy.
         foreign: Records that clients have written to it while it was a mirror.
-        is_doomed: Whether an accepted preview has announced that the topic is deleted for good.
+        is_doomed: Whether a command deletes the topic for good.
         is_new: Whether its side has been active since it was created, and it has never been mirrored.
     """
 
@@ -31,7 +34,9 @@ class Copy:
     id: str = ""
     had: set = field(default_factory=set)
     ended: set = field(default_factory=set)
+    deleted: set = field(default_factory=set)
     excused: set = field(default_factory=set)
+    movable: set = field(default_factory=set)
     foreign: set = field(default_factory=set)
     is_doomed: bool = False
     is_new: bool = False
@@ -46,7 +51,9 @@ class Ledger:
         copies: Accounts by place.
     """
 
-    def __init__(self):
+    def __init__(self, read_set_aside):
+        self._read_set_aside = read_set_aside
+        self._only_aside = set()
         self.acknowledged = {}
         self.detached = set()
         self.copies = {}
@@ -64,10 +71,20 @@ class Ledger:
         if copy.choices.role == "mirror":
             copy.foreign.update(records)
 
+    def trimmed(self, place, starts, scene):
+        """Note that an owner has deleted the records below some offsets."""
+        copy = self.copies[place]
+        records = {record for record in copy.had if record.offset < starts[record.partition]} - copy.deleted
+        copy.ended |= records
+        copy.deleted |= records
+        for mirror in scene.mirrors.values():
+            if mirror.source == place and self.copies[mirror.place].choices.follows:
+                self.copies[mirror.place].excused |= records
+
     def destroyed(self, place):
         """Note that an owner has deleted a topic. Its mirror has to keep the records."""
         copy = self.copies[place]
-        copy.id, copy.had, copy.ended, copy.excused = "", set(), set(), set()
+        copy.id, copy.had, copy.ended, copy.deleted, copy.excused, copy.movable = "", *(set() for _ in range(5))
 
     def update(self, scene):
         """Take a scene into account.
@@ -87,7 +104,8 @@ class Ledger:
             source = self.copies.get(sources.get(place))
             copy.is_new &= place.side == scene.active_side
             if source is not None and copy.choices.follows:
-                copy.excused |= source.ended
+                copy.excused |= source.ended - source.deleted
+                copy.movable |= source.deleted
             if place.side in scene.running:
                 self._check(place, copy, source, scene)
 
@@ -118,12 +136,35 @@ class Ledger:
             known = copy.had | present | (source.had if source else set())
             newest = {(record.partition, record.key): record.offset for record in sorted(known)}
             lost = {record for record in lost if newest[record.partition, record.key] == record.offset}
-        if lost and not copy.is_doomed:
-            nowhere = lost.difference(*(other.records for other in scene.logs.values()))
-            offsets = ", ".join(f"{record.partition}@{record.offset}" for record in sorted(lost))
-            detail = f"{place} has lost {offsets} (partition@offset); {len(nowhere)} of them are on no cluster"
+        if unmovable := lost - copy.movable:
+            nowhere = unmovable.difference(*(other.records for other in scene.logs.values()))
+            detail = f"{place} has lost {_offsets(unmovable)}; {len(nowhere)} of them are on no cluster"
             raise Violation(1, "records are lost", detail)
+        self._require_copies(place, {record for record in lost if not _has_expired(copy, record)}, scene)
+        copy.had -= lost
         if copy.id and (log is None or log.id != copy.id):
             copy = self.copies[place] = Copy(Choices(place.side) if copy.is_doomed else copy.choices)
         copy.id = log.id if log else ""
         copy.had |= present & self.acknowledged.keys()
+
+    def _require_copies(self, place, moved, scene):
+        # A cluster that is down still has its records.
+        others = (copy.had for other, copy in self.copies.items() if other != place and other.side not in scene.running)
+        self._only_aside |= (alone := moved.difference(*(log.records for log in scene.logs.values()), *others))
+        if alone and (missing := alone - self._read_set_aside()):
+            raise Violation(1, "last copies are lost", f"{place} has lost {_offsets(missing)}, which are not set aside")
+
+    def close(self):
+        """Check that all records are still set aside which had no other copy."""
+        if self._only_aside and (missing := self._only_aside - self._read_set_aside()):
+            raise Violation(1, "last copies are lost", f"{_offsets(missing)} are no longer set aside")
+
+
+def _has_expired(copy, record):
+    """Return whether the retention has ended that the owner has chosen for a topic, also if it is a mirror now."""
+    limits = [int(value) for value in copy.choices.values.get(RETENTION, ()) if value != "-1"]
+    return bool(limits) and 0 <= record.timestamp < time.time() * 1000 - min(limits)
+
+
+def _offsets(records):
+    return ", ".join(f"{record.partition}@{record.offset}" for record in sorted(records)) + " (partition@offset)"

@@ -29,6 +29,8 @@ class Play:
         was_at_rest: Whether the engine had come to rest in that scene.
         before: State before the last step.
         command: Last step, if it was a command of the command line.
+        meanwhile: Outside events that come between the preview of the next command and its start.
+        slow_producers: Time of the next write of each producer that writes once a minute, by its place.
         steps: Lines that were played, without those of the recovery.
         transcript: All lines with the messages of the commands as comments. It is a play, too.
     """
@@ -36,11 +38,12 @@ class Play:
     def __init__(self, stage, max_wait=MAX_WAIT):
         stage.begin()
         self.stage, self.max_wait = stage, max_wait
-        self.ledger = Ledger()
+        self.ledger = Ledger(stage.read_set_aside)
         self.scene = self.before = stage.look()
         self.command = None
         self.was_at_rest = True
         self.steps, self.transcript = [], []
+        self.meanwhile, self.slow_producers = [], {}
         self._due = None
 
     def perform(self, lines):
@@ -51,7 +54,9 @@ class Play:
         """
         for line in lines:
             self.do(line)
+        self.meanwhile, self.slow_producers = [], {}
         recovery.recover(self)
+        self.ledger.close()
 
     def do(self, line, note=""):
         """Play one line, and return whether the product has accepted it."""
@@ -61,7 +66,9 @@ class Play:
         self.before, self.command, is_accepted = self.scene, None, True
         if line not in _HARMLESS:
             self._due = None
-        if words[0] == "clusterlink":
+        if words[0] == "meanwhile":
+            self.meanwhile.append(words[1:])
+        elif words[0] == "clusterlink":
             self._due = self.command = commands.run(self, words[1:])
             is_accepted = self.command.is_accepted
             if words[1:3] == ["mirror", "delete"]:
@@ -71,13 +78,14 @@ class Play:
             is_accepted = pipeline.apply(self)
         else:
             events.happen(self, words)
+        events.write_slowly(self)
         if "--no-wait" in words:  # The next step meets the operation while it runs.
             self._look()
             self.was_at_rest = False
             return is_accepted
         self._check_preview()
         self.come_to_rest()
-        if was_at_rest and words[0] != "terraform":
+        if was_at_rest and not (self.command and self.command.was_disturbed) and words[0] != "terraform":
             for violation in effects.side_effects(self.command, self.before, self.scene):
                 raise violation
         return is_accepted
@@ -105,6 +113,16 @@ class Play:
         for place, log in self.scene.logs.items():
             self.ledger.copies[place].choices.confirm(log.settings)
         self.was_at_rest = True
+
+    def disturb(self, command_words):
+        """Play the events that come between a preview and its command."""
+        due, self.meanwhile = self.meanwhile, []
+        for words in due:
+            if words == ["dry", "run"]:
+                self.stage.run([*command_words, "--dry-run"], self.max_wait)
+            else:
+                events.happen(self, words)
+        self._look()
 
     def _check_preview(self):
         if results := reports.preview(self.stage.engine, self.scene):

@@ -25,9 +25,10 @@ COMMANDS_LEFT_OUT = {
     **dict.fromkeys(("status", "events", "verify", "health", "route list", "route describe", "route clients"), _READS),
     **dict.fromkeys(("mirror list", "mirror describe", "mirror state-transition-error list"), _READS),
     **dict.fromkeys(("link list", "link describe", "link check", "link readiness", "link task list"), _READS),
-    **dict.fromkeys(("link group list", "link configuration list"), _READS),
+    **dict.fromkeys(("link group list", "link configuration list", "set-aside list", "set-aside save"), _READS),
     **dict.fromkeys(("token new", "state-key new", "convert", "demo", "completion", "help"), _NO_ENGINE),
     **dict.fromkeys(("failback", "cancel"), "only takes the steps of commands that are played"),
+    "set-aside drop": "changes no topic of a user; see `test_last_copies`",
     **dict.fromkeys(("serve", "gateway serve"), "is started by the stage"),
 }
 FLAGS_LEFT_OUT = {

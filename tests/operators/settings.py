@@ -54,6 +54,7 @@ class Choices:
         self._is_kept = self._is_blocked = False
         self._wish = 0
         self._unsynced, self._latest = {}, {}
+        self._longer = set()  # Retentions of its source that replace a shorter default at a failover.
 
     @property
     def follows(self):
@@ -97,6 +98,9 @@ class Choices:
                 {mirror.message.config[name]} if name in mirror.message.config else self._unsynced.get(name, {default})
             )
             self.values[name] = self.values.get(name, set()) | self._latest.get(name, set() if name in synced else own)
+        if self._side == LOCAL and RETENTION not in (*synced, *mirror.message.config):
+            default = int(_DEFAULTS[LOCAL][RETENTION])
+            self._longer |= {value for value in source.values.get(RETENTION, ()) if not 0 <= int(value) <= default}
         self.values |= self.retention
         self._latest |= self.retention
 
@@ -110,6 +114,8 @@ class Choices:
         """Note that producers own the topic. After an orderly stop it has the latest settings of its source."""
         if self.role == "mirror" and is_orderly:
             self.values |= self._latest
+        elif self.role == "mirror" and not self.retention:
+            self.values[RETENTION] |= self._longer
         self.role, self._is_blocked = "normal", is_blocked
 
     def be_alone(self):

@@ -20,7 +20,7 @@ from tests.acceptance.resident import ResidentProvider
 from tests.acceptance.terraform import Terraform
 from tests.operators import logs
 from tests.operators.scene import LINK, LOCAL, REMOTE, ROUTE, Mirror, Place, Scene
-from tests.support import clusters, topics
+from tests.support import clusters, set_aside, topics
 from tests.support.engine import EngineProcess
 from tests.support.proxy import Proxy
 from tests.support.quotas import set_quota
@@ -205,6 +205,11 @@ class Stage:
         ):
             code = main.main(arguments)
         return Printed(code, out.getvalue(), err.getvalue(), bool(interrupts))
+
+    def read_set_aside(self):
+        """Return the records that the engine has set aside."""
+        found = set_aside.with_places(self.clusters[LOCAL], set_aside.topic_of(self.engine))
+        return {logs.Record(one.partition, one.offset, one.key, one.value, one.timestamp) for _, one in found}
 
     def look(self):
         """Return the present scene."""

@@ -1,4 +1,4 @@
-"""Operators and accidents on real clusters. No sequence of them may break one of four invariants."""
+"""Operators and accidents on real clusters. No sequence of them may break one of five invariants."""
 
 from pathlib import Path
 
@@ -29,7 +29,7 @@ def stage(log_directory):
         yield found
 
 
-@pytest.mark.slow_except("failback")
+@pytest.mark.slow_except("failback", "last-copies")
 @pytest.mark.parametrize("file", _PLAYS, ids=lambda file: file.stem)
 def test_a_written_play(stage, file):
     """Each command is accepted, unless its line ends with `# refused`."""
@@ -74,6 +74,16 @@ def test_the_ledger_notices_what_happens_behind_its_back(stage):
     topics.delete_records(stage.clusters[LOCAL].bootstrap_servers, "shop-1", {0: 2})
     with pytest.raises(Violation, match=r"shop-1 on local has lost 0@0, 0@1 .* 0 of them are on no cluster"):
         play.do("wait")
+
+
+@pytest.mark.slow
+def test_the_ledger_notices_a_last_copy_that_is_not_set_aside(stage, monkeypatch):
+    monkeypatch.setattr(stage, "read_set_aside", set)
+    play = Play(stage)
+    for line in [*lines_of(_MIRRORED), "clusterlink mirror failover shop-1 --yes", "write shop-1 on local"]:
+        play.do(line)
+    with pytest.raises(Violation, match=r"shop-1 on local has lost 0@3, 0@4, 0@5 .* not set aside"):
+        play.do("clusterlink failover dr --undo --yes")
 
 
 @pytest.mark.slow

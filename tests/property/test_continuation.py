@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 
 from clusterlink_engine.model import common_end, diverged
 from clusterlink_engine.model.common_end import Common
-from clusterlink_engine.model.continuation import Continuation, Standing, Tails, Truncation
+from clusterlink_engine.model.continuation import Continuation, Standing, Tails, Truncation, offsets_of
 from clusterlink_engine.model.diverged import MAX_RANGES, Diverged
 
 HIGH = 2**32 + 7
@@ -140,3 +140,24 @@ def test_ranges_survive_are_cut_with_their_log_and_are_bounded():
     )
     assert ("ranges already" in full.why_not(Tails.KEEP), full.why_not(Tails.TRIM)) == (True, "")
     assert sum(cut.size for cut in full.losses(Tails.TRIM)) == 30 + MAX_RANGES
+
+
+@st.composite
+def standings(draw):
+    """Return a log beside its source. Either may have lost any part of its beginning."""
+    parted = draw(st.integers(0, 12))
+    end, source_end = (parted + draw(st.integers(0, 6)) for _ in range(2))
+    start, source_start = draw(st.integers(0, end)), draw(st.integers(0, source_end))
+    common = Common(
+        parted, parted - 1 if max(start, source_start) < parted else None, differs=parted < min(end, source_end)
+    )
+    return Standing(start, end, source_start, source_end, parted, common)
+
+
+@given(standings(), st.sampled_from(Tails), st.booleans())
+def test_a_preview_counts_each_deleted_record_that_the_source_lacks(log, tails, begins_to_follow):
+    found = Continuation({0: log}, begins_to_follow=begins_to_follow)
+    on_source = set(range(log.source_start, min(log.common.end, log.source_end)))
+    deleted = set(range(log.start, min(found.removed(tails).get(0, 0), log.end)))
+    counted = [offset for first, end in offsets_of(found.losses(tails)).get(0, ()) for offset in range(first, end)]
+    assert counted == sorted(deleted - on_source)

@@ -73,7 +73,10 @@ def test_a_failed_mirror_topic_names_the_commands_that_help(
 ) -> None:
     engine.fail_mirror_topic("orders")
     assert main.main(["mirror", "resume", "orders"]) == 1
-    assert "`clusterlink mirror rebuild orders --link dr` deletes the topic with its data" in capsys.readouterr().out
+    assert (
+        "`clusterlink mirror rebuild orders --link dr` sets aside what only it has, deletes it"
+        in capsys.readouterr().out
+    )
 
 
 def test_a_link_that_does_not_exist_is_an_error_in_a_list(

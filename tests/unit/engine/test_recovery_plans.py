@@ -8,6 +8,8 @@ from clusterlink_engine.checks.copy_estimates import Estimated
 from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.errors import FailedPreconditionError
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
+from clusterlink_engine.lifecycle.status.continuations import Pair
+from clusterlink_engine.model.continuation import Continuation
 from clusterlink_engine.model.links import Direction, LinkMode
 from clusterlink_engine.model.mirrors import Phase, SourceAtFailover, Stop, Stopping
 from clusterlink_engine.model.operations import Confirmation, Kind, Operation, checksum
@@ -85,10 +87,13 @@ async def test_a_failback_does_nothing_that_its_preview_lacks(topics, mode, what
         await _failback(means, at=3000, topics=topics).next({}, is_attended=True)
 
 
-async def test_the_preview_of_a_failback_names_the_consumers_for_which_it_would_wait():
+async def test_the_preview_of_a_failback_names_the_consumers_for_which_it_would_wait(monkeypatch):
     refusal = FailedPreconditionError("Stop their consumers first.", field="name", reason="CONSUMER_GROUP_IN_USE_ERROR")
     means = _means(_mirror(Phase.STOPPED, Stop.FAILOVER), refusal=refusal)
     means.estimates.of = AsyncMock(return_value=Estimated(None, ["No response."]))
+    monkeypatch.setattr("clusterlink_engine.operations.last_copies.describe_return", AsyncMock(return_value=[]))
+    missing = Pair(Mock(), None, Mock(), Continuation({}, obstacle="it does not exist"))
+    means.restores.preview.return_value = means.restores.preview.return_value._replace(pair=missing)
     plan = await _failback(means).preview()
     assert "The time of the copy is unknown. No response." in plan.notes
     assert plan.warnings == ["Stop their consumers first."]

@@ -134,11 +134,12 @@ async def test_a_refused_detach_leaves_the_record_as_it_was():
 async def test_a_refused_restore_is_stopped_again_and_forgets_what_it_had_saved(monkeypatch):
     before = mirror_topic(phase="STOPPED", end_offsets={0: 5})
     turned = transitions.restore(
-        before, start="earliest", replaces="s", partition_count=1, replication_factor=1, source_config={}
+        before, start="earliest", replaces="m", partition_count=1, replication_factor=1, source_config={}
     )
     parts, state, _ = _make(turned, _REFUSAL)
+    monkeypatch.setattr(Clearing, "_evidence", AsyncMock(side_effect=_REFUSAL))
     await state.write(SavedOffsets(name="t"))
-    monkeypatch.setattr("clusterlink_engine.lifecycle.steps.creation.open_transactions", AsyncMock(return_value={}))
+    monkeypatch.setattr("clusterlink_engine.lifecycle.steps.clearing.open_transactions", AsyncMock(return_value={}))
     with pytest.raises(FailedPreconditionError):
         await _clearing(parts).clear(turned)
     assert (state.mirrors["t"], state.offsets) == (before, {})
@@ -313,6 +314,7 @@ async def test_a_topic_that_is_attached_again_knows_its_retention_while_it_is_pa
     flow = worker.flow()
     flow.source.admin, flow.destination.cluster.side = _Admin(), Side.LOCAL
     flow.destination.topics.log_ends = AsyncMock(return_value={0: 5})
+    flow.destination.topics.log_starts = flow.source.topics.log_starts = AsyncMock(return_value={0: 0})
     present, source = (
         SimpleNamespace(name="t", topic_id=each, partitions={0: None}, replication_factor=1) for each in "ms"
     )

@@ -61,6 +61,9 @@ _RESULTS = {
     Result.CREATED: partial(_CREATED, seed=None),
     Result.CREATED_WITH_FILLERS: partial(_CREATED, seed=Seed(has_head=True)),
     Result.ATTACHED: partial(transitions.attached, found=_EQUAL, topic_id="m", replication_factor=1, desired={}),
+    Result.ATTACHED_WITH_OLDER_RECORDS: partial(
+        transitions.attached, found=_EQUAL, topic_id="m", replication_factor=1, desired={}, has_older_records=True
+    ),
     Result.FOUND: partial(
         transitions.adopting, found=_EQUAL, topic_id="m", replication_factor=1, desired={}, kept_retention={}
     ),
@@ -77,7 +80,14 @@ _RESULTS = {
 }
 
 # Results after which an operation has failed, or that only a new mirror topic has.
-_SETBACKS = {Result.ABANDONED, Result.REFUSED, Result.SOURCE_REPLACED, Result.ATTACHED, Result.FOUND}
+_SETBACKS = {
+    Result.ABANDONED,
+    Result.REFUSED,
+    Result.SOURCE_REPLACED,
+    Result.ATTACHED,
+    Result.ATTACHED_WITH_OLDER_RECORDS,
+    Result.FOUND,
+}
 
 
 def _steps(mirror, leaving_out=()):

@@ -160,7 +160,7 @@ def _is_done(engine: FakeEngine, action: str) -> bool:
 # What the plan says, and the last line of the run.
 TEXTS = {
     "reverse": ("Reverse of 2 mirror topics of the link dr: orders, trades: The engine blocks the producers", "2 of 2"),
-    "truncate_and_restore": ("Lost records, which only the former source topics have: 6 in 2 partitions.", "2 of 2"),
+    "truncate_and_restore": ("have 6 records that only the remote cluster has.", "2 of 2"),
     "failover": (
         "They become normal topics now, with the records that they have.",
         "4 records of 2 partitions are missing as of 2027",

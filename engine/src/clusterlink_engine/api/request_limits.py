@@ -56,7 +56,7 @@ _LISTS: Mapping[str, int] = {
     "EstimateCopyRequest.source_topics": 10_000,
     "EstimateNewLinkRequest.source_topics": 10_000,
     "ChangeMirrorTopicsRequest.names": 10_000,
-    "DropRecordSetsRequest.ids": 10_000,
+    "DropRecordSetsRequest.ids": 1000,
     "TruncateAndRestoreMirrorTopicRequest.saved": MAX_PARTITIONS,
     "TruncateAndRestoreMirrorTopicRequest.accepted": 2 * MAX_PARTITIONS,
     "RebuildMirrorTopicRequest.accepted_log_ends": MAX_PARTITIONS,

@@ -20,7 +20,7 @@ _HEADER = ("SET", "LINK", "TOPIC", "CLUSTER", "CAUSE", "RECORDS", "SIZE", "LAST 
 _MAX_SHOWN = 5
 
 # Ids in one request.
-_AT_ONCE = 5_000
+_AT_ONCE = 1000
 
 
 def add(parser: Parser) -> None:

@@ -110,7 +110,7 @@ def test_nothing_is_discarded_unless_the_operator_agrees(
     assert run("mirror", "truncate-and-restore", "orders") == 2
     printed = capsys.readouterr().err
     assert "It is deleted on the remote cluster" in printed
-    assert "has 17 offsets that the local cluster lacks" in printed
+    assert "has 17 records that only the remote cluster has" in printed
     assert printed.endswith("clusterlink: there is no terminal to ask for confirmation; add --yes to confirm\n")
     for response in ("n\n", "\n", ""):
         terminal(monkeypatch, response)

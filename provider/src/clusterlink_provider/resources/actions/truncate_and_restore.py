@@ -38,9 +38,8 @@ class TruncateAndRestoreAction(MirrorTopicAction):
     shows_warnings = False
     schema = Schema(
         description="Makes the former source topics of mirror topics that were failed over or promoted their mirrors. "
-        "One that has "
-        "records which the other topic lacks is deleted and copied again, unless `keep_diverged` is set. These records "
-        "are set aside. No consumer group may be active on them. The link must be `BIDIRECTIONAL`.",
+        "One that has records which the other topic lacks is deleted and copied again, unless `keep_diverged` is set. "
+        "These records are set aside. No consumer group may be active on them. The link must be `BIDIRECTIONAL`.",
         attributes={
             "link": LINK,
             "direction": DIRECTION,
@@ -93,11 +92,11 @@ class TruncateAndRestoreAction(MirrorTopicAction):
         """Return what is lost or saved, and on which cluster."""
         saved = f"The records that the topics lose are saved in {config['save_to']}." if config["save_to"] else ""
         cluster = session.cluster(config["link"], is_remote=config["direction"] == convert.REVERSED)
-        where = f"They are on {cluster}."
+        where = f"The former source topics are on {cluster}."
         return " ".join(
             filter(
                 None,
-                [_loss(preview), later_records(config), saved, where, preview.copy_estimate.text, *preview.warnings],
+                [where, _loss(preview), later_records(config), saved, preview.copy_estimate.text, *preview.warnings],
             )
         )
 

@@ -41,7 +41,7 @@ export function openOperation({ request, describe, started, saving, ...dialog },
       preview = await call(`${SERVICE}/StartOperation`, { ...request(values), validate_only: true }, signal);
       const shown = describe(preview);
       const losing = losses(preview);
-      if (!losing.length || preview.sets_aside) return shown;
+      if (!losing.length) return shown;
       const isComplete = losing.every(isSaved);
       return {
         ...shown,

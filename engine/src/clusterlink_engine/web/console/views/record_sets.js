@@ -35,7 +35,7 @@ export function recordSetSection({ status, role, refresh, query }, link = undefi
     { title: "Cause", cell: (one) => `${CAUSES[one.cause] ?? one.cause}${one.is_complete ? "" : " (incomplete)"}` },
     { title: "Records", numeric: true, cell: (one) => number(one.records) },
     { title: "Size", numeric: true, cell: (one) => byteSize(one.bytes) },
-    { title: "Last day", cell: (one) => one.expires_at?.slice(0, 10) ?? "none" },
+    { title: "Last day", cell: (one) => (one.expires_at ? h("time", null, one.expires_at.slice(0, 10)) : "none") },
     may(role, "admin") && { title: "Commands", cell: commands },
   ].filter(Boolean);
   const more = status.value.record_set_count - all.length;

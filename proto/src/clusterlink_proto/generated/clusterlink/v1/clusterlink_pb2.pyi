@@ -3337,7 +3337,7 @@ class DropRecordSetsRequest(google.protobuf.message.Message):
     """If it is set, the sets must belong to this link."""
     @property
     def ids(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
-        """At most 10000."""
+        """At most 1000."""
 
     def __init__(
         self,
