@@ -53,7 +53,7 @@ CASES: dict[str, Callable[[Options], Result]] = {
     "cutover": cutover,
     "failover": failover,
     "failback": failback,
-    "set-aside": set_aside,
+    "set_aside": set_aside,
     "remote_site": remote_site,
     "scale": scale,
     "gateway": gateway,

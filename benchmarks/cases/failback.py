@@ -82,9 +82,9 @@ def set_aside(options: Options) -> Result:
         f"{_TOPICS} topics, each with {_TAIL:,} records of 1 kB that only the old primary has; the whole command, until the "
         "old primary is the source again"
     )
-    result = options.result("set-aside", "Failback with records to set aside", what)
+    result = options.result("set_aside", "Failback with records to set aside", what)
     with pair.running(options.kafka) as clusters:
-        rounds(result, options.runs, {"set-aside": partial(_compare_with_discard, clusters)})
+        rounds(result, options.runs, {"set_aside": partial(_compare_with_discard, clusters)})
     return result
 
 

@@ -106,8 +106,8 @@ def test_a_gigabyte_of_a_topic_that_was_created_again(
     def records():
         randomness = random.Random(1)
         for number, length in enumerate([size, None, 0, *[10_000] * 94_000, size]):
-            record = Record(None if number % 2 else b"%d" % number, length and randomness.randbytes(length))
-            record = record._replace(value=b"") if length == 0 else record
+            value = None if length is None else randomness.randbytes(length)
+            record = Record(None if number % 2 else b"%d" % number, value)
             expected.append(_digest(RECORDS + number, record.key, record.value))
             yield record
 

@@ -190,7 +190,7 @@ def test_without_the_permission_only_a_confirmed_preview_deletes(old, secured_cl
     engine = start_engine(local.sasl_bootstrap_servers, state_topic=state_topic, settings=settings)
     linked(old, engine, name, [name], mode=BOTH_WAYS)
     lacking = f'the engine lacks CREATE, WRITE, READ, DESCRIBE_CONFIGS on the local topic "{state_topic}-set-aside"'
-    assert lacking in engine.run("link", "readiness", "link", code=3).stdout
+    assert lacking in engine.run("link", "readiness", "link", code=2).stdout
     engine.run("failover", "link", "--yes")
     write(old, name, 3, seed=1)
     before = in_topic(old, name)

@@ -283,6 +283,8 @@ def _create(channel: grpc.Channel, options: argparse.Namespace) -> int:
 def _created(channel: grpc.Channel, request: v1.CreateMirrorTopicRequest) -> v1.MirrorTopic:
     """Create a mirror topic, and wait while an adopted topic is compared."""
     mirror: v1.MirrorTopic = ask(channel, request)
+    if request.validate_only:
+        return mirror
     with Wait(None) as wait:
         while mirror.state == v1.MIRROR_TOPIC_STATE_CREATING and mirror.topic_id and wait.pause():
             wait.show(f"{mirror.name}: {mirror.state_detail}", "COMPARING")
