@@ -71,6 +71,24 @@ def test_a_deletion_is_taken_back_if_the_source_goes_down(start_cluster, destina
 
 
 @pytest.mark.slow
+def test_an_undo_that_waits_for_a_transaction_ends_if_the_source_goes_down(
+    start_cluster, destination_cluster, start_engine, topic_name
+):
+    old, name = start_cluster(), topic_name
+    engine = linked(old, start_engine(), name, [name])
+    engine.run("failover", "link", "--yes")
+    producer = transactional(destination_cluster, name)
+    producer.begin_transaction()
+    producer.produce(name, b"open")
+    producer.flush()
+    engine.run("failover", "link", "--undo", "--yes", "--timeout", "0", code=3)
+    wait_for_detail(engine, name, "transaction")
+    old.nodes[0].kill()
+    wait_for_state(engine, [name], "STOPPED")
+    producer.commit_transaction()
+
+
+@pytest.mark.slow
 def test_a_transaction_that_commits_after_the_command_is_set_aside(
     source_cluster, destination_cluster, start_engine, topic_name
 ):

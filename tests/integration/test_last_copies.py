@@ -7,6 +7,8 @@ import time
 
 import pytest
 
+from clusterlink_engine.cli import main
+from clusterlink_engine.cli.mirror import commands
 from clusterlink_proto import v1
 from tests.support import groups, produce, rights, set_aside, sources, topics, ways
 from tests.support.cutover import RECORDS, as_json, linked, wait_for_state
@@ -72,7 +74,9 @@ def test_a_failback_sets_aside_what_a_slow_producer_has_written(old, new, engine
     count = len(only_old)
     assert f"1 topic ({name}) has {count} records that only the remote cluster has. 3 are newer than" in printed
     assert re.search(r"the last from \d\d:\d\d UTC", printed)
-    assert f"The remote cluster gets 10 new records and the offsets of 1 group ({group}). After a drill" in printed
+    assert (
+        f"The remote cluster gets 10 new records and the offsets of 1 group ({group}). If the failover was" in printed
+    )
     assert re.search(
         rf"{count} records of 1 topic were set aside until .*: clusterlink set-aside save link saved/", printed
     )
@@ -87,13 +91,17 @@ def test_a_failback_sets_aside_what_a_slow_producer_has_written(old, new, engine
     (file,) = (tmp_path / "saved").iterdir()
     assert saved(file) == sorted(only_old)
     engine.run("set-aside", "drop", "link", "--yes", code=2)
+    own = ["mirror", "create", set_aside.topic_of(engine), "--link", "link", "--direction", "LOCAL_TO_REMOTE"]
+    assert "neither a source nor a mirror" in engine.run(*own, code=1).stderr
     engine.run("set-aside", "drop", "link", "--topic", name, "--yes")
     assert (sets_of(engine), set_aside.aside(engine, new, name)) == ([], set())
+    wait_until(lambda: f"set aside. Sets: {found['id']}." in engine.run("events", "--link", "link").stdout, "the drop")
+    assert not any(event["records_lost"] for event in as_json(engine, "events") if event["kind"] == "COMMAND")
 
 
 @pytest.mark.slow_except("--keep-diverged")
 @pytest.mark.parametrize("choice", ["", "--keep-diverged", "--trim", "--discard"])
-def test_after_a_drill_every_record_has_a_second_copy(old, new, engine, topic_name, choice):
+def test_after_a_drill_every_record_has_a_second_copy(old, new, engine, topic_name, choice, tmp_path):
     """Production goes on, and its owner deletes records while the mirror does not follow."""
     name = topic_name
     engine.run("failover", "link", "--yes")
@@ -120,6 +128,9 @@ def test_after_a_drill_every_record_has_a_second_copy(old, new, engine, topic_na
         )
         assert len(set_aside.aside(engine, new, name) - before) == 10
         assert set_aside.aside(engine, new, name) >= before
+        assert "were set aside until" in printed
+        engine.run("set-aside", "save", "link", str(tmp_path))
+        assert set(saved(tmp_path / f"{name}~remote.jsonl")) <= in_topic(old, name)
     else:
         assert set_aside.aside(engine, new, name) == (set() if choice == "--discard" else before)
 
@@ -182,6 +193,30 @@ def test_a_default_of_the_cluster_does_not_shorten_the_retention_at_a_failover(o
     )
 
 
+@pytest.mark.slow
+def test_a_rebuild_does_not_lose_what_its_preview_has_promised_to_set_aside(
+    old, secured_clusters, start_engine, topic_name, monkeypatch, capsys
+):
+    (_, local), state_topic, name = secured_clusters, f"_state-{topic_name}", topic_name
+    granted = rights.local(name, state_topic)
+    rights.grant(local.bootstrap_servers, "alice", granted)
+    settings = ways.plain_text("alice", "s").settings()
+    engine = start_engine(local.sasl_bootstrap_servers, state_topic=state_topic, settings=settings)
+    linked(old, engine, name, [name])
+    write(local, name, 3, seed=1)
+    wait_for_state(engine, [name], "FAILED")
+    before = in_topic(local, name)
+
+    def revoke(_, preview):
+        for right in (right for right in granted if right[1].endswith("-set-aside")):
+            rights.take_away(local.bootstrap_servers, "alice", right)
+        return "They are set aside until" in preview
+
+    monkeypatch.setattr(commands, "is_confirmed", revoke)
+    assert main.main(["mirror", "rebuild", name, "--engine", engine.endpoint]) == 1
+    assert ("cannot be set aside" in capsys.readouterr().err, in_topic(local, name)) == (True, before)
+
+
 def test_without_the_permission_only_a_confirmed_preview_deletes(old, secured_clusters, start_engine, topic_name):
     (_, local), state_topic, name = secured_clusters, f"_state-{topic_name}", topic_name
     granted = [right for right in rights.local(name, state_topic) if not right[1].endswith("-set-aside")]
@@ -201,3 +236,54 @@ def test_without_the_permission_only_a_confirmed_preview_deletes(old, secured_cl
     shown = engine.run("mirror", "truncate-and-restore", name, "--yes").stderr
     assert f"They cannot be set aside, because {lacking}. So they are lost when they are deleted." in shown
     assert (len(before - in_topic(old, name)), sets_of(engine)) == (3, [])
+
+
+@pytest.mark.slow_except("restore")
+@pytest.mark.parametrize("way", ["restore", "restore with a tail", "attach"])
+def test_a_compacted_topic_is_no_copy_of_one_that_is_not(old, new, start_engine, topic_name, way):
+    name = topic_name
+    topics.create(old.bootstrap_servers, name, config={"retention.ms": "-1"}, is_empty=True)
+    engine = linked(old, start_engine(), name, [name], mode=BOTH_WAYS)
+    if way == "attach":
+        engine.delete_mirror(name, keep=True)
+        own, other = new, old
+    else:
+        engine.run("failover", "link", "--yes")
+        own, other = old, new
+    if way == "restore with a tail":
+        write(own, name, 1, seed=1)
+    before = in_topic(own, name)
+    topics.alter(other.bootstrap_servers, name, {"cleanup.policy": "compact"})
+    wait_until(lambda: topics.settings(other.bootstrap_servers, name)["cleanup.policy"] == "compact", "the policy")
+    if way == "attach":
+        engine.create_mirror("link", name)
+    else:
+        assert f"has {len(before)} records" in engine.run("mirror", "truncate-and-restore", name, "--yes").stderr
+    wait_for_state(engine, [name], "ACTIVE")
+    assert set_aside.aside(engine, new, name) == before
+
+
+def test_a_repair_keeps_what_the_source_has_deleted_since_the_failure(old, new, engine, topic_name):
+    name = topic_name
+    write(new, name, 3, seed=1)
+    wait_for_state(engine, [name], "FAILED")
+    topics.delete_records(old.bootstrap_servers, name, {0: 60})
+    before = in_topic(new, name) - in_topic(old, name)
+    assert f"has {len(before)} records" in engine.run("mirror", "repair", name, "--keep-diverged", "--yes").stderr
+    wait_until(lambda: topics.log_starts(new.bootstrap_servers, name)[0] == 60, "the mirror to follow its source")
+    assert set_aside.aside(engine, new, name) == before
+
+
+@pytest.mark.slow
+def test_a_range_is_set_aside_again_if_another_client_deletes_from_its_set(old, new, engine, topic_name, tmp_path):
+    name = topic_name
+    engine.run("failover", "link", "--yes")
+    write(new, name, 10, seed=1)
+    before = in_topic(new, name) - in_topic(old, name)
+    engine.run("failover", "link", "--undo", "--keep-diverged", "--yes")
+    (first,) = sets_of(engine)
+    topics.delete_records(new.bootstrap_servers, set_aside.topic_of(engine), {0: 4})
+    saving = ["set-aside", "save", "link", str(tmp_path), "--set", first["id"]]
+    assert "4 records could not be saved" in engine.run(*saving, code=1).stderr
+    wait_until(lambda: set_aside.aside(engine, new, name) == before, "a new set")
+    wait_until(lambda: "was partly deleted" in engine.run("events").stdout, "the event")

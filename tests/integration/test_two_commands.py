@@ -39,7 +39,7 @@ def test_a_disaster_takes_two_commands(source_cluster, destination_cluster, star
     assert _directions(engine) == [("ACTIVE", "REMOTE_TO_LOCAL")] * 2
 
     result = engine.run("failover", "dr", "--yes").stdout
-    assert "clusterlink failback dr --save-to saved" in result
+    assert "clusterlink failback dr\n" in result
     assert engine.run("failover", "dr").stdout == result
     engine.run("link", "pause", "dr")
     shown = _status(engine, "Link dr protects nothing", 0)

@@ -195,15 +195,11 @@ class Events(Section):
 
 
 class SetAside(Section):
-    """Records that had to give up their offsets, and that the other cluster lacks."""
-
-    topic: str = Field(default="", pattern=r"^(_[a-zA-Z0-9._-]{1,248})?$")
-    """Topic on the local cluster that stores them. The name must begin with `_`, because links do
-    not mirror such topics automatically. Default: the name of the state topic followed by `-set-aside`."""
+    """Records that had to give up their offsets. Their topic is named like the state topic, followed by `-set-aside`."""
 
     retention_ms: int = Field(default=30 * 24 * 60 * 60 * 1000, ge=60 * 60 * 1000)
-    """Time in milliseconds for which they are kept. Default 2592000000, which is 30 days. A shorter
-    time applies only when the topic is empty."""
+    """Time in milliseconds for which they are kept. Default 2592000000, which is 30 days, and at least one hour.
+    A shorter time applies only when the topic is empty."""
 
 
 class Replication(Section):
@@ -300,7 +296,7 @@ class Settings(Section):
     def set_aside_topic(self) -> str:
         """Name of the topic that stores the records that are set aside."""
         stem, suffix = f"_{self.state.topic.removeprefix('_')}", "-set-aside"
-        return self.set_aside.topic or stem[: _LONGEST_TOPIC - len(suffix)] + suffix
+        return stem[: _LONGEST_TOPIC - len(suffix)] + suffix
 
     @field_validator("log_level", mode="before")
     @classmethod
@@ -312,7 +308,9 @@ class Settings(Section):
         if self.events_topic == self.state.topic:
             raise ValueError("events.topic is the same topic as state.topic, which is compacted; choose another name")
         if self.set_aside_topic in (self.state.topic, self.events_topic):
-            raise ValueError("set_aside.topic is the same topic as state.topic or events.topic; choose another name")
+            raise ValueError(
+                f'"{self.set_aside_topic}" is for records that are set aside; choose another state.topic or events.topic'
+            )
         if len(self.events_topic) > _LONGEST_TOPIC:
             raise ValueError("events.topic is required, because the name of the state topic is too long to derive it")
         return self

@@ -23,21 +23,30 @@ class Saver:
     """Folder for saved records. Its methods raise OSError if a file cannot be written, and any error of `call`.
 
     A file appears complete and on disk, or not at all. It never replaces another one, and only its owner can read it.
+
+    Attributes:
+        records: Number of the records that it has saved.
     """
 
     def __init__(self, call: Callable[[Any], Any], folder: Path) -> None:
         """Set the folder, and the function that sends a request to the engine."""
-        self._call, self._folder = call, folder
+        self._call, self._folder, self.records = call, folder, 0
 
-    def check(self) -> None:
-        """Check the role of the caller and the folder, before an operation begins whose sets are saved afterwards."""
+    def check_role(self) -> None:
+        """Check that the caller may read sets, before an operation begins whose sets are saved afterwards."""
         self._call(v1.ReadRecordSetRequest())
+
+    def check_folder(self) -> None:
+        """Check that a file can be written, before an operation begins."""
         self._folder.mkdir(parents=True, exist_ok=True)
         tempfile.TemporaryFile(dir=self._folder).close()
 
     def save_set(self, record_set: v1.RecordSet) -> str:
         """Save the records of a set, and return a sentence about that."""
-        return self._write(record_set.mirror_topic, self._of_set(record_set))
+        name = record_set.mirror_topic
+        # Both sides of a range have the same offsets, and one of them may be the data of a test.
+        side = f"~{record_set.cluster}" if record_set.cause == "DIVERGED" else ""
+        return self._write(name, self._of_set(record_set), side)
 
     def save_first(self, discards: v1.TruncateAndRestoreMirrorTopicResponse) -> str:
         """Save records from the topic that is going to lose them, and return a sentence about that."""
@@ -67,7 +76,7 @@ class Saver:
                 yield from (line(mirror.source_topic, partition.partition, record) for record in response.records)
                 request.offset = response.next_offset
 
-    def _write(self, name: str, lines: Iterable[str]) -> str:
+    def _write(self, name: str, lines: Iterable[str], suffix: str = "") -> str:
         folder, records = self._folder, 0
         folder.mkdir(parents=True, exist_ok=True)
         with tempfile.NamedTemporaryFile(
@@ -79,7 +88,7 @@ class Saver:
                     records += 1
                 file.flush()
                 os.fsync(file.fileno())
-                stem = name[:_LONGEST_NAME]
+                stem = name[:_LONGEST_NAME] + suffix
                 paths = (folder / f"{stem}{f'~{number}' if number > 1 else ''}.jsonl" for number in count(1))
                 # A repeated command finds the same records in a file, and saves them once.
                 path = next(path for path in paths if not path.exists() or _is_same(path, Path(file.name)))
@@ -92,6 +101,7 @@ class Saver:
             os.fsync(descriptor)
         finally:
             os.close(descriptor)
+        self.records += records
         return f"Saved {records:,} {'record' if records == 1 else 'records'} of {name} to {path}."
 
 

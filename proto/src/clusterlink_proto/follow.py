@@ -83,7 +83,7 @@ class Follower:
             preview: Its response, which the user has accepted.
             call: Sends a request to the engine once, and returns the response.
             code_of: Returns the status code of an error of `call`, with UNAVAILABLE if the engine may come back.
-            saver: Saves the records that only a topic has which loses them. None if that is not wanted.
+            saver: Saves the last copies that the operation deletes. None if that is not wanted.
         """
         self.operation = preview
         self._start = v1.StartOperationRequest()
@@ -106,9 +106,11 @@ class Follower:
         # The engine waits for the client's disk only if it sets nothing aside, or if the client will not wait for that.
         self._start.save_records = self._saver is not None and (until_started or not self.operation.sets_aside)
         if self._saver is not None and not self._start.save_records:
-            self._saver.check()
+            self._saver.check_role()
+        if self._saver is not None and (self.operation.sets_aside or self.operation.loses_records):
+            self._saver.check_folder()
         yield from self._watch_until(pause, absent_seconds, until_started=until_started)
-        if self._saver is not None and not self._start.save_records:
+        if self._saver is not None:
             for found in self.operation.record_sets:
                 yield Line(self._saver.save_set(found), f"{SAVED} {found.id}")
 

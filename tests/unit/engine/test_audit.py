@@ -10,8 +10,9 @@ from typing import Any
 
 import grpc
 import pytest
+from google.protobuf.message_factory import GetMessageClass
 
-from clusterlink_engine.api.access import hash_of
+from clusterlink_engine.api.access import hash_of, is_command
 from clusterlink_engine.api.audit import audited
 from clusterlink_engine.api.gate import Gate
 from clusterlink_engine.api.peers.service import Peers
@@ -133,7 +134,7 @@ async def reported(service: str, method: str, request: Any, response: Any) -> li
     mirrors = {name: SimpleNamespace(link=link) for name, link in (("orders", "dr"), ("bills", "dr"), ("far", "eu"))}
     routes = {"apps": SimpleNamespace(name="apps", link="dr")}
     journal = SimpleNamespace(add=lambda event, _: found.append(event))
-    leader: Any = SimpleNamespace(journal=journal, state=SimpleNamespace(mirrors=mirrors, routes=routes))
+    leader: Any = SimpleNamespace(journal=journal, state=SimpleNamespace(mirrors=mirrors, routes=routes, sets={}))
 
     async def run(_: Any) -> Any:
         if isinstance(response, BaseException):
@@ -164,6 +165,14 @@ async def test_the_result_of_a_command_is_part_of_its_event() -> None:
     assert (refused.state, refused.message) == ("MIRROR_TOPIC_NOT_FOUND", "Refused: There is none.")
     (interrupted,) = await reported("MirrorTopicService", "DeleteMirrorTopic", request, asyncio.CancelledError())
     assert interrupted.state == "INTERNAL"
+
+
+async def test_every_command_is_an_event() -> None:
+    for service in v1.DESCRIPTOR.services_by_name.values():
+        for method in service.methods:
+            request = GetMessageClass(method.input_type)(**({"id": "a"} if method.name == "ReadRecordSet" else {}))
+            if is_command(f"/{service.full_name}/{method.name}", request):
+                assert await reported(service.name, method.name, request, NotFoundError("None.")), method.name
 
 
 async def test_a_change_that_continues_is_no_refusal() -> None:

@@ -173,7 +173,7 @@ def test_each_kind_of_problem_names_a_runbook_that_exists():
 
 
 def test_the_advice_for_saving_records_deletes_nothing():
-    saving = "clusterlink mirror truncate-and-restore --dry-run --save-to discarded"
+    saving = "clusterlink mirror truncate-and-restore --dry-run --save-to saved"
     assert advice(Action.RESTORE, "dr", "t").command == f"{saving} t --link dr"
     assert command_for_all(Action.RESTORE, "dr") == f"{saving} --link dr --all"
     assert not command_for_all(Action.FAILOVER, "dr")

@@ -284,7 +284,7 @@ async def test_acls_of_a_topic_stay_alone_after_its_stopped_mirror_topic_is_forg
     _, state, _ = _make(mirror_topic(phase=Phase.STOPPED, direction=direction))
     runtime: Any = SimpleNamespace(name="l", _link=LINK, _view=lambda: state)
     assert LinkRuntime._stopped_topics(runtime) == {"t"}
-    mirrors = MirrorTopics(parts_of(state), None, None, None, None, None, None)
+    mirrors = MirrorTopics(parts_of(state), None, None, None, None, None, None, "_set-aside")
     await mirrors.delete("t", "", TopicDisposal.KEEP_TOPIC)
     assert not state.mirrors
     assert LinkRuntime._stopped_topics(runtime) == {"t"}
@@ -314,6 +314,7 @@ async def test_a_topic_that_is_attached_again_knows_its_retention_while_it_is_pa
     flow = worker.flow()
     flow.source.admin, flow.destination.cluster.side = _Admin(), Side.LOCAL
     flow.destination.topics.log_ends = AsyncMock(return_value={0: 5})
+    flow.destination.admin.settings_and_own = AsyncMock(return_value=(_Admin().present, {}))
     flow.destination.topics.log_starts = flow.source.topics.log_starts = AsyncMock(return_value={0: 0})
     present, source = (
         SimpleNamespace(name="t", topic_id=each, partitions={0: None}, replication_factor=1) for each in "ms"
@@ -367,7 +368,7 @@ async def test_a_link_that_is_deleted_during_its_acl_sync_leaves_no_acls_to_the_
 def test_a_link_does_not_fill_the_local_cluster_with_partitions_by_itself() -> None:
     """The remote cluster decides how many topics there are, and how many partitions each has."""
     _, state, _ = _make(mirror_topic(phase=Phase.ACTIVE, partition_count=10_000))
-    mirrors = MirrorTopics(parts_of(state), None, None, None, None, None, None)
+    mirrors = MirrorTopics(parts_of(state), None, None, None, None, None, None, "_set-aside")
     mirrors._check_partitions(LINK, 40_000)
     with pytest.raises(LimitExceededError, match="has 10,000 mirrored partitions, and this topic has 40,001 more"):
         mirrors._check_partitions(LINK, 40_001)

@@ -192,7 +192,7 @@ class NeverWritten(Reason):
 
 
 class EngineTopic(Reason):
-    """The topic has the state or the events of the engine. Or it is that of the sets, and keeps its records as long."""
+    """The topic belongs to the engine, and has its state, events or sets."""
 
     def covers_setting(self, name: str, value: str | None) -> bool:  # noqa: ARG002
         """See `Reason`."""

@@ -21,6 +21,8 @@ _TIME = "message.timestamp.type"
 # A broker deletes whole segments, and the newest one only after it is full or this old.
 _SEGMENT_SHARE = 10
 
+_MAX_SIZE = "max.message.bytes"
+
 
 class OwnTopic:
     """Topic on the local cluster. All methods raise KafkaError if the cluster does not respond, or refuses.
@@ -64,6 +66,8 @@ class OwnTopic:
         names = [POLICY, _TIME, "retention.bytes"]
         if may_shorten or 0 <= int(present[RETENTION]) < int(self.settings[RETENTION]):
             names.append(RETENTION)
+        if int(present.get(_MAX_SIZE, 0)) < int(self.settings[_MAX_SIZE]):
+            names.append(_MAX_SIZE)
         changes = {name: self.settings[name] for name in names if present.get(name) != self.settings[name]}
         if not changes:
             return present

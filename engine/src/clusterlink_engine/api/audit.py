@@ -74,7 +74,7 @@ _DONE: Mapping[str, str] = {
     "FailoverMirrorTopic": "Started a failover.",
     "ReverseMirrorTopic": "Started to reverse the direction.",
     "TruncateAndRestoreMirrorTopic": "Started to restore the former source as a mirror.",
-    "ReadDiscardedRecords": "Read records that a restore would discard.",
+    "ReadDiscardedRecords": "Read records that a restore would delete.",
     "ReadRecordSet": "Read records that were set aside.",
     "DropRecordSets": "Dropped records that were set aside.",
     "UnblockProducers": "Let producers write to the former source again.",
@@ -276,11 +276,19 @@ def _owners(leader: Leader, service: str, method: str, request: Any) -> dict[str
     mirrors = leader.state.mirrors
     if service == "RouteService" and (route := leader.state.routes.get(_route_name(method, request))):
         return {route.name: route.link}
+    if sets := [leader.state.sets[name] for name in _set_ids(request) if name in leader.state.sets]:
+        return {each.name: each.link for each in sets}
     link: object = getattr(request, "link", "")
     if service != "MirrorTopicService" or link:
         return {}
     names = getattr(request, "names", None) or [getattr(request, "name", "")]
     return {name: mirrors[name].link for name in names if name in mirrors}
+
+
+def _set_ids(request: Any) -> Sequence[str]:
+    if isinstance(request, v1.ReadRecordSetRequest):
+        return [request.id]
+    return request.ids if isinstance(request, v1.DropRecordSetsRequest) else ()
 
 
 def _route_name(method: str, request: Any) -> str:
@@ -358,7 +366,7 @@ def _event(method: str, request: Any, response: Any, error: BaseException | None
         method=method,
         state=state,
         message=text,
-        records_lost=_discarded(response),
+        records_lost=_discarded(response) if getattr(request, "discard", False) else 0,
         is_dry_run=getattr(request, "validate_only", False),
     )
 
@@ -400,7 +408,7 @@ def _objects(method: str, request: Any) -> tuple[str, Sequence[str]]:
         return request.link, list(request.names)
     if method.endswith("Link"):
         return request.link.name if "link" in fields else request.name, []
-    return (request.link, [request.name]) if "link" in fields else ("", [])
+    return getattr(request, "link", ""), [request.name] if "link" in fields and "name" in fields else []
 
 
 def _details(request: Any) -> Iterable[str]:
@@ -408,6 +416,8 @@ def _details(request: Any) -> Iterable[str]:
     paths = getattr(getattr(request, "update_mask", None), "paths", ())
     if paths:
         yield f"Changed fields: {', '.join(paths)}."
+    if ids := _set_ids(request):
+        yield f"Sets: {some_of(ids, 20)}."
     disposal: Any = getattr(request, "topic_disposal", 0)
     if disposal in _DISPOSALS:
         yield _DISPOSALS[disposal]

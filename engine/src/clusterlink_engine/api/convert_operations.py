@@ -137,6 +137,7 @@ def preview(wanted: Operation, plan: Plan, *, is_seen: bool) -> v1.Operation:
     message, confirmed = _operation(wanted, plan), plan.confirmation or Confirmation()
     message.preview.extend(plan.notes)
     message.sets_aside = plan.fate is Fate.SET_ASIDE
+    message.loses_records = plan.fate in (Fate.DISCARDED, Fate.CANNOT_BE_SET_ASIDE)
     if estimate := copy_estimate(plan.estimate):
         message.copy_estimate.CopyFrom(estimate)
     message.changes.CopyFrom(preview_response(plan.topics or Preview()))

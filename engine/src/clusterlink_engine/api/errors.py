@@ -23,6 +23,7 @@ from clusterlink_engine.errors import (
 )
 from clusterlink_engine.printable import printable
 from clusterlink_proto.rpc import DETAILS_KEY
+from clusterlink_proto.stray_secrets import hide_private_keys
 
 DOMAIN = "clusterlink.v1"
 
@@ -72,11 +73,14 @@ def details_of(error: ClusterlinkError) -> tuple[tuple[str, bytes], ...]:
 
     It is a google.rpc.Status with ErrorInfo and, if a field is invalid, BadRequest.
     """
+    text = hide_private_keys(str(error))
     details = [error_details_pb2.ErrorInfo(reason=error.reason, domain=DOMAIN, metadata=error.metadata)]
     if isinstance(error, RequestError) and error.field:
-        violation = error_details_pb2.BadRequest.FieldViolation(field=printable(error.field), description=str(error))
+        violation = error_details_pb2.BadRequest.FieldViolation(
+            field=printable(hide_private_keys(error.field)), description=text
+        )
         details.append(error_details_pb2.BadRequest(field_violations=[violation]))
-    status = status_pb2.Status(code=code_of(error).value[0], message=str(error))
+    status = status_pb2.Status(code=code_of(error).value[0], message=text)
     for detail in details:
         status.details.add().Pack(detail)
     return ((DETAILS_KEY, status.SerializeToString()),)
@@ -84,7 +88,7 @@ def details_of(error: ClusterlinkError) -> tuple[tuple[str, bytes], ...]:
 
 def refusal_of(error: ClusterlinkError) -> FailedCall:
     """Return the result of a call that failed with an error."""
-    return FailedCall(code_of(error), str(error), details_of(error))
+    return FailedCall(code_of(error), hide_private_keys(str(error)), details_of(error))
 
 
 def plain_error(refusal: FailedCall) -> dict[str, str]:

@@ -243,7 +243,7 @@ async def _rebuild(leader: Leader, request: v1.RebuildMirrorTopicRequest) -> v1.
         request.name,
         request.link,
         dict(request.accepted_log_ends),
-        discards=request.discard,
+        consent=Consent(request.discard, discards_shown=bool(request.accepted_log_ends) and not request.must_set_aside),
         validate_only=request.validate_only,
     )
     message = _done(leader, outcome)
@@ -259,7 +259,10 @@ async def _rebuild(leader: Leader, request: v1.RebuildMirrorTopicRequest) -> v1.
         compared = [(mirror, outcome.pair)] if outcome.pair else []
         said = await last_copies.describe(leader.last_copies, compared, Tails.DELETE, discards=request.discard)
         described = leader.means.descriptions.look(mirror).described
-        message.consequences.extend(consequences(Rebuild(described, not is_same, start, " ".join(said.notes))))
+        are_lost = said.fate is not last_copies.Fate.SET_ASIDE
+        message.consequences.extend(
+            consequences(Rebuild(described, not is_same, start, " ".join(said.notes), are_lost))
+        )
         await add_estimate(leader, message, PlannedCopy(link, [mirror.source_topic], mirror.direction, start))
     return message
 

@@ -16,6 +16,7 @@ from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.lifecycle.commands.restore import Restore
 from clusterlink_engine.model.continuation import Use
 from clusterlink_engine.model.operations import Confirmation, Kind, Operation
+from clusterlink_engine.model.record_sets import Cause
 from clusterlink_engine.operations import steps
 from clusterlink_engine.operations.failback import Failback
 from clusterlink_engine.operations.last_copies import describe_sets
@@ -75,7 +76,9 @@ async def _described(leader: Leader, run: Run, *, has_results: bool = True) -> v
     message, plan = convert.summary(run), replace(run.plan, steps=())
     if has_results:
         found = leader.operations.sets_of(run.operation)
-        message.record_sets.extend(record_sets.messages(leader.sets, found))
+        message.record_sets.extend(
+            record_sets.messages(leader.sets, [each for each in found if each.cause is not Cause.DIVERGED])
+        )
         message.record_sets_text = describe_sets(leader.sets, found)
     return await _with_details(
         leader, message, run.operation, plan if has_results else replace(plan, results={}), run.warnings

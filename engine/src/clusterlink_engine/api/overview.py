@@ -91,7 +91,7 @@ class OverviewMethods:
             map(convert_operations.summary, self._leader.operations.unfinished()[:_MAX_OPERATIONS])
         )
         sets = self._leader.sets.list()
-        response.record_sets.extend(record_sets.messages(self._leader.sets, sets[:_MAX_RECORD_SETS]))
+        response.record_sets.extend(record_sets.messages(self._leader.sets, sets[::-1][:_MAX_RECORD_SETS]))
         response.record_set_count = len(sets)
         return response
 

@@ -89,7 +89,7 @@ _OF_TOPICS: Mapping[Action, Advice] = {
     Action.RESTORE: Advice(
         "Restore",
         "saves these records, and shows what a restore would set aside",
-        "mirror truncate-and-restore --dry-run --save-to discarded",
+        "mirror truncate-and-restore --dry-run --save-to saved",
     ),
 }
 

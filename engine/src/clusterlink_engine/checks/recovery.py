@@ -77,7 +77,7 @@ def _after_failover(link: Link, topics: Sequence[MirrorTopic], side: Side) -> tu
         command = command_line("mirror truncate-and-restore", link=link.name, all=True, dry_run=True)
         return "Make the topics of the local cluster mirrors again.", command
     text = "Fail back when the remote cluster has returned. Its topics become mirrors, and what only they have is set aside."
-    return text, command_line("failback", [link.name], save_to="saved")
+    return text, command_line("failback", [link.name])
 
 
 def _terraform(

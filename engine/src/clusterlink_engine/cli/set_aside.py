@@ -8,11 +8,12 @@ from pathlib import Path
 import grpc
 
 from clusterlink_engine.cli.shared.common import UsageError, add_question, ask, is_confirmed, require_link, verb
-from clusterlink_engine.cli.shared.output import is_for_scripts, show, table
+from clusterlink_engine.cli.shared.output import is_for_scripts, print_error, show, table
 from clusterlink_engine.cli.shared.parser import EXIT_FAILURE, Parser, add_global_options
 from clusterlink_engine.cli.shared.waiting import saving
 from clusterlink_engine.printable import byte_size, command_line, counted, some_of
 from clusterlink_proto import v1
+from clusterlink_proto.suggestions import similar
 
 _HEADER = ("SET", "LINK", "TOPIC", "CLUSTER", "CAUSE", "RECORDS", "SIZE", "LAST DAY")
 
@@ -30,10 +31,10 @@ def add(parser: Parser) -> None:
     listing = verb(verbs, "list", "list the sets of records, with their counts and last days", _list)
     listing.add_argument("link", nargs="?", default="", metavar="LINK", help="name of the link; by default all")
     save = verb(verbs, "save", "write sets to files of JSON lines; needs the role admin", _save)
-    save.add_argument("link", metavar="LINK", help="name of the link")
-    save.add_argument("folder", type=Path, metavar="DIR", help="folder that gets one file for each set")
+    save.add_argument("link", type=_not_empty, metavar="LINK", help="name of the link")
+    save.add_argument("folder", type=_not_empty, metavar="DIR", help="folder that gets one file for each set")
     drop = verb(verbs, "drop", "delete sets for good; needs the role admin, and asks for confirmation", _drop)
-    drop.add_argument("link", metavar="LINK", help="name of the link")
+    drop.add_argument("link", type=_not_empty, metavar="LINK", help="name of the link")
     drop.add_argument("--all", action="store_true", help="drop all sets of the link")
     add_question(drop)
     for each in (listing, save, drop):
@@ -41,6 +42,13 @@ def add(parser: Parser) -> None:
             "--topic", action="append", default=[], metavar="MIRROR_TOPIC", help="only its sets; repeatable"
         )
         each.add_argument("--set", action="append", default=[], metavar="ID", help="only this set; repeatable")
+
+
+def _not_empty(text: str) -> str:
+    """Refuse the value of an unset shell variable, which would mean all links."""
+    if not text:
+        raise argparse.ArgumentTypeError("it is empty")
+    return text
 
 
 def status_lines(status: v1.Status) -> Iterator[str]:
@@ -53,7 +61,8 @@ def status_lines(status: v1.Status) -> Iterator[str]:
             yield f"  {counted(each.records, 'record')} of {where}, last day {_last_day(each)}"
         if more := status.record_set_count - len(sets):
             yield f"  and {counted(more, 'more set')}: {command_line('set-aside list')}"
-        yield f"  Save them: {command_line('set-aside save', [sets[0].link, 'saved/'])}"
+        for link in dict.fromkeys(each.link for each in sets):
+            yield f"  Save them: {command_line('set-aside save', [link, 'saved/'])}"
 
 
 def _selected(channel: grpc.Channel, options: argparse.Namespace) -> list[v1.RecordSet]:
@@ -64,7 +73,8 @@ def _selected(channel: grpc.Channel, options: argparse.Namespace) -> list[v1.Rec
     unknown = {*options.topic} - {each.mirror_topic for each in sets} | {*options.set} - {each.id for each in sets}
     if unknown:
         listing = command_line("set-aside list", [options.link] if options.link else [])
-        raise UsageError(f"there is no set for {some_of(sorted(unknown))}; `{listing}` shows all")
+        hint = similar(min(unknown), [each.mirror_topic for each in sets])
+        raise UsageError(f"there is no set for {some_of(sorted(unknown))}; `{listing}` shows all.{hint}")
     is_all = not (options.topic or options.set)
     return [each for each in sets if is_all or each.mirror_topic in options.topic or each.id in options.set]
 
@@ -75,10 +85,15 @@ def _list(channel: grpc.Channel, options: argparse.Namespace) -> int:
 
 def _save(channel: grpc.Channel, options: argparse.Namespace) -> int:
     sets = _selected(channel, options)
-    with saving(channel, options.folder) as saver:
+    with saving(channel, Path(options.folder)) as saver:
         for each in sets:
             print(saver.save_set(each), file=sys.stderr)
-    return _show(options, sets) if is_for_scripts(options) or not sets else 0
+    if is_for_scripts(options) or not sets:
+        _show(options, sets)
+    if (missing := sum(each.records for each in sets) - saver.records) > 0:
+        print_error(f"{counted(missing, 'record')} could not be saved, because the topic of the sets has lost them.")
+        return EXIT_FAILURE
+    return 0
 
 
 def _drop(channel: grpc.Channel, options: argparse.Namespace) -> int:

@@ -219,7 +219,14 @@ class Leader:
         self.reconciler = MirrorTopicReconciler(state, steps, tasks)
         attachment = Attachment(parts, self.status.continuations, adoption)
         mirror_topics = MirrorTopics(
-            parts, topics, self.reconciler, creation, destroyed, self.status.writers, attachment
+            parts,
+            topics,
+            self.reconciler,
+            creation,
+            destroyed,
+            self.status.writers,
+            attachment,
+            settings.set_aside_topic,
         )
         self.commands = self._commands(parts, mirror_topics, verifications)
         self.routing = Routing(self, parts, tasks)

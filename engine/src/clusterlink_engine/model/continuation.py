@@ -112,6 +112,7 @@ class Continuation(NamedTuple):
         retention_ms: Time after which the source deletes records, or -1.
         working: The other partitions, in a repair. A trim can delete their records too.
         begins_to_follow: Whether it will delete the records that its source has deleted before.
+        begins_to_compact: Whether only its source is compacted, which may therefore lack any of its records.
     """
 
     partitions: Mapping[int, Standing]
@@ -122,6 +123,7 @@ class Continuation(NamedTuple):
     retention_ms: int = -1
     working: Mapping[int, Standing] = MappingProxyType({})
     begins_to_follow: bool = False
+    begins_to_compact: bool = False
 
     @property
     def ends(self) -> dict[int, int]:
@@ -183,6 +185,8 @@ class Continuation(NamedTuple):
     @property
     def equal(self) -> Spans:
         """Offsets at which both logs have the same records."""
+        if self.begins_to_compact:
+            return {}
         both = {index: [(max(log.start, log.source_start), log.common.end)] for index, log in self.logs.items()}
         return spans.without(both, diverged.offsets(self.ranges))
 
@@ -198,7 +202,10 @@ class Continuation(NamedTuple):
 
     def new_starts(self, trimmed: Mapping[int, int]) -> dict[int, int]:
         """Return the offsets below which records are deleted if the topic continues, and is trimmed up to some offsets."""
-        followed = {index: min(log.source_start, log.end) for index, log in self.logs.items() if self.begins_to_follow}
+        logs = self.partitions or self.working  # The working partitions of a repair follow already.
+        if self.begins_to_compact:
+            return {index: log.end for index, log in logs.items()}
+        followed = {index: min(log.source_start, log.end) for index, log in logs.items() if self.begins_to_follow}
         return followed | {index: max(end, followed.get(index, 0)) for index, end in trimmed.items()}
 
     def removed(self, tails: Tails) -> dict[int, int]:
@@ -216,7 +223,7 @@ class Continuation(NamedTuple):
     def lacks(self, index: int, first: int, end: int) -> bool:
         """Return whether the source lacks the records of a partition from the offset `first` to `end`."""
         log = self.logs.get(index)
-        is_outside = log is not None and (first >= log.common.end or end <= log.source_start)
+        is_outside = log is not None and (first >= log.common.end or end <= log.source_start or self.begins_to_compact)
         return is_outside or any(each.first <= first and end <= each.end for each in self.ranges.get(index, ()))
 
     def losses(self, tails: Tails) -> list[Truncation]:

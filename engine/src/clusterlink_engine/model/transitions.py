@@ -326,13 +326,13 @@ def repair(
     tails: Tails,
     now: int,
     warnings: Mapping[MirrorWarning, str],
-    secured: Spans | None = None,
+    given_up: Spans | None = None,
 ) -> MirrorTopic | Unchanged:
     """Continue the partitions of `found`, which have failed. A trim also ends the ranges of the others.
 
-    `secured` are the offsets whose records are set aside or given up.
+    The records at the offsets `given_up` are not set aside.
     """
-    after = _at_ends(mirror, found, mirror.diverged, tails, now).with_secured({mirror.topic_id: secured or {}})
+    after = _at_ends(mirror, found, mirror.diverged, tails, now).with_secured({mirror.topic_id: given_up or {}})
     firsts = after.origin.first_offsets.items() - mirror.origin.first_offsets.items()
     counts = {index: mirror.origin.repairs.get(index, 0) + 1 for index in {*found.partitions, *dict(firsts)}}
     return _next(

@@ -167,7 +167,7 @@ class _Look:
             raise self._refusal(f"its preview did not have {new[0]}. Repeat it to see what it does now", NOT_CONFIRMED)
 
     def require_restored(self, names: Collection[str]) -> None:
-        """Raise FailedPreconditionError if the restore of one of these mirror topics was taken back. It would be again."""
+        """Raise FailedPreconditionError if the restore of one of these mirror topics was taken back. A retry would fail too."""
         if again := [mirror.name for mirror in self._stopped if mirror.name in names]:
             events = command_line("events", link=self._link.name)
             raise self._refusal(

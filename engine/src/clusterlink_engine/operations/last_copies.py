@@ -108,9 +108,10 @@ async def describe_return(last_copies: LastCopies, link: Link, compared: Compare
     if not (records.records or groups):
         return []
     cluster = _cluster(compared)
+    undo = command_line("failover", [link.name], undo=True, keep_diverged=True)
     return [
-        f"{cluster[0].upper()}{cluster[1:]} gets {_records(records, 'new record')}{groups}. After a drill these are the "
-        f"test's, so run `{command_line('failover', [link.name], undo=True, keep_diverged=True)}` instead."
+        f"{cluster[0].upper()}{cluster[1:]} gets {_records(records, 'new record')}{groups}. If the failover was a drill, "
+        f"that is test data. Then run `{undo}` instead."
     ]
 
 

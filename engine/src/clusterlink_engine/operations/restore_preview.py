@@ -29,7 +29,9 @@ async def describe(means: Means, operation: Operation, outcomes: Sequence[Outcom
     if not compared:
         return
     said = await last_copies.describe(means.last_copies, compared, operation.tails, discards=operation.discards)
-    notes, plan.estimate = await _copies(means, operation, [(mirror, pair.found) for mirror, pair in compared])
+    notes, plan.estimate = await _copies(
+        means, operation, [(mirror, pair.found) for mirror, pair in compared], said.fate
+    )
     plan.fate = said.fate
     plan.notes += [*said.notes, *notes]
     plan.warnings += said.warnings
@@ -39,7 +41,9 @@ async def describe(means: Means, operation: Operation, outcomes: Sequence[Outcom
             plan.notes += await last_copies.describe_return(means.last_copies, means.state.link(link), some)
 
 
-async def _copies(means: Means, operation: Operation, topics: _Topics) -> tuple[list[str], Estimated | None]:
+async def _copies(
+    means: Means, operation: Operation, topics: _Topics, fate: last_copies.Fate | None
+) -> tuple[list[str], Estimated | None]:
     tails, use = operation.tails, operation.kind.use
     is_alike = len(by_flow(mirror for mirror, _ in topics)) == 1
     way = topics[0][0].direction.reversed if use is Use.RESTORE else topics[0][0].direction
@@ -67,18 +71,22 @@ async def _copies(means: Means, operation: Operation, topics: _Topics) -> tuple[
         cost(topics if kept and deleted else (), tails),
         cost(topics if may_keep else (), Tails.KEEP),
     )
-    notes = []
+    notes, too = [], " The source's records there are set aside too." if fate is last_copies.Fate.SET_ASIDE else ""
     if kept:
         where = "continues where it is" if len(kept) == 1 else "continue where they are"
         notes.append(f"{_named(kept)} {where}: {_cost(of_kept, 'to copy')}.")
         if tails is Tails.TRIM and any(found.trimmed() for _, found in kept):
             notes.append(_trimmed(kept))
         elif any(found.tail for _, found in kept):
-            notes.append(_differing(kept))
+            notes.append(_differing(kept) + too)
     if deleted:
         differs, they = ("differs", "It is") if len(deleted) == 1 else ("differ", "They are")
         has_tail = any(found.tail for _, found in deleted)
-        why = f"{differs} from {source}" if has_tail else f"cannot continue, because {deleted[0][1].why_not(tails)}"
+        why = (
+            f"{differs} from {source}"
+            if has_tail and tails is Tails.DELETE
+            else f"cannot continue, because {deleted[0][1].why_not(tails)}"
+        )
         notes.append(
             f"{_named(deleted)} {why}. {they} deleted on {own} and copied again: "
             f"{_cost(of_deleted, 'with only one copy', is_late=True)}."
@@ -87,7 +95,7 @@ async def _copies(means: Means, operation: Operation, topics: _Topics) -> tuple[
         still = [each for each in deleted if each[1].is_copied_again(Tails.KEEP)]
         size = f", and copy {byte_size(of_keeping.cost.size)}" if of_keeping and of_keeping.cost else ""
         differing = [each for each in deleted if not each[1].why_not(Tails.KEEP) and each[1].tail]
-        then = f" {_differing(differing)}" if differing else ""
+        then = f" {_differing(differing)}{too}" if differing else ""
         notes.append(
             f"--keep-diverged would delete {f'only the compacted {_named(still)}' if still else 'nothing'}{size}.{then}"
         )
@@ -116,10 +124,7 @@ def _differing(topics: _Topics) -> str:
         sum(found.tail for _, found in topics),
     )
     until = diverged.until(now_ms() + max(retentions) if min(retentions) >= 0 else 0)
-    return (
-        f"Then {counted(count, 'offset')} {'differs' if count == 1 else 'differ'} between the clusters {until}. The source's "
-        "records there are set aside too."
-    )
+    return f"Then {counted(count, 'offset')} {'differs' if count == 1 else 'differ'} between the clusters {until}."
 
 
 def _trimmed(topics: _Topics) -> str:

@@ -84,7 +84,7 @@ async def plan_restores(
     discards = {outcome.name: outcome.truncations or () for outcome in outcomes if not outcome.error}
     missing = {name: cuts for name, cuts in discards.items() if unsaved(cuts, saved.get(name, ()))}
     if operation.saves_records and missing:
-        text = f"The client is to save the records of {listed([*missing])} first (--save-to)."
+        text = f"Waiting for the client to save the records of {listed([*missing])} (--save-to)."
         plan = Plan.waiting(Stage.RESTORING, SAVE_RECORDS, text)
         plan.discards = missing
         return plan, refused

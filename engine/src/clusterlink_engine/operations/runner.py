@@ -20,7 +20,7 @@ from clusterlink_engine.model.continuation import Truncation
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.operations import Kind, Operation, checksum
-from clusterlink_engine.model.record_sets import Cause, RecordSet
+from clusterlink_engine.model.record_sets import RecordSet
 from clusterlink_engine.operations.adoptions import Adoptions
 from clusterlink_engine.operations.failback import Failback
 from clusterlink_engine.operations.failover import LinkFailover
@@ -184,7 +184,7 @@ class Operations:
             mirror = self._state.mirrors.get(found.mirror_topic)
             is_past = mirror is None or mirror.phase not in (Phase.CLEARING, Phase.CONTINUING)
             is_named = any(checksum(found.mirror_topic, way) in confirmed for way in Direction)
-            return is_past and is_named and found.is_complete and found.cause is not Cause.DIVERGED
+            return is_past and is_named and found.is_complete
 
         recent = (found for found in self._means.last_copies.sets.list(operation.link) if found.updated_at >= since)
         return list(filter(is_own, recent)) if operation.kind.use else []

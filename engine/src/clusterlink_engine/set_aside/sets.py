@@ -26,6 +26,7 @@ from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.record_sets import Cause, RecordSet
 from clusterlink_engine.model.spans import Spans
+from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.printable import byte_size, counted
 from clusterlink_engine.set_aside.encoding import unpacked
 from clusterlink_engine.set_aside.reading import Log
@@ -44,6 +45,9 @@ NO_ROOM = "NO_ROOM_TO_SET_ASIDE"
 _AT_ONCE = 4
 
 _LOOK_SECONDS = 30.0
+
+# After a failover, applications write to the same disks.
+_MAX_SHARE_OF_FREE = 0.8
 
 # A retention of a hundred years has no last day.
 _FOR_EVER_MS = 100 * 365 * 86_400_000
@@ -154,11 +158,11 @@ class RecordSets:
     async def require_room(self, size: int) -> None:
         """Raise FailedPreconditionError if so many bytes would fill the disk of a local broker."""
         free = await self.topic.free_bytes() if size else None
-        if free is not None and size > free:
+        if free is not None and size > free * _MAX_SHARE_OF_FREE:
             raise FailedPreconditionError(
                 f"Setting the records aside needs about {byte_size(size)}, but a local broker has only {byte_size(free)} "
-                "free. Free disk space, leave them where they are with --keep-diverged, or delete them for good with "
-                "--discard.",
+                "free. Free disk space, or delete them for good with --discard. A failback, restore or undo can also leave "
+                "them where they are with --keep-diverged.",
                 reason=NO_ROOM,
             )
 
@@ -247,14 +251,36 @@ class RecordSets:
         if contents is None:  # Brokers that have just started may not know the topic yet.
             await asyncio.sleep(_LOOK_SECONDS)
             contents = await self.topic.contents()
-        gone = [each for each in known if not _has_records(each, contents) and self._state.sets.get(each.name) is each]
-        if gone:
-            await self._state.write(gone=[key_of("set", each.name) for each in gone])
-        for each in gone:
-            is_early = not 0 < self.expires_at(each.created_at) <= now_ms()
-            why = f'was deleted from the topic "{self.topic.name}" by another client' if is_early else "has expired"
+        lost = [each for each in known if self._has_changed(each, contents) and self._state.sets.get(each.name) is each]
+        if lost:
+            await self._state.transact(lambda: self._without(lost, contents))
+        for each in lost:
+            is_early, how = self._is_early(each), "partly deleted" if _has_records(each, contents) else "deleted"
+            why = f'was {how} from the topic "{self.topic.name}" by another client' if is_early else "has expired"
             text, together = f"The set {each.name} with {_described(each)} {why}.", "Sets of {topics} topics are gone."
             self._report(each, "SET_LOST" if is_early else "SET_EXPIRED", text, together, is_loss=is_early)
+
+    def _has_changed(self, record_set: RecordSet, contents: Contents | None) -> bool:
+        """Return whether a set is gone, or has lost a part before its last day."""
+        is_damaged = record_set.is_complete and self._is_early(record_set) and not _is_whole(record_set, contents)
+        return is_damaged or not _has_records(record_set, contents)
+
+    def _is_early(self, record_set: RecordSet) -> bool:
+        return not 0 < self.expires_at(record_set.created_at) <= now_ms()
+
+    def _without(self, gone: Sequence[RecordSet], contents: Contents | None) -> dict[str, Stored | None]:
+        """Return the changes for sets that have lost records. Those of a diverged range are set aside again."""
+        changes: dict[str, Stored | None] = {}
+        for each in gone:
+            rest = each.model_copy(update={"is_complete": False}) if _has_records(each, contents) else None
+            changes[key_of("set", each.name)] = rest
+        lost = [each for each in gone if each.cause is Cause.DIVERGED and self._is_early(each)]
+        for name in {each.mirror_topic for each in lost} & self._state.mirrors.keys():
+            mirror, secured = self._state.mirrors[name], {}
+            for topic_id, some in mirror.secured.items():
+                secured[topic_id] = spans.without(some, *(each.spans for each in lost if each.topic_id == topic_id))
+            changes[key_of("mirror", name)] = mirror.changed(secured=secured).with_secured({})
+        return changes
 
     def report_kept(self, mirror: MirrorTopic, error: Exception) -> None:
         """Report that a topic which continues is neither trimmed nor follows the log start of its source."""

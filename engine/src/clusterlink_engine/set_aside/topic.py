@@ -28,6 +28,9 @@ CANNOT_SET_ASIDE = "CANNOT_SET_ASIDE"
 
 _NEEDED = (AclOperation.WRITE, AclOperation.READ, AclOperation.DESCRIBE_CONFIGS)
 
+# A shorter retention than the configured one is better than no copy, if users have the time to save the records.
+_MIN_RETENTION_MS = 86_400_000
+
 
 class Contents(NamedTuple):
     """The topic as it is now, with its first offset and the offset after its last record."""
@@ -82,6 +85,8 @@ class SetTopic:
         present = await self._own.correct_settings(may_shorten=contents.start == contents.end)
         self.retention_ms = int(present[RETENTION])
         wrong = [name for name in (POLICY, "retention.bytes") if present.get(name) != self._own.settings[name]]
+        if 0 <= self.retention_ms < min(int(self._own.settings[RETENTION]), _MIN_RETENTION_MS):
+            wrong.append(RETENTION)
         needed = " and ".join(f"{name}={self._own.settings[name]}" for name in wrong)
         return f'the local topic "{self.name}" needs {needed}' if wrong else ""
 

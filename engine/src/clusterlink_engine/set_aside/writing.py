@@ -47,7 +47,7 @@ class Slice:
         done: dict[int, list[Span]] = {}
         for index, some in spans.without(wanted, gone).items():
             for first, end in some:
-                if not done or monotonic() < until:
+                if not (done and self._is_over(until)):
                     done.setdefault(index, []).append(
                         (first, await self._copy(index, (first, end), stable[index], until))
                     )
@@ -65,6 +65,10 @@ class Slice:
             }
         return self._set.model_copy(update=changes)
 
+    def _is_over(self, until: float) -> bool:
+        """Return whether to end the slice. A set without records is not stored, so the next slice would start again."""
+        return monotonic() > until and bool(self._set.extents or self._packer.records)
+
     async def _copy(self, index: int, span: Span, stable_end: int, until: float) -> int:
         """Copy a span until a time, and return the offset that was reached."""
         offset = span[0]
@@ -73,7 +77,7 @@ class Slice:
                 async for portion in found:
                     await self._append(self._packed(index, portion, (offset, portion.until)))
                     offset = portion.until
-                    if monotonic() > until:
+                    if self._is_over(until):
                         break
         except TornBatchError as error:
             raise torn(self._log, index, error) from error

@@ -67,6 +67,7 @@ class Rebuild(NamedTuple):
     is_source_replaced: bool = False
     start: str = EARLIEST
     last_copies: str = ""
+    are_lost: bool = False
 
 
 class Retention(NamedTuple):

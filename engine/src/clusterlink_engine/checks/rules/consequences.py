@@ -154,10 +154,10 @@ def no_setting_is_left(facts: Removal) -> Iterator[Finding]:
         yield Finding("PRODUCERS_STAY_BLOCKED", Severity.WARNING, text)
 
 
-@rule(Rebuild, "TOPIC_DELETED", "MAY_BE_ONLY_COPY", "LAST_COPIES")
+@rule(Rebuild, "TOPIC_DELETED", "MAY_BE_ONLY_COPY", "LAST_COPIES", "LAST_COPIES_LOST")
 def rebuild_is_harmless(facts: Rebuild) -> Iterator[Finding]:
     """Check that a rebuild deletes only records that it can copy again."""
-    mirror, is_source_replaced, start, last_copies = facts
+    mirror, is_source_replaced, start, last_copies, are_lost = facts
     only_copy = (
         [Finding("MAY_BE_ONLY_COPY", Severity.ERROR, ONLY_COPY)] if is_source_replaced else list(_only_copies([mirror]))
     )
@@ -166,7 +166,9 @@ def rebuild_is_harmless(facts: Rebuild) -> Iterator[Finding]:
     text = f"{_topic_of(mirror)} will be deleted with its data{then}. Consumer groups lose their offsets on it."
     yield Finding("TOPIC_DELETED", Severity.ERROR, text)
     yield from only_copy
-    if last_copies:
+    if last_copies and are_lost:
+        yield Finding("LAST_COPIES_LOST", Severity.ERROR, last_copies)
+    elif last_copies:
         yield Finding("LAST_COPIES", Severity.WARNING, last_copies)
 
 

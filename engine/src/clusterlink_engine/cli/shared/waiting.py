@@ -14,7 +14,7 @@ from typing import Self, TypeVar
 import grpc
 
 from clusterlink_engine.cli.shared.common import UsageError, ask
-from clusterlink_engine.printable import printable
+from clusterlink_engine.printable import command_line, printable
 from clusterlink_proto import v1
 from clusterlink_proto.discarded import Saver
 from clusterlink_proto.follow import ABSENT_SECONDS, SAVED, Follower, Pace
@@ -115,9 +115,12 @@ def carry_out(
                 print(text, file=sys.stderr)
             else:
                 wait.show(text, stage)
-    if follower.operation.record_sets_text and not folder:
-        print(printable(follower.operation.record_sets_text), file=sys.stderr)
-    return follower.operation
+    found = follower.operation
+    if found.record_sets_text and not folder:
+        print(printable(found.record_sets_text), file=sys.stderr)
+    elif folder and options.wait and preview.sets_aside and found.state == v1.OPERATION_STATE_RUNNING:
+        print(f"More records may be set aside. `{command_line('set-aside save')}` saves them later.", file=sys.stderr)
+    return found
 
 
 @contextmanager

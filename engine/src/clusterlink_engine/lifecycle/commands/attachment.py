@@ -1,5 +1,7 @@
 """Plan a new mirror topic whose topic exists: attach a detached one again, or adopt one of unknown origin."""
 
+from collections.abc import Mapping
+
 from clusterlink_engine.aio import both
 from clusterlink_engine.errors import AlreadyExistsError, FailedPreconditionError, KafkaError, Side
 from clusterlink_engine.lifecycle.parts import Parts
@@ -13,7 +15,7 @@ from clusterlink_engine.model.continuation import Continuation, Standing, Tails
 from clusterlink_engine.model.mirrors import DetachedMirror, MirrorTopic
 from clusterlink_engine.model.properties import ADOPT, value_of
 from clusterlink_engine.model.specs import MirrorTopicSpec
-from clusterlink_engine.model.topic_settings import RETENTION, is_mirror, kept_retention
+from clusterlink_engine.model.topic_settings import RETENTION, has_policy, is_mirror, kept_retention
 from clusterlink_engine.wire.metadata import TopicInfo
 
 NAME_FIELD = "mirror_topic.name"
@@ -98,7 +100,7 @@ class Attachment:
             found._replace(partitions={**known, **found.partitions}),
             topic_id=topic_id,
             replication_factor=own.topic.replication_factor,
-            has_older_records=not mirror.own_retention and await _starts_earlier(own, source),
+            has_older_records=await _may_lose_records(mirror, own, source, settings.get(source.topic.name, {})),
             progress=[self._state.progress(mirror.name, topic_id, index) for index in range(len(own.topic.partitions))],
             # If the mirror topic is paused, the topic config sync does not store them. After a failover, the default
             # retention would delete old records.
@@ -135,13 +137,17 @@ class Attachment:
         return adopting
 
 
-async def _starts_earlier(own: End, source: End) -> bool:
-    """Return whether a topic may have records that its source has deleted."""
+async def _may_lose_records(mirror: MirrorTopic, own: End, source: End, source_settings: Mapping[str, str]) -> bool:
+    """Return whether a topic may have records that its source has deleted or compacted away, and would follow that."""
     try:
+        if has_policy(source_settings, "compact"):
+            settings, _ = await own.end.admin.settings_and_own(own.topic.name)
+            if not has_policy(settings, "compact"):
+                return True
         ours, theirs = await both(own.end.topics.log_starts(own.topic), source.end.topics.log_starts(source.topic))
     except KafkaError:
         return True
-    return any(start < theirs.get(index, 0) for index, start in ours.items())
+    return not mirror.own_retention and any(start < theirs.get(index, 0) for index, start in ours.items())
 
 
 def _exists(mirror: MirrorTopic, side: Side) -> AlreadyExistsError:

@@ -30,7 +30,7 @@ async def read_discarded(
     pair = await continuations.of(mirror, use) if mirror.phase is Phase.STOPPED or is_of_mirror else None
     if pair is None or pair.own is None or pair.own.topic_id not in (mirror.source_topic_id, mirror.topic_id):
         raise FailedPreconditionError(
-            f'No records of "{mirror.name}" would be discarded, because it is not STOPPED, or its former source is gone.',
+            f'No records of "{mirror.name}" would be deleted, because it is not STOPPED, or its former source is gone.',
             field="name",
             reason="MIRROR_TOPIC_NOT_STOPPED",
         )

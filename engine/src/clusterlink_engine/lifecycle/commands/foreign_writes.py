@@ -27,16 +27,14 @@ class ForeignWrites:
         """Return the log ends that a user accepts with a preview."""
         return (await self._read(mirror, topic))[0]
 
-    async def require_none(self, mirror: MirrorTopic, topic: TopicInfo, accepted: Mapping[int, int]) -> Ends:
-        """Wait until no other client writes, and return the log ends. See `Writers.require_stopped`."""
+    async def require_none(self, mirror: MirrorTopic, topic: TopicInfo, accepted: Mapping[int, int]) -> None:
+        """Wait until no other client writes. See `Writers.require_stopped`."""
 
         async def read(_: TopicInfo) -> Ends:
             return (await self._read(mirror, topic))[0]
 
         known = {**(await self._read(mirror, topic))[1], **accepted} if accepted else {}
-        return await self._writers.require_stopped(
-            self._local_worker.flow(mirror).destination.cluster, topic, read, known
-        )
+        await self._writers.require_stopped(self._local_worker.flow(mirror).destination.cluster, topic, read, known)
 
     async def _read(self, mirror: MirrorTopic, topic: TopicInfo) -> tuple[Ends, Ends]:
         """Return the log ends that only other clients can move, and for all partitions the end of the engine's records."""

@@ -76,6 +76,7 @@ class MirrorTopics:
         history: DestructionHistory,
         writers: Writers,
         attachment: Attachment,
+        set_aside_topic: str,
     ) -> None:
         """Configure the commands. `topics` belongs to the local cluster."""
         self._parts = parts
@@ -84,7 +85,7 @@ class MirrorTopics:
         self._reconciler = reconciler
         self._creation = creation
         self._history = history
-        self._attachment = attachment
+        self._attachment, self._set_aside_topic = attachment, set_aside_topic
         self._foreign = ForeignWrites(parts, writers)
 
     def list(self, link: str = "", names: Collection[str] = ()) -> list[MirrorTopic]:
@@ -108,6 +109,11 @@ class MirrorTopics:
         link = link_of(self._state, spec.link)
         name = spec.mirror_name(link.topic_prefix)
         spec.check(link.topic_config_sync.include)
+        if name == self._set_aside_topic:
+            text = (
+                f'The local topic "{name}" has the records that are set aside, so it is neither a source nor a mirror.'
+            )
+            raise InvalidArgumentError(text, field="mirror_topic.name")
         async with self._state.locked("mirror", name, validate_only=validate_only):
             existing = self._state.mirrors.get(name)
             if existing is not None:

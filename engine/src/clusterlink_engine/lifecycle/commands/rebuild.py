@@ -48,7 +48,7 @@ class Rebuilds:
         link: str,
         accepted: Mapping[int, int] | None = None,
         *,
-        discards: bool = False,
+        consent: Consent,
         validate_only: bool = False,
     ) -> Outcome:
         """Delete the topic of a FAILED or DEGRADED mirror, and mirror the source topic again from the start.
@@ -56,7 +56,7 @@ class Rebuilds:
         This has no effect on a healthy mirror topic. If a rebuild is already in progress, wait for
         it. So a caller that got no response can repeat the request. With `validate_only`, only check it.
         `accepted` has the `idle_ends` of the preview that a user has accepted. Records that the source lacks are set
-        aside, unless it `discards` them.
+        aside, unless `consent` gives them up.
 
         Raises:
             NotFoundError: The mirror topic does not exist.
@@ -78,20 +78,17 @@ class Rebuilds:
                 source, present = await self._check_rebuild(mirror)
                 pair = (
                     await self._compare(mirror, source, present)
-                    if present and not (discards and _offline(present))
+                    if present and not (consent.discards and _offline(present))
                     else None
                 )
                 if validate_only:
                     ends = await self._foreign.preview(mirror, present) if present else {}
                     return Outcome(name, mirror, idle_ends=ends, pair=pair)
-                given_up: Spans = transitions.everything(mirror) if discards else {}
+                given_up: Spans = transitions.everything(mirror) if consent.discards else {}
                 if present:
                     await self._foreign.require_none(mirror, present, accepted or {})
-                if present and pair and not discards:
-                    lacking, consent = (
-                        offsets_of(pair.found.losses(Tails.DELETE)),
-                        Consent(discards_shown=bool(accepted)),
-                    )
+                if present and pair and not consent.discards:
+                    lacking = offsets_of(pair.found.losses(Tails.DELETE))
                     given_up = await self._last_copies.given_up(
                         mirror, End(pair.end, present), consent, deleted=lacking
                     )

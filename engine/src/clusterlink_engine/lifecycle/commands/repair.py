@@ -67,8 +67,8 @@ class Repairs:
                 return Outcome(name, mirror, truncations=truncations, trimmed=found.trim_sizes(wanted.tails), pair=pair)
             await self._require_final(pair, pair.own, wanted)
             given_up = await wanted.given_up(self._last_copies, mirror, pair)
+            await self._secure(mirror, End(pair.end, pair.own), found, tails, given_up)
             if tails is Tails.TRIM:
-                await self._secure(mirror, End(pair.end, pair.own), found, given_up)
                 starts = some_of([f"{end} in partition {index}" for index, end in found.trimmed().items()], 25)
                 self._report(
                     mirror, "TRIMMING", f"The records of the mirror are being deleted below the offsets {starts}."
@@ -77,9 +77,10 @@ class Repairs:
             log.info("mirror topic %s continues in the partitions %s", name, some_of(sorted(found.partitions)))
             return Outcome(name, state.mirror(name), truncations=truncations, trimmed=found.trim_sizes(wanted.tails))
 
-    async def _secure(self, mirror: MirrorTopic, own: End, found: Continuation, given_up: Spans) -> None:
-        """Set aside the last copies that a trim deletes. The partitions stay as they are meanwhile."""
-        secure = partial(self._last_copies.secure, mirror, own, Cause.TRIM, found, found.trimmed(), given_up)
+    async def _secure(self, mirror: MirrorTopic, own: End, found: Continuation, tails: Tails, given_up: Spans) -> None:
+        """Set aside the last copies that a trim deletes, and those that the source has deleted since the failure."""
+        cause = Cause.TRIM if tails is Tails.TRIM else Cause.OLDER
+        secure = partial(self._last_copies.secure, mirror, own, cause, found, found.removed(tails), given_up)
         evidence, before = await secure(), None
         while evidence.last_copies and evidence != before:
             evidence, before = await secure(), evidence
@@ -137,7 +138,7 @@ class Repairs:
                         self._report(mirror, "NOT_REPAIRED", f"The automatic repair is not possible now: {error}")
                     refusals[mirror.name] = error.reason
                 else:
-                    self._report(mirror, "REPAIRED", f"The engine has repaired {partitions}, and has deleted nothing.")
+                    self._report(mirror, "REPAIRED", f"The engine has repaired {partitions}, and has lost no record.")
 
     def _is_due(self, mirror: MirrorTopic) -> bool:
         link = self._state.links[mirror.link]

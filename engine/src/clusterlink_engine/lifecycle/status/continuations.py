@@ -97,7 +97,10 @@ class Continuations:
             found = self._behind_fillers(mirror, found)._replace(
                 obstacle="its first copy is not complete, or has fillers"
             )
-        found = found._replace(begins_to_follow=use is Use.UNDO and not mirror.own_retention)
+        found = found._replace(
+            begins_to_follow=use is not Use.RESTORE and not mirror.own_retention,
+            begins_to_compact=found.begins_to_compact and use is not Use.REPAIR,
+        )
         # The engine's own empty transactions may be open on a working mirror.
         if use is not Use.REPAIR and await end.topics.has_open_transaction(name):
             found = found._replace(is_open=True)
@@ -123,6 +126,8 @@ class Continuations:
         }
         if source is not None and source.topic_id == mirror.source_topic_id:
             found = await self.between(mirror, own, End(source_end, source), expected, mirror.visible_ranges)
+            if has_policy(mirror.desired, "compact"):  # A first copy gets that policy only at its end.
+                found = found._replace(begins_to_compact=False)
         else:
             alone = {
                 index: Standing(start, ends[index], 0, 0, expected[index], Common(start, None, differs=False))
@@ -174,6 +179,7 @@ class Continuations:
             is_open=any(ours.stable[index] < ours.ends[index] for index in indexes),
             retention_ms=whole_number(retention_of(theirs.settings).get("retention.ms"), -1),
             working={index: working(index) for index in ours.ends.keys() - expected.keys()},
+            begins_to_compact=is_compacted and not has_policy(ours.settings, "compact"),
         )
 
     async def _common(

@@ -6,6 +6,7 @@ again at its final end, and delete it. Until the deletion, everything can be tak
 
 import logging
 from functools import partial
+from typing import NoReturn
 
 from clusterlink_engine.admin.destruction import OtherCopies, Requested
 from clusterlink_engine.admin.open_transactions import described, open_transactions
@@ -62,6 +63,7 @@ class Clearing:
         # A transaction coordinator knows topics by name. So the marker that ends an open transaction would be written to the
         # new topic.
         if unfinished := (await open_transactions(flow.destination.cluster)).get(mirror.name):
+            await self._watch_source(mirror)
             return described(unfinished)
         if waits_for := await self.delete(mirror):
             return waits_for
@@ -88,9 +90,24 @@ class Clearing:
                 reason = await self._evidence(mirror, End(end, topic))
             return reason if isinstance(reason, str) else await self._delete(mirror, topic_id, reason)
         except (BrokerRefusedError, FailedPreconditionError) as error:
-            if not is_retriable(error) and mirror.before is not None:
-                await self._take_back(self._state.mirror(mirror.name), topic_id, error)
-            await undo_step(self._state, mirror, error)
+            await self._give_up(mirror, error)
+
+    async def _watch_source(self, mirror: MirrorTopic) -> None:
+        """Take the deletion back if the source is lost while it waits, because the topic is needed for a failover then."""
+        end = self._local_worker.flow(mirror).destination
+        topic = await end.topics.find(mirror.name)
+        if topic is not None and topic.topic_id == mirror.replacement.replaces:
+            try:
+                await self._compared(mirror, End(end, topic))
+            except FailedPreconditionError as error:
+                await self._give_up(mirror, error)
+
+    async def _give_up(self, mirror: MirrorTopic, error: BrokerRefusedError | FailedPreconditionError) -> NoReturn:
+        if not is_retriable(error) and mirror.before is not None:
+            await self._take_back(
+                self._state.mirror(mirror.name), mirror.topic_id or mirror.replacement.replaces, error
+            )
+        await undo_step(self._state, mirror, error)
 
     async def _delete(self, mirror: MirrorTopic, topic_id: str, reason: Requested | OtherCopies) -> str | None:
         topics = self._local_worker.flow(mirror).destination.topics
@@ -118,7 +135,11 @@ class Clearing:
         return progress_of(evidence) if evidence.last_copies else evidence
 
     async def _secure(self, mirror: MirrorTopic, own: End) -> OtherCopies:
-        before = mirror.before or mirror
+        found, given_up = await self._compared(mirror, own), mirror.replacement.given_up
+        return await self._last_copies.secure(mirror.before or mirror, own, _cause(mirror), found, found.ends, given_up)
+
+    async def _compared(self, mirror: MirrorTopic, own: End) -> Continuation:
+        """Compare a topic with its source. If that has failed for a while, give up, or go on without it."""
         try:
             found = await self._compare(mirror, own)
             self._timers.reset(mirror.name, "source")
@@ -130,10 +151,8 @@ class Clearing:
                     f'The topic "{mirror.name}" was not deleted, because it cannot be compared with its source: {error}'
                 )
                 raise FailedPreconditionError(text, reason="CLUSTER_UNAVAILABLE") from error
-            found = await self._continuations.of_whole(before, own, without_source=True)
-        return await self._last_copies.secure(
-            before, own, _cause(mirror), found, found.ends, mirror.replacement.given_up
-        )
+            found = await self._continuations.of_whole(mirror.before or mirror, own, without_source=True)
+        return found
 
     def _has_waited_for_source(self, mirror: MirrorTopic, error: KafkaError) -> bool:
         waited = error.waited if isinstance(error, ClusterTimeoutError) else 0.0
@@ -148,6 +167,7 @@ class Clearing:
         return await self._continuations.of_whole(before, own)
 
     async def _announce_block(self, mirror: MirrorTopic, own: End) -> bool:
+        self._timers.reset(mirror.name, "block")
         _, explicit = await own.end.admin.settings_and_own(mirror.name)
         block = {"own_block": {name: explicit.get(name, "") for name in BLOCK}}
         return await store_step(
@@ -168,6 +188,7 @@ class Clearing:
         return self._timers.has_expired(own.topic.name, "block", _BLOCK_SECONDS)
 
     async def _take_back(self, mirror: MirrorTopic, topic_id: str, error: Exception) -> None:
+        self._timers.reset(mirror.name, "source")
         await lift_own_block(self._local_worker.flow(mirror).destination, mirror)
         # An earlier request may have deleted the topic after all.
         if (

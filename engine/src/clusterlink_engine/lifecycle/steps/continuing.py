@@ -88,6 +88,8 @@ class Continuing:
             cause = Cause.TRIM if is_trim else Cause.OLDER
             evidence = await self._last_copies.secure(mirror, own, cause, found, starts, given_up)
         except FailedPreconditionError as error:
+            if found.begins_to_compact:  # No setting of a mirror keeps these records.
+                raise
             settings, _ = await flow.source.admin.settings_and_own(mirror.source_topic)
             retention = kept_retention({**settings, **retention_of(settings)}, settings, has_older_records=True)
             if await store_step(self._state, mirror, partial(transitions.retained, retention=retention)):

@@ -56,11 +56,12 @@ class FailbackAction(WithoutRules):
         if context.session is None or not cty.is_wholly_known(config):
             return
         try:
-            plan = context.session.client.preview_operation(_request(config)).plan
+            preview = context.session.client.preview_operation(_request(config))
         except EngineError as error:
             context.diagnostics.warning("Failback would fail", sentence(error.message))
             return
-        notes = [later_records(config)] if plan.discards else []
+        plan = preview.plan
+        notes = [later_records(preview, config)] if plan.discards else []
         if plan.discards and config["save_to"]:
             notes.append(f"The records that the topics lose are saved in {config['save_to']}.")
         texts = [*plan.preview, *notes, *plan.warnings] or [plan.text]

@@ -73,7 +73,7 @@ class UndoFailoverAction(_InPlaceAction):
 
     def caution(self, session: Session, preview: v1.Operation, config: Object) -> str:  # noqa: ARG002
         """Return what happens to records that arrive after the plan."""
-        return later_records(config)
+        return later_records(preview, config)
 
 
 class RepairAction(_InPlaceAction):

@@ -59,9 +59,13 @@ IGNORE_TRANSACTIONS: Final = optional(
 )
 
 
-def later_records(config: Object) -> str:
+def later_records(preview: v1.Operation, config: Object) -> str:
     """Return what a plan has to add to the engine's preview of a restore or undo, because the apply comes later."""
     fate = "deleted for good" if config.get("discard") else "set aside"
+    if preview.confirmation.cannot_set_aside:
+        if not config.get("save_to"):
+            return "So the apply fails, and deletes nothing. Correct that, or set `save_to` or `discard`."
+        fate = "only saved"
     if config.get("keep_diverged") or config.get("trim"):
         return f"Records that arrive before the apply count too, and those that a topic loses are {fate}."
     return f"If records arrive before the apply, their topic is deleted and copied again, and they are {fate}."

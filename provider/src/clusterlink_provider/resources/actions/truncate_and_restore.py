@@ -96,7 +96,14 @@ class TruncateAndRestoreAction(MirrorTopicAction):
         return " ".join(
             filter(
                 None,
-                [where, _loss(preview), later_records(config), saved, preview.copy_estimate.text, *preview.warnings],
+                [
+                    where,
+                    _loss(preview),
+                    later_records(preview, config),
+                    saved,
+                    preview.copy_estimate.text,
+                    *preview.warnings,
+                ],
             )
         )
 
@@ -109,7 +116,7 @@ def _loss(preview: v1.Operation) -> str:
     """Return how many records only the former source topics have. That is unknown for a restore in progress."""
     results, texts = preview.changes.results, []
     lost = [(result.name, cut) for result in results for cut in result.truncations if cut.messages_truncated]
-    if lost and not preview.sets_aside:
+    if lost and preview.loses_records:
         records, partitions = (
             sum(cut.messages_truncated for _, cut in lost),
             len({(name, cut.partition) for name, cut in lost}),

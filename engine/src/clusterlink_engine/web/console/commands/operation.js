@@ -107,7 +107,7 @@ export function sentences(texts, warnings = []) {
 
 /** Return whether a preview deletes records that are not set aside. */
 export function discardsRecords(preview) {
-  return !preview.sets_aside && losses(preview).length > 0;
+  return preview.loses_records;
 }
 
 /** Return the mirror topics whose topics lose records in a preview, with their truncations. */

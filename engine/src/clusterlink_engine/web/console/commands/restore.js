@@ -67,7 +67,7 @@ export function restore({ link, name }, role, done, code = "TRUNCATE_AND_RESTORE
     const losing = losses(found);
     const discarding = `Discard them and ${verb.split(" ")[0].toLowerCase()}`;
     return {
-      body: [discarded(losing, found.sets_aside), sentences(found.preview, found.warnings), leftOut(results)],
+      body: [discarded(losing, !found.loses_records), sentences(found.preview, found.warnings), leftOut(results)],
       confirm: discardsRecords(found) ? discarding : `${verb} ${counted(ready.length, "mirror topic")}`,
       isDangerous: losing.length > 0 || found.confirmation.deleted_topics.length > 0,
     };

@@ -2798,6 +2798,7 @@ class RebuildMirrorTopicRequest(google.protobuf.message.Message):
     VALIDATE_ONLY_FIELD_NUMBER: builtins.int
     ACCEPTED_LOG_ENDS_FIELD_NUMBER: builtins.int
     DISCARD_FIELD_NUMBER: builtins.int
+    MUST_SET_ASIDE_FIELD_NUMBER: builtins.int
     name: builtins.str
     link: builtins.str
     """If it is set, the mirror topic must belong to this link."""
@@ -2805,6 +2806,10 @@ class RebuildMirrorTopicRequest(google.protobuf.message.Message):
     """Changes nothing, and returns the mirror topic with the consequences."""
     discard: builtins.bool
     """As in TruncateAndRestoreMirrorTopicRequest."""
+    must_set_aside: builtins.bool
+    """Refuses the rebuild if records cannot be set aside. Otherwise `accepted_log_ends` gives them up in that case.
+    Set it unless the preview has the consequence LAST_COPIES_LOST.
+    """
     @property
     def accepted_log_ends(self) -> google.protobuf.internal.containers.ScalarMap[builtins.int, builtins.int]:
         """`idle_log_ends` of the preview that a user has accepted. See TruncateAndRestoreMirrorTopicRequest.accepted."""
@@ -2817,8 +2822,9 @@ class RebuildMirrorTopicRequest(google.protobuf.message.Message):
         validate_only: builtins.bool = ...,
         accepted_log_ends: collections.abc.Mapping[builtins.int, builtins.int] | None = ...,
         discard: builtins.bool = ...,
+        must_set_aside: builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["accepted_log_ends", b"accepted_log_ends", "discard", b"discard", "link", b"link", "name", b"name", "validate_only", b"validate_only"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["accepted_log_ends", b"accepted_log_ends", "discard", b"discard", "link", b"link", "must_set_aside", b"must_set_aside", "name", b"name", "validate_only", b"validate_only"]) -> None: ...
 
 global___RebuildMirrorTopicRequest = RebuildMirrorTopicRequest
 
@@ -3044,7 +3050,7 @@ class TruncateAndRestoreMirrorTopicRequest(google.protobuf.message.Message):
     start_offset: builtins.str
     """Start of the mirror: "earliest" (the default), "latest" or an RFC 3339 time. The last two re-create the topic."""
     validate_only: builtins.bool
-    """Only validates the request, and returns what would be discarded."""
+    """Only validates the request, and returns which records only the former source has."""
     ignore_transactions: builtins.bool
     """As in ReverseMirrorTopicRequest."""
     keep_diverged: builtins.bool
@@ -3056,7 +3062,7 @@ class TruncateAndRestoreMirrorTopicRequest(google.protobuf.message.Message):
     @property
     def saved(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___PartitionTruncation]:
         """`partitions` of an earlier response, whose records the caller has saved. If any are given, the call
-        fails with RECORDS_NOT_SAVED if it would discard others.
+        fails with RECORDS_NOT_SAVED if the former source has others.
         """
 
     @property
@@ -3388,7 +3394,7 @@ class TruncateAndRestoreMirrorTopicResponse(google.protobuf.message.Message):
     MESSAGES_TRUNCATED_FIELD_NUMBER: builtins.int
     PARTITIONS_FIELD_NUMBER: builtins.int
     messages_truncated: builtins.int
-    """Number of discarded offsets in all partitions. Only the former source topic had them."""
+    """Number of deleted offsets that only the former source topic had. They are set aside, unless `discard` is set."""
     @property
     def mirror_topic(self) -> global___MirrorTopic: ...
     @property
@@ -3416,14 +3422,14 @@ class PartitionTruncation(google.protobuf.message.Message):
     OF_MIRROR_FIELD_NUMBER: builtins.int
     partition: builtins.int
     offset_truncated_to: builtins.int
-    """First offset that is discarded."""
+    """First of these offsets."""
     messages_truncated: builtins.int
     before_log_start: builtins.bool
     """Whether these are old records, which the other topic never had or has deleted. Such an entry comes
     before the one for the end of the partition, and exists only if there are any.
     """
     of_mirror: builtins.bool
-    """Whether they are records of the mirror, which an undo or a trim discards. Otherwise they are those of the former source."""
+    """Whether they are records of the mirror, which an undo or a trim deletes. Otherwise they are those of the former source."""
     def __init__(
         self,
         *,
@@ -3751,7 +3757,7 @@ class Status(google.protobuf.message.Message):
 
     @property
     def record_sets(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___RecordSet]:
-        """The 100 sets of records that expire first, and the number of all."""
+        """The 100 newest sets of records, and the number of all."""
 
     def __init__(
         self,
@@ -4212,7 +4218,7 @@ class RecoveryPlan(google.protobuf.message.Message):
 
     @property
     def discards(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___TruncateAndRestoreMirrorTopicResponse]:
-        """With the preview of a failback: the records that it discards."""
+        """With the preview of a failback: the last copies that it deletes from their topics."""
 
     @property
     def risk_codes(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
@@ -4268,7 +4274,7 @@ class RecoveryStep(google.protobuf.message.Message):
     def switchover(self) -> global___SwitchoverRequest: ...
     @property
     def discards(self) -> global___TruncateAndRestoreMirrorTopicResponse:
-        """With `truncate_and_restore`: what it discards. A caller that saves these records puts `partitions` into `saved`.
+        """With `truncate_and_restore`: the last copies that it deletes. A caller that saves these records puts `partitions` into `saved`.
         Every caller puts those of the confirmed plan into `accepted`.
         """
 
@@ -6666,6 +6672,7 @@ class Operation(google.protobuf.message.Message):
     COPY_ESTIMATE_FIELD_NUMBER: builtins.int
     CONFIRMATION_FIELD_NUMBER: builtins.int
     SETS_ASIDE_FIELD_NUMBER: builtins.int
+    LOSES_RECORDS_FIELD_NUMBER: builtins.int
     RECORD_SETS_FIELD_NUMBER: builtins.int
     RECORD_SETS_TEXT_FIELD_NUMBER: builtins.int
     id: builtins.str
@@ -6701,6 +6708,8 @@ class Operation(google.protobuf.message.Message):
     """Who has started it, as in Event."""
     sets_aside: builtins.bool
     """Only in a preview: whether it sets records aside."""
+    loses_records: builtins.bool
+    """Only in a preview: whether it deletes last copies without setting them aside."""
     record_sets_text: builtins.str
     @property
     def warnings(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
@@ -6737,7 +6746,7 @@ class Operation(google.protobuf.message.Message):
 
     @property
     def record_sets(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___RecordSet]:
-        """What it has set aside so far, apart from diverged ranges, and a sentence about that."""
+        """What it has set aside so far, apart from diverged ranges, and a sentence that counts these too."""
 
     def __init__(
         self,
@@ -6765,11 +6774,12 @@ class Operation(google.protobuf.message.Message):
         copy_estimate: global___CopyEstimate | None = ...,
         confirmation: global___Confirmation | None = ...,
         sets_aside: builtins.bool = ...,
+        loses_records: builtins.bool = ...,
         record_sets: collections.abc.Iterable[global___RecordSet] | None = ...,
         record_sets_text: builtins.str = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["_seconds_left", b"_seconds_left", "changes", b"changes", "confirmation", b"confirmation", "copy_estimate", b"copy_estimate", "plan", b"plan", "seconds_left", b"seconds_left", "started_at", b"started_at"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["_seconds_left", b"_seconds_left", "caller", b"caller", "can_cancel", b"can_cancel", "changes", b"changes", "confirmation", b"confirmation", "copy_estimate", b"copy_estimate", "done_count", b"done_count", "has_started", b"has_started", "id", b"id", "kind", b"kind", "link", b"link", "mirror_topic_count", b"mirror_topic_count", "plan", b"plan", "preview", b"preview", "reason", b"reason", "record_sets", b"record_sets", "record_sets_text", b"record_sets_text", "records_to_save", b"records_to_save", "seconds_left", b"seconds_left", "sets_aside", b"sets_aside", "stage", b"stage", "started_at", b"started_at", "state", b"state", "text", b"text", "title", b"title", "warnings", b"warnings"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["_seconds_left", b"_seconds_left", "caller", b"caller", "can_cancel", b"can_cancel", "changes", b"changes", "confirmation", b"confirmation", "copy_estimate", b"copy_estimate", "done_count", b"done_count", "has_started", b"has_started", "id", b"id", "kind", b"kind", "link", b"link", "loses_records", b"loses_records", "mirror_topic_count", b"mirror_topic_count", "plan", b"plan", "preview", b"preview", "reason", b"reason", "record_sets", b"record_sets", "record_sets_text", b"record_sets_text", "records_to_save", b"records_to_save", "seconds_left", b"seconds_left", "sets_aside", b"sets_aside", "stage", b"stage", "started_at", b"started_at", "state", b"state", "text", b"text", "title", b"title", "warnings", b"warnings"]) -> None: ...
     def WhichOneof(self, oneof_group: typing.Literal["_seconds_left", b"_seconds_left"]) -> typing.Literal["seconds_left"] | None: ...
 
 global___Operation = Operation
