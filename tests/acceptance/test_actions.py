@@ -112,7 +112,7 @@ def test_a_drill(terraform: Terraform, client: EngineClient, engine: RealEngine)
     produce.write(engine.remote_bootstrap, "orders", produce.varied(3, 1))
     plan = terraform.plan("-invoke=action.clusterlink_truncate_and_restore.it")
     (warning,) = [item["detail"] for item in plan.diagnostics("warning") if "Restore of 2" in item["summary"]]
-    lost = re.search(r"only the former source topics have: (\d+) in", warning)
+    lost = re.search(r"(\d+) records that only the remote cluster has", warning)
     assert lost is not None
     assert int(lost[1]) >= 3
     for _ in range(2):

@@ -232,7 +232,7 @@ async def test_a_missing_permission_delays_changes_and_ends_nothing(
     here, record = creative.bootstrap_servers, SyncedAcls(name="link")
     granted = rights.local(f"mirrors-of-{topic_name}", topic_name)
     rights.grant(here, _USER, granted)
-    others = (f"mirrors-of-{topic_name}", f"{topic_name}-events")
+    others = (f"mirrors-of-{topic_name}", f"{topic_name}-events", f"{topic_name}-set-aside")
     (write,) = (
         right for right in granted if right[0] is kind and right[3] is AclOperation.WRITE and right[1] not in others
     )

@@ -36,6 +36,7 @@ _SOURCE, _GROUP = "checked-orders", "checked-group"
 _NAMES = {
     Scope.STATE_TOPIC: _STATE,
     Scope.EVENTS_TOPIC: f"{_STATE}-events",
+    Scope.SET_ASIDE_TOPIC: f"{_STATE}-set-aside",
     Scope.SOURCE_TOPICS: "checked-",
     Scope.MIRROR_TOPICS: "checked-",
     Scope.SYNCED_GROUPS: "checked-",

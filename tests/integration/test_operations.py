@@ -93,7 +93,7 @@ def test_a_restore_waits_until_its_records_are_saved_and_can_be_cancelled(
     (asked,) = engine.operations.StartOperation(request, timeout=60).records_to_save
     assert (asked.mirror_topic.name, asked.messages_truncated, engine.state(name)) == (name, 7, "STOPPED")
     assert (
-        "must be saved first"
+        "Waiting for the client to save"
         in engine.run("mirror", "truncate-and-restore", "--link", "link", "--all", "--yes", code=3).stderr
     )
     assert "It was cancelled" in engine.run("cancel", _waits(engine, "SAVE_RECORDS").id).stdout

@@ -89,7 +89,8 @@ export function rebuildTopic(topic, done) {
       };
     },
     run: async (values) => {
-      const found = await call(`${SERVICE}/RebuildMirrorTopic`, { ...target, ...values, accepted_log_ends: accepted, must_set_aside: !isLost });
+      const request = { ...target, ...values, accepted_log_ends: accepted, must_set_aside: !isLost };
+      const found = await call(`${SERVICE}/RebuildMirrorTopic`, request);
       done();
       return noteOf(found) || `${topic.name} is being rebuilt.`;
     },
