@@ -119,7 +119,10 @@ def test_applications_survive_disasters(drill, line, series, is_synchronous):
     disaster.assert_losses_are_reported(drill, lost, results)
     if is_synchronous:
         assert (lost, disaster.read_and_gone(drill, "remote")) == ([], [])
-        assert [result["loss"]["summary"] for result in results] == ["No acknowledged record was lost."] * len(results)
+        # A further sentence counts the records that no gateway has acknowledged.
+        assert {result["loss"]["summary"].partition(". ")[0].rstrip(".") for result in results} == {
+            "No acknowledged record was lost"
+        }
     else:
         assert lost, "no disaster has taken a record with it"
     assert not [text for result in results for text in result["warnings"] if "doubled" in text]
