@@ -68,6 +68,7 @@ check: setup ## Format, lint, words, types, layers.
 	$(BIN)/ruff check .
 	$(BIN)/codespell
 	$(BIN)/python docs/check_words.py
+	$(BIN)/python docs/check_conditions.py
 	$(BIN)/mypy
 	$(BIN)/lint-imports --no-cache
 

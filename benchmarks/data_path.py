@@ -12,9 +12,9 @@ import json
 import sys
 import time
 
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.core.events import ProbeResult
 from clusterlink_engine.core.partition import Partition
-from clusterlink_engine.errors import Side
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.fetch_sizes import FetchLimits
 from clusterlink_engine.replication.lease import Lease, WriteGrant, now

@@ -29,10 +29,10 @@ from confluent_kafka.cimpl import NewTopic
 from kafka.record.default_records import DefaultRecordBatchBuilder
 
 from benchmarks.prepared import Destination
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.devkit import guard, kafka, ports
 from clusterlink_engine.devkit.engine import EngineApi, EngineProcess
 from clusterlink_engine.devkit.settings import Listener
-from clusterlink_engine.errors import Side
 from clusterlink_engine.settings import LocalCluster
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import choose_version

@@ -13,7 +13,7 @@ from unittest.mock import Mock
 
 import yaml
 
-from clusterlink_engine.aio import CallerTurns
+from clusterlink_engine.base.aio import CallerTurns
 from clusterlink_engine.checks.permissions import RIGHTS
 from clusterlink_engine.gateway import metrics as gateway_metrics
 from clusterlink_engine.gateway.server import Gateway

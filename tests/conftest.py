@@ -14,8 +14,8 @@ import pytest
 from hypothesis import HealthCheck
 from hypothesis import settings as hypothesis
 
-from clusterlink_engine.build_info import MODULES
 from clusterlink_engine.devkit import guard, kafka, ports
+from clusterlink_engine.observability.build_info import MODULES
 from tests.extended import is_extended
 from tests.support import clusters, durations, offline, rights, seed, topics
 from tests.support import tried as tried_versions

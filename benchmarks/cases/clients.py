@@ -56,7 +56,7 @@ def _beside_client(row: str, source: SourceTopic, rate: int, config: Mapping[str
     """Return the speed of a copy, and the figures of a busy producer during it and before it."""
     with neighbor.writing(source.pair, rate) as times:
         began_at = time.monotonic()
-        time.sleep(_ALONE_SECONDS * (row == _BUSY))
+        time.sleep(_ALONE_SECONDS if row == _BUSY else 0)
         copy = engine.first_copy(source, source.pair.endpoints, config)
     rows = {row: {"mb_s": copy.values()["mb_s"]}}
     if rate == neighbor.BUSY:

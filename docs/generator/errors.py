@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from importlib import import_module
 from types import ModuleType
 
-from clusterlink_engine import errors
 from clusterlink_engine.api.errors import code_of
+from clusterlink_engine.base import errors
 from clusterlink_engine.model import states, transition_table
 from clusterlink_engine.sync import task
 from generator.markdown import Entry, codes, definitions, paragraph

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.routes import NEXT_PHASES, RoutePhase
-from clusterlink_engine.model.transition_table import TABLE, Cell, If, Result
+from clusterlink_engine.model.transition_table import TABLE, Cell, If, StepResult
 from generator.markdown import paragraph, table_head, table_row
 from generator.sources import ROOT
 
@@ -19,7 +19,7 @@ def page() -> tuple[str, list[str]]:
     lines += ["## Mirror topics", "", *table_head("phase", "meaning", "its step leads to")]
     meanings = dict(re.findall(r'(\w+) = "\w+"\s+"""(.*?)"""', inspect.getsource(Phase), re.DOTALL))
     for phase in Phase:
-        cells = (row[phase] for result, row in TABLE.items() if isinstance(result, Result) and phase in row)
+        cells = (row[phase] for result, row in TABLE.items() if isinstance(result, StepResult) and phase in row)
         lines.append(table_row(phase.name, meanings[phase.name], _names(Phase, _targets(cells) - {phase})))
     lines += ["", "## Routes", "", *table_head("phase", "meaning", "next")]
     messages = (ROOT / "proto/clusterlink/v1/clusterlink.proto").read_text(encoding="utf-8")

@@ -5,7 +5,7 @@ from collections.abc import Callable
 import grpc
 
 from clusterlink_engine.api.previews import consequences
-from clusterlink_engine.checks.facts.preview import LiveSource, Selection
+from clusterlink_engine.checks.facts.preview import LiveSource, SelectedTopics
 from clusterlink_engine.checks.permissions import WITHOUT_MARKERS, Feature
 from clusterlink_engine.model.copy_cost import Estimate, Limit
 from clusterlink_engine.model.copy_text import estimate_text
@@ -314,7 +314,7 @@ def _(s: Scene) -> None:
     s.make(link())
     everything = '{ name = "*", pattern_type = "LITERAL", filter_type = "INCLUDE" }'
     s.write(link(f"auto_create_mirror_topics = {{ enable = true, filters = [{everything}] }}"))
-    s.engine.estimate = v1.CopyEstimate(consequences=consequences(Selection(["orders", "connect-offsets"])))
+    s.engine.estimate = v1.CopyEstimate(consequences=consequences(SelectedTopics(["orders", "connect-offsets"])))
     s.show("plan")
 
 

@@ -17,7 +17,7 @@ from selenium.webdriver.common.by import By
 from clusterlink_engine.api import convert_routes
 from clusterlink_engine.api.access import hash_of
 from clusterlink_engine.api.errors import refusal_of
-from clusterlink_engine.errors import ClusterUnavailableError, Side
+from clusterlink_engine.base.errors import ClusterUnavailableError, Side
 from clusterlink_proto import v1
 from tests.console.pictures import picture
 from tests.console.responses import LINK, showing, status_of

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from clusterlink_engine.errors import Side
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.security.connection import Security
 
 if TYPE_CHECKING:

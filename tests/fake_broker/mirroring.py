@@ -11,7 +11,7 @@ from kafka.protocol.producer.produce import ProduceRequest, ProduceResponse
 from kafka.record.default_records import DefaultRecordBatchBuilder
 from kafka.record.util import calc_crc32c
 
-from clusterlink_engine.aio import Turns
+from clusterlink_engine.base.aio import Turns
 from clusterlink_engine.core.events import ProbeResult
 from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.replication.cursor import Cursor

@@ -4,7 +4,7 @@ import struct
 
 import pytest
 
-from clusterlink_engine.errors import (
+from clusterlink_engine.base.errors import (
     ClusterUnavailableError,
     KafkaError,
     ProtocolViolationError,

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 import pytest
 from kafka.protocol.metadata.metadata import MetadataRequest, MetadataResponse
 
-from clusterlink_engine.errors import (
+from clusterlink_engine.base.errors import (
     ClusterTimeoutError,
     ClusterUnavailableError,
     KafkaError,

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from clusterlink_engine.errors import ClusterUnavailableError, Side
+from clusterlink_engine.base.errors import ClusterUnavailableError, Side
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.wire import connection_limits
 from clusterlink_engine.wire.arrivals import Share

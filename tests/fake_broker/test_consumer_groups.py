@@ -10,7 +10,7 @@ import pytest
 from kafka.protocol.admin import DescribeGroupsResponse, ListGroupsResponse
 
 from clusterlink_engine.admin.consumer_groups import groups_with_members, list_groups
-from clusterlink_engine.errors import BrokerRefusedError, ProtocolViolationError
+from clusterlink_engine.base.errors import BrokerRefusedError, ProtocolViolationError
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.protocol.messages import ConsumerGroupDescribeResponse
 from tests.fake_broker.broker import TOPIC, TOPIC_ID, FakeBroker, Handler, Request, frame

@@ -7,7 +7,7 @@ import pytest
 from kafka.protocol.admin.topics import DeleteTopicsResponse
 
 from clusterlink_engine.admin.destruction import NeverWritten, delete_topic
-from clusterlink_engine.errors import BrokerRefusedError
+from clusterlink_engine.base.errors import BrokerRefusedError
 from clusterlink_engine.wire import cluster as clusters
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code

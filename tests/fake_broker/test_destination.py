@@ -5,8 +5,8 @@ from collections.abc import Iterable
 
 import pytest
 
-from clusterlink_engine.aio import Tasks
-from clusterlink_engine.errors import Side
+from clusterlink_engine.base.aio import Tasks
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.replication.destination import Destination
 from clusterlink_engine.replication.gap_strategy import GapStrategy
 from clusterlink_engine.security.connection import Security

@@ -9,7 +9,12 @@ from typing import Any
 
 import pytest
 
-from clusterlink_engine.errors import ClusterTimeoutError, ClusterUnavailableError, Side, UnresolvableBootstrapError
+from clusterlink_engine.base.errors import (
+    ClusterTimeoutError,
+    ClusterUnavailableError,
+    Side,
+    UnresolvableBootstrapError,
+)
 from clusterlink_engine.wire import dialing
 from clusterlink_engine.wire.connection import Connection
 from clusterlink_engine.wire.dialing import Dialer

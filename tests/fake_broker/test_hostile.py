@@ -12,9 +12,15 @@ from kafka.protocol.consumer.fetch import FetchResponse
 
 from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin import single_batches
-from clusterlink_engine.aio import run_all
+from clusterlink_engine.base.aio import run_all
+from clusterlink_engine.base.errors import (
+    ClusterUnavailableError,
+    KafkaError,
+    ProtocolViolationError,
+    WrongClusterError,
+)
+from clusterlink_engine.base.retries import Backoff
 from clusterlink_engine.core.events import ProbeResult, Producer
-from clusterlink_engine.errors import ClusterUnavailableError, KafkaError, ProtocolViolationError, WrongClusterError
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.encoder import Encoder
 from clusterlink_engine.replication.fetch_sizes import FetchLimits
@@ -22,7 +28,6 @@ from clusterlink_engine.replication.memory_budget import Budget
 from clusterlink_engine.replication.metadata import MetadataWatch
 from clusterlink_engine.replication.source import Source
 from clusterlink_engine.replication.throttle import Bucket, Throttle
-from clusterlink_engine.retries import Backoff
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_engine.wire.protocol import fetch

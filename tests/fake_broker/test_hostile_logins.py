@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from kafka.protocol.sasl import SaslAuthenticateResponse, SaslHandshakeResponse
 
-from clusterlink_engine.errors import AuthenticationFailedError, ProtocolViolationError, Side
+from clusterlink_engine.base.errors import AuthenticationFailedError, ProtocolViolationError, Side
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.security.sasl import Sasl
 from clusterlink_engine.wire.cluster import Cluster

@@ -3,7 +3,7 @@
 import pytest
 
 from clusterlink_engine.admin.cluster_identity import is_local_cluster
-from clusterlink_engine.errors import ClusterUnavailableError, Side, is_retriable
+from clusterlink_engine.base.errors import ClusterUnavailableError, Side, is_retriable
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.wire.cluster import Cluster
 from tests.fake_broker.broker import API_VERSIONS, NODE, TOPIC, FakeBroker

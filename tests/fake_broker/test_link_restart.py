@@ -7,7 +7,7 @@ import pytest
 
 from clusterlink_engine.admin.topic_admin import TopicAdmin
 from clusterlink_engine.admin.topics import Topics
-from clusterlink_engine.aio import Tasks
+from clusterlink_engine.base.aio import Tasks
 from clusterlink_engine.coordination import worker as working
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.model.links import Direction, Link, RemoteCluster

@@ -14,7 +14,7 @@ from kafka.protocol.producer.transaction import (
 )
 
 from clusterlink_engine.admin.transactions import TransactionalProducer
-from clusterlink_engine.aio import Turns
+from clusterlink_engine.base.aio import Turns
 from clusterlink_engine.core.events import LogState, ProbeResult
 from clusterlink_engine.replication import broker_writer, gap_writers
 from clusterlink_engine.replication.cursor import Cursor

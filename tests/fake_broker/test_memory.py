@@ -10,7 +10,7 @@ from kafka.protocol.admin import DescribeAclsResponse
 
 from clusterlink_engine.admin.acls import describe_acls
 from clusterlink_engine.admin.brokers import topic_settings
-from clusterlink_engine.errors import ProtocolViolationError, Side
+from clusterlink_engine.base.errors import ProtocolViolationError, Side
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.wire.arrivals import Arrivals
 from clusterlink_engine.wire.cluster import Cluster

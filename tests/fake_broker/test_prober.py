@@ -10,12 +10,13 @@ from kafka.protocol.admin.transactions import DescribeProducersRequest, Describe
 from kafka.protocol.consumer.fetch import FetchRequest
 from kafka.protocol.consumer.offsets import ListOffsetsRequest
 
-from clusterlink_engine import replication, retries
+from clusterlink_engine import replication
 from clusterlink_engine.admin.own_producer import producer_states
+from clusterlink_engine.base import retries
+from clusterlink_engine.base.errors import ProtocolViolationError
 from clusterlink_engine.core.batch_header import BatchHeader
 from clusterlink_engine.core.events import AppendError, LogState
 from clusterlink_engine.core.partition import Partition
-from clusterlink_engine.errors import ProtocolViolationError
 from clusterlink_engine.model.states import MirrorError
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.prober import Prober

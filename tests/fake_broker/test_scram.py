@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from kafka.protocol.sasl import SaslAuthenticateResponse, SaslHandshakeResponse
 
-from clusterlink_engine.errors import AuthenticationFailedError, Side
+from clusterlink_engine.base.errors import AuthenticationFailedError, Side
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.security.sasl import Sasl
 from clusterlink_engine.wire.cluster import Cluster

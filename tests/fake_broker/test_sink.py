@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from clusterlink_engine.aio import Turns
+from clusterlink_engine.base.aio import Turns
 from clusterlink_engine.core.events import LogState, ProbeResult, Producer
 from clusterlink_engine.replication import merging
 from clusterlink_engine.replication.cursor import Cursor

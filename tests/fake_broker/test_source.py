@@ -7,8 +7,8 @@ import pytest
 from kafka.protocol.consumer import FetchResponse
 from kafka.protocol.consumer.fetch import FetchRequest
 
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.core.events import LogState, ProbeResult, Producer
-from clusterlink_engine.errors import Side
 from clusterlink_engine.replication import source
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.fetch_sizes import FetchLimits

@@ -9,7 +9,7 @@ import pytest
 from kafka.protocol.sasl import SaslAuthenticateResponse, SaslHandshakeResponse
 
 from clusterlink_engine.api import convert
-from clusterlink_engine.errors import FailedPreconditionError
+from clusterlink_engine.base.errors import FailedPreconditionError
 from clusterlink_engine.lifecycle.commands import links as commands
 from clusterlink_engine.lifecycle.commands.links import Links
 from clusterlink_engine.model.links import Link, RemoteCluster

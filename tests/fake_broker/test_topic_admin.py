@@ -11,7 +11,7 @@ from kafka.protocol.admin import (
 )
 
 from clusterlink_engine.admin.topic_admin import TopicAdmin
-from clusterlink_engine.errors import BrokerRefusedError, KafkaError, ProtocolViolationError
+from clusterlink_engine.base.errors import BrokerRefusedError, KafkaError, ProtocolViolationError
 from clusterlink_engine.wire.cluster import Cluster
 from tests.fake_broker.broker import TOPIC, FakeBroker, Request, frame
 

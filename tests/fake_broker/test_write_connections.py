@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from clusterlink_engine.aio import Turns, run_all
+from clusterlink_engine.base.aio import Turns, run_all
 from clusterlink_engine.core.events import LogState
 from clusterlink_engine.replication import broker_writer, gap_writers, sink
 from clusterlink_engine.replication.cursor import Cursor

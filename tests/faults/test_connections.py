@@ -8,8 +8,8 @@ from contextlib import closing
 import pytest
 
 from clusterlink_engine.admin.transactions import add_partitions, end_transaction, init_producer
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.devkit.kafka import KafkaCluster
-from clusterlink_engine.errors import Side
 from clusterlink_engine.replication.gap_strategy import transactional_ids
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.wire.cluster import Cluster

@@ -7,9 +7,9 @@ from contextlib import ExitStack, closing
 import pytest
 
 from clusterlink_engine.admin.group_membership import GROUP, find_coordinator
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.devkit import ports
 from clusterlink_engine.devkit.kafka import KafkaCluster
-from clusterlink_engine.errors import Side
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.wire.cluster import Cluster
 from tests.support import produce, sources, topics

@@ -11,8 +11,8 @@ from confluent_kafka import Producer
 from confluent_kafka.admin import AclOperation, ResourceType
 from google.protobuf.field_mask_pb2 import FieldMask
 
+from clusterlink_engine.base.errors import StateFencedError, StateUnavailableError
 from clusterlink_engine.devkit.kafka import KafkaCluster
-from clusterlink_engine.errors import StateFencedError, StateUnavailableError
 from clusterlink_engine.model.acls import Acl
 from clusterlink_engine.model.synced import SyncedAcls
 from clusterlink_engine.settings import LocalCluster, State

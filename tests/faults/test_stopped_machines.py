@@ -11,9 +11,9 @@ from contextlib import closing
 import pytest
 from kafka.protocol.admin import DescribeProducersRequest, DescribeProducersResponse
 
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.devkit import kafka
 from clusterlink_engine.devkit.kafka import KafkaCluster
-from clusterlink_engine.errors import Side
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.wire.cluster import Cluster
 from tests.support import produce, topics

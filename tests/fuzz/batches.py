@@ -11,8 +11,8 @@ from typing import Any, NamedTuple
 from kafka.record.default_records import DefaultRecordBatch
 from kafka.record.util import calc_crc32c
 
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.core.events import ProbeResult, Producer
-from clusterlink_engine.errors import Side
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.fetch_sizes import FetchLimits
 from clusterlink_engine.replication.memory_budget import Budget, Frame

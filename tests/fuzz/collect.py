@@ -15,8 +15,8 @@ from unittest.mock import patch
 warnings.filterwarnings("ignore", category=DeprecationWarning)  # kafka-python, on Python 3.11 and 3.12
 
 from clusterlink_engine.admin import acls  # noqa: E402
+from clusterlink_engine.base.errors import Side  # noqa: E402
 from clusterlink_engine.devkit.kafka import KafkaCluster  # noqa: E402
-from clusterlink_engine.errors import Side  # noqa: E402
 from clusterlink_engine.model.acls import Acl  # noqa: E402
 from clusterlink_engine.security.connection import Security  # noqa: E402
 from clusterlink_engine.wire import cluster as cluster_module  # noqa: E402

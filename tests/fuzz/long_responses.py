@@ -6,7 +6,7 @@ import random
 import time
 
 from clusterlink_engine.admin import own_producer, transactions
-from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.wire.protocol.primitives import varint
 from clusterlink_engine.wire.records.batch import TornBatchError
 from tests.fuzz.campaign import Case

@@ -4,7 +4,7 @@ import itertools
 import random
 
 from clusterlink_engine.admin import own_producer, transactions
-from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.wire.records.batch import TornBatchError
 from tests.fuzz.campaign import Case
 from tests.fuzz.replay import ReplayedCluster, Response, load

@@ -26,9 +26,9 @@ from clusterlink_engine.admin import (
 )
 from clusterlink_engine.admin.group_membership import GROUP, GroupConnection
 from clusterlink_engine.admin.markers import may_write_markers
-from clusterlink_engine.errors import BrokerRefusedError, KafkaError
+from clusterlink_engine.base.errors import BrokerRefusedError, KafkaError
 from clusterlink_engine.model.acls import Acl
-from clusterlink_engine.wire.capabilities import Use
+from clusterlink_engine.wire.capabilities import ClusterRole
 from clusterlink_engine.wire.connection import choose_version
 from clusterlink_engine.wire.protocol import fetch, produce, write_txn_markers
 from clusterlink_engine.wire.records import record
@@ -176,7 +176,7 @@ async def _brokers(cluster: AskedCluster) -> None:
     await brokers.topic_settings(cluster, [TOPIC], ["cleanup.policy"])
     with suppress(BrokerRefusedError):  # without the right
         await brokers.controller_time(cluster)
-    (await cluster.capabilities()).refusal(Use.DESTINATION)
+    (await cluster.capabilities()).refusal(ClusterRole.DESTINATION)
     sizes = await log_dirs.log_sizes(cluster, NODE, TOPIC, [0, 1])
     assert sizes is None or sizes.keys() <= {0, 1}
 

@@ -6,7 +6,7 @@ import pkgutil
 import pytest
 
 from clusterlink_engine import admin, wire
-from clusterlink_engine.errors import AuthenticationFailedError
+from clusterlink_engine.base.errors import AuthenticationFailedError
 from clusterlink_engine.gateway.rules.requests import APIS
 from tests.fuzz import campaign
 from tests.fuzz.replay import SCRAM, Recording, ReplayedCluster, load

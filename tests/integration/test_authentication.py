@@ -8,9 +8,9 @@ from typing import Any
 import grpc
 import pytest
 
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.devkit.settings import SASL
-from clusterlink_engine.errors import Side
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.security.sasl import Sasl
 from clusterlink_engine.wire.cluster import Cluster

@@ -6,9 +6,9 @@ import pytest
 
 from clusterlink_engine.admin.topic_admin import TopicAdmin
 from clusterlink_engine.admin.topics import Topics
-from clusterlink_engine.aio import CallerTurns
+from clusterlink_engine.base.aio import CallerTurns
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.devkit.kafka import KafkaCluster
-from clusterlink_engine.errors import Side
 from clusterlink_engine.events.topic import EventTopic
 from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.settings import Settings

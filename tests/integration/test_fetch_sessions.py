@@ -4,8 +4,8 @@ from collections.abc import AsyncIterator
 
 import pytest
 
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.devkit.kafka import KafkaCluster
-from clusterlink_engine.errors import Side
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection

@@ -9,6 +9,7 @@ import grpc
 import pytest
 from confluent_kafka.admin import AclOperation, ConfigResource, ResourceType
 
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.checks.facts.link.gathering import EngineSettings, gather
 from clusterlink_engine.checks.facts.link.resources import Routed
 from clusterlink_engine.checks.finding import Severity
@@ -18,7 +19,6 @@ from clusterlink_engine.checks.selection import judge
 from clusterlink_engine.devkit import ports
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.devkit.settings import Listener
-from clusterlink_engine.errors import Side
 from clusterlink_engine.model import acls
 from clusterlink_engine.model.acls import AclFilter
 from clusterlink_engine.model.filters import Filter

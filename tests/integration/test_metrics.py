@@ -8,8 +8,8 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from clusterlink_engine import __version__
-from clusterlink_engine.build_info import MODULES
 from clusterlink_engine.devkit.kafka import KafkaCluster
+from clusterlink_engine.observability.build_info import MODULES
 from clusterlink_proto import v1
 from tests.support import aging, groups, produce, topics
 from tests.support.clusters import DESTINATION

@@ -9,8 +9,8 @@ from unittest.mock import AsyncMock
 import pytest
 from confluent_kafka import Producer, TopicPartition
 
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.devkit.kafka import KafkaCluster
-from clusterlink_engine.errors import Side
 from clusterlink_engine.model.filters import Filter
 from clusterlink_engine.model.links import ConsumerOffsetSync as Settings
 from clusterlink_engine.model.links import Link, RemoteCluster
@@ -18,8 +18,8 @@ from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.synced import SyncedGroup
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.sync import group_offsets, offset_writer
-from clusterlink_engine.sync.consumer_offsets import ConsumerOffsetSync
-from clusterlink_engine.sync.group_offsets import Plan
+from clusterlink_engine.sync.consumer_offsets import ConsumerOffsetSyncTask
+from clusterlink_engine.sync.group_offsets import PlannedCommits
 from clusterlink_engine.sync.offset_writer import Mirrors
 from clusterlink_engine.sync.task import (
     CONSUMER_GROUP_IN_USE_ERROR,
@@ -104,7 +104,7 @@ class Rounds:
             forget=self._forget,
         )
         self.meanwhile: Callable[[], None] = lambda: None
-        self.task = ConsumerOffsetSync(remote, local, lambda: link, mirrors, AsyncMock(return_value=True))
+        self.task = ConsumerOffsetSyncTask(remote, local, lambda: link, mirrors, AsyncMock(return_value=True))
 
     async def _store(self, groups: Sequence[SyncedGroup]) -> None:
         await asyncio.to_thread(self.meanwhile)
@@ -298,9 +298,9 @@ async def test_offsets_of_a_group_that_rests_do_not_expire(
 
     await wait_until_async(synced, "the group to be synced")
     groups.commit(there, forgotten, topic_name, {0: 20})  # later than the first one of the other
-    plans: list[Plan] = []
+    plans: list[PlannedCommits] = []
 
-    def watched(*arguments: Any) -> Plan:
+    def watched(*arguments: Any) -> PlannedCommits:
         plans.append(plan(*arguments))
         return plans[-1]
 

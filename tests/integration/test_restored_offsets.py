@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from clusterlink_engine.admin.group_offsets import Committed
-from clusterlink_engine.errors import Side
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.lifecycle.steps.group_restore import GroupRestore
 from clusterlink_engine.model.links import LinkMode
 from clusterlink_engine.model.synced import SavedOffsets
@@ -16,7 +16,7 @@ from clusterlink_engine.security.connection import Security
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.sync.offset_ages import OffsetAges
 from clusterlink_engine.sync.offset_writer import OffsetWriter
-from clusterlink_engine.sync.source_offsets import Snapshot
+from clusterlink_engine.sync.source_offsets import SourceOffsetSnapshot
 from clusterlink_engine.wire.cluster import Cluster
 from tests.support import groups, topics
 from tests.support.stored import mirror_topic, parts_of
@@ -58,7 +58,7 @@ async def test_a_restore_between_the_plan_of_the_sync_and_its_commit(source_clus
         )
         (node,) = (await cluster.metadata([])).brokers
         offsets = {group: {(topic_name, 0): Committed(offset, "")} for group, offset in wanted.items()}
-        await writer.write(node, wanted, Snapshot(1.0, offsets=offsets), [mirror])
+        await writer.write(node, wanted, SourceOffsetSnapshot(1.0, offsets=offsets), [mirror])
         await restoring[0]
-        await writer.write(node, wanted, Snapshot(2.0, offsets=offsets), [mirror], is_last=True)
+        await writer.write(node, wanted, SourceOffsetSnapshot(2.0, offsets=offsets), [mirror], is_last=True)
     assert [groups.committed(bootstrap, group, topic_name, 1)[0] for group in wanted] == expected

@@ -12,9 +12,9 @@ from typing import Any
 import psutil
 import pytest
 
+from clusterlink_engine.base.errors import AuthenticationFailedError, Side
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.devkit.settings import SASL
-from clusterlink_engine.errors import AuthenticationFailedError, Side
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.security.sasl import Sasl
 from clusterlink_engine.wire.cluster import Cluster

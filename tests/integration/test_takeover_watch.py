@@ -5,9 +5,9 @@ import time
 
 from confluent_kafka import Producer
 
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.coordination.takeover_watch import TakeoverWatch
 from clusterlink_engine.devkit.kafka import KafkaCluster
-from clusterlink_engine.errors import Side
 from clusterlink_engine.replication.lease import Lease
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.wire.cluster import Cluster

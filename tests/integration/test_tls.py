@@ -10,9 +10,9 @@ import certifi
 import grpc
 import pytest
 
+from clusterlink_engine.base.errors import StateFencedError
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.devkit.settings import Listener
-from clusterlink_engine.errors import StateFencedError
 from clusterlink_engine.model.synced import SyncedAcls
 from clusterlink_engine.security.connection import TlsFiles
 from clusterlink_engine.settings import LocalCluster, State

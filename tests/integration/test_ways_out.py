@@ -9,8 +9,8 @@ import pytest
 from confluent_kafka.admin import AclBinding, AclOperation, AclPermissionType
 
 from clusterlink_engine.admin.transactions import TransactionalProducer, add_partitions, end_transaction, init_producer
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.devkit.kafka import KafkaCluster
-from clusterlink_engine.errors import Side
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_proto import v1

@@ -23,8 +23,8 @@ from clusterlink_engine.admin import consumer_groups, group_membership, own_prod
 from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.group_membership import GroupConnection, Joined
 from clusterlink_engine.admin.markers import may_write_markers
+from clusterlink_engine.base.errors import BrokerRefusedError, Side
 from clusterlink_engine.devkit.kafka import KafkaCluster
-from clusterlink_engine.errors import BrokerRefusedError, Side
 from clusterlink_engine.model.acls import AclOperation, AclResourceType
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.security.sasl import Sasl

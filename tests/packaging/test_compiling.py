@@ -15,7 +15,7 @@ import pytest
 from packaging.requirements import Requirement
 
 import clusterlink_engine
-from clusterlink_engine.build_info import MODULES
+from clusterlink_engine.observability.build_info import MODULES
 from tests.support import programs
 
 _ROOT = Path(__file__).parents[2]
@@ -338,7 +338,7 @@ def test_compiled_modules_do_not_wait_while_they_handle_an_exception() -> None:
 def _run_tests(python_path: str, modules: str, *tests: str) -> None:
     """Check that a search path leads to the expected kind of modules, and that tests pass with them."""
     environment = {**os.environ, "PYTHONPATH": python_path}
-    asked = "from clusterlink_engine.build_info import MODULES; print(MODULES)"
+    asked = "from clusterlink_engine.observability.build_info import MODULES; print(MODULES)"
     found = subprocess.run([sys.executable, "-c", asked], check=True, env=environment, capture_output=True, text=True)
     assert found.stdout == f"{modules}\n"
     command = [sys.executable, "-m", "pytest", "-q", "-m", "not slow", *tests]

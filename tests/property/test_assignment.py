@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from clusterlink_engine.coordination.assignment import SHARDS, MemberStatus, distribute, next_assignment, planned_owners
-from clusterlink_engine.model.shards import ShardAssignment, Worker
+from clusterlink_engine.model.shards import ShardAssignment, ShardOwner
 
 NAMES = st.sampled_from("abcde")
 
@@ -94,7 +94,7 @@ class Processes(RuleBasedStateMachine):
     def _present(self) -> dict[str, MemberStatus]:
         return {
             name: MemberStatus(
-                worker=Worker(slot=-1, host="h", pid=1, process=name),
+                worker=ShardOwner(slot=-1, host="h", pid=1, process=name),
                 released=set(range(SHARDS)) - writing,
                 undrained=self.undrained[name],
                 leaving=name in self.leaving,

@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 
 from clusterlink_engine.model import common_end, diverged
 from clusterlink_engine.model.common_end import Common
-from clusterlink_engine.model.continuation import Continuation, Standing, Tails, Truncation, offsets_of
+from clusterlink_engine.model.continuation import Continuation, LogPair, Tails, Truncation, offsets_of
 from clusterlink_engine.model.diverged import MAX_RANGES, Diverged
 
 HIGH = 2**32 + 7
@@ -91,7 +91,7 @@ def test_an_earlier_range_is_left_out_and_compaction_is_no_difference():
 
 
 def partition(end, common, *, last_equal=0, differs=True, start=0, source=(0, 500), expected=100):
-    return Standing(start, end, *source, expected, Common(common, last_equal, differs and common < end))
+    return LogPair(start, end, *source, expected, Common(common, last_equal, differs and common < end))
 
 
 def test_only_a_topic_without_a_tail_continues_unless_the_user_chooses_otherwise():
@@ -151,7 +151,7 @@ def standings(draw):
     common = Common(
         parted, parted - 1 if max(start, source_start) < parted else None, differs=parted < min(end, source_end)
     )
-    return Standing(start, end, source_start, source_end, parted, common)
+    return LogPair(start, end, source_start, source_end, parted, common)
 
 
 @given(standings(), st.sampled_from(Tails), st.booleans())

@@ -11,7 +11,7 @@ from clusterlink_engine.coordination.assignment import (
     planned_owners,
 )
 from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.shards import ShardAssignment, Worker
+from clusterlink_engine.model.shards import ShardAssignment, ShardOwner
 from clusterlink_engine.state import records
 from tests.support.stored import mirror_topic
 
@@ -32,7 +32,7 @@ def test_a_partition_has_one_writer(rounds):
         held = {name: held.get(name, ((), set())) for name in running}
         present = {
             name: MemberStatus(
-                Worker(slot=-1, host=name, pid=1, process=name),
+                ShardOwner(slot=-1, host=name, pid=1, process=name),
                 released=assignment.grants.keys() - held[name][1] if name in obeying else (),
                 site=_SITES[name],
                 cut_off=links,
@@ -60,7 +60,7 @@ def test_a_partition_has_one_writer(rounds):
 
 
 def test_lanes_end_when_all_processes_have_stopped():
-    worker = Worker(slot=-1, host="", pid=1, process="")
+    worker = ShardOwner(slot=-1, host="", pid=1, process="")
     split = next_assignment(
         ShardAssignment(name="all"), {"a": MemberStatus(worker), "near": MemberStatus(worker, site="l")}, ()
     )

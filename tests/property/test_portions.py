@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from clusterlink_engine.aio import Turns
+from clusterlink_engine.base.aio import Turns
 from clusterlink_engine.core.batch_header import CONTROL_BIT, TRANSACTIONAL_BIT
 from clusterlink_engine.core.copy_plan import Copy, Recode, read
 from clusterlink_engine.replication.intake import process_response

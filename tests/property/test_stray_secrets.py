@@ -11,17 +11,17 @@ from pydantic import ValidationError
 from clusterlink_engine import settings
 from clusterlink_engine.api import convert
 from clusterlink_engine.api.request_limits import check_secrets
+from clusterlink_engine.base.errors import ClusterlinkError, InvalidArgumentError
 from clusterlink_engine.configs import client, files, link_properties
 from clusterlink_engine.configs.errors import ConfigError
 from clusterlink_engine.convert import files as conversions
 from clusterlink_engine.convert import terraform
 from clusterlink_engine.convert.draft import ConvertError
-from clusterlink_engine.errors import ClusterlinkError, InvalidArgumentError
 from clusterlink_engine.gateway import settings as gateway
 from clusterlink_engine.model.events import decode
 from clusterlink_engine.model.links import Link, RemoteCluster
 from clusterlink_engine.security.sasl import Sasl
-from clusterlink_engine.settings_errors import first_problem
+from clusterlink_engine.settings.messages import first_problem
 from clusterlink_proto import stray_secrets, v1
 from clusterlink_provider.framework.cty import SetValue, Type
 from clusterlink_provider.resources.provider import ClusterlinkProvider

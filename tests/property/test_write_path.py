@@ -4,7 +4,7 @@ import asyncio
 import random
 from collections import deque
 
-from clusterlink_engine.aio import Turns
+from clusterlink_engine.base.aio import Turns
 from clusterlink_engine.core.events import ProbeResult, Producer
 from clusterlink_engine.replication.encoder import Encoder
 from clusterlink_engine.replication.intake import process_response

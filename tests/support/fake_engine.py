@@ -20,7 +20,7 @@ from google.rpc import error_details_pb2, status_pb2
 
 from clusterlink_engine.api import convert_mirrors
 from clusterlink_engine.api.previews import consequences
-from clusterlink_engine.checks.facts.preview import Rebuild, Removal
+from clusterlink_engine.checks.facts.preview import Rebuild, RemovalRequest
 from clusterlink_proto import rpc, v1
 from tests.support import fake_advice
 from tests.support.certificates import Certificate
@@ -312,7 +312,7 @@ class FakeEngine:
         if self._link(request.name).mirror_topic_count > len(detached):
             raise RefusedError(grpc.StatusCode.FAILED_PRECONDITION, "LINK_HAS_MIRROR_TOPICS", "Mirror topics are live.")
         left = consequences(
-            Removal([fake_advice.described(one) for one in self.topics.values() if one.link == request.name])
+            RemovalRequest([fake_advice.described(one) for one in self.topics.values() if one.link == request.name])
         )
         for name in detached:
             self._delete_mirror_topic(

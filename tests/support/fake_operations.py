@@ -12,16 +12,16 @@ import grpc
 from clusterlink_engine.api import convert_mirrors
 from clusterlink_engine.api import convert_operations as convert
 from clusterlink_engine.api.lag_messages import missing_records_of
-from clusterlink_engine.errors import Side
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, unsaved
-from clusterlink_engine.lifecycle.status.continuations import End, Pair
+from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, TopicPair
 from clusterlink_engine.model import spans
 from clusterlink_engine.model.common_end import Common
-from clusterlink_engine.model.continuation import Continuation, Standing
+from clusterlink_engine.model.continuation import Continuation, LogPair
 from clusterlink_engine.model.operations import Confirmation, Kind, Operation, checksum
-from clusterlink_engine.model.record_sets import Tally
+from clusterlink_engine.model.record_sets import RecordCount
 from clusterlink_engine.operations import progress, restore_preview
-from clusterlink_engine.operations.plan import SAVE_RECORDS, Plan, Result, State
+from clusterlink_engine.operations.plan import SAVE_RECORDS, OperationPlan, OperationState, TopicResult
 from tests.support.fake_advice import described
 from tests.support.fake_links import RefusedError
 from tests.support.stored import mirror_topic
@@ -54,7 +54,7 @@ class FakeOperations:
         if request.validate_only:
             changing = [name for name, one in results.items() if one.is_unfinished or not (one.reason or one.note)]
             topics = frozenset(checksum(name, progress.target_of(wanted, self._facts(name))) for name in changing)
-            plan = Plan(total=len(results), confirmation=Confirmation(at=1, topics=topics))
+            plan = OperationPlan(total=len(results), confirmation=Confirmation(at=1, topics=topics))
             if wanted.kind is _RESTORE:
                 self._describe_restore(wanted, changing, plan)
             message = convert.preview(wanted, plan, is_seen=not request.use_latest_preview)
@@ -83,7 +83,7 @@ class FakeOperations:
         return self._described(run, run.tracker.plan())
 
     def cancel(self, request):
-        return self._described(self.runs.pop(request.id), Plan(State.CANCELLED))
+        return self._described(self.runs.pop(request.id), OperationPlan(OperationState.CANCELLED))
 
     def _run(self, name):
         if name not in self.runs:
@@ -93,7 +93,7 @@ class FakeOperations:
     def _describe_restore(self, wanted, names, plan):
         """Describe the restore of topics whose former sources have the engine's truncations as tails."""
         logs = {
-            cut.partition: Standing(
+            cut.partition: LogPair(
                 0, cut.offset + cut.size, 0, cut.offset, cut.offset, Common(cut.offset, 0, differs=False)
             )
             for cut in convert_mirrors.given_truncations(self._engine.truncations)
@@ -102,16 +102,16 @@ class FakeOperations:
             Mock(cluster=Mock(side=side), topics=AsyncMock(**{"stable_ends.return_value": {}}))
             for side in (Side.REMOTE, Side.LOCAL)
         )
-        pair = Pair(old, Mock(), End(new, Mock()), Continuation(logs))
+        pair = TopicPair(old, Mock(), ClusterTopic(new, Mock()), Continuation(logs))
         outcomes = [Outcome(name, mirror_topic(name=name), pair=pair) for name in names]
-        means = Mock(estimates=Mock(of=AsyncMock(return_value=None)), last_copies=AsyncMock())
-        means.state.link.return_value.consumer_offset_sync.enable = False
-        means.last_copies.tally = AsyncMock(
-            side_effect=lambda _, __, offsets: Tally(spans.size(offsets), 100 * spans.size(offsets))
+        services = Mock(estimates=Mock(of=AsyncMock(return_value=None)), last_copies=AsyncMock())
+        services.state.link.return_value.consumer_offset_sync.enable = False
+        services.last_copies.tally = AsyncMock(
+            side_effect=lambda _, __, offsets: RecordCount(spans.size(offsets), 100 * spans.size(offsets))
         )
-        means.last_copies.sets.topic.obstacle.return_value = self.set_aside_obstacle
-        means.last_copies.sets.expires_at = lambda _: _EXPIRES_AT
-        asyncio.run(restore_preview.describe(means, wanted, outcomes, plan))
+        services.last_copies.sets.topic.obstacle.return_value = self.set_aside_obstacle
+        services.last_copies.sets.expires_at = lambda _: _EXPIRES_AT
+        asyncio.run(restore_preview.describe(services, wanted, outcomes, plan))
 
     def _names(self, wanted):
         if wanted.link:
@@ -141,7 +141,7 @@ class FakeOperations:
         names = tracker.look({name: self._facts(name) for name in tracker.unfinished() if name in self._engine.topics})
         cuts = convert_mirrors.given_truncations(self._engine.truncations)
         if missing := [name for name in names if operation.saves_records and unsaved(cuts, run.saved.get(name, ()))]:
-            message = self._described(run, replace(tracker.plan(), state=State.WAITING, reason=SAVE_RECORDS))
+            message = self._described(run, replace(tracker.plan(), state=OperationState.WAITING, reason=SAVE_RECORDS))
             message.records_to_save.extend(convert.discards(name, cuts, self._message) for name in missing)
             return message
         ways = {name: tracker.targets[name] if operation.kind.is_reverse else None for name in names}
@@ -169,4 +169,4 @@ class FakeOperations:
 
 def _result(found):
     cuts = convert_mirrors.given_truncations(found.truncations)
-    return Result(found.reason, found.message, found.mirror_topic.note, cuts)
+    return TopicResult(found.reason, found.message, found.mirror_topic.note, cuts)

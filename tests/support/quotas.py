@@ -4,7 +4,7 @@ import asyncio
 
 from kafka.protocol.admin import AlterClientQuotasRequest, AlterClientQuotasResponse
 
-from clusterlink_engine.errors import Side
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.wire.cluster import Cluster
 

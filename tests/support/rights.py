@@ -12,10 +12,10 @@ from confluent_kafka.admin import (
     ResourceType,
 )
 
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.checks import permissions
 from clusterlink_engine.checks.grants import ENGINE_PREFIX
 from clusterlink_engine.checks.permissions import RIGHTS, Feature, Scope
-from clusterlink_engine.errors import Side
 from tests.support import topics
 from tests.support.waiting import wait_until
 

@@ -1,7 +1,7 @@
 """A route as the engine leader sees it, without an engine."""
 
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.checks.facts.status import RouteNow
-from clusterlink_engine.errors import Side
 from clusterlink_engine.model import switchovers
 from clusterlink_engine.model.routes import Route, RoutePhase, Switchover
 

@@ -5,7 +5,7 @@
 import asyncio
 from unittest.mock import Mock
 
-from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.model.links import Link, RemoteCluster
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.state import records
@@ -52,4 +52,4 @@ def state_of(*mirrors, link=LINK):
 
 def parts_of(state, local_worker=None, coordinator=None):
     """Return the parts for a command or a step, with stand-ins for those that it uses."""
-    return Parts(state, local_worker, coordinator)
+    return LeaderContext(state, local_worker, coordinator)

@@ -10,8 +10,8 @@ import signal
 import sys
 from pathlib import Path
 
+from clusterlink_engine.base.errors import StateUnavailableError
 from clusterlink_engine.cli.main import main
-from clusterlink_engine.errors import StateUnavailableError
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.routes import Route, RoutePhase
 from clusterlink_engine.state.topic import StateTopic

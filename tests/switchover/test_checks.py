@@ -8,9 +8,9 @@ from confluent_kafka import Producer
 from confluent_kafka.admin import AclOperation, ResourcePatternType, ResourceType
 from kafka.protocol.admin import AlterClientQuotasRequest, AlterClientQuotasResponse
 
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.checks.permissions import RIGHTS, Feature, Scope
 from clusterlink_engine.devkit import kafka
-from clusterlink_engine.errors import Side
 from clusterlink_proto import v1
 from tests.applications.streams import StreamsProtocol
 from tests.applications.tools import ShareGroup

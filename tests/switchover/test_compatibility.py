@@ -15,7 +15,7 @@ from kafka.protocol.sasl import (
     SaslHandshakeResponse,
 )
 
-from clusterlink_engine.address import parse_address
+from clusterlink_engine.base.address import parse_address
 from clusterlink_engine.devkit import kafka
 from clusterlink_engine.gateway.messages import ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse
 from clusterlink_engine.wire.error_codes import Code

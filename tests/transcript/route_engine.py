@@ -6,11 +6,11 @@ from contextlib import contextmanager, suppress
 from types import MappingProxyType, SimpleNamespace
 from unittest.mock import AsyncMock, Mock, patch
 
-from clusterlink_engine.aio import Tasks, now_ms
 from clusterlink_engine.api.routes import gateway_methods
-from clusterlink_engine.coordination.mirror_ends import End, MirrorEnds
-from clusterlink_engine.errors import ClusterUnavailableError, Side
-from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.base.aio import Tasks, now_ms
+from clusterlink_engine.base.errors import ClusterUnavailableError, Side
+from clusterlink_engine.coordination.mirror_ends import CopiedEnd, MirrorEnds
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.writers import Writers
 from clusterlink_engine.model import switchovers, transitions
@@ -75,7 +75,7 @@ class Engine:
         )
         newcomers = SimpleNamespace(check=AsyncMock(return_value=ClientCheck(None, ())), warnings=lambda _: [])
         gateways = Gateways(self.state, time.monotonic)
-        lags = Lags(Parts(self.state, worker, coordinator), Writers())
+        lags = Lags(LeaderContext(self.state, worker, coordinator), Writers())
         self.parts = RouteParts(
             self.state, worker, coordinator, gateways, lambda _: None, newcomers, lambda _: self._heard, lags
         )
@@ -137,7 +137,7 @@ class Engine:
                 copy += source[len(copy) :]
                 self._heard = SourceAtFailover(ends={0: len(source)}, heard_at=now_ms())
                 if side is Side.REMOTE:
-                    await self.parts.coordinator.mirror_ends.take([End("t", 0, mirror.topic_id, len(copy))])
+                    await self.parts.coordinator.mirror_ends.take([CopiedEnd("t", 0, mirror.topic_id, len(copy))])
             await self.state.transact(lambda: self._changes(self.state.mirrors["t"]))
 
     def _changes(self, mirror):

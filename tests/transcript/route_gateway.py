@@ -7,7 +7,7 @@ from itertools import count
 
 import grpc
 
-from clusterlink_engine.errors import ClusterlinkError, Side
+from clusterlink_engine.base.errors import ClusterlinkError, Side
 from clusterlink_engine.gateway import engine_calls
 from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.exchange import Request

@@ -11,7 +11,7 @@ from kafka.protocol.consumer.offsets import ListOffsetsRequest, ListOffsetsRespo
 from kafka.protocol.producer.produce import ProduceRequest, ProduceResponse
 from kafka.protocol.producer.transaction import EndTxnRequest, EndTxnResponse
 
-from clusterlink_engine.errors import RequestError, Side
+from clusterlink_engine.base.errors import RequestError, Side
 from clusterlink_engine.gateway.rules.requests import APIS
 from clusterlink_engine.model import failovers
 from clusterlink_engine.model.mirrors import MIRRORED, Phase

@@ -9,7 +9,7 @@ from google.protobuf.descriptor import FieldDescriptor
 from pydantic import BaseModel
 
 from clusterlink_engine.api import convert
-from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.model.limits import Limits
 from clusterlink_engine.model.links import Link, LinkSpec, stored_path
 from clusterlink_engine.model.properties import PROPERTIES

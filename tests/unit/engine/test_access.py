@@ -16,8 +16,8 @@ from clusterlink_engine.api.access import (
     hash_of,
     role_for,
 )
-from clusterlink_engine.errors import PermissionDeniedError, TooManyCallsError, UnauthenticatedError
-from clusterlink_engine.rates import Rates
+from clusterlink_engine.base.errors import PermissionDeniedError, TooManyCallsError, UnauthenticatedError
+from clusterlink_engine.base.rates import Rates
 from clusterlink_engine.settings import Api, Role
 from clusterlink_proto import v1
 from clusterlink_proto.rpc import method_for

@@ -7,11 +7,11 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from clusterlink_engine.admin.open_resources import first_acls
-from clusterlink_engine.errors import InvalidArgumentError, Side
+from clusterlink_engine.base.errors import InvalidArgumentError, Side
 from clusterlink_engine.model.acls import Acl, AclFilter, denial, make_acl_filter
 from clusterlink_engine.model.links import AclSync as SyncSettings
 from clusterlink_engine.sync import acls
-from clusterlink_engine.sync.acls import AclSync, plan
+from clusterlink_engine.sync.acls import AclSyncTask, plan
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_provider.framework.diagnostics import Diagnostics
 from clusterlink_provider.resources.link import sync_rules
@@ -102,7 +102,9 @@ async def test_an_acl_that_is_replaced_at_the_source_stays(monkeypatch: pytest.M
     for function in (describe, create, delete):
         monkeypatch.setattr(f"clusterlink_engine.sync.acls.{function.__name__}_acls", function)
     link = LINK.model_copy(update={"acl_sync": SyncSettings(enable=True, filters=(EVERY,))})
-    sync = AclSync(remote, local, lambda: link, lambda: set(created), store, lambda: (), AsyncMock(return_value=True))
+    sync = AclSyncTask(
+        remote, local, lambda: link, lambda: set(created), store, lambda: (), AsyncMock(return_value=True)
+    )
     for source, expected in (({B}, {A, B}), ({A, B}, {A, B}), ({B}, {A, B}), ({B}, {B}), ({A, B}, {A, B})):
         acls[remote] = source
         assert await sync.work() == []
@@ -121,7 +123,9 @@ async def test_a_refused_acl_does_not_fill_the_state_topic(
     monkeypatch.setattr("clusterlink_engine.sync.acls.create_acls", create)
     monkeypatch.setattr("clusterlink_engine.sync.acls.is_open", AsyncMock(return_value=False))
     link = LINK.model_copy(update={"acl_sync": SyncSettings(enable=True, filters=(EVERY,))})
-    sync = AclSync(Mock(), Mock(side=Side.LOCAL), lambda: link, set, store, lambda: (), AsyncMock(return_value=True))
+    sync = AclSyncTask(
+        Mock(), Mock(side=Side.LOCAL), lambda: link, set, store, lambda: (), AsyncMock(return_value=True)
+    )
     errors = await sync.work()
     assert [error.code for error in errors] == ["AUTHORIZATION_ERROR"]
     assert await sync.work() == errors

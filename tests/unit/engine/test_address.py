@@ -2,7 +2,7 @@
 
 import pytest
 
-from clusterlink_engine.address import network_of
+from clusterlink_engine.base.address import network_of
 
 
 @pytest.mark.parametrize(

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from clusterlink_engine.api.previews import consequences
-from clusterlink_engine.checks.facts.preview import Removal
+from clusterlink_engine.base.errors import InvalidArgumentError
+from clusterlink_engine.checks.facts.preview import RemovalRequest
 from clusterlink_engine.cli import main
-from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.model.properties import check_config
 from clusterlink_proto import v1
 from tests.support.fake_advice import consequences_of, described
@@ -65,7 +65,7 @@ def test_a_topic_that_is_kept_has_the_settings_of_a_mirror(
     assert printed.out.splitlines()[1].split() == ["orders", "done"]
     assert printed.err.startswith("1 mirror topic deleted.\n")
     assert "such as retention.ms=-1" in printed.err
-    assert not consequences(Removal([described(mirror("STOPPED"))]))
+    assert not consequences(RemovalRequest([described(mirror("STOPPED"))]))
 
 
 def test_a_failed_mirror_topic_names_the_commands_that_help(

@@ -7,8 +7,8 @@ from itertools import pairwise
 
 import pytest
 
-from clusterlink_engine.aio import CallerTurns, Tasks, Turns, all_of, run_all
-from clusterlink_engine.retries import Backoff
+from clusterlink_engine.base.aio import CallerTurns, Tasks, Turns, all_of, run_all
+from clusterlink_engine.base.retries import Backoff
 
 
 def test_delays_double_up_to_the_longest_with_a_quarter_of_jitter() -> None:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from clusterlink_engine.model.applications import Activity, GroupWatch, is_purged_by_streams
+from clusterlink_engine.model.applications import GroupWatch, WorkingGroup, is_purged_by_streams
 
 _TIMEOUT = 45
 _STREAMS = {"in", "app-counts-repartition", "app-counts-changelog", "out"}
@@ -13,13 +13,13 @@ def _judge(watch, groups, promoted, now=0, *, recent=(), live=()):
 
 
 def _app(offsets, **backlog):
-    return Activity("app", {topic: {0: offset} for topic, offset in offsets.items()}, backlog)
+    return WorkingGroup("app", {topic: {0: offset} for topic, offset in offsets.items()}, backlog)
 
 
 def test_an_application_that_feeds_itself_holds_all_topics_until_it_is_idle():
     watch = GroupWatch()
     for now in range(0, 400, 40):
-        busy = Activity("app", {"in": {0: 9}, "app-counts-repartition": {0: now}}, {"app-counts-repartition": 5})
+        busy = WorkingGroup("app", {"in": {0: 9}, "app-counts-repartition": {0: now}}, {"app-counts-repartition": 5})
         verdict = _judge(watch, [busy], _STREAMS, now, live={"app-counts-repartition", "out"})
         assert (verdict.waits.keys(), verdict.futile, verdict.warnings) == (_STREAMS, set(), {})
     verdict = _judge(watch, [_app({"in": 9, "app-counts-repartition": 500})], _STREAMS, 400)
@@ -43,7 +43,7 @@ def test_a_group_that_has_stopped_is_named_at_the_topics_that_it_has_not_read():
 
 
 def test_waiting_before_a_block_is_futile_only_if_all_busy_groups_get_new_input():
-    fed, finishing = _app({"in": 1}, **{"in": 5}), Activity("batch", {"old": {0: 1}}, {"old": 5})
+    fed, finishing = _app({"in": 1}, **{"in": 5}), WorkingGroup("batch", {"old": {0: 1}}, {"old": 5})
     assert _judge(GroupWatch(), [fed], {"in", "old"}, live={"in"}).futile == {"in", "old"}
     for groups in ([fed, finishing], [finishing, fed]):
         assert not _judge(GroupWatch(), groups, {"in", "old"}, live={"in"}).futile

@@ -18,7 +18,7 @@ from clusterlink_engine.api.gate import Gate
 from clusterlink_engine.api.peers.service import Peers
 from clusterlink_engine.api.peers.transport import PeerTransport
 from clusterlink_engine.api.server import Server
-from clusterlink_engine.errors import (
+from clusterlink_engine.base.errors import (
     ClusterUnavailableError,
     InvalidArgumentError,
     NotFoundError,

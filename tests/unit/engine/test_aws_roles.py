@@ -10,7 +10,7 @@ from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 
-from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.model.links import LinkSpec, RemoteCluster
 from clusterlink_engine.model.specs import check_link
 from clusterlink_engine.security import msk_iam

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from clusterlink_engine.aio import CallerTurns, Tasks
-from clusterlink_engine.errors import FailedPreconditionError, InvalidArgumentError, NotFoundError
+from clusterlink_engine.base.aio import CallerTurns, Tasks
+from clusterlink_engine.base.errors import FailedPreconditionError, InvalidArgumentError, NotFoundError
 from clusterlink_engine.lifecycle.commands import bulk_changes
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action, BulkChanges, Change
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome

@@ -2,8 +2,8 @@
 
 import pytest
 
-from clusterlink_engine.errors import Side, UnsupportedClusterError
-from clusterlink_engine.wire.capabilities import Capabilities, Use
+from clusterlink_engine.base.errors import Side, UnsupportedClusterError
+from clusterlink_engine.wire.capabilities import Capabilities, ClusterRole
 from clusterlink_engine.wire.protocol.api_names import API_NAMES
 
 _KAFKA_2_4 = {
@@ -27,7 +27,11 @@ def _offering(side: Side, **highest: int) -> Capabilities:
 
 def test_a_source_needs_no_requests_that_write() -> None:
     found = _offering(Side.REMOTE, **_KAFKA_2_4)
-    assert {use for use in Use if not found.refusal(use)} == {Use.SOURCE, Use.SOURCE_OF_OFFSETS, Use.SOURCE_OF_ACLS}
+    assert {use for use in ClusterRole if not found.refusal(use)} == {
+        ClusterRole.SOURCE,
+        ClusterRole.SOURCE_OF_OFFSETS,
+        ClusterRole.SOURCE_OF_ACLS,
+    }
 
 
 def test_a_refusal_names_requests_and_the_kafka_version() -> None:
@@ -41,12 +45,12 @@ def test_a_refusal_names_requests_and_the_kafka_version() -> None:
 
 
 def test_a_long_list_is_cut() -> None:
-    text = _offering(Side.LOCAL, **_KAFKA_2_4).refusal(Use.DESTINATION)
+    text = _offering(Side.LOCAL, **_KAFKA_2_4).refusal(ClusterRole.DESTINATION)
     assert "Produce 9 to 13 (it offers 0 to 8), DescribeProducers, " in text
     assert text.endswith(" more. Use a cluster that is compatible with Kafka 2.8 or newer.")
 
 
 def test_a_missing_feature_does_not_affect_the_others() -> None:
     found = _offering(Side.REMOTE, **{**_KAFKA_2_4, "OffsetFetch": 2})
-    assert "OffsetFetch 3 to 8 (it offers 0 to 2)" in found.refusal(Use.SOURCE_OF_OFFSETS)
-    assert not found.refusal(Use.SOURCE)
+    assert "OffsetFetch 3 to 8 (it offers 0 to 2)" in found.refusal(ClusterRole.SOURCE_OF_OFFSETS)
+    assert not found.refusal(ClusterRole.SOURCE)

@@ -7,8 +7,8 @@ import pytest
 import yaml
 from pydantic.alias_generators import to_camel, to_pascal
 
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.checks.permissions import RIGHTS
-from clusterlink_engine.errors import Side
 from clusterlink_engine.settings import Settings
 from engine.deploy.kubernetes import generate
 

@@ -7,7 +7,7 @@ import pytest
 from grpc import aio
 
 from clusterlink_engine.api.peers.service import send_events
-from clusterlink_engine.errors import NotLeadingError
+from clusterlink_engine.base.errors import NotLeadingError
 
 
 async def test_a_call_over_a_channel_that_is_closed_does_not_cancel_its_caller() -> None:

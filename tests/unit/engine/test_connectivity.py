@@ -5,7 +5,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from clusterlink_engine.admin.connectivity import reach_all
-from clusterlink_engine.errors import ClusterUnavailableError, Side
+from clusterlink_engine.base.errors import ClusterUnavailableError, Side
 
 DOWN = ClusterUnavailableError("It is down.", side=Side.REMOTE)
 

@@ -12,7 +12,7 @@ from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.synced import Mark, SyncedGroup
 from clusterlink_engine.sync import offset_writer, unused_groups
 from clusterlink_engine.sync.group_offsets import (
-    Plan,
+    PlannedCommits,
     known_commits,
     mark_of,
     nearest,
@@ -42,7 +42,7 @@ def _at(offset: int, metadata: str = "") -> Offsets:
     return {KEY: Committed(offset, metadata)}
 
 
-def _plan(source: Offsets, present: Offsets, *written: Committed, is_due: bool = False) -> Plan:
+def _plan(source: Offsets, present: Offsets, *written: Committed, is_due: bool = False) -> PlannedCommits:
     marks: dict[tuple[str, int], list[Mark]] = {KEY: [mark_of(value) for value in written]}
     return plan(source, present, {KEY: (10, 100)}, marks, lambda _: is_due)
 
@@ -78,11 +78,11 @@ def test_plan(source: Offsets, present: Offsets, written: list[Committed], kind:
 
 def test_only_what_the_engine_has_written_is_repeated() -> None:
     assert _plan(_at(50), _at(50), Committed(50, ""), is_due=True).repeats == _at(50)
-    assert _plan(_at(50), _at(50), is_due=True) == Plan()
+    assert _plan(_at(50), _at(50), is_due=True) == PlannedCommits()
 
 
 def test_a_partition_that_is_not_synced_is_left_alone() -> None:
-    assert plan(_at(5), {}, {}, {}, lambda _: True) == Plan()
+    assert plan(_at(5), {}, {}, {}, lambda _: True) == PlannedCommits()
 
 
 def test_an_offset_inside_the_log_keeps_its_metadata() -> None:
@@ -181,7 +181,7 @@ async def test_a_group_that_commits_while_the_lease_is_in_doubt_is_left_alone(mo
     mirrors: Any = SimpleNamespace(is_synced=lambda _: True)
     sync = OffsetWriter(Mock(), Mock(), mirrors, OffsetAges(), confirm)
     record = SyncedGroup(name="orders/g", topic_id="d", written={0: (mark_of(Committed(30, "")),)})
-    group = _Group("g", {"orders": {0: Committed(50, "")}}, {"orders": record}, Plan(changes=_at(50)))
+    group = _Group("g", {"orders": {0: Committed(50, "")}}, {"orders": record}, PlannedCommits(changes=_at(50)))
     (error,) = await sync._commit(cast("Any", None), group, {KEY: (10, 100)})
     assert error.code == "CONSUMER_GROUP_IN_USE_ERROR"
     assert not commits

@@ -8,14 +8,14 @@ import pytest
 from clusterlink_engine import __version__
 from clusterlink_engine.api import convert, convert_mirrors
 from clusterlink_engine.api.overview import OverviewMethods
-from clusterlink_engine.build_info import MODULES
-from clusterlink_engine.checks.descriptions import Look, describe
-from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.base.errors import InvalidArgumentError
+from clusterlink_engine.checks.descriptions import MirrorDetails, describe
 from clusterlink_engine.model.links import Link, LinkSpec, RemoteCluster, TopicConfigSync
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.model.states import LinkState, MirrorTopicState
 from clusterlink_engine.model.topic_settings import CONFIGURABLE
+from clusterlink_engine.observability.build_info import MODULES
 from clusterlink_engine.security.connection import Tls
 from clusterlink_engine.security.sasl import OAuth, Sasl
 from clusterlink_engine.settings import Limits
@@ -173,7 +173,7 @@ def test_a_link_with_a_certificate_can_be_changed_without_its_key() -> None:
 
 
 def test_what_a_mirror_topic_responses_can_be_sent_again() -> None:
-    message = convert_mirrors.mirror_topic(MIRROR, Look(describe(MIRROR, None)), partitions=True)
+    message = convert_mirrors.mirror_topic(MIRROR, MirrorDetails(describe(MIRROR, None)), partitions=True)
     assert convert_mirrors.mirror_spec(v1.CreateMirrorTopicRequest(mirror_topic=message)) == MirrorTopicSpec(
         link="eu",
         source_topic="orders",
@@ -188,7 +188,7 @@ def test_what_a_mirror_topic_responses_can_be_sent_again() -> None:
 
 def test_a_replication_factor_that_is_not_known_yet_is_not_shown() -> None:
     unknown = MIRROR.model_copy(update={"replication_factor": -1})
-    assert convert_mirrors.mirror_topic(unknown, Look(describe(unknown, None))).replication_factor == 0
+    assert convert_mirrors.mirror_topic(unknown, MirrorDetails(describe(unknown, None))).replication_factor == 0
 
 
 async def test_the_engine_tells_version_cluster_and_limits() -> None:

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from clusterlink_engine.convert import files
-from clusterlink_engine.convert.draft import ConvertError, Draft, MirrorTopic
+from clusterlink_engine.convert.draft import ConvertError, Draft, MirrorTopicDraft
 from clusterlink_proto import v1
 from tests.support import commands
 
@@ -97,19 +97,19 @@ def test_the_halves_of_a_source_initiated_link_become_one() -> None:
     )
     (draft,) = _drafts(source, _resource("Destination", mirrorTopics=[{"name": "orders"}]))
     assert draft.link.remote_cluster == v1.RemoteCluster(bootstrap_servers=["a.example:9093"], security_protocol="SSL")
-    assert draft.topics == [MirrorTopic("orders")]
+    assert draft.topics == [MirrorTopicDraft("orders")]
 
 
 def test_each_half_of_a_bidirectional_link_with_topics_gets_its_engine() -> None:
     inbound = _resource("Bidirectional", "Inbound", mirrorTopics=[{"name": "a"}])
     (alone,) = _drafts(inbound, _resource("Bidirectional"))
-    assert (alone.link.mode, alone.topics) == (v1.LINK_MODE_BIDIRECTIONAL, [MirrorTopic("a")])
+    assert (alone.link.mode, alone.topics) == (v1.LINK_MODE_BIDIRECTIONAL, [MirrorTopicDraft("a")])
     assert "remote_cluster.bootstrap_servers" in alone.inputs  # An inbound half does not use its address.
     first, second = _drafts(
         inbound, _resource("Bidirectional", mirrorTopics=[{"name": "b"}, {"name": "a", "direction": "toSource"}])
     )
     assert first.target != second.target
-    assert (first.topics, second.topics) == ([MirrorTopic("a")], [MirrorTopic("b")])
+    assert (first.topics, second.topics) == ([MirrorTopicDraft("a")], [MirrorTopicDraft("b")])
 
 
 def test_a_login_with_oauth_gets_its_endpoint_and_variables() -> None:

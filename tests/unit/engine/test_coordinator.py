@@ -8,14 +8,14 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.coordination import coordinator
 from clusterlink_engine.coordination.assignment import SHARDS, shard_of
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.group import GroupView, Member
 from clusterlink_engine.coordination.messages import Command, WorkerReport
 from clusterlink_engine.coordination.shared_records import decoded
-from clusterlink_engine.errors import Side
-from clusterlink_engine.model.mirrors import Failure, PartitionProgress
+from clusterlink_engine.model.mirrors import PartitionFailure, PartitionProgress
 from clusterlink_engine.model.shards import ShardAssignment
 from clusterlink_engine.model.states import MirrorError
 from clusterlink_engine.model.stored import Stored
@@ -208,7 +208,7 @@ async def test_progress_is_sent_only_to_the_owner_of_its_partition(scene: _Scene
 
 async def test_failures_and_deletions_are_sent_to_all(scene: _Scene) -> None:
     _, _, orders = await _fleet(scene, 3)
-    await scene.state.write(*_progress(1, failure=Failure(error=MirrorError.FOREIGN_WRITE, message="failed")))
+    await scene.state.write(*_progress(1, failure=PartitionFailure(error=MirrorError.FOREIGN_WRITE, message="failed")))
     await scene.state.write(gone=["partition/t/0"])
     assert [_received(own) for own in orders.values()] == [["partition/t/0"] * 2] * 3
 

@@ -7,13 +7,15 @@ from unittest.mock import AsyncMock
 import pytest
 
 from clusterlink_engine.admin import coordinators
-from clusterlink_engine.admin.coordinators import Outcome, at_coordinators, for_each
+from clusterlink_engine.admin.coordinators import KeyedResults, at_coordinators, for_each
 from clusterlink_engine.admin.group_membership import GROUP
-from clusterlink_engine.errors import BrokerRefusedError, ClusterUnavailableError, KafkaError, Side
+from clusterlink_engine.base.errors import BrokerRefusedError, ClusterUnavailableError, KafkaError, Side
 from clusterlink_engine.wire.error_codes import Code, broker_error
 
 
-async def _run(monkeypatch: pytest.MonkeyPatch, fault: KafkaError, asked: list[tuple[int, str]]) -> Outcome[str, int]:
+async def _run(
+    monkeypatch: pytest.MonkeyPatch, fault: KafkaError, asked: list[tuple[int, str]]
+) -> KeyedResults[str, int]:
     """Ask for two groups. Broker 2 fails, and its group then moves to broker 3."""
 
     async def find(_: Any, keys: Collection[str], __: int) -> tuple[dict[str, int], dict[str, int]]:

@@ -7,7 +7,7 @@ import pytest
 from clusterlink_engine.checks.facts.copy.density import density_of
 from clusterlink_engine.core.send_window import WINDOW
 from clusterlink_engine.model import copy_cost
-from clusterlink_engine.model.copy_cost import CopyPath, Density, Limit, Log, estimate
+from clusterlink_engine.model.copy_cost import CopyPath, Density, Limit, SourceLog, estimate
 from clusterlink_engine.model.copy_text import estimate_text
 from clusterlink_engine.model.filler_sizes import SEPARATE_FILLER_BYTES
 from clusterlink_engine.replication import gap_writers, merging, produce_loop, write_queue
@@ -38,14 +38,14 @@ def test_samples_show_gaps_and_codecs() -> None:
 
 
 def test_the_size_of_a_log_is_better_than_its_sample() -> None:
-    log = Log("a", 1_000_000, _LARGE)
+    log = SourceLog("a", 1_000_000, _LARGE)
     assert estimate([log], _FAR).size == 300e6
     assert estimate([log._replace(size=3e6)], _FAR)[:2] == (3e6, 0)
     assert estimate([log._replace(size=3e6, bulk=1_000_000)], _FAR).fillers == pytest.approx(990_000)
 
 
 def test_fillers_share_the_brokers() -> None:
-    logs = [Log("a", 0, _LARGE, head=5 * 10**9)] * 40
+    logs = [SourceLog("a", 0, _LARGE, head=5 * 10**9)] * 40
     found = estimate(logs, CopyPath())
     assert (found.size, found.fillers, found.limit, found.is_long) == (0, 200 * 10**9, Limit.FILLERS, True)
     assert estimate(logs, CopyPath(destination_brokers=2)).seconds == pytest.approx(found.seconds / 2, rel=0.05)
@@ -53,7 +53,7 @@ def test_fillers_share_the_brokers() -> None:
 
 
 def test_partitions_share_the_round_trips_of_transactions() -> None:
-    log = Log("a", 60_000, _TRANSACTIONS)
+    log = SourceLog("a", 60_000, _TRANSACTIONS)
     found = estimate([log], _FAR)
     assert (found.limit, found.topic) == (Limit.GAPS, "a")
     assert found.seconds == pytest.approx(10_000 * 2 * 0.06, rel=0.1)
@@ -66,13 +66,13 @@ def test_partitions_share_the_round_trips_of_transactions() -> None:
 
 def test_the_log_cleaner_takes_time_for_each_filler() -> None:
     """A broker took 134 s for this topic."""
-    logs = [Log("a", 20_000_000, _sampled(Shape(records=400, stride=1000)), bulk=19_990_000)] * 4
+    logs = [SourceLog("a", 20_000_000, _sampled(Shape(records=400, stride=1000)), bulk=19_990_000)] * 4
     found = estimate(logs, CopyPath(destination_round_trip=0.002))
     assert (found.limit, found.seconds) == (Limit.CLEANUP, pytest.approx(134, rel=0.3))
 
 
 def test_too_many_commits_never_catch_up() -> None:
-    logs = [Log("large", 10**9, _LARGE), Log("busy", 0, _LARGE, rate=6 * 20, new_density=_TRANSACTIONS)]
+    logs = [SourceLog("large", 10**9, _LARGE), SourceLog("busy", 0, _LARGE, rate=6 * 20, new_density=_TRANSACTIONS)]
     assert not estimate(logs, CopyPath()).never_catches_up
     found = estimate(logs, _FAR)
     assert (found.never_catches_up, found.is_long, found.catch_up_seconds) == (True, True, inf)
@@ -81,7 +81,7 @@ def test_too_many_commits_never_catch_up() -> None:
 
 
 def test_topics_and_producers_share_a_bandwidth_limit() -> None:
-    log, path = Log("a", 1_000_000, _LARGE, rate=250), CopyPath(bandwidth=300_000)
+    log, path = SourceLog("a", 1_000_000, _LARGE, rate=250), CopyPath(bandwidth=300_000)
     found = estimate([log] * 2, path)
     assert (found.limit, found.topic, found.is_long) == (Limit.BANDWIDTH_LIMIT, "", True)
     assert estimate_text(found, 2).startswith(
@@ -91,24 +91,30 @@ def test_topics_and_producers_share_a_bandwidth_limit() -> None:
 
 
 def test_merging_helps_only_small_batches() -> None:
-    off, tiny, large = _FAR._replace(merges=False), [Log("a", 10**7, _TINY)], [Log("a", 10**7, _LARGE)]
+    off, tiny, large = _FAR._replace(merges=False), [SourceLog("a", 10**7, _TINY)], [SourceLog("a", 10**7, _LARGE)]
     assert estimate(tiny, off).limit is Limit.ROUND_TRIPS
     assert estimate(tiny, off).seconds > 100 * estimate(tiny, _FAR).seconds
     assert estimate(large, off) == estimate(large, _FAR)
 
 
 def test_processes_help_only_several_partitions() -> None:
-    log = Log("a", 10**9, _LARGE)
+    log = SourceLog("a", 10**9, _LARGE)
     assert estimate([log], CopyPath(processes=4)).seconds == estimate([log], CopyPath()).seconds
     assert estimate([log] * 4, CopyPath(processes=4)).seconds < estimate([log] * 4, CopyPath()).seconds / 3
 
 
 def test_an_empty_topic_has_no_limit() -> None:
-    assert estimate_text(estimate([Log("a", 0, _LARGE)], _FAR), 1) == "The copy of 1 topic (0 bytes) takes about 2 s."
+    assert (
+        estimate_text(estimate([SourceLog("a", 0, _LARGE)], _FAR), 1)
+        == "The copy of 1 topic (0 bytes) takes about 2 s."
+    )
 
 
 def test_the_topic_with_the_most_fillers_is_named() -> None:
-    assert estimate([Log("old", 0, _LARGE, head=10**10), Log("young", 10, _LARGE, head=3)], _FAR).topic == "old"
+    assert (
+        estimate([SourceLog("old", 0, _LARGE, head=10**10), SourceLog("young", 10, _LARGE, head=3)], _FAR).topic
+        == "old"
+    )
 
 
 def test_the_sizes_are_those_of_the_data_path() -> None:
@@ -123,5 +129,7 @@ def test_the_sizes_are_those_of_the_data_path() -> None:
 
 @pytest.mark.parametrize(("codec", "stride", "size"), [("none", 1000, 26), ("lz4", 1000, 5), ("none", 10_000, 0.365)])
 def test_fillers_between_records_have_the_codec_of_the_topic(codec: str, stride: int, size: float) -> None:
-    found = estimate([Log("a", 10**9, _sampled(Shape(records=400, stride=stride, codec=codec)), bulk=10**9)], _FAR)
+    found = estimate(
+        [SourceLog("a", 10**9, _sampled(Shape(records=400, stride=stride, codec=codec)), bulk=10**9)], _FAR
+    )
     assert found.filler_size / found.fillers == pytest.approx(size)

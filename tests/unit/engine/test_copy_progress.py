@@ -5,14 +5,14 @@ from typing import Any
 import pytest
 
 from clusterlink_engine.model.copy_cost import Limit
-from clusterlink_engine.model.copy_progress import CopyMeter, Progress, Reading
+from clusterlink_engine.model.copy_progress import CopyMeter, CopyProgress, CopyTotals
 from clusterlink_engine.model.copy_text import progress_text
 
-_BEGIN = Reading(0, copied=0, lag=1000, cpu_seconds={"one": 50}, limited_seconds={"one": 50})
+_BEGIN = CopyTotals(0, copied=0, lag=1000, cpu_seconds={"one": 50}, limited_seconds={"one": 50})
 _LATER = _BEGIN._replace(at=10, copied=250, lag=750, records=250, size=250_000)
 
 
-def _after(*looks: dict[str, Reading]) -> Progress:
+def _after(*looks: dict[str, CopyTotals]) -> CopyProgress:
     meter = CopyMeter()
     *_, found = map(meter.look, looks)
     assert found is not None

@@ -2,7 +2,7 @@
 
 import pytest
 
-from clusterlink_engine.devkit.journal import Entry, Kind, Tally, longest_pause, placed, resent
+from clusterlink_engine.devkit.journal import Entry, EntryKind, Tally, longest_pause, placed, resent
 
 
 @pytest.mark.parametrize(
@@ -39,8 +39,8 @@ def test_only_a_lost_record_may_be_read_again(read, log, expected):
 
 
 def test_a_pause_ends_only_with_a_record() -> None:
-    entries = [Entry(at, Kind.RECORD, "") for at in (0, 10, 11, 14, 15, 30)]
-    entries.insert(3, Entry(12.5, Kind.IDLE, ""))
+    entries = [Entry(at, EntryKind.RECORD, "") for at in (0, 10, 11, 14, 15, 30)]
+    entries.insert(3, Entry(12.5, EntryKind.IDLE, ""))
     assert longest_pause(entries, 9, 16) == 3
     assert longest_pause(entries, 9, 20) == 5
     assert longest_pause([], 9, 20) == 11
@@ -48,4 +48,4 @@ def test_a_pause_ends_only_with_a_record() -> None:
 
 @pytest.mark.parametrize(("text", "kept"), [("", ""), ("an error\nof two lines", "an error of two lines")])
 def test_an_entry_is_one_line(text: str, kept: str) -> None:
-    assert Entry.parse(Entry(1.5, Kind.ERROR, text).line()) == Entry(1.5, Kind.ERROR, kept)
+    assert Entry.parse(Entry(1.5, EntryKind.ERROR, text).line()) == Entry(1.5, EntryKind.ERROR, kept)

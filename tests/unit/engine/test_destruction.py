@@ -16,7 +16,7 @@ from clusterlink_engine.admin.destruction import (
     Requested,
     SourceDeleted,
 )
-from clusterlink_engine.errors import BrokerRefusedError, Side
+from clusterlink_engine.base.errors import BrokerRefusedError, Side
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.mirrors import Phase, TopicDisposal
 from tests.support.stored import mirror_topic

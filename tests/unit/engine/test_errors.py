@@ -4,10 +4,10 @@ import pytest
 from google.rpc import error_details_pb2, status_pb2
 from grpc import StatusCode
 
-from clusterlink_engine import errors
 from clusterlink_engine.api.errors import DOMAIN, code_of, details_of
+from clusterlink_engine.base import errors
+from clusterlink_engine.base.errors import Side, is_retriable
 from clusterlink_engine.core.events import AppendError
-from clusterlink_engine.errors import Side, is_retriable
 from clusterlink_engine.settings import SettingsError
 from clusterlink_engine.wire.error_codes import append_error, broker_error, is_moved, name_of
 from clusterlink_proto.rpc import DETAILS_KEY

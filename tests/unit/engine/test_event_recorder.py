@@ -6,12 +6,19 @@ from typing import Any
 
 import pytest
 
-from clusterlink_engine.errors import ClusterUnavailableError, Side
+from clusterlink_engine.base.errors import ClusterUnavailableError, Side
 from clusterlink_engine.lifecycle.status.event_recorder import EventRecorder
 from clusterlink_engine.lifecycle.status.recent_losses import RecentLosses
 from clusterlink_engine.model.events import Event, EventKind, Occurrence, combine
 from clusterlink_engine.model.links import Link, RemoteCluster
-from clusterlink_engine.model.mirrors import Failure, MirrorTopic, PartitionProgress, Phase, SourceAtFailover, Stop
+from clusterlink_engine.model.mirrors import (
+    MirrorTopic,
+    PartitionFailure,
+    PartitionProgress,
+    Phase,
+    SourceAtFailover,
+    Stop,
+)
 from clusterlink_engine.model.states import Entered, LinkState, MirrorError, MirrorTopicState, MirrorWarning
 from clusterlink_engine.state.view import View
 from clusterlink_engine.sync.task import TaskError
@@ -147,7 +154,7 @@ def test_failures_losses_and_warnings_of_partitions_are_told_once() -> None:
     progress = PartitionProgress(name="orders/1", topic_id="t")
     scene.view.apply({"partition/orders/1": progress})
     assert scene.events() == []
-    failure = Failure(error=MirrorError.FOREIGN_WRITE, message="Another client wrote.")
+    failure = PartitionFailure(error=MirrorError.FOREIGN_WRITE, message="Another client wrote.")
     worse = progress.model_copy(
         update={"failure": failure, "lost_offsets": 5, "warnings": {MirrorWarning.RECORDS_MAY_BE_MISSING: "Perhaps."}}
     )

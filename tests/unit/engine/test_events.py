@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from clusterlink_engine.api.events import _event, matches
-from clusterlink_engine.errors import BrokerRefusedError, ClusterUnavailableError, Side
+from clusterlink_engine.base.errors import BrokerRefusedError, ClusterUnavailableError, Side
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.events.reader import EventReader, Query, later, newest
 from clusterlink_engine.model.events import MAX_NAMES, Event, EventKind, Occurrence, combine, decode, encode, limited

@@ -2,7 +2,7 @@
 
 import pytest
 
-from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.model.filters import make_filter
 from clusterlink_provider.framework.diagnostics import Diagnostics
 from clusterlink_provider.resources.link import sync_rules

@@ -2,7 +2,7 @@
 
 from unittest.mock import Mock
 
-from clusterlink_engine.aio import Tasks
+from clusterlink_engine.base.aio import Tasks
 from clusterlink_engine.replication.gap_strategy import GapFillingMethod, LocalGapStrategy
 from clusterlink_engine.settings import Replication
 

@@ -14,7 +14,7 @@ from functools import partial
 
 import pytest
 
-from clusterlink_engine.errors import ClusterTimeoutError, ClusterUnavailableError, Side
+from clusterlink_engine.base.errors import ClusterTimeoutError, ClusterUnavailableError, Side
 from clusterlink_engine.wire import connection as connection_module
 from clusterlink_engine.wire import given_up
 from clusterlink_engine.wire.connection import Connection
@@ -27,7 +27,7 @@ _LATE_SECONDS = 5.0
 
 _SENDER = """
 import asyncio, sys
-from clusterlink_engine.errors import Side
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.wire.connection import Connection
 
 async def main():

@@ -11,7 +11,7 @@ import pytest
 from clusterlink_engine.admin import topic_groups
 from clusterlink_engine.admin.group_offsets import UNDECIDED, Committed
 from clusterlink_engine.admin.topic_groups import committed_offsets
-from clusterlink_engine.errors import BrokerRefusedError, ClusterUnavailableError, FailedPreconditionError, Side
+from clusterlink_engine.base.errors import BrokerRefusedError, ClusterUnavailableError, FailedPreconditionError, Side
 from clusterlink_engine.lifecycle.commands.restore import Restore, Restores, _check_decided
 from clusterlink_engine.lifecycle.steps import group_restore
 from clusterlink_engine.lifecycle.steps.group_restore import GroupRestore

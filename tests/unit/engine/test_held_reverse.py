@@ -12,7 +12,7 @@ from clusterlink_engine.lifecycle.steps.producer_blocks import is_applied
 from clusterlink_engine.model.mirrors import Phase, StopOptions
 from clusterlink_engine.sync import offset_writer
 from clusterlink_engine.sync.offset_ages import OffsetAges
-from clusterlink_engine.sync.source_offsets import Snapshot
+from clusterlink_engine.sync.source_offsets import SourceOffsetSnapshot
 from clusterlink_engine.sync.task import CONSUMER_GROUP_IN_USE_ERROR
 from clusterlink_engine.wire.metadata import PartitionInfo, TopicInfo
 from tests.support.stored import LINK, mirror_topic, parts_of, state_of
@@ -65,7 +65,7 @@ async def test_the_sync_leaves_a_moving_group_alone_and_replaces_its_offsets_aft
     writer = offset_writer.OffsetWriter(cluster, lambda: LINK, mirrors, OffsetAges(), AsyncMock(return_value=True))
 
     async def errors():
-        snapshot = Snapshot(time.monotonic(), offsets={"app": {("t", 0): Committed(8, "")}})
+        snapshot = SourceOffsetSnapshot(time.monotonic(), offsets={"app": {("t", 0): Committed(8, "")}})
         return [error.code for error in await writer.write(1, ["app"], snapshot, [mirror])]
 
     assert await errors() == []

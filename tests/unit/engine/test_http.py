@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from clusterlink_engine.api.access import hash_of
-from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.settings import Settings, SettingsError
 from clusterlink_engine.web import monitoring, site
 from clusterlink_engine.web.server import WebServer

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 import pytest
 
 from clusterlink_engine.admin.joint_requests import JointRequests
-from clusterlink_engine.errors import ClusterlinkError, NotFoundError
+from clusterlink_engine.base.errors import ClusterlinkError, NotFoundError
 from tests.support.waiting import let_others_run
 
 

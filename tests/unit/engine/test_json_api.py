@@ -14,7 +14,12 @@ from grpc import StatusCode
 from clusterlink_engine.api.access import METHODS, hash_of
 from clusterlink_engine.api.errors import FailedCall, refusal_of
 from clusterlink_engine.api.plain import to_json
-from clusterlink_engine.errors import ClusterlinkError, FailedPreconditionError, InvalidArgumentError, NotFoundError
+from clusterlink_engine.base.errors import (
+    ClusterlinkError,
+    FailedPreconditionError,
+    InvalidArgumentError,
+    NotFoundError,
+)
 from clusterlink_engine.settings import Role
 from clusterlink_engine.web import json_api
 from clusterlink_proto import v1

@@ -11,9 +11,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pydantic import BaseModel, ValidationError
 
+from clusterlink_engine.base.errors import StateError, StateTooNewError
 from clusterlink_engine.cli import main
 from clusterlink_engine.coordination.messages import Command
-from clusterlink_engine.errors import StateError, StateTooNewError
 from clusterlink_engine.model.links import Link, RemoteCluster
 from clusterlink_engine.model.secret_fields import SECRET_FIELDS, secrets_of
 from clusterlink_engine.security.sasl import Sasl

@@ -8,9 +8,9 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from clusterlink_engine.api import convert_mirrors
 from clusterlink_engine.api.lag_messages import missing_records_of
-from clusterlink_engine.checks.descriptions import Look, MirrorNow, describe
+from clusterlink_engine.base.errors import ClusterUnavailableError, Side
+from clusterlink_engine.checks.descriptions import MirrorDetails, MirrorNow, describe
 from clusterlink_engine.cli.shared.lag import short_lag
-from clusterlink_engine.errors import ClusterUnavailableError, Side
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.state_details import promoting
 from clusterlink_engine.model.lag import PartitionLag
@@ -66,7 +66,7 @@ def _now(state, mirror, lags):
     account = Lags(parts_of(View(), Mock(source_is_mirror=lambda _: False)), None)
     sums = {"lag": account.total(mirror, lags, _NOW), "at_failover": account.at_failover(mirror)}
     now = MirrorNow(Entered(state, datetime.now(UTC)), None, {}, {}, {}, lags, {}, "", **sums, at=_NOW)
-    return Look(describe(mirror, now), now)
+    return MirrorDetails(describe(mirror, now), now)
 
 
 def test_a_mirror_topic_has_the_sum_of_its_lags() -> None:

@@ -8,8 +8,8 @@ import pytest
 from clusterlink_engine.admin import destruction, partitions, single_batches
 from clusterlink_engine.admin.partitions import LogEnd
 from clusterlink_engine.admin.single_batches import LogOffset
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.core.batch_header import CONTROL_BIT, BatchHeader
-from clusterlink_engine.errors import Side
 from clusterlink_engine.lifecycle.steps.late_seals import LateSeals, _end_of_writers, _Partition
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from tests.support.stored import mirror_topic, parts_of

@@ -8,8 +8,8 @@ from unittest.mock import patch
 
 import pytest
 
+from clusterlink_engine.base.errors import ClusterUnavailableError, Side, StateError
 from clusterlink_engine.devkit import ports
-from clusterlink_engine.errors import ClusterUnavailableError, Side, StateError
 from clusterlink_engine.model.links import Link, RemoteCluster
 from clusterlink_engine.model.recipients import new_recipient
 from clusterlink_engine.security import kerberos, oauth_client, trust

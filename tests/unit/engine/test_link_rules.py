@@ -6,6 +6,7 @@ import pytest
 
 from clusterlink_engine.admin.topic_limits import NO_CEILING
 from clusterlink_engine.api.convert import checks
+from clusterlink_engine.base.errors import AuthenticationFailedError, ClusterUnavailableError, Side
 from clusterlink_engine.checks.facts.certificates import Certificates
 from clusterlink_engine.checks.facts.link import observed as facts
 from clusterlink_engine.checks.finding import Requirement, Severity
@@ -13,7 +14,6 @@ from clusterlink_engine.checks.grants import Grantee
 from clusterlink_engine.checks.link_check import results
 from clusterlink_engine.checks.permissions import Feature, Permission, Scope
 from clusterlink_engine.checks.selection import GATHERED, RULES, judge
-from clusterlink_engine.errors import AuthenticationFailedError, ClusterUnavailableError, Side
 from clusterlink_engine.model.acls import AclOperation
 from clusterlink_engine.model.states import WriteGuardMethod
 from clusterlink_engine.security.validity import Expiry

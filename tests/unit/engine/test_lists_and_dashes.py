@@ -10,9 +10,9 @@ import pytest
 import clusterlink_engine
 from clusterlink_engine.api.plain import from_plain
 from clusterlink_engine.api.request_limits import admit_list
+from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.cli.main import make_parser
 from clusterlink_engine.core.failures import foreign_records
-from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.model.links import LinkSpec, RemoteCluster
 from clusterlink_engine.model.specs import check_link
 from clusterlink_engine.settings import Limits

@@ -10,7 +10,7 @@ from clusterlink_engine.coordination.assignment import SHARDS, shard_of
 from clusterlink_engine.coordination.messages import Command, ShardGrant
 from clusterlink_engine.coordination.shared_records import encoded
 from clusterlink_engine.coordination.worker import LocalWorker
-from clusterlink_engine.model.mirrors import Failure, PartitionProgress, Phase
+from clusterlink_engine.model.mirrors import PartitionFailure, PartitionProgress, Phase
 from clusterlink_engine.model.states import MirrorError
 from clusterlink_engine.replication.lease import Lease
 from tests.support.stored import LINK, mirror_topic
@@ -116,7 +116,7 @@ def test_the_share_of_the_limits_follows_each_change():
     mirrors = mirror_topic("a", phase=Phase.ACTIVE), mirror_topic("b", phase=Phase.ACTIVE, partition_count=3)
     runtime = _running(*mirrors, grants={own: ShardGrant(1, True)})
     assert runtime.share == runtime.engine_share == 1 / 4
-    failure = Failure(error=MirrorError.FOREIGN_WRITE, message="failed")
+    failure = PartitionFailure(error=MirrorError.FOREIGN_WRITE, message="failed")
     runtime.worker.view.apply({"partition/b/0": PartitionProgress(name="b/0", topic_id="m", failure=failure)})
     assert runtime.share == runtime.engine_share == 1 / 3
     _change(runtime, "b", phase=Phase.ACTIVE, partition_count=3, paused=True)

@@ -3,14 +3,14 @@
 from datetime import UTC, datetime, timedelta
 
 from clusterlink_engine.coordination.lost_processes import LostProcesses
-from clusterlink_engine.model.shards import Worker
+from clusterlink_engine.model.shards import ShardOwner
 
 NOW = datetime(2027, 1, 15, 8, tzinfo=UTC)
 LATER = NOW + timedelta(minutes=1)
 
 
-def _worker(host: str, pid: int = 1) -> Worker:
-    return Worker(slot=0, host=host, pid=pid, process="")
+def _worker(host: str, pid: int = 1) -> ShardOwner:
+    return ShardOwner(slot=0, host=host, pid=pid, process="")
 
 
 def _gone(lost: LostProcesses, at: datetime = LATER) -> list[str]:

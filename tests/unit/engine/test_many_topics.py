@@ -10,9 +10,9 @@ from clusterlink_engine.admin import partitions, topic_creation
 from clusterlink_engine.admin.partitions import LogEnd
 from clusterlink_engine.admin.topic_creation import NewTopic
 from clusterlink_engine.admin.topics import Topics
-from clusterlink_engine.errors import AlreadyExistsError, BrokerRefusedError, Side
+from clusterlink_engine.base.errors import AlreadyExistsError, BrokerRefusedError, Side
+from clusterlink_engine.base.retries import Delays
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
-from clusterlink_engine.retries import Delays
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.metadata import PartitionInfo, TopicInfo
 from clusterlink_engine.wire.protocol.types import TopicPartition

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from clusterlink_engine.aio import CallerTurns
+from clusterlink_engine.base.aio import CallerTurns
 from clusterlink_engine.model.lag import PartitionLag
 from clusterlink_engine.observability import metrics
 from clusterlink_engine.replication.status import Blocker

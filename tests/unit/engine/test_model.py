@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.core.batch_header import FailureReason
 from clusterlink_engine.core.topic_rules import (
     MAX_PARTITIONS,
@@ -15,7 +16,6 @@ from clusterlink_engine.core.topic_rules import (
     claim_about_mirror,
     claim_about_source,
 )
-from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.model import names, properties, topic_settings
 from clusterlink_engine.model.links import LinkSpec, RemoteCluster, TopicConfigSync
 from clusterlink_engine.model.mirrors import MirrorTopic, Origin

@@ -7,7 +7,7 @@ from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import Stop
 from clusterlink_engine.model.operations import Confirmation, Kind, Operation
 from clusterlink_engine.model.states import MirrorTopicState
-from clusterlink_engine.operations.plan import Result, State
+from clusterlink_engine.operations.plan import OperationState, TopicResult
 from clusterlink_engine.operations.progress import Tracker, foreseen, target_of
 from clusterlink_proto.follow import Pace
 
@@ -57,7 +57,7 @@ def test_another_command_may_have_changed_what_was_begun(kind, now, reason):
 def test_a_topic_that_has_changed_since_the_preview_is_left_alone(kind, before, now):
     tracker = _tracker(kind, before, has_started=False)
     assert tracker.look({"t": now}) == []
-    assert (tracker.plan().state, tracker.plan().reason) == (State.FAILED, "NOT_CONFIRMED")
+    assert (tracker.plan().state, tracker.plan().reason) == (OperationState.FAILED, "NOT_CONFIRMED")
 
 
 @pytest.mark.parametrize(("is_together", "ready"), [(False, ["a"]), (True, [])])
@@ -72,10 +72,10 @@ def test_a_command_can_be_repeated_for_topics_that_are_stopped_already():
     def reason(kind, topic, found):
         return foreseen(Operation(name="", kind=kind), topic, found).reason
 
-    refused = Result("MIRROR_TOPIC_STOPPED", "It is stopped.")
+    refused = TopicResult("MIRROR_TOPIC_STOPPED", "It is stopped.")
     assert reason(Kind.FAILOVER, _topic("STOPPED", stop=Stop.PROMOTE), refused) == ""
     assert reason(Kind.PROMOTE, _topic("STOPPED", stop=Stop.FAILOVER), refused), "records may be missing"
-    assert reason(Kind.PROMOTE, _topic("PENDING_STOPPED", stop=Stop.PROMOTE), Result(note="x")) == "UNFINISHED"
+    assert reason(Kind.PROMOTE, _topic("PENDING_STOPPED", stop=Stop.PROMOTE), TopicResult(note="x")) == "UNFINISHED"
 
 
 def test_progress_is_a_line_for_each_stage_and_one_in_each_interval():

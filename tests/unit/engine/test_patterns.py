@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from clusterlink_engine.api.convert import link_spec
-from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.model.filters import Filter, named, select
 from clusterlink_engine.model.specs import check_link
 from clusterlink_engine.settings import Limits

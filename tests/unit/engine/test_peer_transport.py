@@ -13,10 +13,10 @@ import grpc
 import pytest
 from grpc import aio
 
-from clusterlink_engine.address import MAX_SOCKET_PATH_BYTES
 from clusterlink_engine.api.peers.service import Peers
 from clusterlink_engine.api.peers.transport import PeerTransport
 from clusterlink_engine.api.server import Server
+from clusterlink_engine.base.address import MAX_SOCKET_PATH_BYTES
 from clusterlink_engine.coordination.group import Member
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.settings import Api, PeerTls, SettingsError, load

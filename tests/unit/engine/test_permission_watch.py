@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
+from clusterlink_engine.base.errors import NotFoundError, Side
 from clusterlink_engine.checks import permission_watch
 from clusterlink_engine.checks.finding import Finding, Requirement, Severity
 from clusterlink_engine.checks.link_check import Results, results
 from clusterlink_engine.checks.permission_watch import PermissionWatch
 from clusterlink_engine.checks.permissions import AUTHENTICATION
-from clusterlink_engine.errors import NotFoundError, Side
 from clusterlink_engine.model.links import Link, RemoteCluster
 from tests.support.waiting import wait_until_async
 

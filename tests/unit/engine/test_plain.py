@@ -6,7 +6,7 @@ import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from clusterlink_engine.api.plain import from_plain, to_plain
-from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_proto import v1
 
 _TIME = Timestamp(seconds=1_800_000_000)

@@ -5,11 +5,11 @@ import logging
 
 import pytest
 
+from clusterlink_engine.base.errors import ClusterUnavailableError, InvalidArgumentError, Side
+from clusterlink_engine.base.printable import LONGEST, printable
 from clusterlink_engine.cli.shared import output
-from clusterlink_engine.errors import ClusterUnavailableError, InvalidArgumentError, Side
 from clusterlink_engine.model.links import Link, RemoteCluster
 from clusterlink_engine.observability.logging import _Formatter
-from clusterlink_engine.printable import LONGEST, printable
 from clusterlink_engine.sync.task import SyncTask, TaskError
 from clusterlink_engine.wire.error_codes import broker_error
 

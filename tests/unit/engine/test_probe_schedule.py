@@ -2,10 +2,10 @@
 
 import pytest
 
+from clusterlink_engine.base.retries import Backoff
 from clusterlink_engine.core.events import Probe
 from clusterlink_engine.replication.probe_schedule import JointRetry, ProbeSchedule
 from clusterlink_engine.replication.write_refusal import ALLOWED_SECONDS, WriteRefusal
-from clusterlink_engine.retries import Backoff
 
 
 def test_a_probe_runs_at_once_unless_the_core_wants_to_back_off() -> None:

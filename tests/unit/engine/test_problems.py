@@ -8,6 +8,8 @@ from typing import Any
 import pytest
 
 from clusterlink_engine.api.convert_problems import problems
+from clusterlink_engine.base.errors import AuthenticationFailedError, ClusterUnavailableError, KafkaError, Side
+from clusterlink_engine.base.retries import RETRYING, Stall
 from clusterlink_engine.checks.actions import allowed
 from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.checks.facts.status import EngineStatus
@@ -15,14 +17,12 @@ from clusterlink_engine.checks.finding import Requirement, Severity
 from clusterlink_engine.checks.permissions import AUTHENTICATION
 from clusterlink_engine.checks.problems import find
 from clusterlink_engine.coordination.lost_processes import LostProcess
-from clusterlink_engine.errors import AuthenticationFailedError, ClusterUnavailableError, KafkaError, Side
 from clusterlink_engine.lifecycle.status.overview import LinkNow, Snapshot, TopicNow
 from clusterlink_engine.model.lag import Heard, TopicLag, combined
 from clusterlink_engine.model.links import Direction, Link, RemoteCluster
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop
-from clusterlink_engine.model.shards import Worker
+from clusterlink_engine.model.shards import ShardOwner
 from clusterlink_engine.model.states import Entered, LinkState, MirrorError, MirrorTopicState
-from clusterlink_engine.retries import RETRYING, Stall
 from clusterlink_engine.sync.task import TaskError
 from clusterlink_proto import v1
 from tests.support.stored import mirror_topic
@@ -263,7 +263,7 @@ def test_a_promote_that_waits_for_a_dead_source_needs_a_decision() -> None:
 
 
 def test_problems_of_the_engine_itself() -> None:
-    lost = LostProcess(Worker(slot=1, host="engine-2", pid=7, process=""), NOW)
+    lost = LostProcess(ShardOwner(slot=1, host="engine-2", pid=7, process=""), NOW)
     findings = find(EngineStatus(Snapshot(NOW_MS, []), ["Changes cannot be stored."], [lost]), lambda _: {})
     found = list(problems(filter(None, findings)))
     assert [(problem.kind, problem.state) for problem in found] == [("engine", "WARNING"), ("engine", "PROCESS_GONE")]

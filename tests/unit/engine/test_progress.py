@@ -5,11 +5,11 @@ from collections.abc import Sequence
 from types import SimpleNamespace
 from typing import Any, cast
 
-from clusterlink_engine.aio import Tasks
+from clusterlink_engine.base.aio import Tasks
+from clusterlink_engine.base.errors import StateFencedError
 from clusterlink_engine.coordination.progress import ProgressKeeper
 from clusterlink_engine.core.batch_header import FailureReason
 from clusterlink_engine.core.partition import Partition
-from clusterlink_engine.errors import StateFencedError
 from clusterlink_engine.model.mirrors import PartitionProgress
 from clusterlink_engine.model.states import MirrorError, MirrorWarning
 from clusterlink_engine.state.view import View

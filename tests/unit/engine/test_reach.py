@@ -1,8 +1,16 @@
 """Work moves only for a lasting difference in what processes reach, and does not move to and fro."""
 
-from clusterlink_engine.model.reach import ALL_BROKERS, Reach, Sight, better_leader, differences, is_undecided, misses
+from clusterlink_engine.model.reach import (
+    ALL_BROKERS,
+    BrokerReach,
+    Reach,
+    better_leader,
+    differences,
+    is_undecided,
+    misses,
+)
 
-_ALL, _NONE = Sight((1, 2), (), 30), Sight((), (1, 2), 30)
+_ALL, _NONE = BrokerReach((1, 2), (), 30), BrokerReach((), (1, 2), 30)
 
 
 def _cut_off(reach, now=0, **sights):
@@ -10,10 +18,12 @@ def _cut_off(reach, now=0, **sights):
 
 
 def test_only_a_process_that_reaches_less_than_another_is_cut_off():
-    assert _cut_off(Reach(), a=_ALL, b=_NONE, c=Sight((1,), (2,), 30), d=Sight((), (ALL_BROKERS,), 30)) == {*"bcd"}
+    assert _cut_off(Reach(), a=_ALL, b=_NONE, c=BrokerReach((1,), (2,), 30), d=BrokerReach((), (ALL_BROKERS,), 30)) == {
+        *"bcd"
+    }
     assert not _cut_off(Reach(), a=_NONE, b=_NONE)
-    assert not _cut_off(Reach(), a=Sight((1,), (2,), 30), b=Sight((2,), (1,), 30))
-    assert not _cut_off(Reach(), a=_ALL, b=Sight((1,), (), 30)), "it does not know of a new broker yet"
+    assert not _cut_off(Reach(), a=BrokerReach((1,), (2,), 30), b=BrokerReach((2,), (1,), 30))
+    assert not _cut_off(Reach(), a=_ALL, b=BrokerReach((1,), (), 30)), "it does not know of a new broker yet"
 
 
 def test_processes_notice_an_outage_and_its_end_a_moment_apart():
@@ -49,13 +59,13 @@ def test_a_cluster_counts_as_up_only_if_a_process_reaches_all_of_it():
         return [(each.host, each.reached_from, each.is_up) for each in found]
 
     assert shown(a=_NONE, b=_ALL) == [("a", "b", True)]
-    assert shown(a=_NONE, b=Sight((1,), (2,), 30)) == [("a", "b", False)]
+    assert shown(a=_NONE, b=BrokerReach((1,), (2,), 30)) == [("a", "b", False)]
     assert not shown(a=_NONE._replace(seconds=1), b=_ALL)
 
 
 def test_a_process_that_has_just_given_up_the_lead_is_not_chosen_again():
     assert (
         misses({}, has_looked=False)
-        > misses({"l": Sight((), (ALL_BROKERS,))}, has_looked=True)
+        > misses({"l": BrokerReach((), (ALL_BROKERS,))}, has_looked=True)
         > misses({"l": _NONE}, has_looked=True)
     )

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from clusterlink_engine.admin.reassignments import command, reassign
 from clusterlink_engine.api.errors import details_of
-from clusterlink_engine.errors import FailedPreconditionError
+from clusterlink_engine.base.errors import FailedPreconditionError
 from clusterlink_engine.wire.metadata import PartitionInfo, TopicInfo
 
 

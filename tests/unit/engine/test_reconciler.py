@@ -6,8 +6,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from clusterlink_engine.aio import Tasks
-from clusterlink_engine.errors import ClusterlinkError, ClusterUnavailableError, NotLeadingError, Side
+from clusterlink_engine.base.aio import Tasks
+from clusterlink_engine.base.errors import ClusterlinkError, ClusterUnavailableError, NotLeadingError, Side
 from clusterlink_engine.lifecycle import reconciler as reconciling
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
 from clusterlink_engine.lifecycle.step import Step, alone

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from clusterlink_engine.errors import Side, StateError, StateTooNewError
+from clusterlink_engine.base.errors import Side, StateError, StateTooNewError
 from clusterlink_engine.model.acls import Acl
 from clusterlink_engine.model.active_side import OlderTopics
 from clusterlink_engine.model.filters import Filter
@@ -17,16 +17,16 @@ from clusterlink_engine.model.links import (
 )
 from clusterlink_engine.model.mirrors import (
     DetachedMirror,
-    Failure,
     FormerMirror,
     MirrorTopic,
+    PartitionFailure,
     PartitionProgress,
     Phase,
 )
 from clusterlink_engine.model.operations import Confirmation, Kind, Operation
-from clusterlink_engine.model.record_sets import Cause, RecordSet, Tally
+from clusterlink_engine.model.record_sets import Cause, RecordCount, RecordSet
 from clusterlink_engine.model.routes import Route
-from clusterlink_engine.model.shards import Grant, ShardAssignment, Worker
+from clusterlink_engine.model.shards import Grant, ShardAssignment, ShardOwner
 from clusterlink_engine.model.states import MirrorError
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.synced import GuardAcl, SavedOffsets, SyncedAcls, SyncedGroup
@@ -54,7 +54,7 @@ MIRROR = mirror_topic(
     replication_factor=3,
     config={"segment.ms": "1"},
     phase=Phase.ACTIVE,
-    failures={2: Failure(error=MirrorError.FOREIGN_WRITE, message="Ein Loch: ä")},
+    failures={2: PartitionFailure(error=MirrorError.FOREIGN_WRITE, message="Ein Loch: ä")},
     start_offsets={0: 2**40, 1: 7},
 )
 DETACHED = DetachedMirror(
@@ -71,14 +71,14 @@ PROGRESS = PartitionProgress(
     topic_id="0" * 32,
     source_epochs=((0, 0), (4, 17)),
     lost_offsets=9,
-    failure=Failure(error=MirrorError.FOREIGN_WRITE, message="x"),
+    failure=PartitionFailure(error=MirrorError.FOREIGN_WRITE, message="x"),
 )
 ASSIGNMENT = ShardAssignment(
     name="all",
     generation=7,
     grants={0: Grant(member_id="m", generation=7, settled=True)},
     unsettled=(1, 63),
-    workers={"m": Worker(slot=0, host="h", pid=1, process="p")},
+    workers={"m": ShardOwner(slot=0, host="h", pid=1, process="p")},
     gap_producer_ids=(5, 2**40),
 )
 ACLS = SyncedAcls(
@@ -114,7 +114,7 @@ RECORD_SET = RecordSet(
     side=Side.REMOTE,
     cause=Cause.RESTORE,
     spans={0: ((1, 5),)},
-    tally=Tally(4, 100),
+    tally=RecordCount(4, 100),
     extents=((0, 4),),
 )
 CLAIM = records.Claim(instance_id="i", host="h", pid=1, version="0.1.0")
@@ -238,7 +238,7 @@ def test_what_the_first_version_could_not_mirror_goes_on() -> None:
     for name in ("first_offsets", "seed_until"):
         del value[name]
     decoded = records.decode("mirror/m", json.dumps({"version": 1, "value": value}).encode())
-    failure = Failure(error=MirrorError.FOREIGN_WRITE, message="another client")
+    failure = PartitionFailure(error=MirrorError.FOREIGN_WRITE, message="another client")
     assert decoded == mirror.model_copy(update={"failures": {1: failure}})
 
 

@@ -4,11 +4,11 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from clusterlink_engine.base.errors import FailedPreconditionError
 from clusterlink_engine.checks.copy_estimates import Estimated
 from clusterlink_engine.checks.facts.described import Described
-from clusterlink_engine.errors import FailedPreconditionError
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
-from clusterlink_engine.lifecycle.status.continuations import Pair
+from clusterlink_engine.lifecycle.status.continuations import TopicPair
 from clusterlink_engine.model.continuation import Continuation
 from clusterlink_engine.model.links import Direction, LinkMode
 from clusterlink_engine.model.mirrors import Phase, SourceAtFailover, Stop, Stopping
@@ -35,21 +35,21 @@ def _route(phase="READY", **changes):
 
 
 def _means(mirror, *routes, refusal=None, mode=LinkMode.BIDIRECTIONAL):
-    means, outcome = Mock(), Outcome("t", mirror)
-    means.state.link.return_value = LINK.model_copy(update={"mode": mode})
-    means.state.mirrors, means.state.mirrors_of.return_value = {"t": mirror}, [mirror]
-    means.state.routes = {route.name: route for route in routes}
-    means.restores = Mock(require_stopped=AsyncMock(), preview=AsyncMock(return_value=outcome))
-    means.changes = Mock(names=lambda change: change.names, run=AsyncMock(return_value=[outcome]))
-    means.changes.continue_in_place = AsyncMock(return_value=outcome, side_effect=refusal)
-    means.descriptions.of = AsyncMock(return_value={"t": Described("t", state=MirrorTopicState.ACTIVE)})
-    means.previews.of_change = AsyncMock(return_value=Preview())
-    return means
+    services, outcome = Mock(), Outcome("t", mirror)
+    services.state.link.return_value = LINK.model_copy(update={"mode": mode})
+    services.state.mirrors, services.state.mirrors_of.return_value = {"t": mirror}, [mirror]
+    services.state.routes = {route.name: route for route in routes}
+    services.restores = Mock(require_stopped=AsyncMock(), preview=AsyncMock(return_value=outcome))
+    services.changes = Mock(names=lambda change: change.names, run=AsyncMock(return_value=[outcome]))
+    services.changes.continue_in_place = AsyncMock(return_value=outcome, side_effect=refusal)
+    services.descriptions.of = AsyncMock(return_value={"t": Described("t", state=MirrorTopicState.ACTIVE)})
+    services.previews.of_change = AsyncMock(return_value=Preview())
+    return services
 
 
-def _failback(means, **confirmed):
+def _failback(services, **confirmed):
     return Failback(
-        means, Operation(name="", kind=Kind.FAILBACK, link="l", resumes=True, confirmation=Confirmation(**confirmed))
+        services, Operation(name="", kind=Kind.FAILBACK, link="l", resumes=True, confirmation=Confirmation(**confirmed))
     )
 
 
@@ -68,10 +68,10 @@ async def test_a_failback_does_not_wait_to_undo_a_move_that_its_preview_lacks(mi
 
 
 async def test_a_failback_restores_only_what_was_failed_over_before_its_confirmation():
-    means = _means(_mirror(Phase.STOPPED, Stop.FAILOVER))
-    assert (await _failback(means, at=3000, topics=_BACK).next({}, is_attended=False)).steps[0].name == "t"
+    services = _means(_mirror(Phase.STOPPED, Stop.FAILOVER))
+    assert (await _failback(services, at=3000, topics=_BACK).next({}, is_attended=False)).steps[0].name == "t"
     with pytest.raises(FailedPreconditionError, match="came after it was confirmed"):
-        await _failback(means, at=1000, topics=_BACK).next({}, is_attended=True)
+        await _failback(services, at=1000, topics=_BACK).next({}, is_attended=True)
 
 
 @pytest.mark.parametrize(
@@ -82,25 +82,25 @@ async def test_a_failback_restores_only_what_was_failed_over_before_its_confirma
     ],
 )
 async def test_a_failback_does_nothing_that_its_preview_lacks(topics, mode, what):
-    means = _means(_mirror(Phase.STOPPED, Stop.FAILOVER), mode=mode)
+    services = _means(_mirror(Phase.STOPPED, Stop.FAILOVER), mode=mode)
     with pytest.raises(FailedPreconditionError, match=f"its preview did not have {what}"):
-        await _failback(means, at=3000, topics=topics).next({}, is_attended=True)
+        await _failback(services, at=3000, topics=topics).next({}, is_attended=True)
 
 
 async def test_the_preview_of_a_failback_names_the_consumers_for_which_it_would_wait(monkeypatch):
     refusal = FailedPreconditionError("Stop their consumers first.", field="name", reason="CONSUMER_GROUP_IN_USE_ERROR")
-    means = _means(_mirror(Phase.STOPPED, Stop.FAILOVER), refusal=refusal)
-    means.estimates.of = AsyncMock(return_value=Estimated(None, ["No response."]))
+    services = _means(_mirror(Phase.STOPPED, Stop.FAILOVER), refusal=refusal)
+    services.estimates.of = AsyncMock(return_value=Estimated(None, ["No response."]))
     monkeypatch.setattr("clusterlink_engine.operations.last_copies.describe_return", AsyncMock(return_value=[]))
-    missing = Pair(Mock(), None, Mock(), Continuation({}, obstacle="it does not exist"))
-    means.restores.preview.return_value = means.restores.preview.return_value._replace(pair=missing)
-    plan = await _failback(means).preview()
+    missing = TopicPair(Mock(), None, Mock(), Continuation({}, obstacle="it does not exist"))
+    services.restores.preview.return_value = services.restores.preview.return_value._replace(pair=missing)
+    plan = await _failback(services).preview()
     assert "The time of the copy is unknown. No response." in plan.notes
     assert plan.warnings == ["Stop their consumers first."]
 
 
 async def test_a_route_without_mirror_topics_does_not_prevent_a_failover():
-    means = _means(_mirror(Phase.ACTIVE), _route(topics=("deleted",)))
-    plan = await LinkFailover(means, Operation(name="", kind=Kind.LINK_FAILOVER, link="l")).preview()
+    services = _means(_mirror(Phase.ACTIVE), _route(topics=("deleted",)))
+    plan = await LinkFailover(services, Operation(name="", kind=Kind.LINK_FAILOVER, link="l")).preview()
     assert [step.names for step in plan.steps] == [["t"]]
     assert plan.warnings == ['The route "apps" has no mirror topics, so its clients do not move.']

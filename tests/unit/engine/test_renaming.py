@@ -2,14 +2,14 @@
 
 import pytest
 
-from clusterlink_engine.checks.actions import Action, allowed
+from clusterlink_engine.base.errors import AlreadyExistsError, FailedPreconditionError, Side
+from clusterlink_engine.checks.actions import Remedy, allowed
 from clusterlink_engine.checks.facts.known import Known
 from clusterlink_engine.checks.facts.link.resources import subjects_of
 from clusterlink_engine.checks.facts.move import Failover, Topic
 from clusterlink_engine.checks.finding import one_for_each_code
 from clusterlink_engine.checks.permissions import Scope
 from clusterlink_engine.checks.selection import judge
-from clusterlink_engine.errors import AlreadyExistsError, FailedPreconditionError, Side
 from clusterlink_engine.model import transition_table
 from clusterlink_engine.model.lag import TopicLag
 from clusterlink_engine.model.links import AclSync, LinkMode
@@ -41,8 +41,8 @@ def test_the_direction_never_changes(command, phase):
 def test_no_failback_is_offered_or_promised():
     active = _copy(phase="ACTIVE")
     offered = allowed(active, _BIDIRECTIONAL, MirrorTopicState.ACTIVE, has_warnings=False, may_clear=False)
-    assert Action.PROMOTE in offered
-    assert Action.REVERSE not in offered
+    assert Remedy.PROMOTE in offered
+    assert Remedy.REVERSE not in offered
     facts = Failover(_BIDIRECTIONAL, [Topic(active, TopicLag(0, 1, 0, 1, 0))], failback_needs=Known([]))
     (finding,) = (one for one in one_for_each_code(judge(facts)) if one.code == "FAILBACK")
     assert (finding.severity.name, "than their sources: copy." in finding.text) == ("WARNING", True)

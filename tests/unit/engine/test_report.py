@@ -8,14 +8,14 @@ from typing import Any, cast
 import pytest
 
 from clusterlink_engine.admin.permission_probe import ATTEMPTED, verdict
+from clusterlink_engine.base.errors import Side
+from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.checks import link_check
 from clusterlink_engine.checks.grants import Grantee
 from clusterlink_engine.checks.permissions import RIGHTS, Feature, Permission, Scope, needed
-from clusterlink_engine.errors import Side
 from clusterlink_engine.model.acls import AclFilter, AclOperation
 from clusterlink_engine.model.filters import Filter
 from clusterlink_engine.model.links import AclSync, ConsumerOffsetSync, Link, LinkMode, RemoteCluster
-from clusterlink_engine.printable import some_of
 from clusterlink_engine.security.connection import Security, Tls
 from clusterlink_engine.security.sasl import Sasl
 from clusterlink_engine.wire.error_codes import Code

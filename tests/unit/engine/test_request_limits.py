@@ -20,7 +20,7 @@ from clusterlink_engine.api.peers.service import Peers
 from clusterlink_engine.api.peers.transport import PeerTransport
 from clusterlink_engine.api.request_limits import check_link_update, check_sizes, limit_of
 from clusterlink_engine.api.server import Server
-from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.lifecycle.commands.links import Links
 from clusterlink_engine.model.links import LinkSpec, RemoteCluster

@@ -12,7 +12,7 @@ from grpc import StatusCode
 from clusterlink_engine.api import convert
 from clusterlink_engine.api.access import hash_of, is_command
 from clusterlink_engine.api.errors import FailedCall, refusal_of
-from clusterlink_engine.errors import (
+from clusterlink_engine.base.errors import (
     AlreadyExistsError,
     ClusterlinkError,
     FailedPreconditionError,
@@ -28,7 +28,7 @@ from clusterlink_engine.settings import Http, Role
 from clusterlink_engine.state import records
 from clusterlink_engine.web.rest import mirrors, properties
 from clusterlink_engine.web.rest.app import routes
-from clusterlink_engine.web.rest.view import View
+from clusterlink_engine.web.rest.view import ClusterView
 from clusterlink_proto import v1
 from tests.support.certificates import Authority
 from tests.support.rest import PROVIDER, Rest, basic, configs, jaas
@@ -227,8 +227,8 @@ def test_clients_get_only_states_that_they_can_decode(state: "v1.MirrorTopicStat
     of_provider = {"ACTIVE", "FAILED", "PAUSED", "STOPPED", "PENDING_STOPPED"}
     pending = {f"PENDING_{name}" for name in ("MIRROR", "SYNCHRONIZE", "SETUP_FOR_RESTORE", "RESTORE")}
     topic = mirror(state=state, paused=paused)
-    assert View("east", "east", is_for_provider=True).status(topic) in of_provider
-    assert View("east", "east").status(topic) in {
+    assert ClusterView("east", "east", is_for_provider=True).status(topic) in of_provider
+    assert ClusterView("east", "east").status(topic) in {
         *of_provider,
         *pending,
         "LINK_FAILED",

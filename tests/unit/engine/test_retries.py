@@ -4,10 +4,10 @@ import asyncio
 
 import pytest
 
-from clusterlink_engine import retries
-from clusterlink_engine.aio import Tasks
-from clusterlink_engine.errors import ClusterTimeoutError, Side
-from clusterlink_engine.retries import Backoff
+from clusterlink_engine.base import retries
+from clusterlink_engine.base.aio import Tasks
+from clusterlink_engine.base.errors import ClusterTimeoutError, Side
+from clusterlink_engine.base.retries import Backoff
 
 
 @pytest.fixture

@@ -5,9 +5,9 @@ import struct
 import pytest
 
 from clusterlink_engine.api.convert_routes import desired_state
-from clusterlink_engine.errors import Side
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.model import failovers, route_tables, transitions
-from clusterlink_engine.model.gateway_reports import Witness
+from clusterlink_engine.model.gateway_reports import WitnessReport
 from clusterlink_engine.model.mirrors import MirrorTopic, PartitionProgress, Phase, SourceAtFailover
 from clusterlink_engine.model.producer_ids import generation_of, virtual_id, written_id
 from clusterlink_engine.model.routes import Acknowledge, Loss, ProducerSequence, ProducerTables, Route
@@ -90,21 +90,23 @@ def test_a_producer_id_shows_its_generation():
     ],
 )
 def test_the_loss_is_what_any_gateway_has_seen_beyond_the_mirror(mirrored, reason, text):
-    seen = failovers.seen_ends([Witness(ends={"t": (20,), "other": (9,)}), Witness(ends={"t": (3, 5)})], ["t"])
+    seen = failovers.seen_ends(
+        [WitnessReport(ends={"t": (20,), "other": (9,)}), WitnessReport(ends={"t": (3, 5)})], ["t"]
+    )
     assert failovers.describe_loss(failovers.loss(seen, {"t": mirrored}, reason)) == text
 
 
 def test_the_loss_is_known_only_if_every_gateway_has_seen_the_cluster():
-    assert not failovers.unknown_reason(_ROUTE, [], {"g": Witness(is_complete=True)})
-    assert "started or ended after the outage" in failovers.unknown_reason(_ROUTE, [], {"g": Witness()})
-    assert "have not reported: g" in failovers.unknown_reason(_ROUTE, ["g"], {"g": Witness(is_complete=True)})
+    assert not failovers.unknown_reason(_ROUTE, [], {"g": WitnessReport(is_complete=True)})
+    assert "started or ended after the outage" in failovers.unknown_reason(_ROUTE, [], {"g": WitnessReport()})
+    assert "have not reported: g" in failovers.unknown_reason(_ROUTE, ["g"], {"g": WitnessReport(is_complete=True)})
     assert "no gateway" in failovers.unknown_reason(_ROUTE.changed(gateways={}), [], {})
 
 
 @pytest.mark.parametrize(("reason", "wanted"), [("", {0: 20}), ("g is silent", {0: 120, 1: 109})])
 def test_only_offsets_that_clients_may_have_seen_are_skipped(reason, wanted):
     route = failovers.started(_ROUTE, {"t": _MIRROR}, 100, (), 1)
-    route = failovers.fenced(route, [Witness(ends={"t": (20, 5)})], reason, [])
+    route = failovers.fenced(route, [WitnessReport(ends={"t": (20, 5)})], reason, [])
     assert failovers.first_unused(route, _MIRROR.changed(end_offsets={0: 10, 1: 9})) == wanted
 
 
@@ -115,7 +117,7 @@ def test_sequences_are_exact_only_without_any_doubt(doubt):
         acknowledge=Acknowledge.ASYNC if doubt == "async" else Acknowledge.SYNC,
         tables=tables if doubt == "earlier entry" else _tables(3, now=1),
     )
-    witness, reason = Witness(ends={"t": (11 if doubt == "loss" else 10,)}), "silent" * (doubt == "unknown loss")
+    witness, reason = WitnessReport(ends={"t": (11 if doubt == "loss" else 10,)}), "silent" * (doubt == "unknown loss")
     route = failovers.fenced(failovers.started(route, mirrors, 0, (), 1), [witness], reason, [])
     route = failovers.switched(route, mirrors, tables, [], 2, knows_batches=doubt != "unknown batches")
     stored = records.decode("route/apps", records.encode("route/apps", route))
@@ -140,7 +142,7 @@ def test_records_get_the_newer_format_only_if_they_use_it():
 
 def test_the_loss_is_unknown_if_a_written_topic_is_not_copied():
     assert "no working mirror in the route: u" in failovers.unknown_reason(
-        _ROUTE, [], {"g": Witness(is_complete=True)}, ["u"]
+        _ROUTE, [], {"g": WitnessReport(is_complete=True)}, ["u"]
     )
 
 

@@ -8,10 +8,10 @@ import pytest
 
 from clusterlink_engine.admin import coordinators
 from clusterlink_engine.admin.consumer_groups import ListedGroup
-from clusterlink_engine.admin.coordinators import Outcome
+from clusterlink_engine.admin.coordinators import KeyedResults
 from clusterlink_engine.admin.group_members import Group, Member
 from clusterlink_engine.admin.group_offsets import Committed, Offsets
-from clusterlink_engine.errors import BrokerRefusedError, KafkaError, Side
+from clusterlink_engine.base.errors import BrokerRefusedError, KafkaError, Side
 from clusterlink_engine.model.routes import GroupHandover, Placeholder
 from clusterlink_engine.routes import groups
 from clusterlink_engine.wire.connection import CLIENT_ID
@@ -50,14 +50,16 @@ class _Cluster:
         self.offsets.setdefault(group, {}).update(offsets)
         return {}
 
-    async def describe_members(self, names: Collection[str]) -> Outcome[str, Group]:
+    async def describe_members(self, names: Collection[str]) -> KeyedResults[str, Group]:
         errors = self._errors("describe", names)
-        return Outcome({name: self.members[name] for name in self.members.keys() & set(names) - errors.keys()}, errors)
+        return KeyedResults(
+            {name: self.members[name] for name in self.members.keys() & set(names) - errors.keys()}, errors
+        )
 
-    async def remove_members(self, members: Mapping[str, Collection[Member]]) -> Outcome[str, None]:
+    async def remove_members(self, members: Mapping[str, Collection[Member]]) -> KeyedResults[str, None]:
         errors = self._errors("remove", members)
         self.members = {name: group for name, group in self.members.items() if not members.get(name) or name in errors}
-        return Outcome({}, errors)
+        return KeyedResults({}, errors)
 
     def _errors(self, request: str, names: Collection[str]) -> dict[str, KafkaError]:
         faults = {name: code for (kind, name), code in self.faults.items() if kind == request and name in names}

@@ -7,11 +7,11 @@ from unittest.mock import patch
 import pytest
 
 from clusterlink_engine.api import convert_routes
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.checks.facts.status import EngineStatus
 from clusterlink_engine.checks.problems import find
 from clusterlink_engine.checks.rules.status_routes import STUCK_MS
 from clusterlink_engine.cli import main, status
-from clusterlink_engine.errors import Side
 from clusterlink_engine.lifecycle.status.overview import Snapshot
 from clusterlink_engine.model.mirrors import Phase, Stop
 from clusterlink_engine.model.routes import HOLDING_WRITES, RoutePhase

@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 
 import pytest
 
-from clusterlink_engine.errors import Side
-from clusterlink_engine.model.doubts import Lookup, WrittenBatch, last_batches, settles
+from clusterlink_engine.base.errors import Side
+from clusterlink_engine.model.doubts import DoubtResult, WrittenBatch, last_batches, settles
 from clusterlink_engine.model.producer_ids import is_written_by, virtual_id, written_id
 from clusterlink_engine.model.route_tables import (
     LookedUp,
@@ -176,7 +176,7 @@ def test_full_tables_drop_only_producers_that_have_been_silent_for_an_hour() -> 
 
 # Lookups.
 
-_LOOKUP = Lookup(77, _MINUTE, (WrittenBatch(40, 2, 900, 5),))
+_LOOKUP = DoubtResult(77, _MINUTE, (WrittenBatch(40, 2, 900, 5),))
 
 
 def _with_lookup(*producers: PartitionProducer) -> ProducerTables:
@@ -212,7 +212,7 @@ def test_a_lookup_ends_after_some_minutes_and_is_not_carried_over() -> None:
 
 def test_only_the_newest_lookups_are_kept() -> None:
     tables = ProducerTables(sequences=tuple(ProducerSequence("orders", index, _CLIENT, 0, 41) for index in range(1001)))
-    found = [LookedUp(entry.key, Lookup(1, -entry.partition), ()) for entry in tables.sequences]
+    found = [LookedUp(entry.key, DoubtResult(1, -entry.partition), ()) for entry in tables.sequences]
     assert [entry.partition for entry in looked_up(tables, found, generation=2).sequences if not entry.lookup] == [1000]
 
 
@@ -225,7 +225,7 @@ def test_after_a_failover_a_lookup_lasts_as_long_as_its_entry() -> None:
 def test_after_a_failover_lookups_are_dropped_only_for_lack_of_room(count: int, kept: int) -> None:
     def entry(index: int) -> ProducerSequence:
         batches = tuple(WrittenBatch(at, 1, secrets.randbits(40), secrets.randbits(40)) for at in range(5))
-        return ProducerSequence("orders", index, _CLIENT, 0, 4, lookup=Lookup(0, 0, batches))
+        return ProducerSequence("orders", index, _CLIENT, 0, 4, lookup=DoubtResult(0, 0, batches))
 
     tables = ProducerTables(sequences=tuple(map(entry, range(count))))
     found = looked_up(tables, [LookedUp(("orders", 0, _CLIENT), _LOOKUP, ())], generation=2, is_after_failover=True)

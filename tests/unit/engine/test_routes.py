@@ -6,14 +6,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from clusterlink_engine.aio import now_ms
 from clusterlink_engine.api import convert_routes
 from clusterlink_engine.api.access import hash_of, is_command
 from clusterlink_engine.api.errors import code_of, details_of
 from clusterlink_engine.api.gate import Gate
-from clusterlink_engine.checks.facts.status import look
-from clusterlink_engine.checks.finding import Finding, Severity
-from clusterlink_engine.errors import (
+from clusterlink_engine.base.aio import now_ms
+from clusterlink_engine.base.errors import (
     ClusterUnavailableError,
     FailedPreconditionError,
     LimitExceededError,
@@ -22,6 +20,8 @@ from clusterlink_engine.errors import (
     Side,
     TooManyCallsError,
 )
+from clusterlink_engine.checks.facts.status import look
+from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.gateway.process import is_final
 from clusterlink_engine.lifecycle.commands.links import Links
 from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop, StopCommands

@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from clusterlink_engine.errors import BrokerRefusedError, ClusterUnavailableError, Side
+from clusterlink_engine.base.errors import BrokerRefusedError, ClusterUnavailableError, Side
 from clusterlink_engine.lifecycle.steps import sealing
 from clusterlink_engine.lifecycle.steps.late_seals import LateSeals
 from clusterlink_engine.model.links import Direction

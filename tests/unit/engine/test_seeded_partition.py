@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from clusterlink_engine.aio import Turns
+from clusterlink_engine.base.aio import Turns
 from clusterlink_engine.coordination.assignment import SHARDS
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.core.batch_header import BatchHeader

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from clusterlink_engine.address import parse_address
+from clusterlink_engine.base.address import parse_address
 from clusterlink_engine.settings import Settings, SettingsError, load
 
 _TOKEN = f"{{ name = 'ci', role = 'admin', sha256 = '{'0' * 64}' }}"

@@ -5,7 +5,7 @@ from unittest.mock import Mock
 from clusterlink_engine.coordination import shared_records
 from clusterlink_engine.coordination.assignment import SHARDS, shard_of
 from clusterlink_engine.coordination.shared_records import SharedRecords, decoded
-from clusterlink_engine.model.mirrors import Failure, FormerMirror, PartitionProgress, Phase
+from clusterlink_engine.model.mirrors import FormerMirror, PartitionFailure, PartitionProgress, Phase
 from clusterlink_engine.model.states import MirrorError, MirrorWarning
 from tests.support.stored import LINK, mirror_topic
 
@@ -21,7 +21,7 @@ def test_a_snapshot_follows_all_changes():
     shared = SharedRecords({**_COMMON, **_progress(0), **_progress(1), "former/f": FormerMirror(name="f", link="l")})
     assert decoded(shared.snapshot(own)) == _COMMON | _progress(0)
     changed = _progress(0, source_epochs=((1, 2),), warnings={MirrorWarning.RECORDS_MAY_BE_MISSING: "Text."})
-    failed = _progress(1, failure=Failure(error=MirrorError.FOREIGN_WRITE, message="Failed."))
+    failed = _progress(1, failure=PartitionFailure(error=MirrorError.FOREIGN_WRITE, message="Failed."))
     shared.put(changed | failed)
     assert decoded(shared.snapshot(own)) == _COMMON | changed | failed
     shared.put({"mirror/t": None, "partition/t/0": None, **_progress(1)})

@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
-from clusterlink_engine.errors import BrokerRefusedError, Side
+from clusterlink_engine.app.start_retries import StartRetries
+from clusterlink_engine.base.errors import BrokerRefusedError, Side
 from clusterlink_engine.settings import Settings
-from clusterlink_engine.start_retries import StartRetries
 from clusterlink_engine.wire.error_codes import Code
 
 

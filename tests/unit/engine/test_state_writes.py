@@ -11,7 +11,7 @@ import pytest
 from confluent_kafka import KafkaError as KafkaFault
 from confluent_kafka import KafkaException
 
-from clusterlink_engine.errors import (
+from clusterlink_engine.base.errors import (
     BrokerRefusedError,
     ClusterUnavailableError,
     FailedPreconditionError,

@@ -11,7 +11,7 @@ import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from clusterlink_engine.api.convert_problems import add_advice
-from clusterlink_engine.checks.actions import Action, advice, command_for_all
+from clusterlink_engine.checks.actions import Remedy, advice, command_for_all
 from clusterlink_engine.checks.advice import KINDS, RUNBOOKS
 from clusterlink_engine.cli import main, status
 from clusterlink_engine.cli.shared.advice import action_lines
@@ -174,9 +174,9 @@ def test_each_kind_of_problem_names_a_runbook_that_exists():
 
 def test_the_advice_for_saving_records_deletes_nothing():
     saving = "clusterlink mirror truncate-and-restore --dry-run --save-to saved"
-    assert advice(Action.RESTORE, "dr", "t").command == f"{saving} t --link dr"
-    assert command_for_all(Action.RESTORE, "dr") == f"{saving} --link dr --all"
-    assert not command_for_all(Action.FAILOVER, "dr")
+    assert advice(Remedy.RESTORE, "dr", "t").command == f"{saving} t --link dr"
+    assert command_for_all(Remedy.RESTORE, "dr") == f"{saving} --link dr --all"
+    assert not command_for_all(Remedy.FAILOVER, "dr")
 
 
 @pytest.mark.parametrize("is_managed", [True, False])

@@ -9,7 +9,7 @@ from clusterlink_engine.core.batch_header import BatchHeader
 from clusterlink_engine.core.events import ProbeResult
 from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.lifecycle.status.state_details import state_detail
-from clusterlink_engine.model.mirrors import Failure, MirrorTopic, Phase
+from clusterlink_engine.model.mirrors import MirrorTopic, PartitionFailure, Phase
 from clusterlink_engine.model.states import MirrorError, MirrorTopicState
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.lease import Lease, WriteGrant
@@ -86,7 +86,7 @@ def detail(state: MirrorTopicState, mirror: MirrorTopic, cursors: list[Cursor], 
 
 
 def failed(*indexes: int) -> MirrorTopic:
-    failure = Failure(error=MirrorError.FOREIGN_WRITE, message="x")
+    failure = PartitionFailure(error=MirrorError.FOREIGN_WRITE, message="x")
     return MIRROR.model_copy(update={"failures": dict.fromkeys(indexes, failure)})
 
 

@@ -9,8 +9,8 @@ from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
 
-from clusterlink_engine.aio import Tasks
-from clusterlink_engine.errors import (
+from clusterlink_engine.base.aio import Tasks
+from clusterlink_engine.base.errors import (
     BrokerRefusedError,
     ClusterUnavailableError,
     FailedPreconditionError,

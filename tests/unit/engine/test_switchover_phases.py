@@ -10,11 +10,11 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from clusterlink_engine.aio import Tasks, now_ms
+from clusterlink_engine.base.aio import Tasks, now_ms
+from clusterlink_engine.base.errors import ClusterUnavailableError, FailedPreconditionError, Side
 from clusterlink_engine.checks import newcomers
 from clusterlink_engine.checks.facts.route import Accepted, Compatibility, GatewayClients
 from clusterlink_engine.checks.selection import judge
-from clusterlink_engine.errors import ClusterUnavailableError, FailedPreconditionError, Side
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.gateway_reports import GatewayReport, RouteClient
 from clusterlink_engine.model.links import Direction

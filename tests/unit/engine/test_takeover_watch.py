@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from clusterlink_engine.admin import partitions
+from clusterlink_engine.base.errors import ClusterUnavailableError, Side
 from clusterlink_engine.coordination import takeover_watch
 from clusterlink_engine.coordination.takeover_watch import TakeoverWatch
-from clusterlink_engine.errors import ClusterUnavailableError, Side
 from clusterlink_engine.replication.lease import Lease, now
 from clusterlink_engine.wire.protocol import fetch
 from tests.support.waiting import until

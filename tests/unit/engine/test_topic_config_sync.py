@@ -10,7 +10,7 @@ import pytest
 
 from clusterlink_engine.admin.destruction import _removes_records
 from clusterlink_engine.admin.topic_admin import TopicSettings
-from clusterlink_engine.errors import ClusterUnavailableError, Side
+from clusterlink_engine.base.errors import ClusterUnavailableError, Side
 from clusterlink_engine.lifecycle.steps.promotion import Promotion
 from clusterlink_engine.model import topic_settings
 from clusterlink_engine.model.links import Link, RemoteCluster, TopicConfigSync
@@ -106,7 +106,7 @@ class _Mirrors:
     async def max_bytes(self, _: str) -> int:
         return self.ceiling
 
-    def task(self, source: _Admin, destination: _Admin) -> topic_configs.TopicConfigSync:
+    def task(self, source: _Admin, destination: _Admin) -> topic_configs.TopicConfigSyncTask:
         access = MirrorAccess(
             lambda: list(self.mirrors.values()),
             self.mirrors.get,
@@ -116,7 +116,7 @@ class _Mirrors:
             self.count_replicas,
             self.max_bytes,
         )
-        return topic_configs.TopicConfigSync(cast("Any", source), cast("Any", destination), lambda: _LINK, access)
+        return topic_configs.TopicConfigSyncTask(cast("Any", source), cast("Any", destination), lambda: _LINK, access)
 
 
 @pytest.fixture(autouse=True)
@@ -136,7 +136,7 @@ def mirrors() -> _Mirrors:
 
 
 @pytest.fixture
-def task(source: _Admin, mirrors: _Mirrors) -> topic_configs.TopicConfigSync:
+def task(source: _Admin, mirrors: _Mirrors) -> topic_configs.TopicConfigSyncTask:
     return mirrors.task(source, _Admin())
 
 
@@ -162,7 +162,7 @@ async def test_the_former_source_of_a_reversed_topic_is_not_a_chain(mirrors: _Mi
 
 
 async def test_mirror_topics_that_begin_one_after_the_other_are_read_alone(
-    task: topic_configs.TopicConfigSync, source: _Admin
+    task: topic_configs.TopicConfigSyncTask, source: _Admin
 ) -> None:
     """All of them in the first round, and in those that are due; else the ones that must run now, together."""
     await task.work()
@@ -176,7 +176,7 @@ async def test_mirror_topics_that_begin_one_after_the_other_are_read_alone(
     assert source.asked == [["a", "b", "c"], ["b"], ["a", "c"]]
 
 
-async def test_a_change_of_the_link_is_one_for_all(task: topic_configs.TopicConfigSync, source: _Admin) -> None:
+async def test_a_change_of_the_link_is_one_for_all(task: topic_configs.TopicConfigSyncTask, source: _Admin) -> None:
     await task.work()
     task.run_now_for("b")
     task.run_now()
@@ -184,7 +184,7 @@ async def test_a_change_of_the_link_is_one_for_all(task: topic_configs.TopicConf
     assert source.asked == [["a", "b", "c"]] * 2
 
 
-async def test_errors_of_others_stay_until_they_are_looked_at(task: topic_configs.TopicConfigSync) -> None:
+async def test_errors_of_others_stay_until_they_are_looked_at(task: topic_configs.TopicConfigSyncTask) -> None:
     await task.work()
     task.errors = (TaskError("AN_ERROR", "of c"),)
     task.run_now_for("b")
@@ -211,7 +211,7 @@ def theirs() -> _Admin:
     )
 
 
-async def _round(task: topic_configs.TopicConfigSync) -> list[str]:
+async def _round(task: topic_configs.TopicConfigSyncTask) -> list[str]:
     """Have a round for all mirror topics, and return what it told."""
     task.run_now()
     return [error.message for error in await task.work()]
@@ -289,7 +289,7 @@ async def test_a_setting_that_cannot_be_edited_is_not_written_in_each_round(
     assert not task.restored
 
 
-async def test_notes_do_not_displace_errors(task: topic_configs.TopicConfigSync) -> None:
+async def test_notes_do_not_displace_errors(task: topic_configs.TopicConfigSyncTask) -> None:
     notes = [TaskError("LEFT_ALONE", str(number)) for number in range(50)]
     task._report(notes)
     assert all(error.is_note for error in task.errors)

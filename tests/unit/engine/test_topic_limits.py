@@ -9,7 +9,7 @@ import pytest
 from clusterlink_engine.admin import topic_creation
 from clusterlink_engine.admin.topic_limits import NO_CEILING, Candidate, TopicLimits
 from clusterlink_engine.admin.topics import Topics
-from clusterlink_engine.errors import BrokerRefusedError, Side
+from clusterlink_engine.base.errors import BrokerRefusedError, Side
 from clusterlink_engine.lifecycle.steps import seeding
 from clusterlink_engine.model.setting_limits import is_harmless
 from clusterlink_engine.wire.error_codes import Code, broker_error

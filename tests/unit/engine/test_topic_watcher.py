@@ -7,8 +7,8 @@ from typing import Any, cast
 
 import pytest
 
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.core.batch_header import FailureReason
-from clusterlink_engine.errors import Side
 from clusterlink_engine.lifecycle import topic_watcher
 from clusterlink_engine.model.links import Direction, Link, RemoteCluster
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase

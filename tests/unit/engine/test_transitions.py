@@ -4,10 +4,10 @@ from functools import cache, partial
 
 import pytest
 
-from clusterlink_engine.errors import FailedPreconditionError
+from clusterlink_engine.base.errors import FailedPreconditionError
 from clusterlink_engine.model import transition_table, transitions
 from clusterlink_engine.model.common_end import Common
-from clusterlink_engine.model.continuation import Continuation, Standing, Tails
+from clusterlink_engine.model.continuation import Continuation, LogPair, Tails
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import (
     JointStop,
@@ -20,14 +20,14 @@ from clusterlink_engine.model.mirrors import (
     StopOptions,
     TopicDisposal,
 )
-from clusterlink_engine.model.transition_table import TABLE, VALID_IN, Command, Result, Unchanged
+from clusterlink_engine.model.transition_table import TABLE, VALID_IN, Command, StepResult, Unchanged
 from clusterlink_engine.state import records
 from tests.support.stored import mirror_topic
 
 _SOURCE = SourceAtFailover(ends={0: 12})
 _BLOCK = {"max.message.bytes": "1000"}
 _JOINT_STOP = JointStop(id="c", size=2)
-_EQUAL = Continuation({0: Standing(0, 12, 0, 12, 12, Common(12, 11, differs=False))})
+_EQUAL = Continuation({0: LogPair(0, 12, 0, 12, 12, Common(12, 11, differs=False))})
 
 
 def _stop(stop, options=None, **more):
@@ -56,45 +56,45 @@ _COMMANDS = {
 
 _CREATED = partial(transitions.created, topic_id="m", replication_factor=1, first_offsets={}, desired={})
 _RESULTS = {
-    Result.CLEARED: lambda mirror: transitions.cleared(mirror, mirror.source_topic_id, 1),
-    Result.SOURCE_REPLACED: transitions.source_replaced,
-    Result.CREATED: partial(_CREATED, seed=None),
-    Result.CREATED_WITH_FILLERS: partial(_CREATED, seed=Seed(has_head=True)),
-    Result.ATTACHED: partial(transitions.attached, found=_EQUAL, topic_id="m", replication_factor=1, desired={}),
-    Result.ATTACHED_WITH_OLDER_RECORDS: partial(
+    StepResult.CLEARED: lambda mirror: transitions.cleared(mirror, mirror.source_topic_id, 1),
+    StepResult.SOURCE_REPLACED: transitions.source_replaced,
+    StepResult.CREATED: partial(_CREATED, seed=None),
+    StepResult.CREATED_WITH_FILLERS: partial(_CREATED, seed=Seed(has_head=True)),
+    StepResult.ATTACHED: partial(transitions.attached, found=_EQUAL, topic_id="m", replication_factor=1, desired={}),
+    StepResult.ATTACHED_WITH_OLDER_RECORDS: partial(
         transitions.attached, found=_EQUAL, topic_id="m", replication_factor=1, desired={}, has_older_records=True
     ),
-    Result.FOUND: partial(
+    StepResult.FOUND: partial(
         transitions.adopting, found=_EQUAL, topic_id="m", replication_factor=1, desired={}, kept_retention={}
     ),
-    Result.COMPARED: transitions.compared,
-    Result.KEPT: partial(transitions.in_place, found=_EQUAL, tails=Tails.KEEP, now=0, desired={}, warnings={}),
-    Result.SEEDED: transitions.seeded,
-    Result.ABANDONED: transitions.abandoned,
-    Result.CAUGHT_UP: partial(transitions.caught_up, ends={}, warnings={}),
-    Result.SEALED: partial(transitions.sealed, ends={}, unsealed=(), warnings={}),
-    Result.RELEASED: transitions.released,
-    Result.TURNED: partial(transitions.turned, replication_factor=1, source_config={}, desired={}, warnings={}),
-    Result.PREPARED: partial(transitions.prepared, desired={}),
-    Result.REFUSED: transitions.refused,
+    StepResult.COMPARED: transitions.compared,
+    StepResult.KEPT: partial(transitions.in_place, found=_EQUAL, tails=Tails.KEEP, now=0, desired={}, warnings={}),
+    StepResult.SEEDED: transitions.seeded,
+    StepResult.ABANDONED: transitions.abandoned,
+    StepResult.CAUGHT_UP: partial(transitions.caught_up, ends={}, warnings={}),
+    StepResult.SEALED: partial(transitions.sealed, ends={}, unsealed=(), warnings={}),
+    StepResult.RELEASED: transitions.released,
+    StepResult.TURNED: partial(transitions.turned, replication_factor=1, source_config={}, desired={}, warnings={}),
+    StepResult.PREPARED: partial(transitions.prepared, desired={}),
+    StepResult.REFUSED: transitions.refused,
 }
 
 # Results after which an operation has failed, or that only a new mirror topic has.
 _SETBACKS = {
-    Result.ABANDONED,
-    Result.REFUSED,
-    Result.SOURCE_REPLACED,
-    Result.ATTACHED,
-    Result.ATTACHED_WITH_OLDER_RECORDS,
-    Result.FOUND,
+    StepResult.ABANDONED,
+    StepResult.REFUSED,
+    StepResult.SOURCE_REPLACED,
+    StepResult.ATTACHED,
+    StepResult.ATTACHED_WITH_OLDER_RECORDS,
+    StepResult.FOUND,
 }
 
 
 def _steps(mirror, leaving_out=()):
     """Yield what the reconciler can make of a record with one write."""
-    impossible = {Result.RELEASED if mirror.is_being_reversed else Result.TURNED}
+    impossible = {StepResult.RELEASED if mirror.is_being_reversed else StepResult.TURNED}
     if not mirror.is_restoring:
-        impossible.add(Result.KEPT)
+        impossible.add(StepResult.KEPT)
     for result, step in _RESULTS.items():
         if mirror.phase in TABLE[result] and result not in impossible and result not in leaving_out:
             yield step(mirror)
@@ -143,8 +143,8 @@ def _reachable():
 
 
 def test_the_test_knows_every_trigger_and_reaches_every_phase():
-    assert [*_COMMANDS, *_RESULTS] == [*Command, *Result]
-    assert TABLE.keys() == {*Command, *Result}
+    assert [*_COMMANDS, *_RESULTS] == [*Command, *StepResult]
+    assert TABLE.keys() == {*Command, *StepResult}
     assert {mirror.phase for mirror in _reachable()} == set(Phase)
 
 
@@ -301,7 +301,7 @@ def test_a_rebuild_keeps_a_restore_only_for_the_same_source_topic(is_same):
 
 
 def test_a_failover_before_a_trim_leaves_the_range_visible():
-    tail = Continuation({0: Standing(0, 20, 0, 12, 12, Common(12, 11, differs=False))})
+    tail = Continuation({0: LogPair(0, 20, 0, 12, 12, Common(12, 11, differs=False))})
     undone = _COMMANDS[Command.UNDO](mirror_topic(phase="STOPPED", stop="FAILOVER"))
     trimming = transitions.in_place(undone, tail, Tails.TRIM, 0, desired={}, warnings={})
     assert not trimming.visible_ranges

@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 
-from clusterlink_engine.aio import Tasks
 from clusterlink_engine.api.verifications import verification_methods
-from clusterlink_engine.errors import (
+from clusterlink_engine.base.aio import Tasks
+from clusterlink_engine.base.errors import (
     AlreadyExistsError,
     FailedPreconditionError,
     InvalidArgumentError,
@@ -22,7 +22,7 @@ from clusterlink_engine.errors import (
     TooManyCallsError,
 )
 from clusterlink_engine.lifecycle import verifications
-from clusterlink_engine.lifecycle.verifications import Result, Verifications, Wanted
+from clusterlink_engine.lifecycle.verifications import Verifications, VerificationState, Wanted
 from clusterlink_engine.model.events import Event
 from clusterlink_engine.model.links import Link, RemoteCluster
 from clusterlink_engine.model.mirrors import Phase
@@ -120,11 +120,17 @@ def make(monkeypatch: pytest.MonkeyPatch) -> Iterator[type[Engine]]:
 async def test_results(make: type[Engine]) -> None:
     engine = make("equal", "equal-too")
     found = await engine.result()
-    assert (found.result, found.compared, found.records, found.offsets, found.lag) == (Result.EQUAL, 2, 20, 40, 6)
+    assert (found.result, found.compared, found.records, found.offsets, found.lag) == (
+        VerificationState.EQUAL,
+        2,
+        20,
+        40,
+        6,
+    )
 
     engine = make("different", "equal")
     found = await engine.result()
-    assert (found.result, found.compared, found.count) == (Result.DIFFERENT, 2, 5)
+    assert (found.result, found.compared, found.count) == (VerificationState.DIFFERENT, 2, 5)
     assert found.differences == [("different", 2, _DIFFERENCE)]
     (event,) = engine.events
     assert (event.kind, event.link, event.mirror_topics, event.state) == ("FAILURE", "eu", ("different",), "DIFFERENT")
@@ -134,7 +140,7 @@ async def test_what_is_promoted_meanwhile_has_no_differences(make: type[Engine])
     """Its users may have written to it since."""
     found = await make("promoted", "equal").result()
     assert (found.result, found.compared, found.count, list(found.uncompared)) == (
-        Result.INCOMPLETE,
+        VerificationState.INCOMPLETE,
         1,
         0,
         ["promoted"],
@@ -144,21 +150,29 @@ async def test_what_is_promoted_meanwhile_has_no_differences(make: type[Engine])
 async def test_a_cluster_that_is_away_ends_the_verification(make: type[Engine]) -> None:
     """After three mirror topics: each one takes a minute. A single one does not hide the result of the others."""
     found = await make(*(f"unreadable-{number}" for number in range(9))).result()
-    assert (found.result, len(found.uncompared)) == (Result.INCOMPLETE, 3)
+    assert (found.result, len(found.uncompared)) == (VerificationState.INCOMPLETE, 3)
     found = await make("equal-1", "equal-2", "unreadable").result()
-    assert (found.result, found.compared, found.uncompared) == (Result.INCOMPLETE, 2, {"unreadable": "No leader."})
+    assert (found.result, found.compared, found.uncompared) == (
+        VerificationState.INCOMPLETE,
+        2,
+        {"unreadable": "No leader."},
+    )
 
 
 async def test_one_runs_at_a_time_and_each_can_be_cancelled(make: type[Engine]) -> None:
     engine = make("hangs")
     first, second = await engine.start("1"), await engine.start("2")
     await until(lambda: first.records, "the first one to run")
-    assert (first.result, second.result, engine.comparer.running) == (Result.RUNNING, Result.WAITING, 1)
+    assert (first.result, second.result, engine.comparer.running) == (
+        VerificationState.RUNNING,
+        VerificationState.WAITING,
+        1,
+    )
     assert await engine.start("1") is first
-    assert (await engine.all.cancel("1")).result is Result.INCOMPLETE
+    assert (await engine.all.cancel("1")).result is VerificationState.INCOMPLETE
     await until(lambda: second.records, "the second one to run")
     assert (await engine.all.cancel("2")).detail == "The verification was cancelled."
-    assert (engine.comparer.running, (await engine.all.cancel("2")).result) == (0, Result.INCOMPLETE)
+    assert (engine.comparer.running, (await engine.all.cancel("2")).result) == (0, VerificationState.INCOMPLETE)
 
 
 async def test_it_ends_without_its_client_and_at_its_time_limit(
@@ -176,7 +190,11 @@ async def test_it_ends_with_the_leader(make: type[Engine]) -> None:
     found = await engine.start()
     await until(lambda: found.records, "it to run")
     await engine.tasks.cancel()
-    assert (found.result, engine.comparer.running, "the engine stops" in found.detail) == (Result.INCOMPLETE, 0, True)
+    assert (found.result, engine.comparer.running, "the engine stops" in found.detail) == (
+        VerificationState.INCOMPLETE,
+        0,
+        True,
+    )
     with pytest.raises(NotFoundError, match="Start it again") as caught:
         make("hangs").all.get(found.id)
     assert caught.value.reason == "VERIFICATION_NOT_FOUND"

@@ -2,11 +2,13 @@
 
 from unittest.mock import Mock
 
-from clusterlink_engine.model.mirrors import Failure, MirrorTopic, PartitionProgress, Phase
+from clusterlink_engine.model.mirrors import MirrorTopic, PartitionFailure, PartitionProgress, Phase
 from clusterlink_engine.model.states import MirrorError
 from clusterlink_engine.state.view import View
 
-_STORED, _COPIED = (Failure(error=MirrorError.FOREIGN_WRITE, message=text) for text in ("stored", "of the mirror"))
+_STORED, _COPIED = (
+    PartitionFailure(error=MirrorError.FOREIGN_WRITE, message=text) for text in ("stored", "of the mirror")
+)
 _MIRROR = MirrorTopic(
     name="a/b",  # not a name of Kafka's, but a partition's name must be read from its end
     link="eu",
@@ -19,7 +21,7 @@ _MIRROR = MirrorTopic(
 )
 
 
-def progress(index: int, failure: Failure | None = _STORED, topic_id: str = "2" * 32) -> PartitionProgress:
+def progress(index: int, failure: PartitionFailure | None = _STORED, topic_id: str = "2" * 32) -> PartitionProgress:
     return PartitionProgress(name=f"a/b/{index}", topic_id=topic_id, failure=failure)
 
 

@@ -7,7 +7,7 @@ import ssl
 
 import pytest
 
-from clusterlink_engine.errors import ProtocolViolationError, Side
+from clusterlink_engine.base.errors import ProtocolViolationError, Side
 from clusterlink_engine.security.pem import Pems, as_file, client_context
 from clusterlink_engine.wire.connection import Connection
 from clusterlink_engine.wire.output import output_of

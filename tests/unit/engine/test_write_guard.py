@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from clusterlink_engine.errors import BrokerRefusedError, Side
+from clusterlink_engine.base.errors import BrokerRefusedError, Side
 from clusterlink_engine.lifecycle import write_guard
 from clusterlink_engine.lifecycle.write_guard import BrokerView, WriteGuard, possible_method, topics_with_acls
 from clusterlink_engine.model.acls import denial

@@ -11,7 +11,7 @@ import pytest
 from clusterlink_engine.admin import partitions
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.api.routes import gateway_methods
-from clusterlink_engine.errors import ClusterUnavailableError, Side
+from clusterlink_engine.base.errors import ClusterUnavailableError, Side
 from clusterlink_engine.gateway.route import RouteView
 from clusterlink_engine.gateway.standby_feed import StandbyFeed
 from clusterlink_engine.model.links import Direction

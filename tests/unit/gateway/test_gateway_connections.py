@@ -9,11 +9,11 @@ import pytest
 from kafka.protocol.consumer import fetch, group, offsets
 from kafka.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 
+from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.devkit.ports import free_port
-from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.gateway.process import serve
 from clusterlink_engine.gateway.settings import GatewaySettings, ListenerTls
-from clusterlink_engine.settings_errors import first_problem
+from clusterlink_engine.settings.messages import first_problem
 from tests.support.certificates import Authority
 from tests.support.gateway import batch, frame_of, orders, produce
 from tests.support.gateway_scene import WRITE, gateway_scene, read_frame, runs, soon

@@ -15,7 +15,7 @@ from kafka.protocol.sasl import (
 )
 
 from clusterlink_engine.gateway.clients import Client
-from clusterlink_engine.gateway.connection_states import State
+from clusterlink_engine.gateway.connection_states import ConnectionState
 from clusterlink_engine.gateway.exchange import RefusalError, Request
 from clusterlink_engine.gateway.pool import MAX_NAMES
 from clusterlink_engine.gateway.rules import logins
@@ -46,7 +46,11 @@ async def test_silent_sockets_reach_no_broker_and_are_the_first_to_go():
         writer.write(WRITE)
         assert await read_frame(reader) is not None
         states = scene.gateway.states()
-        assert (states[State.SERVING], states[State.NEW], scene.gateway.traffic.connections) == (2, 3, 32)
+        assert (states[ConnectionState.SERVING], states[ConnectionState.NEW], scene.gateway.traffic.connections) == (
+            2,
+            3,
+            32,
+        )
         assert scene.keys.count(3) == 2  # The gateway checks each connection to a broker with a Metadata request.
 
 
@@ -73,7 +77,7 @@ async def test_an_idle_client_stays_if_its_broker_needs_no_login():
     async with gateway_scene(login_timeout_ms=1000) as scene:
         reader, writer = await scene.client(_VERSIONS)
         assert await read_frame(reader) is not None
-        await soon(lambda: scene.gateway.states()[State.SERVING])
+        await soon(lambda: scene.gateway.states()[ConnectionState.SERVING])
         writer.write(WRITE)
         assert await read_frame(reader) is not None
 

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from kafka.protocol.consumer import fetch
 from kafka.protocol.metadata.api_versions import ApiVersionsRequest
 
-from clusterlink_engine.gateway.connection_states import TRANSITIONS, Event, State
+from clusterlink_engine.gateway.connection_states import TRANSITIONS, ConnectionEvent, ConnectionState
 from clusterlink_engine.gateway.exchange import Forward, Held, Reply, Send
 from clusterlink_engine.gateway.holds import Holds
 from clusterlink_engine.gateway.pipeline import MAX_IN_FLIGHT, Pipeline
@@ -69,10 +69,10 @@ def test_responses_keep_the_order_of_the_requests_however_the_bytes_are_cut(kind
     assert (pipeline.is_empty, pipeline.request_bytes, pipeline.writes, holds.in_flight.total()) == (True, 0, 0, 0)
 
 
-@pytest.mark.parametrize("first", [state for state in State if state is not State.CLOSED])
+@pytest.mark.parametrize("first", [state for state in ConnectionState if state is not ConnectionState.CLOSED])
 def test_a_connection_can_be_closed_in_every_state(first):
-    closing = TRANSITIONS[first].get(Event.CLOSE, first)
-    assert TRANSITIONS[closing][Event.SOCKETS_CLOSED] is State.CLOSED
+    closing = TRANSITIONS[first].get(ConnectionEvent.CLOSE, first)
+    assert TRANSITIONS[closing][ConnectionEvent.SOCKETS_CLOSED] is ConnectionState.CLOSED
 
 
 @runs
@@ -154,11 +154,11 @@ async def test_draining_responds_to_exactly_the_requests_that_the_broker_has_got
         writer.write(WRITE * 5000)
         await soon(lambda: _in_flight(scene))
         draining = asyncio.create_task(scene.gateway.drain(30))
-        await soon(lambda: scene.gateway.states()[State.DRAINING])
+        await soon(lambda: scene.gateway.states()[ConnectionState.DRAINING])
         with pytest.raises(ConnectionRefusedError):
             await scene.client()
         scene.responds.set()
-        await soon(lambda: scene.gateway.states()[State.CLOSING])
+        await soon(lambda: scene.gateway.states()[ConnectionState.CLOSING])
         writer.transport.resume_reading()
         responses = 0
         while await read_frame(reader) is not None:
@@ -179,4 +179,8 @@ async def test_draining_ends_a_held_request_and_does_not_wait_for_a_silent_broke
         await soon(lambda: scene.gateway.held_requests == 1)
         await scene.gateway.drain(0.1)
         assert await read_frame(held) is None
-        assert (len(scene.requests), scene.gateway.held_requests, scene.gateway.states()[State.DRAINING]) == (2, 0, 1)
+        assert (len(scene.requests), scene.gateway.held_requests, scene.gateway.states()[ConnectionState.DRAINING]) == (
+            2,
+            0,
+            1,
+        )

@@ -8,7 +8,7 @@ from typing import Any
 import grpc
 import pytest
 
-from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.model.protection import check_spec
 from clusterlink_engine.model.route_rules import check_route
 from clusterlink_engine.model.routes import Acknowledge, RouteSpec

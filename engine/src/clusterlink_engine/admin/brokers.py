@@ -11,7 +11,7 @@ from kafka.protocol.admin import (
 )
 from kafka.protocol.metadata.api_versions import ApiVersionsRequest, ApiVersionsResponse
 
-from clusterlink_engine.errors import ProtocolViolationError
+from clusterlink_engine.base.errors import ProtocolViolationError
 from clusterlink_engine.wire import rpc
 from clusterlink_engine.wire.cluster import Cluster, as_many
 from clusterlink_engine.wire.connection import Connection

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Collection, Mapping
 
-from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.metadata import Metadata
 

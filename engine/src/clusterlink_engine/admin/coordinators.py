@@ -9,9 +9,9 @@ from typing import Generic, NamedTuple, TypeVar
 
 from clusterlink_engine.admin.consumer_groups import chunks
 from clusterlink_engine.admin.group_membership import find_coordinators
-from clusterlink_engine.aio import all_of
-from clusterlink_engine.errors import BrokerRefusedError, KafkaError, is_retriable
-from clusterlink_engine.retries import Delays
+from clusterlink_engine.base.aio import all_of
+from clusterlink_engine.base.errors import BrokerRefusedError, KafkaError, is_retriable
+from clusterlink_engine.base.retries import Delays
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.protocol.types import TopicPartition
@@ -29,7 +29,7 @@ Ask = Callable[[int, list[Key]], Awaitable[tuple[Mapping[Key, Result], Mapping[K
 """Request to one broker. It returns results and error codes by key. A key in neither does not exist."""
 
 
-class Outcome(NamedTuple, Generic[Key, Result]):
+class KeyedResults(NamedTuple, Generic[Key, Result]):
     """Results by key, and the last error for each key that has none."""
 
     results: dict[Key, Result]
@@ -48,7 +48,7 @@ class Outcome(NamedTuple, Generic[Key, Result]):
 
 async def at_coordinators(
     cluster: Cluster, kind: int, keys: Collection[str], ask: Ask[str, Result], action: str
-) -> Outcome[str, Result]:
+) -> KeyedResults[str, Result]:
     """Ask the coordinators of groups or transactional ids.
 
     Args:
@@ -95,7 +95,7 @@ def for_each(ask: Callable[[int, str], Awaitable[Result]]) -> Ask[str, Result]:
 
 async def at_leaders(
     cluster: Cluster, partitions: Collection[TopicPartition], ask: Ask[TopicPartition, Result], action: str
-) -> Outcome[TopicPartition, Result]:
+) -> KeyedResults[TopicPartition, Result]:
     """Ask the leaders of partitions. See `at_coordinators`."""
 
     async def locate(some: Collection[TopicPartition]) -> tuple[dict[TopicPartition, int], dict[TopicPartition, int]]:
@@ -134,8 +134,8 @@ async def _until_done(
     locate: Callable[[Collection[Key]], Awaitable[tuple[Mapping[Key, int], Mapping[Key, int]]]],
     ask: Ask[Key, Result],
     action: Callable[[Key], str],
-) -> Outcome[Key, Result]:
-    outcome: Outcome[Key, Result] = Outcome({}, {})
+) -> KeyedResults[Key, Result]:
+    outcome: KeyedResults[Key, Result] = KeyedResults({}, {})
 
     def refuse(codes: Mapping[Key, int]) -> None:
         for key, code in codes.items():

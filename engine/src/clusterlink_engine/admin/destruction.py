@@ -20,7 +20,7 @@ from kafka.protocol.admin.topics import (
 from clusterlink_engine.admin.brokers import TOPIC, by_name
 from clusterlink_engine.admin.partitions import LogEnd
 from clusterlink_engine.admin.topic_creation import TOPIC_TIMEOUT_MS
-from clusterlink_engine.errors import BrokerRefusedError
+from clusterlink_engine.base.errors import BrokerRefusedError
 from clusterlink_engine.model import spans
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.spans import Spans

@@ -13,7 +13,7 @@ from clusterlink_engine.admin.consumer_groups import (
     PROTOCOL_TYPE,
     topics_of_assignment,
 )
-from clusterlink_engine.admin.coordinators import Outcome, at_coordinators, for_each
+from clusterlink_engine.admin.coordinators import KeyedResults, at_coordinators, for_each
 from clusterlink_engine.admin.group_membership import GROUP, LEAVE_GROUP
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error
@@ -68,7 +68,7 @@ class Group(NamedTuple):
         return not (self.uses_consumer_protocol or self.protocol)
 
 
-async def describe_members(cluster: Cluster, groups: Collection[str]) -> Outcome[str, Group]:
+async def describe_members(cluster: Cluster, groups: Collection[str]) -> KeyedResults[str, Group]:
     """Return the groups that have members. Share groups and streams groups are omitted."""
 
     async def ask(node: int, some: list[str]) -> tuple[dict[str, Group], dict[str, int]]:
@@ -145,7 +145,7 @@ def _consumer(group: Any) -> Group:
     return Group(tuple(map(member_of, group.members)), uses_consumer_protocol=True)
 
 
-async def remove_members(cluster: Cluster, members: Mapping[str, Collection[Member]]) -> Outcome[str, None]:
+async def remove_members(cluster: Cluster, members: Mapping[str, Collection[Member]]) -> KeyedResults[str, None]:
     """Remove members from their groups, also static ones and those of KIP-848. A missing member is not an error."""
 
     async def remove(node: int, group: str) -> None:

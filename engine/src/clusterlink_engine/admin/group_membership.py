@@ -20,7 +20,7 @@ from kafka.protocol.consumer.group import (
 from kafka.protocol.metadata.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
 
 from clusterlink_engine.admin.consumer_groups import chunks
-from clusterlink_engine.aio import all_of
+from clusterlink_engine.base.aio import all_of
 from clusterlink_engine.wire import rpc
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection, choose_version

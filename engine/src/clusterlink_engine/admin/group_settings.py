@@ -8,7 +8,7 @@ from kafka.protocol.admin import IncrementalAlterConfigsRequest, IncrementalAlte
 from clusterlink_engine.admin.brokers import described
 from clusterlink_engine.admin.consumer_groups import chunks
 from clusterlink_engine.admin.destruction import DELETE, INCREMENTAL_ALTER_CONFIGS, SET, Changes
-from clusterlink_engine.errors import BrokerRefusedError
+from clusterlink_engine.base.errors import BrokerRefusedError
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import broker_error
 from clusterlink_engine.wire.protocol.messages import ConsumerGroupDescribeRequest

@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Coroutine, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
-from clusterlink_engine.errors import ClusterlinkError
+from clusterlink_engine.base.errors import ClusterlinkError
 
 Item = TypeVar("Item")
 Response = TypeVar("Response")

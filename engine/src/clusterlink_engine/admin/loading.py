@@ -4,8 +4,8 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
-from clusterlink_engine.errors import BrokerRefusedError, is_retriable
-from clusterlink_engine.retries import Delays
+from clusterlink_engine.base.errors import BrokerRefusedError, is_retriable
+from clusterlink_engine.base.retries import Delays
 
 Response = TypeVar("Response")
 

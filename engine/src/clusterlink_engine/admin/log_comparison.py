@@ -6,11 +6,11 @@ from typing import NamedTuple
 
 from clusterlink_engine.admin.log_reader import committed_in
 from clusterlink_engine.admin.single_batches import LogOffset, records_at
-from clusterlink_engine.aio import both
+from clusterlink_engine.base.aio import both
+from clusterlink_engine.base.errors import ProtocolViolationError
 from clusterlink_engine.core.memory import NO_EPOCH, Epochs, epoch_before
-from clusterlink_engine.errors import ProtocolViolationError
 from clusterlink_engine.model import common_end
-from clusterlink_engine.model.common_end import Common, Look
+from clusterlink_engine.model.common_end import Common, WindowComparison
 from clusterlink_engine.model.diverged import Diverged
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error
@@ -23,7 +23,7 @@ from clusterlink_engine.wire.records.contents import records_of
 _FETCH_BYTES = 128 * 1024
 
 
-class Log(NamedTuple):
+class ComparedLog(NamedTuple):
     """Topic of a cluster. `epochs` are the leader epochs that the partition had when it was copied, if it was the source."""
 
     cluster: Cluster
@@ -32,7 +32,7 @@ class Log(NamedTuple):
 
 
 class _Page(NamedTuple):
-    """Committed records of one response, by offset. See `common_end.compare` and `Look` for the others."""
+    """Committed records of one response, by offset. See `common_end.compare` and `WindowComparison` for the others."""
 
     records: dict[int, object]
     until: int
@@ -41,7 +41,13 @@ class _Page(NamedTuple):
 
 
 async def find_common(
-    own: Log, source: Log, index: int, offsets: tuple[int, int, int], known: Collection[Diverged], *, is_compacted: bool
+    own: ComparedLog,
+    source: ComparedLog,
+    index: int,
+    offsets: tuple[int, int, int],
+    known: Collection[Diverged],
+    *,
+    is_compacted: bool,
 ) -> Common:
     """Return where two logs part. `offsets` are the arguments of `common_end.search`.
 
@@ -49,9 +55,9 @@ async def find_common(
         KafkaError: A request failed.
     """
 
-    async def look(window: range) -> Look:
+    async def look(window: range) -> WindowComparison:
         if skipped := [each.end for each in known if each.first <= window.start < each.end]:
-            return Look(window.start, min(skipped[0], window.stop))
+            return WindowComparison(window.start, min(skipped[0], window.stop))
         ours, theirs = await both(_page(own, index, window), _page(source, index, window))
         found = common_end.compare(
             ours.records,
@@ -73,7 +79,7 @@ async def find_common(
         return common
 
 
-async def has_records(log: Log, index: int, window: range) -> bool:
+async def has_records(log: ComparedLog, index: int, window: range) -> bool:
     """Return whether a log has committed records at some offsets below its last stable offset.
 
     Raises:
@@ -87,7 +93,7 @@ async def has_records(log: Log, index: int, window: range) -> bool:
     return False
 
 
-async def _page(log: Log, index: int, window: range) -> _Page:
+async def _page(log: ComparedLog, index: int, window: range) -> _Page:
     cluster, topic, _ = log
     connection = await cluster.controlled(topic.partitions[index].leader, fetch.API_KEY)
     at = LogOffset(topic.name, topic.topic_id, index, window.start)

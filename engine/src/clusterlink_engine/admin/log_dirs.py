@@ -7,7 +7,7 @@ from typing import Any
 from kafka.protocol.admin import DescribeLogDirsRequest, DescribeLogDirsResponse
 
 from clusterlink_engine.admin.brokers import broker_settings
-from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.model.numbers import whole_number
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error

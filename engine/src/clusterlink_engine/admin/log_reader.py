@@ -6,8 +6,8 @@ from contextlib import aclosing
 from itertools import chain
 
 from clusterlink_engine.admin.single_batches import LogOffset, fetch_one
+from clusterlink_engine.base.errors import ClusterTimeoutError
 from clusterlink_engine.core.copy_plan import Copy, Recode, read
-from clusterlink_engine.errors import ClusterTimeoutError
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import broker_error
 from clusterlink_engine.wire.protocol import fetch

@@ -4,8 +4,8 @@ from collections.abc import AsyncGenerator, Container, Mapping
 from contextlib import aclosing, closing
 
 from clusterlink_engine.admin.single_batches import LogOffset, records_at
+from clusterlink_engine.base.errors import BrokerRefusedError
 from clusterlink_engine.core.batch_header import BatchHeader, has_records
-from clusterlink_engine.errors import BrokerRefusedError
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection
 from clusterlink_engine.wire.error_codes import Code, broker_error

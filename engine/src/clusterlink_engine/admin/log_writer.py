@@ -3,7 +3,7 @@
 import asyncio
 
 from clusterlink_engine.admin.own_producer import init_producer_id
-from clusterlink_engine.errors import BrokerRefusedError, KafkaError
+from clusterlink_engine.base.errors import BrokerRefusedError, KafkaError
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection, choose_version
 from clusterlink_engine.wire.error_codes import Code, broker_error

@@ -6,7 +6,7 @@ from contextlib import closing
 from kafka.protocol.producer.transaction import WriteTxnMarkersRequest, WriteTxnMarkersResponse
 
 from clusterlink_engine.admin.single_batches import LogOffset, fetch_one
-from clusterlink_engine.aio import run_all
+from clusterlink_engine.base.aio import run_all
 from clusterlink_engine.core.batch_header import CONTROL_BIT
 from clusterlink_engine.core.events import NO_MARKER
 from clusterlink_engine.wire.cluster import Cluster, as_many

@@ -16,8 +16,8 @@ from kafka.protocol.admin.transactions import (
 )
 
 from clusterlink_engine.admin.permission_probe import attempt, verdict
+from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.model.acls import AclOperation, AclResourceType
-from clusterlink_engine.printable import some_of
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error
 

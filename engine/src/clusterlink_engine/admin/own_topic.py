@@ -7,7 +7,7 @@ from clusterlink_engine.admin import partitions
 from clusterlink_engine.admin.destruction import EngineTopic
 from clusterlink_engine.admin.topic_admin import TopicAdmin
 from clusterlink_engine.admin.topics import Topics, read_offsets
-from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.wire.metadata import TopicInfo
 
 log = logging.getLogger(__name__)

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Collection
 from typing import NamedTuple, TypeVar
 
-from clusterlink_engine.errors import ProtocolViolationError, Side
+from clusterlink_engine.base.errors import ProtocolViolationError, Side
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection, choose_version
 from clusterlink_engine.wire.protocol import fetch, list_offsets

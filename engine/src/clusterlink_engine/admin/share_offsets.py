@@ -16,8 +16,8 @@ from typing import Any
 from clusterlink_engine.admin.consumer_groups import chunks
 from clusterlink_engine.admin.group_offsets import UNDECIDED, Committed, Offsets, by_topic
 from clusterlink_engine.admin.partitions import high_watermarks
-from clusterlink_engine.aio import all_of
-from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.base.aio import all_of
+from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.wire import rpc
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection, choose_version

@@ -11,7 +11,7 @@ import struct
 from collections.abc import Mapping, Sequence
 from contextlib import closing
 
-from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.wire.cluster import Cluster, as_many
 from clusterlink_engine.wire.connection import choose_version
 from clusterlink_engine.wire.error_codes import Code, broker_error

@@ -12,7 +12,7 @@ from kafka.protocol.admin import (
 from clusterlink_engine.admin.brokers import TOPIC, by_name, described
 from clusterlink_engine.admin.destruction import NO_REASON, Changes, Reason, alter_topics
 from clusterlink_engine.admin.joint_requests import JointRequests
-from clusterlink_engine.errors import BrokerRefusedError
+from clusterlink_engine.base.errors import BrokerRefusedError
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, RETENTION
 from clusterlink_engine.wire.cluster import Cluster, as_many
 from clusterlink_engine.wire.error_codes import broker_error, is_about_settings

@@ -8,7 +8,7 @@ from kafka.protocol.admin.topics import (
     CreateTopicsResponse,
 )
 
-from clusterlink_engine.errors import BrokerRefusedError
+from clusterlink_engine.base.errors import BrokerRefusedError
 from clusterlink_engine.wire.cluster import Cluster, as_many
 from clusterlink_engine.wire.error_codes import broker_error
 from clusterlink_engine.wire.metadata import topic_id_of

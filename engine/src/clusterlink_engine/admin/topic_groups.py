@@ -6,7 +6,7 @@ from typing import Any
 from clusterlink_engine.admin.consumer_groups import list_groups
 from clusterlink_engine.admin.group_offsets import Committed, fetch_offsets
 from clusterlink_engine.admin.loading import when_loaded
-from clusterlink_engine.errors import ClusterUnavailableError, KafkaError
+from clusterlink_engine.base.errors import ClusterUnavailableError, KafkaError
 from clusterlink_engine.model.names import OFFSETS_TOPIC
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import broker_error

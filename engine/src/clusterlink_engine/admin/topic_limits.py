@@ -7,7 +7,7 @@ from typing import NamedTuple
 from clusterlink_engine.admin import topic_creation
 from clusterlink_engine.admin.destruction import Changes
 from clusterlink_engine.admin.topic_admin import Settings, TopicAdmin, apply_allowed
-from clusterlink_engine.errors import BrokerRefusedError
+from clusterlink_engine.base.errors import BrokerRefusedError
 from clusterlink_engine.model.setting_limits import MAX_BYTES
 from clusterlink_engine.model.topic_settings import differing
 from clusterlink_engine.wire.cluster import Cluster

@@ -18,18 +18,18 @@ from clusterlink_engine.admin.size_limits import refuses_size
 from clusterlink_engine.admin.topic_admin import TopicAdmin, apply_allowed
 from clusterlink_engine.admin.topic_creation import NewTopic
 from clusterlink_engine.admin.topic_limits import Candidate, TopicLimits
-from clusterlink_engine.aio import all_of
-from clusterlink_engine.errors import (
+from clusterlink_engine.base.aio import all_of
+from clusterlink_engine.base.errors import (
     AlreadyExistsError,
     BrokerRefusedError,
     ClusterTimeoutError,
     KafkaError,
     is_retriable,
 )
+from clusterlink_engine.base.retries import Backoff, Delays
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.setting_limits import MAX_BYTES
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, COMMON
-from clusterlink_engine.retries import Backoff, Delays
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error, is_about_settings
 from clusterlink_engine.wire.metadata import TopicInfo

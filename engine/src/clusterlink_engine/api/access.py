@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, NamedTuple
 
-from clusterlink_engine.errors import PermissionDeniedError, TooManyCallsError, UnauthenticatedError
+from clusterlink_engine.base.errors import PermissionDeniedError, TooManyCallsError, UnauthenticatedError
 from clusterlink_engine.settings import Api, Role, Token
 from clusterlink_proto import v1
 

@@ -22,9 +22,9 @@ from clusterlink_engine.api.audit import name_client
 from clusterlink_engine.api.errors import refusal_of
 from clusterlink_engine.api.gate import Gate
 from clusterlink_engine.api.request_limits import check_sizes
-from clusterlink_engine.errors import ClusterlinkError, InvalidArgumentError
+from clusterlink_engine.base.errors import ClusterlinkError, InvalidArgumentError
+from clusterlink_engine.base.rates import Rates
 from clusterlink_engine.events.journal import Add
-from clusterlink_engine.rates import Rates
 from clusterlink_engine.security.expiry import CALLERS
 from clusterlink_engine.settings import Api
 

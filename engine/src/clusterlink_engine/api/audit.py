@@ -17,17 +17,17 @@ from urllib.parse import unquote
 
 from clusterlink_engine.api.access import is_command
 from clusterlink_engine.api.plain import short_name
-from clusterlink_engine.errors import (
+from clusterlink_engine.base.errors import (
     ClusterlinkError,
     InvalidArgumentError,
     RequestError,
 )
+from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.events.journal import Add
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.model.events import DRY_RUN, MAX_NAMES, Event, EventKind
 from clusterlink_engine.model.names import is_topic_name
 from clusterlink_engine.model.operations import Operation
-from clusterlink_engine.printable import some_of
 from clusterlink_proto import v1
 from clusterlink_proto.channel import COMMAND_LINE, PROVIDER
 from clusterlink_proto.rpc import method_for

@@ -13,7 +13,7 @@ from clusterlink_engine.api.audit import caller_metadata
 from clusterlink_engine.api.convert_problems import status_without_leader
 from clusterlink_engine.api.errors import FailedCall, plain_error, refusal_of
 from clusterlink_engine.api.peers.transport import PeerTransport, no_connection
-from clusterlink_engine.errors import ClusterlinkError, NotLeadingError
+from clusterlink_engine.base.errors import ClusterlinkError, NotLeadingError
 from clusterlink_proto import rpc, v1
 
 log = logging.getLogger(__name__)
@@ -28,7 +28,7 @@ _STATUS = "GetStatus"
 _LOOK_SECONDS = 0.25
 
 
-class Standing(NamedTuple):
+class LeaseStatus(NamedTuple):
     """What a process knows about its place in the engine.
 
     Attributes:
@@ -53,7 +53,7 @@ class Calls:
         self,
         transport: PeerTransport,
         place: Callable[[], str],
-        standing: Standing | None = None,
+        standing: LeaseStatus | None = None,
         *,
         is_leader: bool = True,
     ) -> None:
@@ -69,7 +69,7 @@ class Calls:
         """
         self._transport = transport
         self._place = place
-        self._standing = standing or Standing()
+        self._standing = standing or LeaseStatus()
         self._marks = ((FORWARDED, "1"),) if is_leader else ()
         # Methods by service and name. Empty until this process becomes the leader.
         self._methods: Mapping[str, Mapping[str, Method]] = {}

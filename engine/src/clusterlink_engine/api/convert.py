@@ -6,11 +6,11 @@ from typing import Any, TypeVar, get_args
 
 from pydantic import BaseModel, ValidationError
 
+from clusterlink_engine.base.errors import InvalidArgumentError, Side
 from clusterlink_engine.checks.facts.link.observed import CLUSTER_ID, TOPIC_SETTINGS
 from clusterlink_engine.checks.finding import Severity
 from clusterlink_engine.checks.link_check import DEFAULT_SECONDS, Results
 from clusterlink_engine.checks.permissions import Feature
-from clusterlink_engine.errors import InvalidArgumentError, Side
 from clusterlink_engine.model.acls import make_acl_filter
 from clusterlink_engine.model.filters import make_filter
 from clusterlink_engine.model.links import Link, LinkMode, LinkSpec, stored_path

@@ -2,12 +2,12 @@
 
 from collections.abc import Callable, Iterable, Sequence
 
-from clusterlink_engine.aio import now_ms
 from clusterlink_engine.api import convert_problems
 from clusterlink_engine.api.lag_messages import missing_records_of
-from clusterlink_engine.checks.descriptions import Look, MirrorNow
+from clusterlink_engine.base.aio import now_ms
+from clusterlink_engine.base.errors import InvalidArgumentError
+from clusterlink_engine.checks.descriptions import MirrorDetails, MirrorNow
 from clusterlink_engine.core.events import LogState
-from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup
@@ -219,7 +219,7 @@ def record(found: Record, partition: int = 0) -> v1.DiscardedRecord:
     )
 
 
-def mirror_topic(stored: MirrorTopic, look: Look, *, partitions: bool = False) -> v1.MirrorTopic:
+def mirror_topic(stored: MirrorTopic, look: MirrorDetails, *, partitions: bool = False) -> v1.MirrorTopic:
     """Describe a mirror topic."""
     described, now, problem = look
     message = v1.MirrorTopic(

@@ -11,7 +11,8 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from clusterlink_engine.api import convert_mirrors
 from clusterlink_engine.api.copies import copy_estimate
 from clusterlink_engine.api.previews import preview_response
-from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.base.errors import InvalidArgumentError
+from clusterlink_engine.base.printable import counted
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
 from clusterlink_engine.lifecycle.commands.restore import Restore
 from clusterlink_engine.model.continuation import Tails, Truncation, Use
@@ -19,10 +20,9 @@ from clusterlink_engine.model.mirrors import StopOptions
 from clusterlink_engine.model.operations import Confirmation, Kind, Operation
 from clusterlink_engine.operations import steps
 from clusterlink_engine.operations.last_copies import Fate
-from clusterlink_engine.operations.plan import NOT_FAILED_OVER, Plan, Result, State, listed
+from clusterlink_engine.operations.plan import NOT_FAILED_OVER, OperationPlan, OperationState, TopicResult, listed
 from clusterlink_engine.operations.previews import Preview
-from clusterlink_engine.operations.runner import Run
-from clusterlink_engine.printable import counted
+from clusterlink_engine.operations.runner import OperationRun
 from clusterlink_proto import v1
 
 Describe = Callable[[str], v1.MirrorTopic | None]
@@ -124,7 +124,7 @@ def milliseconds(time: Timestamp) -> int:
     return time.seconds * 1000 + time.nanos // 1_000_000
 
 
-def summary(run: Run) -> v1.Operation:
+def summary(run: OperationRun) -> v1.Operation:
     """Describe an operation, without the details of its mirror topics."""
     message = _operation(run.operation, replace(run.plan, warnings=list(run.warnings)))
     message.can_cancel, message.caller = run.can_cancel, run.operation.caller
@@ -132,7 +132,7 @@ def summary(run: Run) -> v1.Operation:
     return message
 
 
-def preview(wanted: Operation, plan: Plan, *, is_seen: bool) -> v1.Operation:
+def preview(wanted: Operation, plan: OperationPlan, *, is_seen: bool) -> v1.Operation:
     """Describe a preview, without the details of its mirror topics. Only one that a user sees can give up records."""
     message, confirmed = _operation(wanted, plan), plan.confirmation or Confirmation()
     message.preview.extend(plan.notes)
@@ -157,9 +157,9 @@ def preview(wanted: Operation, plan: Plan, *, is_seen: bool) -> v1.Operation:
     return message
 
 
-def _operation(wanted: Operation, plan: Plan) -> v1.Operation:
+def _operation(wanted: Operation, plan: OperationPlan) -> v1.Operation:
     topics = f"the mirror topic {wanted.names[0]}" if len(wanted.names) == 1 else counted(plan.total, "mirror topic")
-    subjects = [topics] * (not wanted.kind.is_for_link) + [f"the link {wanted.link}"] * bool(wanted.link)
+    subjects = ([topics] if not wanted.kind.is_for_link else []) + ([f"the link {wanted.link}"] if wanted.link else [])
     return v1.Operation(
         id=wanted.name,
         kind=wanted.kind,
@@ -177,7 +177,7 @@ def _operation(wanted: Operation, plan: Plan) -> v1.Operation:
     )
 
 
-def result(name: str, found: Result, describe: Describe) -> v1.MirrorTopicResult:
+def result(name: str, found: TopicResult, describe: Describe) -> v1.MirrorTopicResult:
     """Describe what has become of a mirror topic."""
     message = v1.MirrorTopicResult(
         name=name,
@@ -198,7 +198,7 @@ def discards(name: str, cuts: Sequence[Truncation], describe: Describe) -> v1.Tr
     return convert_mirrors.truncations(describe(name) or v1.MirrorTopic(name=name), cuts)
 
 
-def recovery_plan(plan: Plan, warnings: Mapping[str, None], now: int) -> v1.RecoveryPlan:
+def recovery_plan(plan: OperationPlan, warnings: Mapping[str, None], now: int) -> v1.RecoveryPlan:
     """Describe the plan of the failover or failback of a link, without its steps and discards."""
     sentences = list(plan.notes)
     possible = [name for name, found in plan.results.items() if not found.has_failed]
@@ -206,8 +206,8 @@ def recovery_plan(plan: Plan, warnings: Mapping[str, None], now: int) -> v1.Reco
         ending = f"Mirroring ends for {listed(possible)}, and producers can write to them. {plan.topics.lag_text}"
         sentences = [plan.topics.source_text, *sentences, ending, *plan.topics.sentences()]
     message = v1.RecoveryPlan(
-        is_done=plan.state is State.DONE,
-        needs_user=plan.state is State.WAITING or plan.reason == NOT_FAILED_OVER,
+        is_done=plan.state is OperationState.DONE,
+        needs_user=plan.state is OperationState.WAITING or plan.reason == NOT_FAILED_OVER,
         text=plan.text,
         preview=filter(None, sentences),
         warnings=[*(dict(warnings) | dict.fromkeys(plan.warnings))],

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 
 from clusterlink_engine import __version__
-from clusterlink_engine.checks.actions import Action, advice, command_for_all
+from clusterlink_engine.checks.actions import Remedy, advice, command_for_all
 from clusterlink_engine.checks.advice import AFTER_THE_OUTAGE, KINDS, NEED_BOTH_CLUSTERS, RUNBOOKS
 from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.checks.facts.status import RouteNow, TopicStatus
@@ -47,7 +47,7 @@ def causes(groups: Iterable[Sequence[Problem]], describe: Describe) -> Iterator[
         if len(group) > 1:
             message.title = f"{len(group):,} {message.plural_title}"
             for action in message.actions:
-                action.command = command_for_all(Action(action.code), message.link) or action.command
+                action.command = command_for_all(Remedy(action.code), message.link) or action.command
             message.command = message.actions[0].command if message.actions else ""
         yield message
 
@@ -71,7 +71,7 @@ def problem(found: Problem) -> v1.Problem:
     if finding.since:
         message.since.FromMicroseconds(round(finding.since * 1000))
     if isinstance(facts, RouteNow):
-        add_advice(message, [Action.CANCEL_SWITCHOVER] * facts.can_cancel)
+        add_advice(message, [Remedy.CANCEL_SWITCHOVER] if facts.can_cancel else [])
     elif isinstance(facts, TopicStatus) and facts.is_source_down:
         add_advice(message, set(facts.described.allowed_actions) - NEED_BOTH_CLUSTERS)
         if NEED_BOTH_CLUSTERS.intersection(KINDS[message.code].actions):

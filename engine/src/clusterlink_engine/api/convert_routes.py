@@ -7,12 +7,13 @@ from hashlib import sha256
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from clusterlink_engine.api.convert_problems import problems
+from clusterlink_engine.base.errors import InvalidArgumentError, Side
+from clusterlink_engine.base.printable import printable
 from clusterlink_engine.checks.facts.status import RouteNow
 from clusterlink_engine.checks.problems import of_route
-from clusterlink_engine.errors import InvalidArgumentError, Side
 from clusterlink_engine.model import failovers, switchovers
 from clusterlink_engine.model.doubts import Doubt
-from clusterlink_engine.model.gateway_reports import GatewayReport, RouteClient, Witness
+from clusterlink_engine.model.gateway_reports import GatewayReport, RouteClient, WitnessReport
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.protection import has_waiting_clients
 from clusterlink_engine.model.routes import (
@@ -28,7 +29,6 @@ from clusterlink_engine.model.routes import (
     RouteSpec,
     other_side,
 )
-from clusterlink_engine.printable import printable
 from clusterlink_engine.security.validity import Expiry
 from clusterlink_proto import v1
 
@@ -176,7 +176,7 @@ def _expiry(message: v1.GatewayCertificate, gateway: str) -> Expiry:
     return Expiry(message.expire_time.seconds, *map(printable, texts))
 
 
-def _witness(message: v1.GatewayWitness) -> Witness:
+def _witness(message: v1.GatewayWitness) -> WitnessReport:
     groups = tuple(
         GroupHandover(
             group=group.group,
@@ -187,7 +187,7 @@ def _witness(message: v1.GatewayWitness) -> Witness:
         for group in message.groups
     )
     ends = {topic.topic: tuple(topic.ends) for topic in message.topics}
-    return Witness(message.generation, message.is_complete, ends, groups)
+    return WitnessReport(message.generation, message.is_complete, ends, groups)
 
 
 def _reported_client(message: v1.RouteClient, gateway: str) -> RouteClient:

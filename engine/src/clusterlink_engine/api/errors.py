@@ -5,7 +5,7 @@ from typing import NamedTuple
 from google.rpc import error_details_pb2, status_pb2
 from grpc import StatusCode
 
-from clusterlink_engine.errors import (
+from clusterlink_engine.base.errors import (
     AlreadyExistsError,
     ClusterlinkError,
     FailedPreconditionError,
@@ -21,7 +21,7 @@ from clusterlink_engine.errors import (
     UnauthenticatedError,
     is_retriable,
 )
-from clusterlink_engine.printable import printable
+from clusterlink_engine.base.printable import printable
 from clusterlink_proto.rpc import DETAILS_KEY
 from clusterlink_proto.stray_secrets import hide_private_keys
 

@@ -1,7 +1,7 @@
 """Method ListEvents: filters, and the conversion of events."""
 
 from clusterlink_engine.api.audit import is_check
-from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.events.reader import Query
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.model.events import Event, EventKind

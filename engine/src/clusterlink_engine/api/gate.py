@@ -6,10 +6,10 @@ from contextlib import AbstractContextManager
 
 from clusterlink_engine.api import audit
 from clusterlink_engine.api.access import Access, Caller, Slots, Unread, authorize, is_command, is_of_gateway, role_for
-from clusterlink_engine.errors import PermissionDeniedError, TooManyCallsError
+from clusterlink_engine.base.errors import PermissionDeniedError, TooManyCallsError
+from clusterlink_engine.base.rates import Rates
 from clusterlink_engine.events.journal import Add
 from clusterlink_engine.model.route_rules import MAX_GATEWAYS
-from clusterlink_engine.rates import Rates
 from clusterlink_engine.settings import Api, Role
 
 log = logging.getLogger(__name__)

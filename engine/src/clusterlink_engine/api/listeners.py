@@ -7,9 +7,9 @@ from pathlib import Path
 
 from grpc import aio
 
-from clusterlink_engine.address import parse_address
 from clusterlink_engine.api.certificates import Certificates
-from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.base.address import parse_address
+from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.settings import Api
 
 _ONLY_ITS_USER = 0o177

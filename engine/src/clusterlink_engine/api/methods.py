@@ -19,7 +19,7 @@ from clusterlink_engine.api.request_limits import check_link_update
 from clusterlink_engine.api.routes import route_methods
 from clusterlink_engine.api.verifications import verification_methods
 from clusterlink_engine.checks.copy_estimates import PlannedCopy
-from clusterlink_engine.checks.facts.preview import Rebuild, Removal, Retention
+from clusterlink_engine.checks.facts.preview import Rebuild, RemovalRequest, Retention
 from clusterlink_engine.checks.link_check import Results
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.lifecycle.commands.acknowledgement import acknowledge_former_source
@@ -93,14 +93,14 @@ def _link_methods(leader: Leader) -> dict[str, Method]:
         return v1.ListLinksResponse(links=await in_turns(leader.turns, found, describe))
 
     async def delete(request: v1.DeleteLinkRequest) -> v1.DeleteLinkResponse:
-        left = await leader.means.descriptions.of(
+        left = await leader.services.descriptions.of(
             mirror.name for mirror in leader.commands.mirror_topics.list(request.name)
         )
         if request.detach_automatic_mirror_topics:
             await delete_with_automatic_topics(links, leader.commands.mirror_topics, leader.state.link(request.name))
         else:
             await links.delete(request.name)
-        return v1.DeleteLinkResponse(consequences=consequences(Removal(list(left.values()))))
+        return v1.DeleteLinkResponse(consequences=consequences(RemovalRequest(list(left.values()))))
 
     async def pause(request: v1.PauseLinkRequest) -> v1.Link:
         return describe(await links.set_paused(request.name, paused=True))
@@ -258,7 +258,7 @@ async def _rebuild(leader: Leader, request: v1.RebuildMirrorTopicRequest) -> v1.
             start = EARLIEST
         compared = [(mirror, outcome.pair)] if outcome.pair else []
         said = await last_copies.describe(leader.last_copies, compared, Tails.DELETE, discards=request.discard)
-        described = leader.means.descriptions.look(mirror).described
+        described = leader.services.descriptions.look(mirror).described
         are_lost = said.fate is not last_copies.Fate.SET_ASIDE
         message.consequences.extend(
             consequences(Rebuild(described, not is_same, start, " ".join(said.notes), are_lost))
@@ -313,7 +313,7 @@ def _stop_methods(leader: Leader) -> dict[str, Method]:
         describe = partial(mirror_message, leader, partitions=request.include_partitions)
         results = await in_turns(leader.turns, outcomes, partial(convert_mirrors.result, describe=describe))
         response = preview_response(
-            await leader.means.previews.of_change(wanted, outcomes) if wanted.validate_only else Preview()
+            await leader.services.previews.of_change(wanted, outcomes) if wanted.validate_only else Preview()
         )
         response.results.extend(results)
         return response

@@ -3,8 +3,8 @@
 from collections.abc import Callable, Iterable
 from typing import TypeVar
 
-from clusterlink_engine.aio import CallerTurns
 from clusterlink_engine.api import convert_mirrors
+from clusterlink_engine.base.aio import CallerTurns
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_proto import v1
@@ -15,7 +15,7 @@ Description = TypeVar("Description")
 
 def mirror_message(leader: Leader, mirror: MirrorTopic, *, partitions: bool = False) -> v1.MirrorTopic:
     """Describe a mirror topic as it is now."""
-    look = leader.means.descriptions.look(mirror, partitions=partitions)
+    look = leader.services.descriptions.look(mirror, partitions=partitions)
     message = convert_mirrors.mirror_topic(mirror, look, partitions=partitions)
     return convert_mirrors.add_former_source(message, leader.status.former_sources, mirror) if look.now else message
 

@@ -5,13 +5,13 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from clusterlink_engine.aio import now_ms
 from clusterlink_engine.api import audit, convert_mirrors, record_sets
 from clusterlink_engine.api import convert_operations as convert
 from clusterlink_engine.api.calls import Method
 from clusterlink_engine.api.lag_messages import missing_records_of
 from clusterlink_engine.api.mirror_messages import in_turns, mirror_message
-from clusterlink_engine.errors import ClusterlinkError
+from clusterlink_engine.base.aio import now_ms
+from clusterlink_engine.base.errors import ClusterlinkError
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.lifecycle.commands.restore import Restore
 from clusterlink_engine.model.continuation import Use
@@ -21,8 +21,8 @@ from clusterlink_engine.operations import steps
 from clusterlink_engine.operations.failback import Failback
 from clusterlink_engine.operations.last_copies import describe_sets
 from clusterlink_engine.operations.launch import Launched
-from clusterlink_engine.operations.plan import SAVE_RECORDS, Plan, State
-from clusterlink_engine.operations.runner import Run
+from clusterlink_engine.operations.plan import SAVE_RECORDS, OperationPlan, OperationState
+from clusterlink_engine.operations.runner import OperationRun
 from clusterlink_proto import v1
 
 
@@ -43,7 +43,7 @@ def operation_methods(leader: Leader) -> dict[str, Method]:
     async def watch(request: v1.WatchOperationRequest) -> v1.Operation:
         saved = {entry.mirror_topic: convert_mirrors.given_truncations(entry.partitions) for entry in request.saved}
         run = await operations.watch(request.id, saved)
-        return await _described(leader, run, has_results=run.phase is not State.RUNNING)
+        return await _described(leader, run, has_results=run.phase is not OperationState.RUNNING)
 
     async def get(request: v1.GetOperationRequest) -> v1.Operation:
         return await _described(leader, operations.get(request.id))
@@ -67,12 +67,12 @@ async def plan_failback(leader: Leader, request: v1.PlanFailbackRequest) -> v1.R
     )
     confirmed = Confirmation(at=convert.milliseconds(request.confirmed_at), risk_codes=tuple(request.accepted_codes))
     wanted = convert.operation(v1.StartOperationRequest(failback=options, validate_only=True))
-    planner = Failback(leader.means, wanted.model_copy(update={"confirmation": confirmed}))
+    planner = Failback(leader.services, wanted.model_copy(update={"confirmation": confirmed}))
     plan = await (planner.next_for_client() if request.HasField("confirmed_at") else planner.preview())
     return await _recovery_plan(leader, plan, {})
 
 
-async def _described(leader: Leader, run: Run, *, has_results: bool = True) -> v1.Operation:
+async def _described(leader: Leader, run: OperationRun, *, has_results: bool = True) -> v1.Operation:
     message, plan = convert.summary(run), replace(run.plan, steps=())
     if has_results:
         found = leader.operations.sets_of(run.operation)
@@ -86,7 +86,7 @@ async def _described(leader: Leader, run: Run, *, has_results: bool = True) -> v
 
 
 async def _with_details(
-    leader: Leader, message: v1.Operation, wanted: Operation, plan: Plan, warnings: Mapping[str, None]
+    leader: Leader, message: v1.Operation, wanted: Operation, plan: OperationPlan, warnings: Mapping[str, None]
 ) -> v1.Operation:
     describe = partial(_named, leader)
     if plan.results:
@@ -108,7 +108,7 @@ def _is_lost(wanted: Operation, result: v1.MirrorTopicResult) -> bool:
     return wanted.kind is Kind.FAILOVER and result.mirror_topic.HasField("missing_at_failover")
 
 
-async def _recovery_plan(leader: Leader, plan: Plan, warnings: Mapping[str, None]) -> v1.RecoveryPlan:
+async def _recovery_plan(leader: Leader, plan: OperationPlan, warnings: Mapping[str, None]) -> v1.RecoveryPlan:
     message, describe = convert.recovery_plan(plan, warnings, now_ms()), partial(_named, leader)
     message.steps.extend(part for step in plan.steps for part in convert.recovery_steps(step, describe))
     if plan.discards:

@@ -8,12 +8,11 @@ from math import isnan
 from weakref import WeakValueDictionary
 
 from clusterlink_engine import __version__
-from clusterlink_engine.aio import CallerTurns, Turns
 from clusterlink_engine.api import convert_operations, convert_problems, convert_routes, record_sets
 from clusterlink_engine.api.convert_mirrors import age_ms, mirror_lag
 from clusterlink_engine.api.copies import copy_progress
 from clusterlink_engine.api.routes import all_routes
-from clusterlink_engine.build_info import MODULES
+from clusterlink_engine.base.aio import CallerTurns, Turns
 from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.checks.facts.status import EngineStatus, LinkStatus, RouteNow
 from clusterlink_engine.checks.problems import Problem, by_cause, find
@@ -27,6 +26,7 @@ from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.states import LinkState
 from clusterlink_engine.model.synced import SyncedGroup
+from clusterlink_engine.observability.build_info import MODULES
 from clusterlink_engine.state.view import View
 from clusterlink_proto import v1
 
@@ -96,7 +96,7 @@ class OverviewMethods:
         return response
 
     def _describe(self, mirror: MirrorTopic) -> Described:
-        return self._leader.means.descriptions.look(mirror).described
+        return self._leader.services.descriptions.look(mirror).described
 
     async def _make_status(self, snapshot: Snapshot) -> v1.Status:
         engine = await self.engine(v1.GetEngineRequest())
@@ -263,7 +263,7 @@ def _summary(link: LinkNow, routes: Sequence[Route], now: int, local_servers: Se
         summary.recovery.CopyFrom(
             v1.Recovery(stage=found.stage, text=found.text, next_step=step, terraform=found.terraform)
         )
-        undo = [v1.NextStep(text=AFTER_A_DRILL, code=found.undo)] * bool(found.undo)
+        undo = [v1.NextStep(text=AFTER_A_DRILL, code=found.undo)] if found.undo else []
         summary.recovery.other_steps.extend(undo)
         if summary.HasField("failover"):
             lines = [v1.NextStep(text="Change this in Terraform.", code=line) for line in found.terraform]

@@ -1,15 +1,15 @@
 """The method GetLinkReadiness."""
 
-from clusterlink_engine.aio import now_ms
 from clusterlink_engine.api.convert_mirrors import affected_group, mirror_lag
+from clusterlink_engine.base.aio import now_ms
+from clusterlink_engine.base.errors import InvalidArgumentError
+from clusterlink_engine.base.printable import printable
 from clusterlink_engine.checks.facts.move import MaxLag
 from clusterlink_engine.checks.finding import MAX_TEXT, Finding, Severity
 from clusterlink_engine.checks.selection import GATHERED, RULES
-from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.model.lag import combined
 from clusterlink_engine.operations.previews import WAIT_SECONDS
-from clusterlink_engine.printable import printable
 from clusterlink_proto import v1
 
 _CODES = sorted({code for rule in RULES if rule.kind in GATHERED["link readiness"] for code in rule.codes})

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 from clusterlink_engine.api import convert_mirrors
 from clusterlink_engine.api.calls import Method
-from clusterlink_engine.errors import NotFoundError
+from clusterlink_engine.base.errors import NotFoundError
 from clusterlink_engine.model.record_sets import RecordSet
 from clusterlink_engine.set_aside.sets import RecordSets
 from clusterlink_engine.wire.records.contents import Record

@@ -10,8 +10,8 @@ from typing import Any, NamedTuple
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
+from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.core.topic_rules import MAX_PARTITIONS
-from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.model.doubts import MAX_DOUBTS
 from clusterlink_engine.model.gateway_reports import (
     MAX_ASKED_PARTITIONS,

@@ -1,8 +1,9 @@
 """Methods of the API for routes, switchovers and gateways."""
 
-from clusterlink_engine.aio import now_ms
 from clusterlink_engine.api import convert_routes
 from clusterlink_engine.api.calls import Method
+from clusterlink_engine.base.aio import now_ms
+from clusterlink_engine.base.printable import printable
 from clusterlink_engine.checks.facts.status import RouteNow, look
 from clusterlink_engine.checks.finding import MAX_TEXT
 from clusterlink_engine.checks.selection import refuses
@@ -10,7 +11,6 @@ from clusterlink_engine.leader.wiring import Leader, Routing
 from clusterlink_engine.model.mirrors import MIRRORED
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.operations.launch import SwitchoverOptions
-from clusterlink_engine.printable import printable
 from clusterlink_engine.routes import source_ends
 from clusterlink_proto import v1
 
@@ -35,7 +35,7 @@ def _look(leader: Leader, route: Route) -> RouteNow:
 def _described(leader: Leader, route: Route) -> v1.Route:
     message = convert_routes.route(_look(leader, route), leader.state.links.get(route.link))
     if message.switchover.HasField("loss"):
-        message.switchover.loss.summary = leader.means.previews.lost_by(route)
+        message.switchover.loss.summary = leader.services.previews.lost_by(route)
     return message
 
 
@@ -104,7 +104,7 @@ def _switchover_methods(leader: Leader) -> dict[str, Method]:
         return _described(leader, await leader.routing.switchovers.cancel(request.name))
 
     async def fail_over(request: v1.FailoverRouteRequest) -> v1.FailoverRouteResponse:
-        previews, wanted = leader.means.previews, (request.name, tuple(request.dead_gateways), request.skip_offsets)
+        previews, wanted = leader.services.previews, (request.name, tuple(request.dead_gateways), request.skip_offsets)
         if not request.validate_only:
             launched = await leader.routing.launch.fail_over(*wanted, validate_only=False)
             return v1.FailoverRouteResponse(route=_described(leader, launched.route), is_started=launched.is_started)

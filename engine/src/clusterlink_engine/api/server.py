@@ -9,12 +9,11 @@ from grpc import aio
 from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection
 
-from clusterlink_engine.address import format_address, parse_address
 from clusterlink_engine.api import convert
 from clusterlink_engine.api.access import is_of_gateway
 from clusterlink_engine.api.admission import Admission
 from clusterlink_engine.api.audit import Method, accept_caller, audited
-from clusterlink_engine.api.calls import FORWARDED, RELAYED, Calls, Standing
+from clusterlink_engine.api.calls import FORWARDED, RELAYED, Calls, LeaseStatus
 from clusterlink_engine.api.certificates import Certificates
 from clusterlink_engine.api.errors import FailedCall
 from clusterlink_engine.api.listeners import add_address
@@ -22,6 +21,7 @@ from clusterlink_engine.api.methods import methods_of
 from clusterlink_engine.api.peers.service import Peers
 from clusterlink_engine.api.peers.transport import KEEPALIVE, PeerTransport
 from clusterlink_engine.api.request_limits import check_secrets
+from clusterlink_engine.base.address import format_address, parse_address
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.settings import Api
@@ -58,7 +58,7 @@ class Server:
         peers: Peers,
         leader_place: Callable[[], str],
         journal: Journal,
-        standing: Standing | None = None,
+        standing: LeaseStatus | None = None,
     ) -> None:
         """Configure the servers.
 

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from itertools import islice
 
 from clusterlink_engine.api.calls import Method
-from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.lifecycle.verifications import MAX_DETAILS, Verification, Verifications, Wanted
 from clusterlink_proto import v1
 

@@ -7,10 +7,10 @@ from contextlib import suppress
 
 from clusterlink_engine.api.peers.service import Following
 from clusterlink_engine.api.peers.transport import PeerTransport
+from clusterlink_engine.base.errors import ClusterlinkError, KafkaError, NotLeadingError, StateUnavailableError
+from clusterlink_engine.base.retries import Backoff, Delays
 from clusterlink_engine.coordination.group import GroupView, Member, Membership
-from clusterlink_engine.errors import ClusterlinkError, KafkaError, NotLeadingError, StateUnavailableError
 from clusterlink_engine.model.shards import ShardAssignment
-from clusterlink_engine.retries import Backoff, Delays
 from clusterlink_engine.state.records import CLAIM_KEY, Claim
 from clusterlink_engine.state.topic import Records
 from clusterlink_engine.supervisor.process_identity import is_dead
@@ -21,7 +21,7 @@ log = logging.getLogger(__name__)
 _HANDOVER_SECONDS = 5.0
 
 
-class Follower:
+class FollowerRole:
     """Role of a process while another one leads.
 
     Attributes:

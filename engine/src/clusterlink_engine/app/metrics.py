@@ -2,9 +2,9 @@
 
 import asyncio
 
-from clusterlink_engine.aio import CallerTurns
 from clusterlink_engine.api.overview import all_problems
 from clusterlink_engine.api.routes import all_routes
+from clusterlink_engine.base.aio import CallerTurns
 from clusterlink_engine.checks.facts.certificates import OfProcess
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.leader.wiring import Leader

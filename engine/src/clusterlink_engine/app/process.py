@@ -16,16 +16,17 @@ from uuid import uuid4
 from clusterlink_engine import __version__
 from clusterlink_engine.admin.topic_admin import TopicAdmin
 from clusterlink_engine.admin.topics import Topics
-from clusterlink_engine.aio import CallerTurns, FatalHandler, Tasks
 from clusterlink_engine.api.audit import current_caller
-from clusterlink_engine.api.calls import Standing
+from clusterlink_engine.api.calls import LeaseStatus
 from clusterlink_engine.api.listeners import is_taken
 from clusterlink_engine.api.peers.service import Following, Peers
 from clusterlink_engine.api.peers.transport import PeerTransport
 from clusterlink_engine.api.server import Server
-from clusterlink_engine.app.follower import Follower, remove_dead_members
+from clusterlink_engine.app.follower import FollowerRole, remove_dead_members
 from clusterlink_engine.app.metrics import metrics_text
-from clusterlink_engine.build_info import MODULES
+from clusterlink_engine.app.start_retries import StartRetries
+from clusterlink_engine.base.aio import CallerTurns, FatalHandler, Tasks
+from clusterlink_engine.base.errors import CutOffError, Side
 from clusterlink_engine.checks.facts.certificates import OfProcess
 from clusterlink_engine.coordination.assignment import ASSIGNMENT, SHARDS
 from clusterlink_engine.coordination.group import Member, Membership
@@ -33,7 +34,6 @@ from clusterlink_engine.coordination.messages import WorkerReport
 from clusterlink_engine.coordination.progress import ProgressKeeper
 from clusterlink_engine.coordination.takeover_watch import TakeoverWatch
 from clusterlink_engine.coordination.worker import LocalWorker
-from clusterlink_engine.errors import CutOffError, Side
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.events.topic import EventTopic
 from clusterlink_engine.leader.access import LeaderAccess
@@ -43,6 +43,7 @@ from clusterlink_engine.model import reach
 from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import PartitionProgress
 from clusterlink_engine.model.shards import ShardAssignment
+from clusterlink_engine.observability.build_info import MODULES
 from clusterlink_engine.replication.destination import Destination
 from clusterlink_engine.replication.gap_strategy import LocalGapStrategy
 from clusterlink_engine.replication.lease import Lease
@@ -57,7 +58,6 @@ from clusterlink_engine.security import msk_iam
 from clusterlink_engine.security.expiry import to_report
 from clusterlink_engine.set_aside.topic import SetTopic
 from clusterlink_engine.settings import Settings
-from clusterlink_engine.start_retries import StartRetries
 from clusterlink_engine.state.provisioning import StateTopicProvisioner
 from clusterlink_engine.state.records import Claim
 from clusterlink_engine.state.store import StateStore
@@ -67,7 +67,7 @@ from clusterlink_engine.supervisor.process_identity import identity
 from clusterlink_engine.web.server import listen_when_free
 from clusterlink_engine.web.site import Site, web_server
 from clusterlink_engine.wire import given_up
-from clusterlink_engine.wire.capabilities import Use
+from clusterlink_engine.wire.capabilities import ClusterRole
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.metadata import Metadata
 from clusterlink_engine.wire.records.splitting import cut_compiled, splitter
@@ -208,10 +208,10 @@ class Process:
             on_denied=self._retries.tell,
         )
         following = Following(self._local_worker, self._transport.open, self._about, lambda: self._leaving)
-        self._follower = Follower(self._membership, self._transport, following)
+        self._follower = FollowerRole(self._membership, self._transport, following)
         self._journal.write_to(following.report_events)
         peers = Peers(lambda: self.leader.coordinator if self.leader is not None else None, self._journal.add)
-        standing = Standing(self._why_no_lease, self._follower.other_hosts)
+        standing = LeaseStatus(self._why_no_lease, self._follower.other_hosts)
         self._server = Server(
             settings.api, self._transport, peers, self._follower.leader_place, self._journal, standing
         )
@@ -234,7 +234,7 @@ class Process:
             self._tasks.start("listen while waiting", self._listen_while_waiting())
         self._members.start("ending lost connections", given_up.watch(self._membership.lease.is_valid))
         self._tasks.start("watching the lease", self._server.calls.watch_lease())
-        (await self._retries.repeat(self._cluster.capabilities)).require(Use.DESTINATION)
+        (await self._retries.repeat(self._cluster.capabilities)).require(ClusterRole.DESTINATION)
         if not self._site:
             await self._retries.repeat(self._provisioner.ensure)
         await self._server.start()

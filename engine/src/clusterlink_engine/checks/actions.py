@@ -4,16 +4,16 @@ from collections.abc import Mapping
 from enum import StrEnum, auto
 from typing import NamedTuple
 
+from clusterlink_engine.base.printable import command_line
 from clusterlink_engine.model import transition_table
 from clusterlink_engine.model.links import Link, LinkMode
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop
 from clusterlink_engine.model.states import MirrorTopicState
 from clusterlink_engine.model.topic_settings import has_policy
 from clusterlink_engine.model.transition_table import Command
-from clusterlink_engine.printable import command_line
 
 
-class Action(StrEnum):
+class Remedy(StrEnum):
     """Code of an action in the API."""
 
     @staticmethod
@@ -58,35 +58,35 @@ class Advice(NamedTuple):
 _FAILED_OVER = 'status = "FAILED_OVER"'
 
 # The tables have only the first words of each command.
-_OF_LINKS: Mapping[Action, Advice] = {
-    Action.CHECK_LINK: Advice("Check the link", "shows what is missing, and the commands that repair it", "link check"),
-    Action.LIST_TASKS: Advice("Show the tasks", "shows all errors of the tasks", "link task list"),
-    Action.PAUSE_LINK: Advice("Pause the link", "ends the attempts to reach the source", "link pause", "paused = true"),
+_OF_LINKS: Mapping[Remedy, Advice] = {
+    Remedy.CHECK_LINK: Advice("Check the link", "shows what is missing, and the commands that repair it", "link check"),
+    Remedy.LIST_TASKS: Advice("Show the tasks", "shows all errors of the tasks", "link task list"),
+    Remedy.PAUSE_LINK: Advice("Pause the link", "ends the attempts to reach the source", "link pause", "paused = true"),
 }
-_OF_TOPICS: Mapping[Action, Advice] = {
-    Action.DESCRIBE: Advice("Show the partitions", "shows what each partition waits for", "mirror describe"),
-    Action.FAILOVER: Advice(
+_OF_TOPICS: Mapping[Remedy, Advice] = {
+    Remedy.DESCRIBE: Advice("Show the partitions", "shows what each partition waits for", "mirror describe"),
+    Remedy.FAILOVER: Advice(
         "Fail over", "makes it a normal topic with the records that it has", "mirror failover", _FAILED_OVER
     ),
-    Action.CANCEL: Advice("Cancel", "lets it mirror as before", "mirror promote --cancel", 'status = "ACTIVE"'),
-    Action.REBUILD: Advice(
+    Remedy.CANCEL: Advice("Cancel", "lets it mirror as before", "mirror promote --cancel", 'status = "ACTIVE"'),
+    Remedy.REBUILD: Advice(
         "Rebuild",
         "sets aside what only it has, deletes it, and copies it again",
         "mirror rebuild",
         'on_failed = "REBUILD"',
     ),
-    Action.REPAIR: Advice(
+    Remedy.REPAIR: Advice(
         "Repair",
         "continues the failed partitions, and deletes nothing",
         "mirror repair --keep-diverged",
         'on_failed = "REPAIR"',
     ),
-    Action.TRIM: Advice(
+    Remedy.TRIM: Advice(
         "Trim", "deletes the records of these partitions up to the end of the range", "mirror repair --trim"
     ),
-    Action.CLEAR_WARNINGS: Advice("Clear warnings", "removes the warnings, and nothing else", "mirror clear-warnings"),
-    Action.ACKNOWLEDGE: Advice("Acknowledge", "accepts that these records stay behind", "mirror acknowledge"),
-    Action.RESTORE: Advice(
+    Remedy.CLEAR_WARNINGS: Advice("Clear warnings", "removes the warnings, and nothing else", "mirror clear-warnings"),
+    Remedy.ACKNOWLEDGE: Advice("Acknowledge", "accepts that these records stay behind", "mirror acknowledge"),
+    Remedy.RESTORE: Advice(
         "Restore",
         "saves these records, and shows what a restore would set aside",
         "mirror truncate-and-restore --dry-run --save-to saved",
@@ -94,23 +94,23 @@ _OF_TOPICS: Mapping[Action, Advice] = {
 }
 
 
-def advice(action: Action, link: str, name: str = "") -> Advice:
+def advice(action: Remedy, link: str, name: str = "") -> Advice:
     """Describe an action for a link, or for its mirror topic or route with this name."""
-    if action is Action.FAILOVER_ALL:
+    if action is Remedy.FAILOVER_ALL:
         command = command_line("failover", [link], dry_run=True)
         return Advice("Fail over all", "shows what a failover would lose", command, _FAILED_OVER)
-    if action is Action.UNDO_FAILOVER:
+    if action is Remedy.UNDO_FAILOVER:
         command = command_line("failover", [link], undo=True, keep_diverged=True, dry_run=True)
         return Advice("Undo the failover", "shows what it takes to mirror again after a drill", command)
-    if action is Action.LIST_MIRROR_TOPICS:
+    if action is Remedy.LIST_MIRROR_TOPICS:
         return Advice(
             "Show the mirror topics", "shows which of them are affected", command_line("mirror list", link=link)
         )
-    if action is Action.VERIFY:
+    if action is Remedy.VERIFY:
         return Advice("Verify", "compares it with its source", command_line("verify", [link, name]))
-    if action is Action.DESCRIBE_ROUTE:
+    if action is Remedy.DESCRIBE_ROUTE:
         return Advice("Show the route", "shows its gateways and its switchover", command_line("route describe", [name]))
-    if action is Action.CANCEL_SWITCHOVER:
+    if action is Remedy.CANCEL_SWITCHOVER:
         command = command_line("switchover", [name], cancel=True)
         return Advice("Cancel the switchover", "lets the clients continue on the cluster that they use", command)
     text = _OF_LINKS.get(action) or _OF_TOPICS[action]
@@ -120,19 +120,19 @@ def advice(action: Action, link: str, name: str = "") -> Advice:
     return text._replace(command=command)
 
 
-def command_for_all(action: Action, link: str) -> str:
+def command_for_all(action: Remedy, link: str) -> str:
     """Return the command of an action for all mirror topics of a link. Empty if it could reach those without the problem."""
-    if action is Action.DESCRIBE:
-        return advice(Action.LIST_MIRROR_TOPICS, link).command
-    if action is Action.UNDO_FAILOVER:
+    if action is Remedy.DESCRIBE:
+        return advice(Remedy.LIST_MIRROR_TOPICS, link).command
+    if action is Remedy.UNDO_FAILOVER:
         return advice(action, link).command
-    is_harmless = action in (Action.RESTORE, Action.ACKNOWLEDGE)
+    is_harmless = action in (Remedy.RESTORE, Remedy.ACKNOWLEDGE)
     return command_line(_OF_TOPICS[action].command, link=link, all=True) if is_harmless else ""
 
 
 def allowed(
     mirror: MirrorTopic, link: Link, state: MirrorTopicState, *, has_warnings: bool, may_clear: bool
-) -> list[Action]:
+) -> list[Remedy]:
     """Return the commands that would change a mirror topic now. They can still fail because of a cluster.
 
     `may_clear` says whether it has warnings or recent losses.
@@ -140,20 +140,24 @@ def allowed(
     has_failed, may_turn = state is MirrorTopicState.FAILED, link.mode is LinkMode.BIDIRECTIONAL
     is_stopped = mirror.phase is Phase.STOPPED
     candidates = (
-        (Action.PAUSE, Command.PAUSE, True),
-        (Action.RESUME, Command.RESUME, True),
-        (Action.PROMOTE, Command.PROMOTE, not has_failed),
-        (Action.FAILOVER, Command.FAILOVER, mirror.stop is not Stop.FAILOVER),
-        (Action.REVERSE, Command.REVERSE_AND_START, may_turn and not has_failed and mirror.stop is None),
-        (Action.CANCEL, Command.CANCEL, True),
-        (Action.REPAIR, Command.REPAIR, has_failed and not has_policy(mirror.desired, "compact")),
-        (Action.TRIM, Command.REPAIR, bool(mirror.diverged and mirror.visible_ranges)),
-        (Action.UNDO_FAILOVER, Command.UNDO, mirror.stop is Stop.FAILOVER),
-        (Action.REBUILD, Command.REBUILD, has_failed or has_warnings),
-        (Action.UNBLOCK_PRODUCERS, Command.UNBLOCK, True),
-        (Action.RESTORE, Command.RESTORE, may_turn),
-        (Action.DELETE, Command.KEEP_TOPIC, True),
+        (Remedy.PAUSE, Command.PAUSE, True),
+        (Remedy.RESUME, Command.RESUME, True),
+        (Remedy.PROMOTE, Command.PROMOTE, not has_failed),
+        (Remedy.FAILOVER, Command.FAILOVER, mirror.stop is not Stop.FAILOVER),
+        (Remedy.REVERSE, Command.REVERSE_AND_START, may_turn and not has_failed and mirror.stop is None),
+        (Remedy.CANCEL, Command.CANCEL, True),
+        (Remedy.REPAIR, Command.REPAIR, has_failed and not has_policy(mirror.desired, "compact")),
+        (Remedy.TRIM, Command.REPAIR, bool(mirror.diverged and mirror.visible_ranges)),
+        (Remedy.UNDO_FAILOVER, Command.UNDO, mirror.stop is Stop.FAILOVER),
+        (Remedy.REBUILD, Command.REBUILD, has_failed or has_warnings),
+        (Remedy.UNBLOCK_PRODUCERS, Command.UNBLOCK, True),
+        (Remedy.RESTORE, Command.RESTORE, may_turn),
+        (Remedy.DELETE, Command.KEEP_TOPIC, True),
     )
     found = [action for action, command, applies in candidates if applies and transition_table.changes(mirror, command)]
-    found += [Action.CLEAR_WARNINGS] * may_clear + [Action.ACKNOWLEDGE] * is_stopped
-    return found + [Action.VERIFY] * (mirror.phase is Phase.ACTIVE)
+    further = {
+        Remedy.CLEAR_WARNINGS: may_clear,
+        Remedy.ACKNOWLEDGE: is_stopped,
+        Remedy.VERIFY: mirror.phase is Phase.ACTIVE,
+    }
+    return found + [remedy for remedy, is_allowed in further.items() if is_allowed]

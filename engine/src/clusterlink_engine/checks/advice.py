@@ -6,22 +6,22 @@ This is the only home of these rules. The command line, the console and the prov
 from collections.abc import Container, Mapping
 from typing import NamedTuple
 
-from clusterlink_engine.checks.actions import Action
+from clusterlink_engine.base.retries import RETRYING
+from clusterlink_engine.checks.actions import Remedy
 from clusterlink_engine.model.states import EXTRA_PARTITIONS
-from clusterlink_engine.retries import RETRYING
 
 # These are possible in every state.
-_ALWAYS = frozenset({Action.DESCRIBE, Action.DESCRIBE_ROUTE, Action.CHECK_LINK})
+_ALWAYS = frozenset({Remedy.DESCRIBE, Remedy.DESCRIBE_ROUTE, Remedy.CHECK_LINK})
 
 NEED_BOTH_CLUSTERS = frozenset(
-    {Action.REBUILD, Action.REPAIR, Action.TRIM, Action.VERIFY, Action.RESTORE, Action.UNDO_FAILOVER}
+    {Remedy.REBUILD, Remedy.REPAIR, Remedy.TRIM, Remedy.VERIFY, Remedy.RESTORE, Remedy.UNDO_FAILOVER}
 )
 """Actions that are not advised while the remote cluster is unavailable."""
 
 AFTER_THE_OUTAGE = "Deal with the unavailable remote cluster first. A repair needs it."
 
 
-class Kind(NamedTuple):
+class ProblemKind(NamedTuple):
     """Kind of problem.
 
     Attributes:
@@ -33,218 +33,220 @@ class Kind(NamedTuple):
 
     title: str
     help: str
-    actions: tuple[Action, ...] = ()
+    actions: tuple[Remedy, ...] = ()
     plural_title: str = ""
 
-    def possible(self, allowed: Container[str] | None) -> list[Action]:
+    def possible(self, allowed: Container[str] | None) -> list[Remedy]:
         """Return the actions that are possible for an object. None allows all of them."""
         return [action for action in self.actions if allowed is None or action in allowed or action in _ALWAYS]
 
 
 _BY_ITSELF = "The engine keeps trying, and continues as soon as the cause is gone."
-_STUCK = Kind(
+_STUCK = ProblemKind(
     "Mirror topic {} does not continue",
     _BY_ITSELF,
-    (Action.DESCRIBE, Action.CHECK_LINK),
+    (Remedy.DESCRIBE, Remedy.CHECK_LINK),
     "mirror topics do not continue",
 )
 
 
-def _failed(text: str, actions: tuple[Action, ...]) -> Kind:
-    return Kind("Mirror topic {} has failed", text, actions, "mirror topics have failed")
+def _failed(text: str, actions: tuple[Remedy, ...]) -> ProblemKind:
+    return ProblemKind("Mirror topic {} has failed", text, actions, "mirror topics have failed")
 
 
-KINDS: Mapping[str, Kind] = {
+KINDS: Mapping[str, ProblemKind] = {
     # The engine.
-    "ENGINE_WARNING": Kind("The engine does not work normally", ""),
-    "PROCESS_GONE": Kind("An engine process is gone", ""),
-    "NO_LEADER": Kind(
+    "ENGINE_WARNING": ProblemKind("The engine does not work normally", ""),
+    "PROCESS_GONE": ProblemKind("An engine process is gone", ""),
+    "NO_LEADER": ProblemKind(
         "No engine process can lead",
         "Nothing is copied. The engine continues by itself when it reaches the local cluster again.",
     ),
-    "PROCESS_NOT_JOINED": Kind("An engine process cannot connect to the leader", "The other processes do its work."),
-    "PROCESS_CUT_OFF": Kind(
+    "PROCESS_NOT_JOINED": ProblemKind(
+        "An engine process cannot connect to the leader", "The other processes do its work."
+    ),
+    "PROCESS_CUT_OFF": ProblemKind(
         "An engine host cannot reach a remote cluster",
         "Hosts near the local cluster that reach it take over within 30 seconds. Repair the network of this host.",
     ),
-    "ENGINE_RETRYING": Kind("The engine cannot do some of its work", _BY_ITSELF),
-    "CERTIFICATE_EXPIRES": Kind(
+    "ENGINE_RETRYING": ProblemKind("The engine cannot do some of its work", _BY_ITSELF),
+    "CERTIFICATE_EXPIRES": ProblemKind(
         "A certificate must be renewed",
         "New connections fail after it has expired. Engines and gateways load renewed files by themselves.",
     ),
     # Links.
-    "SOURCE_DOWN": Kind(
+    "SOURCE_DOWN": ProblemKind(
         "The source of {} does not respond",
         "If the source will be back soon, wait: copying continues by itself. If your applications must go on now, fail over.",
-        (Action.CHECK_LINK, Action.FAILOVER_ALL),
+        (Remedy.CHECK_LINK, Remedy.FAILOVER_ALL),
     ),
-    "FORMER_SOURCE_DOWN": Kind(
+    "FORMER_SOURCE_DOWN": ProblemKind(
         "The former source of {} does not respond",
         "Nothing is mirrored from there any more. Keep producers away from it when it is back.",
-        (Action.CHECK_LINK, Action.PAUSE_LINK),
+        (Remedy.CHECK_LINK, Remedy.PAUSE_LINK),
     ),
-    "REMOTE_DOWN": Kind(
+    "REMOTE_DOWN": ProblemKind(
         "The remote cluster of {} does not respond",
         "The link has no mirror topics. It continues by itself as soon as the cluster responds.",
-        (Action.CHECK_LINK,),
+        (Remedy.CHECK_LINK,),
     ),
-    "SOURCE_PARTLY_DOWN": Kind(
+    "SOURCE_PARTLY_DOWN": ProblemKind(
         "Some partitions of the source of {} cannot be read",
         "All others are copied. These continue by themselves as soon as they have a leader that responds.",
-        (Action.LIST_MIRROR_TOPICS, Action.CHECK_LINK),
+        (Remedy.LIST_MIRROR_TOPICS, Remedy.CHECK_LINK),
     ),
-    "MIRROR_CLUSTER_DOWN": Kind(
+    "MIRROR_CLUSTER_DOWN": ProblemKind(
         "The cluster with the mirrors of {} does not respond",
         "The sources are on the local cluster and keep all records. Copying continues as soon as the other one responds.",
-        (Action.CHECK_LINK,),
+        (Remedy.CHECK_LINK,),
     ),
-    "LINK_FAILED": Kind(
+    "LINK_FAILED": ProblemKind(
         "The link {} has failed",
         "Copying continues as soon as the link has the right bootstrap servers, and a valid password or certificate.",
-        (Action.CHECK_LINK,),
+        (Remedy.CHECK_LINK,),
     ),
-    "PERMISSION_MISSING": Kind("{} lacks a permission", "", (Action.CHECK_LINK,)),
-    "LOGIN_REFUSED": Kind(
+    "PERMISSION_MISSING": ProblemKind("{} lacks a permission", "", (Remedy.CHECK_LINK,)),
+    "LOGIN_REFUSED": ProblemKind(
         "New connections of {} are refused",
         "Copying continues with existing connections. Give the link a valid password or certificate.",
-        (Action.CHECK_LINK,),
+        (Remedy.CHECK_LINK,),
     ),
-    "LINK_RETRYING": Kind("The link {} cannot do some of its work", _BY_ITSELF, (Action.CHECK_LINK,)),
-    "TOPICS_NOT_COPIED": Kind(
+    "LINK_RETRYING": ProblemKind("The link {} cannot do some of its work", _BY_ITSELF, (Remedy.CHECK_LINK,)),
+    "TOPICS_NOT_COPIED": ProblemKind(
         "The link {} does not copy all topics that it selects",
         "Resume, create or fail back their mirror topics. If they need no copy, exclude them in the filters.",
-        (Action.LIST_MIRROR_TOPICS,),
+        (Remedy.LIST_MIRROR_TOPICS,),
     ),
-    "QUOTA_EXCEEDED": Kind(
+    "QUOTA_EXCEEDED": ProblemKind(
         "A quota throttles the link {}",
         "Copying continues at its rate. Raise the quota for the engine's user or the client id clusterlink.",
-        (Action.LIST_MIRROR_TOPICS,),
+        (Remedy.LIST_MIRROR_TOPICS,),
     ),
-    "TASK_FAILING": Kind("{} has errors", "The next run tries again.", (Action.LIST_TASKS, Action.CHECK_LINK)),
+    "TASK_FAILING": ProblemKind("{} has errors", "The next run tries again.", (Remedy.LIST_TASKS, Remedy.CHECK_LINK)),
     # Mirror topics.
     "MAY_BE_ONLY_COPY": _failed(
         "Do not rebuild it unless you can do without the records of which it may have the only copy.",
-        (Action.DESCRIBE, Action.FAILOVER),
+        (Remedy.DESCRIBE, Remedy.FAILOVER),
     ),
     "FOREIGN_WRITE": _failed(
         "Stop the other client first, or the mirror topic fails again. A rebuild deletes what that client has written.",
-        (Action.REPAIR, Action.REBUILD, Action.FAILOVER),
+        (Remedy.REPAIR, Remedy.REBUILD, Remedy.FAILOVER),
     ),
     "MIRROR_CHANGED": _failed(
         "Find out who has changed the topic. If it was re-created, delete it before the rebuild.",
-        (Action.REBUILD,),
+        (Remedy.REBUILD,),
     ),
     "RECORDS_NOT_COPYABLE": _failed(
         "A rebuild stops at the same records, unless the source has deleted them or the cause is gone.",
-        (Action.DESCRIBE, Action.FAILOVER, Action.REBUILD),
+        (Remedy.DESCRIBE, Remedy.FAILOVER, Remedy.REBUILD),
     ),
-    "SOURCE_UNREADABLE": Kind(
+    "SOURCE_UNREADABLE": ProblemKind(
         "Mirror topic {} cannot read its source",
         "Copying continues by itself as soon as the source responds.",
-        (Action.DESCRIBE, Action.CHECK_LINK, Action.FAILOVER),
+        (Remedy.DESCRIBE, Remedy.CHECK_LINK, Remedy.FAILOVER),
         "mirror topics cannot read their sources",
     ),
-    "WAITING": Kind(
+    "WAITING": ProblemKind(
         "Mirror topic {} waits",
         "The operation continues by itself as soon as it can.",
-        (Action.DESCRIBE, Action.CANCEL, Action.FAILOVER),
+        (Remedy.DESCRIBE, Remedy.CANCEL, Remedy.FAILOVER),
         "mirror topics wait",
     ),
     RETRYING: _STUCK,
     "STALLED": _STUCK,
-    "LATE": Kind("Mirror topic {} is late", "", (Action.DESCRIBE,), "mirror topics are late"),
-    "MAY_DIFFER": Kind(
+    "LATE": ProblemKind("Mirror topic {} is late", "", (Remedy.DESCRIBE,), "mirror topics are late"),
+    "MAY_DIFFER": ProblemKind(
         "Mirror topic {} may differ from its source",
         "Clear the warnings when you have dealt with them.",
-        (Action.VERIFY, Action.CLEAR_WARNINGS),
+        (Remedy.VERIFY, Remedy.CLEAR_WARNINGS),
         "mirror topics may differ from their sources",
     ),
-    "DIVERGED": Kind(
+    "DIVERGED": ProblemKind(
         "Mirror topic {} has a diverged range",
         "All other records are exact, and copying continues. Retention ends this by itself.",
-        (Action.VERIFY, Action.TRIM),
+        (Remedy.VERIFY, Remedy.TRIM),
         "mirror topics have diverged ranges",
     ),
-    EXTRA_PARTITIONS: Kind(
+    EXTRA_PARTITIONS: ProblemKind(
         "Mirror topic {} has more partitions than its source",
         "After a cutover, producers would send keys to other partitions than before. Add the partitions to the source, too. "
         "Or delete the mirror topic with its topic, and create it again.",
-        (Action.DESCRIBE,),
+        (Remedy.DESCRIBE,),
         "mirror topics have more partitions than their sources",
     ),
-    "RECORDS_LOST": Kind(
+    "RECORDS_LOST": ProblemKind(
         "Mirror topic {} has lost records",
         "They cannot be copied any more. Give the source a longer retention, or keep the lag shorter.",
-        (Action.DESCRIBE, Action.CLEAR_WARNINGS),
+        (Remedy.DESCRIBE, Remedy.CLEAR_WARNINGS),
         "mirror topics have lost records",
     ),
-    "UNSEALED": Kind(
-        "The stop of {} is not complete", _BY_ITSELF, (Action.DESCRIBE,), "mirror topics are not stopped completely"
+    "UNSEALED": ProblemKind(
+        "The stop of {} is not complete", _BY_ITSELF, (Remedy.DESCRIBE,), "mirror topics are not stopped completely"
     ),
-    "FORMER_SOURCE_WRITTEN": Kind(
+    "FORMER_SOURCE_WRITTEN": ProblemKind(
         "The former source of {} has records that are not here",
         "If the failover was a drill, leave the producers there running, and undo it. Otherwise stop them, and then save or "
         "accept these records.",
-        (Action.DESCRIBE, Action.UNDO_FAILOVER, Action.RESTORE, Action.ACKNOWLEDGE),
+        (Remedy.DESCRIBE, Remedy.UNDO_FAILOVER, Remedy.RESTORE, Remedy.ACKNOWLEDGE),
         "former sources have records that are not here",
     ),
     # Routes.
-    "GATEWAY_SILENT": Kind(
+    "GATEWAY_SILENT": ProblemKind(
         "A gateway of route {} is silent",
         "A silent gateway has ended, or cannot reach the engine, and prevents a switchover. Read its log, and start it "
         "with the same name if it has ended.",
-        (Action.DESCRIBE_ROUTE,),
+        (Remedy.DESCRIBE_ROUTE,),
     ),
-    "GATEWAY_CANNOT_CONNECT": Kind(
+    "GATEWAY_CANNOT_CONNECT": ProblemKind(
         "A gateway of route {} cannot connect to a cluster",
         "Check that the cluster runs and that the gateway can reach it. Then check the addresses and the TLS settings in "
         "the gateway's section remote_cluster or local_cluster.",
-        (Action.DESCRIBE_ROUTE,),
+        (Remedy.DESCRIBE_ROUTE,),
     ),
-    "NO_GATEWAY": Kind(
+    "NO_GATEWAY": ProblemKind(
         "Route {} has no gateway any more",
         "Start a gateway. If all applications have left the route, delete it.",
-        (Action.DESCRIBE_ROUTE,),
+        (Remedy.DESCRIBE_ROUTE,),
     ),
-    "ROUTE_LEFT_BEHIND": Kind(
+    "ROUTE_LEFT_BEHIND": ProblemKind(
         "Route {} leads to topics that were failed over",
         "Move all its clients, or take these topics out of the route if the clients are to stay.",
-        (Action.DESCRIBE_ROUTE,),
+        (Remedy.DESCRIBE_ROUTE,),
     ),
-    "ROUTE_WAITING": Kind(
+    "ROUTE_WAITING": ProblemKind(
         "The clients of route {} wait for the standby",
         "They go on as soon as the mirror has their records. If the remote cluster is lost, fail over. To go on without the "
         "standby, send SIGUSR1 to each gateway if the route allows a release. Or set `acknowledge` of the route to async, "
         "which works only while the local cluster can store the change.",
-        (Action.DESCRIBE_ROUTE, Action.CHECK_LINK),
+        (Remedy.DESCRIBE_ROUTE, Remedy.CHECK_LINK),
     ),
-    "ROUTE_DEGRADED": Kind(
+    "ROUTE_DEGRADED": ProblemKind(
         "Route {} is not in sync",
         "It is in sync again when the cause is gone, and the mirror topics have caught up. If a written topic has no "
         "mirror, create one. Or give up its records: restart or stop its producers, and repeat `route update` with "
         "`--acknowledge sync` and the same options.",
-        (Action.DESCRIBE_ROUTE,),
+        (Remedy.DESCRIBE_ROUTE,),
     ),
-    "WRITES_HELD": Kind(
+    "WRITES_HELD": ProblemKind(
         "A switchover of route {} holds the writes",
         "This is part of every switchover, and normally ends within seconds.",
-        (Action.DESCRIBE_ROUTE, Action.CANCEL_SWITCHOVER),
+        (Remedy.DESCRIBE_ROUTE, Remedy.CANCEL_SWITCHOVER),
     ),
-    "SWITCHOVER_STUCK": Kind(
+    "SWITCHOVER_STUCK": ProblemKind(
         "A switchover of route {} is stuck",
         "Producers soon reach their time limits. Make sure that the engine reaches both clusters. If the old one is "
         "lost after the point of no return, fail the route's topics over. Restarting a gateway does not help.",
-        (Action.DESCRIBE_ROUTE, Action.CHECK_LINK, Action.CANCEL_SWITCHOVER),
+        (Remedy.DESCRIBE_ROUTE, Remedy.CHECK_LINK, Remedy.CANCEL_SWITCHOVER),
     ),
-    "SWITCHOVER_WAITING": Kind(
+    "SWITCHOVER_WAITING": ProblemKind(
         "A switchover of route {} waits",
         _BY_ITSELF,
-        (Action.DESCRIBE_ROUTE, Action.CHECK_LINK, Action.CANCEL_SWITCHOVER),
+        (Remedy.DESCRIBE_ROUTE, Remedy.CHECK_LINK, Remedy.CANCEL_SWITCHOVER),
     ),
-    "SWITCHOVER_WARNINGS": Kind(
+    "SWITCHOVER_WARNINGS": ProblemKind(
         "The last switchover of route {} has warnings",
         "Check the applications and topics that they name. This problem ends by itself.",
-        (Action.DESCRIBE_ROUTE,),
+        (Remedy.DESCRIBE_ROUTE,),
     ),
 }
 """All kinds of problems, by their codes."""

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from clusterlink_engine.checks.facts.certificates import Certificates, OfProcess, of_link, of_route
 from clusterlink_engine.checks.problems import Problem
 from clusterlink_engine.checks.selection import judge
-from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.routes.gateways import Gateways
 from clusterlink_engine.security.validity import Expiry
@@ -20,8 +20,8 @@ from clusterlink_engine.wire.cluster import Cluster
 class CertificateWatch:
     """Source of the facts about certificates for `status`, the link check, readiness and the metrics."""
 
-    def __init__(self, parts: Parts, settings: Settings, local: Cluster, gateways: Gateways) -> None:
-        self._state, self._local_worker, self._coordinator = parts
+    def __init__(self, context: LeaderContext, settings: Settings, local: Cluster, gateways: Gateways) -> None:
+        self._state, self._local_worker, self._coordinator = context
         self._own, self._local, self._gateways = OfProcess(settings), local, gateways
 
     def by_link(self) -> dict[str, list[Expiry]]:

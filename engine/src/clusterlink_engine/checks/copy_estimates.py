@@ -12,10 +12,11 @@ from weakref import WeakValueDictionary
 
 from clusterlink_engine.admin.topic_admin import TopicAdmin
 from clusterlink_engine.admin.topic_limits import Candidate, TopicLimits
-from clusterlink_engine.aio import all_of
+from clusterlink_engine.base.aio import all_of
+from clusterlink_engine.base.errors import KafkaError, Side
+from clusterlink_engine.base.printable import printable
 from clusterlink_engine.checks.facts.copy.source import SourceFacts, ping
-from clusterlink_engine.errors import KafkaError, Side
-from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.steps.start_plan import removes_fillers
 from clusterlink_engine.model.copy_cost import CopyPath, Estimate, estimate
 from clusterlink_engine.model.copy_text import estimate_text
@@ -23,7 +24,6 @@ from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.links import EARLIEST, Direction, Link
 from clusterlink_engine.model.names import is_internal
 from clusterlink_engine.model.properties import MAX_BYTES_PER_SECOND, value_of
-from clusterlink_engine.printable import printable
 from clusterlink_engine.replication.gap_strategy import GapFillingMethod
 from clusterlink_engine.runtime.link import open_remote
 from clusterlink_engine.settings import Settings
@@ -81,8 +81,8 @@ class Estimated(NamedTuple):
 class CopyEstimates:
     """Estimates for the links of this engine, and for new ones."""
 
-    def __init__(self, parts: Parts, settings: Settings) -> None:
-        self._state, self._local_worker, self._coordinator = parts
+    def __init__(self, context: LeaderContext, settings: Settings) -> None:
+        self._state, self._local_worker, self._coordinator = context
         self._settings = settings
         self._slots: WeakValueDictionary[str, asyncio.Semaphore] = WeakValueDictionary()  # By link id.
 

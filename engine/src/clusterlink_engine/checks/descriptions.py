@@ -5,13 +5,13 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import NamedTuple
 
-from clusterlink_engine.aio import Turns, now_ms
+from clusterlink_engine.base.aio import Turns, now_ms
+from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.checks.actions import allowed
 from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.checks.facts.status import TopicStatus
 from clusterlink_engine.checks.problems import Problem, of_topic
-from clusterlink_engine.errors import KafkaError
-from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.overview import Overview
@@ -21,7 +21,7 @@ from clusterlink_engine.lifecycle.write_guard import WriteGuard
 from clusterlink_engine.model import diverged
 from clusterlink_engine.model.lag import PartitionLag, TopicLag, total
 from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.mirrors import Failure, MirrorTopic, Phase
+from clusterlink_engine.model.mirrors import MirrorTopic, PartitionFailure, Phase
 from clusterlink_engine.model.states import Entered, MirrorTopicState, MirrorWarning
 from clusterlink_engine.model.transition_table import is_incomplete, is_remote
 from clusterlink_engine.replication.status import PartitionStatus, silence_of
@@ -55,7 +55,7 @@ class MirrorNow:
 
     entered: Entered[MirrorTopicState]
     error: KafkaError | None
-    failures: Mapping[int, Failure]
+    failures: Mapping[int, PartitionFailure]
     warnings: Mapping[MirrorWarning, str]
     statuses: Mapping[int, PartitionStatus]
     lags: Mapping[int, PartitionLag]
@@ -67,7 +67,7 @@ class MirrorNow:
     at: int = 0
 
 
-class Look(NamedTuple):
+class MirrorDetails(NamedTuple):
     """All that is known of a mirror topic. Without `now`, it was only validated and has no state."""
 
     described: Described
@@ -79,7 +79,7 @@ class Look(NamedTuple):
 class Descriptions:
     """Source of the descriptions of mirror topics."""
 
-    parts: Parts
+    parts: LeaderContext
     reconciler: MirrorTopicReconciler
     guard: WriteGuard
     lags: Lags
@@ -95,12 +95,12 @@ class Descriptions:
                 found[name] = self.look(mirror).described
         return found
 
-    def look(self, mirror: MirrorTopic, *, partitions: bool = False) -> Look:
+    def look(self, mirror: MirrorTopic, *, partitions: bool = False) -> MirrorDetails:
         """Look at a mirror topic, and with `partitions` also at the stored progress of each partition."""
         state, local_worker, coordinator = self.parts
         runtime, entered = local_worker.find(mirror.link), self.state_tracker.mirror(mirror)
         if runtime is None or entered is None:
-            return Look(describe(mirror, None))
+            return MirrorDetails(describe(mirror, None))
         statuses, topic, at = coordinator.statuses(mirror.name), self.overview.topic(mirror, entered), now_ms()
         lags, indexes = self.lags.of(mirror, statuses), range(mirror.partition_count if partitions else 0)
         now = MirrorNow(
@@ -121,7 +121,7 @@ class Descriptions:
         actions = allowed(mirror, link, entered.state, has_warnings=bool(now.warnings), may_clear=is_marked)
         described = describe(mirror, now)._replace(allowed_actions=actions)
         problem = of_topic(TopicStatus(topic, at, runtime.error is not None, described))
-        return Look(described._replace(problem=problem.finding.code) if problem else described, now, problem)
+        return MirrorDetails(described._replace(problem=problem.finding.code) if problem else described, now, problem)
 
 
 def describe(stored: MirrorTopic, now: MirrorNow | None) -> Described:

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Sequence
 from enum import IntEnum
 from typing import NamedTuple
 
-from clusterlink_engine.errors import Side
+from clusterlink_engine.base.errors import Side
 
 MAX_TEXT = 5000
 """Length at which the API cuts the text of a finding, because clusters determine the names in it."""

@@ -4,8 +4,8 @@ import shlex
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
+from clusterlink_engine.base.printable import printable
 from clusterlink_engine.checks.permissions import Permission, Scope
-from clusterlink_engine.printable import printable
 from clusterlink_engine.security.connection import Security
 from clusterlink_proto.link.security import GSSAPI, PASSWORD_MECHANISMS
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from clusterlink_engine.aio import both
+from clusterlink_engine.base.aio import both
 from clusterlink_engine.checks.facts.compatibility import consumer_groups, read_accepted, with_consumer_protocol
 from clusterlink_engine.checks.facts.route import Accepted, Compatibility, GatewayClients, RouteSetup
 from clusterlink_engine.checks.facts.survey import read_access
@@ -94,4 +94,4 @@ def _risks(findings: Iterable[Finding]) -> set[tuple[str, str]]:
 def _new_risks(findings: Iterable[Finding], known: set[tuple[str, str]]) -> list[str]:
     new = for_switchover(finding for finding in findings if refuses(finding) or not _risks([finding]) <= known)
     texts = [f"This risk has appeared after the checks: {finding.text}" for finding in new[:_MAX_WARNINGS]]
-    return texts + ["Further risks have appeared after the checks."] * (len(new) > _MAX_WARNINGS)
+    return texts + (["Further risks have appeared after the checks."] if len(new) > _MAX_WARNINGS else [])

@@ -5,10 +5,10 @@ import logging
 from collections.abc import Collection
 from typing import NamedTuple
 
+from clusterlink_engine.base.errors import ClusterlinkError
 from clusterlink_engine.checks.finding import Finding, Requirement, Severity
 from clusterlink_engine.checks.link_check import DEFAULT_SECONDS, LinkCheck, Results
 from clusterlink_engine.checks.permissions import AUTHENTICATION, Feature
-from clusterlink_engine.errors import ClusterlinkError
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.state.store import StateStore
 

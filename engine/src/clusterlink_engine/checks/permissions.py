@@ -8,8 +8,8 @@ transactional id requires WRITE on any topic (KIP-679).
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.checks.finding import Requirement
-from clusterlink_engine.errors import Side
 from clusterlink_engine.model.acls import AclOperation, AclResourceType
 from clusterlink_engine.model.links import Link, LinkMode
 

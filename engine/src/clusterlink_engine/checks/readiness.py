@@ -7,14 +7,15 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import NamedTuple
 
-from clusterlink_engine.aio import CallerTurns, Tasks, now_ms
+from clusterlink_engine.base.aio import CallerTurns, Tasks, now_ms
+from clusterlink_engine.base.errors import KafkaError, NotFoundError, Side
+from clusterlink_engine.base.printable import printable
 from clusterlink_engine.checks.facts.certificates import Certificates
-from clusterlink_engine.checks.facts.move import Access, Commits, Coverage, Cutover, Failover, MaxLag, Topic
+from clusterlink_engine.checks.facts.move import Commits, Coverage, Cutover, Failover, MaxLag, Principals, Topic
 from clusterlink_engine.checks.facts.survey import Survey, mirrored_topics, own_users
 from clusterlink_engine.checks.finding import MAX_TEXT, Finding, Severity, one_for_each_code
 from clusterlink_engine.checks.selection import judge
-from clusterlink_engine.errors import KafkaError, NotFoundError, Side
-from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup, copied_groups
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.model.active_side import following
@@ -22,7 +23,6 @@ from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic
 from clusterlink_engine.model.protection import Protection
 from clusterlink_engine.model.routes import Route, other_side, source_side
-from clusterlink_engine.printable import printable
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.sync.source_offsets import group_prefix
 
@@ -49,7 +49,7 @@ class Readiness:
 
     def __init__(
         self,
-        parts: Parts,
+        context: LeaderContext,
         lags: Lags,
         missing_for_failback: Callable[[str], list[str]],
         local_security: Security,
@@ -61,7 +61,7 @@ class Readiness:
         set_aside_obstacle: Callable[[], Awaitable[str]] | None = None,
     ) -> None:
         """Start without any knowledge. `tasks` continue the readings that take longer than a caller waits."""
-        self._state, self._local_worker, self._coordinator = parts
+        self._state, self._local_worker, self._coordinator = context
         self._lags = lags
         self._protection = protection
         self._certificates = certificates
@@ -200,7 +200,7 @@ class Readiness:
         to, names = other_side(side), {"TOPIC": {mirror.source_topic: mirror.name for mirror in mirrors}}
         users = own_users(self._state, self._local_security)
         return Cutover(
-            Access(to, survey.access(side), survey.access(to), names, users, group_prefix(link)),
+            Principals(to, survey.access(side), survey.access(to), names, users, group_prefix(link)),
             Coverage(link, to, survey.known(side, "topics"), mirrored_topics(self._state, link, direction), groups),
             mirrors,
             survey.known(side, "groups"),

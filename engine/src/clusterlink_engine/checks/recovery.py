@@ -3,11 +3,11 @@
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from clusterlink_engine.errors import Side
+from clusterlink_engine.base.errors import Side
+from clusterlink_engine.base.printable import command_line, counted, some_of
 from clusterlink_engine.model.links import Direction, Link, LinkMode
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop
 from clusterlink_engine.model.routes import Route
-from clusterlink_engine.printable import command_line, counted, some_of
 
 AFTER_A_DRILL = (
     "If it was a drill and applications have never left the remote cluster, mirror again. That only reads its topics."
@@ -29,9 +29,9 @@ class Recovery(NamedTuple):
         return [
             self.text,
             f"Next: {self.next_step}",
-            *[f"  {self.command}"] * bool(self.command),
-            *[f"Or: {AFTER_A_DRILL}", f"  {self.undo}"] * bool(self.undo),
-            *["In Terraform:"] * bool(self.terraform),
+            *([f"  {self.command}"] if self.command else []),
+            *([f"Or: {AFTER_A_DRILL}", f"  {self.undo}"] if self.undo else []),
+            *(["In Terraform:"] if self.terraform else []),
             *(f"  {line}" for line in self.terraform),
         ]
 

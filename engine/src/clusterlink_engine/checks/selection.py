@@ -5,15 +5,15 @@ from collections.abc import Iterable, Mapping
 from importlib import import_module
 from typing import Any, get_args
 
+from clusterlink_engine.base.printable import counted
 from clusterlink_engine.checks import rules
 from clusterlink_engine.checks.facts import preview, status
 from clusterlink_engine.checks.facts.certificates import Certificates
 from clusterlink_engine.checks.facts.link.observed import LinkFact
-from clusterlink_engine.checks.facts.move import Access, Coverage, Cutover, Failover
+from clusterlink_engine.checks.facts.move import Coverage, Cutover, Failover, Principals
 from clusterlink_engine.checks.facts.route import Compatibility, GatewayClients, RouteClients, RouteContact, RouteSetup
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import Rule
-from clusterlink_engine.printable import counted
 
 RULES: tuple[Rule[Any], ...] = tuple(
     value
@@ -27,28 +27,28 @@ _BY_KIND = {kind: [rule for rule in RULES if rule.kind is kind] for kind in {rul
 
 GATHERED: Mapping[str, tuple[type, ...]] = {
     "link check": get_args(LinkFact),
-    "link create": (preview.Selection,),
+    "link create": (preview.SelectedTopics,),
     "status": (status.EngineStatus, status.LinkStatus, status.TopicStatus, status.RouteNow, Certificates),
     "mirror describe": (status.TopicStatus,),
     "mirror update": (preview.Retention,),
     "mirror rebuild": (preview.Rebuild,),
-    "mirror delete": (preview.Removal,),
-    "link delete": (preview.Removal,),
+    "mirror delete": (preview.RemovalRequest,),
+    "link delete": (preview.RemovalRequest,),
     "route describe": (status.RouteNow,),
-    "link readiness": (Failover, Cutover, Coverage, Access, Certificates),
+    "link readiness": (Failover, Cutover, Coverage, Principals, Certificates),
     "mirror failover": (
         Failover,
         Cutover,
         Coverage,
-        Access,
+        Principals,
         preview.CutoverRequest,
         preview.Applications,
         preview.RoutedFailover,
         preview.LiveSource,
     ),
-    "mirror promote": (Cutover, Coverage, Access, preview.CutoverRequest, preview.Applications),
-    "mirror reverse-and-start": (Cutover, Coverage, Access, preview.CutoverRequest, preview.Applications),
-    "switchover": (RouteContact, RouteSetup, GatewayClients, Compatibility, RouteClients, Coverage, Access),
+    "mirror promote": (Cutover, Coverage, Principals, preview.CutoverRequest, preview.Applications),
+    "mirror reverse-and-start": (Cutover, Coverage, Principals, preview.CutoverRequest, preview.Applications),
+    "switchover": (RouteContact, RouteSetup, GatewayClients, Compatibility, RouteClients, Coverage, Principals),
 }
 """Kinds of facts by the command that gathers them."""
 

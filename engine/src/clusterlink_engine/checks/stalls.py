@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
-from clusterlink_engine.printable import duration
-from clusterlink_engine.retries import Stall
+from clusterlink_engine.base.printable import duration
+from clusterlink_engine.base.retries import Stall
 
 # Number of different causes that a problem quotes.
 _MAX_CAUSES = 3

@@ -13,10 +13,12 @@ from clusterlink_engine.admin.group_offsets import Offsets
 from clusterlink_engine.admin.permission_probe import attempt, verdict
 from clusterlink_engine.admin.producers import describe_transactions
 from clusterlink_engine.admin.share_offsets import fetch_start_offsets, has_share_groups
-from clusterlink_engine.aio import all_of, both, now_ms
+from clusterlink_engine.base.aio import all_of, both, now_ms
+from clusterlink_engine.base.errors import ClusterTimeoutError, KafkaError, Side, StateUnavailableError
+from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.checks.facts.compatibility import consumer_groups, read_accepted, with_consumer_protocol
 from clusterlink_engine.checks.facts.known import Known
-from clusterlink_engine.checks.facts.move import Access, Coverage, SourceTopics
+from clusterlink_engine.checks.facts.move import Coverage, Principals, SourceTopics
 from clusterlink_engine.checks.facts.route import (
     Compatibility,
     GatewayClients,
@@ -32,9 +34,8 @@ from clusterlink_engine.checks.facts.survey import mirrored_topics, own_users, r
 from clusterlink_engine.checks.finding import Finding
 from clusterlink_engine.checks.newcomers import Newcomers
 from clusterlink_engine.checks.selection import for_switchover, judge
-from clusterlink_engine.errors import ClusterTimeoutError, KafkaError, Side, StateUnavailableError
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.diverged_ranges import all_before_ranges
-from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.status.affected_groups import copied_groups
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.state_tracker import StateTracker
@@ -46,7 +47,6 @@ from clusterlink_engine.model.mirrors import MIRRORED
 from clusterlink_engine.model.route_tables import PartitionProducer
 from clusterlink_engine.model.routes import Route, other_side, source_side
 from clusterlink_engine.model.states import MirrorWarning
-from clusterlink_engine.printable import some_of
 from clusterlink_engine.routes import groups, producers
 from clusterlink_engine.routes.gateways import Gateways
 from clusterlink_engine.runtime.flow import ReplicationFlow
@@ -70,10 +70,15 @@ class RouteChecks:
     """
 
     def __init__(
-        self, parts: Parts, gateways: Gateways, lags: Lags, state_tracker: StateTracker, local_security: Security
+        self,
+        context: LeaderContext,
+        gateways: Gateways,
+        lags: Lags,
+        state_tracker: StateTracker,
+        local_security: Security,
     ) -> None:
-        self._parts = parts
-        self._state, self._local_worker, self._coordinator = parts
+        self._context = context
+        self._state, self._local_worker, self._coordinator = context
         self._gateways = gateways
         self._lags = lags
         self._state_tracker = state_tracker
@@ -118,7 +123,7 @@ class RouteChecks:
                 for mirror in route.mirrors_among(self._state.mirrors.values())
                 if mirror.direction is flow.direction
             ]
-            behind = await _in_time(clusters[0], all_before_ranges(self._parts, moving, has_gateways=True))
+            behind = await _in_time(clusters[0], all_before_ranges(self._context, moving, has_gateways=True))
             facts[0] = replace(setup, before_ranges=behind)
             facts.append(await _in_time(clusters[0], self._coverage(route, flow)))
             if setup.has_all_clients:
@@ -236,7 +241,7 @@ class RouteChecks:
             GatewayClients(usage.topics, usage.clients),
             Compatibility(target.side, usage.clients, here, await with_consumer_protocol(target, there, newer), newer),
             clients,
-            Access(target.side, old_access, target_access, names, users),
+            Principals(target.side, old_access, target_access, names, users),
         ]
 
 

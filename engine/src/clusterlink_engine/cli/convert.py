@@ -4,10 +4,10 @@ import argparse
 import sys
 from pathlib import Path
 
+from clusterlink_engine.base.printable import counted, printable
 from clusterlink_engine.cli.shared.output import print_error
 from clusterlink_engine.cli.shared.parser import EXIT_BAD_ARGUMENTS, Parser
 from clusterlink_engine.configs.errors import ConfigError
-from clusterlink_engine.printable import counted, printable
 
 _STANDARD_INPUT = "-"
 _MAX_SKIPPED = 1000  # Characters.

@@ -9,8 +9,8 @@ from importlib import import_module
 from io import TextIOWrapper
 
 from clusterlink_engine import __version__
+from clusterlink_engine.base.printable import describe_build
 from clusterlink_engine.cli.shared.parser import EXIT_FAILURE, Parser, add_global_options, check_global_options
-from clusterlink_engine.printable import describe_build
 
 _EXIT_INTERRUPTED = 130  # As shells report a program that Ctrl-C has ended.
 
@@ -45,7 +45,7 @@ class _PrintVersion(argparse.Action):
     """Action of `--version`. It imports the data path to look at it, which would slow down other commands."""
 
     def __call__(self, parser: argparse.ArgumentParser, *_: object, **__: object) -> None:
-        from clusterlink_engine.build_info import MODULES, RECORD_CODE
+        from clusterlink_engine.observability.build_info import MODULES, RECORD_CODE
 
         print(
             f"clusterlink {__version__} (modules: {describe_build(MODULES)}, record code: {describe_build(RECORD_CODE)})"

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 import grpc
 
 from clusterlink_engine.api.plain import to_plain
+from clusterlink_engine.base.printable import command_line, printable
 from clusterlink_engine.cli.mirror import restore
 from clusterlink_engine.cli.mirror.restore import add_tail_options, save_all
 from clusterlink_engine.cli.route.progress import add_dead_gateway
@@ -21,7 +22,6 @@ from clusterlink_engine.cli.shared.common import (
 )
 from clusterlink_engine.cli.shared.output import for_scripts, is_for_scripts, print_dry_run, print_error, print_warning
 from clusterlink_engine.cli.shared.parser import EXIT_FAILURE, Parser
-from clusterlink_engine.printable import command_line, printable
 from clusterlink_proto import v1
 
 _REPEAT = f"Repeat it at any time to watch it again. The exit code is {waiting.EXIT_WAITING} if it is not complete yet."

@@ -9,9 +9,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from clusterlink_engine import settings
+from clusterlink_engine.base.errors import ClusterlinkError
 from clusterlink_engine.cli.shared.output import print_error
 from clusterlink_engine.cli.shared.parser import EXIT_BAD_ARGUMENTS, EXIT_FAILURE, Parser
-from clusterlink_engine.errors import ClusterlinkError
 
 
 def add(parser: Parser) -> None:

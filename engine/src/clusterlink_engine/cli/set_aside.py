@@ -7,11 +7,11 @@ from pathlib import Path
 
 import grpc
 
+from clusterlink_engine.base.printable import byte_size, command_line, counted, some_of
 from clusterlink_engine.cli.shared.common import UsageError, add_question, ask, is_confirmed, require_link, verb
 from clusterlink_engine.cli.shared.output import is_for_scripts, print_error, show, table
 from clusterlink_engine.cli.shared.parser import EXIT_FAILURE, Parser, add_global_options
 from clusterlink_engine.cli.shared.waiting import saving
-from clusterlink_engine.printable import byte_size, command_line, counted, some_of
 from clusterlink_proto import v1
 from clusterlink_proto.suggestions import similar
 

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator
 import grpc
 
 from clusterlink_engine.api.plain import to_plain
+from clusterlink_engine.base.printable import command_line, counted, describe_build, printable, some_of
 from clusterlink_engine.cli import set_aside
 from clusterlink_engine.cli.route import commands as route_commands
 from clusterlink_engine.cli.shared.advice import action_lines
@@ -17,7 +18,6 @@ from clusterlink_engine.cli.shared.lag import short_lag, time_of
 from clusterlink_engine.cli.shared.output import for_scripts, is_for_scripts, name_of, table, wrapped
 from clusterlink_engine.cli.shared.parser import Parser
 from clusterlink_engine.model.properties import CLIENTS_FIRST
-from clusterlink_engine.printable import command_line, counted, describe_build, printable, some_of
 from clusterlink_proto import v1
 from clusterlink_proto.follow import progress
 
@@ -165,11 +165,13 @@ def _recovery_lines(links: Iterable[v1.LinkSummary]) -> Iterator[str]:
             yield printable(f"{now.stage}  link {link.name}{since}")
             yield from wrapped(printable(now.text), "  ", "  ", sys.stdout)
             yield from wrapped(printable(now.next_step.text), "  Next: ", "  ", sys.stdout)
-            yield from [f"    {printable(now.next_step.code)}"] * bool(now.next_step.code)
+            if now.next_step.code:
+                yield f"    {printable(now.next_step.code)}"
             for other in now.other_steps:
                 yield from wrapped(printable(other.text), "  Or: ", "  ", sys.stdout)
                 yield f"    {printable(other.code)}"
-            yield from ["  In Terraform:"] * bool(now.terraform)
+            if now.terraform:
+                yield "  In Terraform:"
             yield from (f"    {printable(line)}" for line in now.terraform)
 
 

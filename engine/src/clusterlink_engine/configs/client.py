@@ -82,7 +82,8 @@ def translate(properties: Mapping[str, str]) -> Translation:
     taken = _sorted_out({name: value.strip() for name, value in properties.items()}, result)
     if login := taken.pop(jaas.KEY, ""):
         of_login = logins.properties_of(login)
-        result.named_files += [jaas.KEY] * (logins.KEYTAB_FILE in of_login)
+        if logins.KEYTAB_FILE in of_login:
+            result.named_files.append(jaas.KEY)
         taken = of_login | {name: value for name, value in taken.items() if value or name not in of_login}
     result.named_files += [name for name in _FILES if properties.get(name) and name in taken]
     if any(properties.get(name, "").strip().endswith(names.IAM_OVER_OAUTH_HANDLER) for name in _HANDLERS):

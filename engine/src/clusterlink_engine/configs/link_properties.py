@@ -51,7 +51,7 @@ _MODE_PREFIX = "LINK_MODE_"
 _WHOLE_NUMBER = re.compile(r"-?[0-9]{1,18}")
 
 
-class Property(NamedTuple):
+class PropertyValue(NamedTuple):
     """Property of a link with its current value."""
 
     name: str
@@ -89,12 +89,14 @@ def put(link: v1.Link, properties: Mapping[str, str]) -> list[str]:
     return sorted(set(fields))
 
 
-def read(link: v1.Link) -> list[Property]:
+def read(link: v1.Link) -> list[PropertyValue]:
     """Return all properties of a link by name, including those with default values but no secrets."""
-    found = [Property(name, link.config.get(name, str(entry.default)), False) for name, entry in PROPERTIES.items()]
+    found = [
+        PropertyValue(name, link.config.get(name, str(entry.default)), False) for name, entry in PROPERTIES.items()
+    ]
     for name, path in _PATHS.items():
         if not FIELDS[path].secret and not FIELDS[path].in_jaas:
-            found.append(Property(name, _read(link, name, path), not FIELDS[path].mutable))
+            found.append(PropertyValue(name, _read(link, name, path), not FIELDS[path].mutable))
     return sorted(found)
 
 

@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 
 from clusterlink_engine.configs import link_properties
 from clusterlink_engine.convert import link_settings, placeholders
-from clusterlink_engine.convert.draft import Draft, MirrorTopic, Setting, Settings, link_name
+from clusterlink_engine.convert.draft import Draft, MirrorTopicDraft, Setting, Settings, link_name
 from clusterlink_engine.convert.tree import Node
 from clusterlink_engine.model.names import is_topic_name
 from clusterlink_proto import v1
@@ -112,7 +112,7 @@ def set_mode(draft: Draft, modes: Collection[str]) -> None:
         draft.link.mode = v1.LINK_MODE_BIDIRECTIONAL
 
 
-def mirror_topic(draft: Draft, source: Node, name: Node) -> MirrorTopic:
+def mirror_topic(draft: Draft, source: Node, name: Node) -> MirrorTopicDraft:
     """Return the mirror topic with these names. `name` includes the link's prefix, and may be missing.
 
     Raises:
@@ -122,10 +122,10 @@ def mirror_topic(draft: Draft, source: Node, name: Node) -> MirrorTopic:
     for part in (source, name):
         if part.raw() and not is_topic_name(placeholders.filled(part.raw())):
             raise part.error("this is not a valid name of a topic; correct it")
-    return MirrorTopic(source.raw(), name.raw() if name.raw() != usual else "")
+    return MirrorTopicDraft(source.raw(), name.raw() if name.raw() != usual else "")
 
 
-def note_stopped(draft: Draft, topics: Collection[MirrorTopic]) -> None:
+def note_stopped(draft: Draft, topics: Collection[MirrorTopicDraft]) -> None:
     """List the topics that are no mirror topics any more."""
     if listed := ", ".join(topic.name or draft.link.topic_prefix + topic.source_topic for topic in topics):
         draft.notes.append(f"Not carried over, because they were promoted or failed over: {listed}.")

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from clusterlink_engine.convert import confluent, placeholders
-from clusterlink_engine.convert.draft import Draft, Input, MirrorTopic, Settings
+from clusterlink_engine.convert.draft import Draft, Input, MirrorTopicDraft, Settings
 from clusterlink_engine.convert.link_settings import CA, CERTIFICATE, CLIENT_SECRET, KEY, PASSWORD, USERNAME
 from clusterlink_engine.convert.tree import Node
 from clusterlink_engine.model import topic_settings
@@ -22,7 +22,7 @@ _OPENER = "connection.mode"
 _PAIRS = (["DESTINATION", "SOURCE"], ["BIDIRECTIONAL", "BIDIRECTIONAL"])
 
 
-class Link(NamedTuple):
+class LinkManifest(NamedTuple):
     """Resource of a link. A source-initiated or bidirectional link has another one with the same name."""
 
     name: str
@@ -30,7 +30,7 @@ class Link(NamedTuple):
     other: Node | None = None
 
 
-def links(resources: Iterable[Node]) -> list[Link]:
+def links(resources: Iterable[Node]) -> list[LinkManifest]:
     """Return the links of some resources. Of two halves, only those that have mirror topics need an engine."""
     by_name = defaultdict(list)
     for resource in resources:
@@ -38,14 +38,14 @@ def links(resources: Iterable[Node]) -> list[Link]:
     found = []
     for name, halves in by_name.items():
         if sorted(map(_mode, halves)) not in _PAIRS:
-            found += [Link(name, resource) for resource in halves]
+            found += [LinkManifest(name, resource) for resource in halves]
             continue
-        both = [Link(name, own, other) for own, other in (halves, halves[::-1]) if _mode(own) != "SOURCE"]
+        both = [LinkManifest(name, own, other) for own, other in (halves, halves[::-1]) if _mode(own) != "SOURCE"]
         found += [link for link in both if _has_topics(link.resource["spec"])] or both[:1]
     return found
 
 
-def convert(link: Link) -> Draft:
+def convert(link: LinkManifest) -> Draft:
     """Return the link that replaces one of Confluent.
 
     Raises:
@@ -90,7 +90,7 @@ def _has_topics(spec: Node) -> bool:
     )
 
 
-def _target(link: Link) -> str:
+def _target(link: LinkManifest) -> str:
     """Return a name for the destination. The halves of a link can have equal names, in two clusters of Kubernetes."""
     name = _destination_name(link.resource)
     if link.other and _mode(link.other) == "BIDIRECTIONAL" and _destination_name(link.other) == name:
@@ -106,7 +106,7 @@ def _destination_name(resource: Node) -> str:
     return "/".join(filter(None, (namespace, name)))
 
 
-def _connection(draft: Draft, link: Link, *, is_inbound: bool) -> tuple[Settings, dict[str, str]]:
+def _connection(draft: Draft, link: LinkManifest, *, is_inbound: bool) -> tuple[Settings, dict[str, str]]:
     """Return the settings and the defaults for reaching the source, and add to the draft what is in Secrets."""
     own = link.resource["spec"][_SOURCE]
     # If the other half opens the connections, that half knows the source, and an address in this one is not used.
@@ -179,7 +179,7 @@ def _settings(draft: Draft, spec: Node) -> Settings:
     return settings
 
 
-def _add_topics(draft: Draft, link: Link) -> list[str]:
+def _add_topics(draft: Draft, link: LinkManifest) -> list[str]:
     """Add the mirror topics, and return the names of their fields that have no effect."""
     others = link.other["spec"]["mirrorTopics"].elements() if link.other else []
     received_there = {entry["name"].raw() for entry in others if not _is_outgoing(entry)}
@@ -203,7 +203,7 @@ def _add_topics(draft: Draft, link: Link) -> list[str]:
     return unused
 
 
-def _completed(draft: Draft, topic: MirrorTopic, entry: Node, unused: list[str]) -> MirrorTopic:
+def _completed(draft: Draft, topic: MirrorTopicDraft, entry: Node, unused: list[str]) -> MirrorTopicDraft:
     """Return a mirror topic with its direction and its own settings, and add the other fields to `unused`."""
     if _is_outgoing(entry) and (topic.name or draft.link.mode != v1.LINK_MODE_BIDIRECTIONAL):
         raise entry["direction"].error("toSource needs a bidirectional link, and the same name on both clusters")

@@ -68,7 +68,7 @@ def prefixed(prefix: str, settings: Settings) -> Settings:
     return {prefix + key: setting for key, setting in settings.items()}
 
 
-class MirrorTopic(NamedTuple):
+class MirrorTopicDraft(NamedTuple):
     """Mirror topic that gets a resource. An empty name means the link's prefix followed by the source topic."""
 
     source_topic: str
@@ -94,7 +94,7 @@ class Draft:
     link: v1.Link
     target: str = ""
     """Name of the destination cluster in the user's file. Each destination has its own engine."""
-    topics: list[MirrorTopic] = field(default_factory=list)
+    topics: list[MirrorTopicDraft] = field(default_factory=list)
     inputs: dict[str, Input] = field(default_factory=dict)
     """Attributes that become variables, by path."""
     joins_patterns: bool = False

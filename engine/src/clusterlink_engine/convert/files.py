@@ -10,6 +10,7 @@ from typing import Any
 from google.protobuf import json_format
 
 from clusterlink_engine.api.convert import link_spec
+from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.configs import java_properties, link_properties, names, text
 from clusterlink_engine.convert import (
     confluent_files,
@@ -24,7 +25,6 @@ from clusterlink_engine.convert import (
     tree,
 )
 from clusterlink_engine.convert.draft import ConvertError, Draft, Setting, Settings, link_name
-from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.model.specs import check_link
 from clusterlink_engine.settings import Limits
 from clusterlink_proto import stray_secrets, v1

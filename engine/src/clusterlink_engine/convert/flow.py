@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 from clusterlink_engine.configs.properties import has_comment, is_quoted
 from clusterlink_engine.convert import link_settings, patterns, placeholders
-from clusterlink_engine.convert.draft import Draft, Input, MirrorTopic, Setting, Settings, below, link_name
+from clusterlink_engine.convert.draft import Draft, Input, MirrorTopicDraft, Setting, Settings, below, link_name
 from clusterlink_engine.model import names, topic_settings
 from clusterlink_engine.model.filters import Filter, named, select
 from clusterlink_engine.model.properties import REPLICATION_FACTOR
@@ -213,7 +213,7 @@ def _select_topics(draft: Draft, records: _Connector, skipped: list[str]) -> lis
             "for each that you need."
         )
     internal = sorted(filter(names.is_internal, named([entry for entry in filters if not _is_open(entry)])))
-    draft.topics += [MirrorTopic(name) for name in internal if not name.startswith("__")]
+    draft.topics += [MirrorTopicDraft(name) for name in internal if not name.startswith("__")]
     filters = [entry for entry in filters if not (entry.filter_type == "INCLUDE" and names.is_internal(entry.name))]
     if _includes(filters):
         draft.link.auto_create_mirror_topics.enable = True

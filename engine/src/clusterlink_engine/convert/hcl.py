@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from itertools import groupby
 from typing import Any
 
-from clusterlink_engine.printable import printable
+from clusterlink_engine.base.printable import printable
 
 _INDENT = "  "
 _COMMENT_WIDTH = 100

@@ -6,9 +6,9 @@ An expression with a placeholder stays one REGEX filter.
 import re
 from collections.abc import Iterator
 
+from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.convert import placeholders
 from clusterlink_engine.convert.draft import Setting
-from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.model.filters import Filter, make_filter
 from clusterlink_engine.model.patterns import check_patterns
 from clusterlink_proto.link.filters import ANY

@@ -39,7 +39,7 @@ def split(text: str) -> list[str]:
 
 def rewrite(text: str, plain: Callable[[str], str], placeholder: Callable[[str], str]) -> str:
     """Return a text in which one function has changed each placeholder, and another the parts between them."""
-    return "".join((placeholder if at % 2 else plain)(part) for at, part in enumerate(split(text)))
+    return "".join(placeholder(part) if at % 2 else plain(part) for at, part in enumerate(split(text)))
 
 
 def filled(text: str) -> str:

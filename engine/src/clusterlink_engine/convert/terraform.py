@@ -7,7 +7,7 @@ from typing import Any
 from google.protobuf.message import Message
 
 from clusterlink_engine.convert import hcl, placeholders
-from clusterlink_engine.convert.draft import Draft, MirrorTopic
+from clusterlink_engine.convert.draft import Draft, MirrorTopicDraft
 from clusterlink_engine.convert.link_settings import SECRETS
 from clusterlink_proto import v1
 from clusterlink_proto.link.table import ACL_FILTER, NAME_FILTER
@@ -118,7 +118,7 @@ def _link_attributes(draft: Draft, label: str, variables: _Variables) -> dict[st
     return attributes
 
 
-def _topic_attributes(topic: MirrorTopic, label: str) -> dict[str, Any]:
+def _topic_attributes(topic: MirrorTopicDraft, label: str) -> dict[str, Any]:
     given = {
         "link": hcl.Expression(f"clusterlink_link.{label}.name"),
         "source_topic": topic.source_topic,

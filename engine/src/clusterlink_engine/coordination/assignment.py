@@ -12,7 +12,7 @@ from zlib import crc32
 
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic
-from clusterlink_engine.model.shards import Grant, ShardAssignment, Worker
+from clusterlink_engine.model.shards import Grant, ShardAssignment, ShardOwner
 
 # Name of the only assignment in the state.
 ASSIGNMENT = "all"
@@ -38,7 +38,7 @@ class MemberStatus:
         is_on_trial: Whether it is new, and it is not known yet what it reaches.
     """
 
-    worker: Worker
+    worker: ShardOwner
     claimed: Collection[int] = ()
     released: Collection[int] = ()
     undrained: Collection[int] = ()

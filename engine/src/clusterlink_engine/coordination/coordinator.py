@@ -15,7 +15,16 @@ from datetime import UTC, datetime
 from functools import reduce
 
 from clusterlink_engine.admin.transactions import init_producer
-from clusterlink_engine.aio import wait_for
+from clusterlink_engine.base.aio import wait_for
+from clusterlink_engine.base.errors import (
+    ClusterlinkError,
+    CutOffError,
+    KafkaError,
+    NotLeadingError,
+    StateFencedError,
+    is_retriable,
+)
+from clusterlink_engine.base.retries import Backoff, Stall, stalls
 from clusterlink_engine.coordination.assignment import (
     ASSIGNMENT,
     SHARDS,
@@ -38,18 +47,10 @@ from clusterlink_engine.coordination.shared_records import (
     shard_of_progress,
 )
 from clusterlink_engine.coordination.worker import LocalWorker
-from clusterlink_engine.errors import (
-    ClusterlinkError,
-    CutOffError,
-    KafkaError,
-    NotLeadingError,
-    StateFencedError,
-    is_retriable,
-)
 from clusterlink_engine.model import reach
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, PartitionProgress
-from clusterlink_engine.model.shards import ShardAssignment, Worker
+from clusterlink_engine.model.shards import ShardAssignment, ShardOwner
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.replication.gap_strategy import transactional_ids
 from clusterlink_engine.replication.lease import clock
@@ -59,7 +60,6 @@ from clusterlink_engine.replication.status import (
     Glance,
     PartitionStatus,
 )
-from clusterlink_engine.retries import Backoff, Stall, stalls
 from clusterlink_engine.security.validity import Expiry
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.wire.cluster import Cluster
@@ -171,7 +171,7 @@ class Coordinator:
         """Return the certificates that the other processes have reported."""
         return [expiry for member in self._members.values() for expiry in member.certificates]
 
-    def processes(self) -> list[tuple[Worker, int]]:
+    def processes(self) -> list[tuple[ShardOwner, int]]:
         """Return the engine processes, each with its number of shards. A shard counts once, in however many lanes."""
         assignment = self._assignment
         shards = {(grant.member_id, shard % SHARDS) for shard, grant in assignment.grants.items()}
@@ -560,7 +560,7 @@ class Coordinator:
             gone.add(name)
         return gone
 
-    async def _expel(self, name: str, worker: Worker, session_seconds: float) -> None:
+    async def _expel(self, name: str, worker: ShardOwner, session_seconds: float) -> None:
         """Remove a silent process from the group.
 
         Its lease may last for another session, whose length its own settings determine. That length

@@ -15,10 +15,10 @@ from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
 from clusterlink_engine.admin.group_membership import GROUP, GroupConnection, Joined, find_coordinator
-from clusterlink_engine.aio import FatalHandler, wait_for
-from clusterlink_engine.errors import BrokerRefusedError, KafkaError, StateFencedError, lacks_permission
+from clusterlink_engine.base.aio import FatalHandler, wait_for
+from clusterlink_engine.base.errors import BrokerRefusedError, KafkaError, StateFencedError, lacks_permission
+from clusterlink_engine.base.retries import Backoff
 from clusterlink_engine.replication.lease import Lease, Moment, now
-from clusterlink_engine.retries import Backoff
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection
 from clusterlink_engine.wire.error_codes import Code, broker_error

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from datetime import datetime, timedelta
 from typing import NamedTuple
 
-from clusterlink_engine.model.shards import Worker
+from clusterlink_engine.model.shards import ShardOwner
 
 # A process that restarts, or a new leader that the others have not found yet, is not worth a report.
 _GRACE = timedelta(seconds=15)
@@ -16,7 +16,7 @@ _FORGOTTEN = timedelta(days=1)
 class LostProcess(NamedTuple):
     """Process that is gone, and the time at which the leader noticed this."""
 
-    worker: Worker
+    worker: ShardOwner
     since: datetime
 
 
@@ -26,11 +26,11 @@ class LostProcesses:
     def __init__(self) -> None:
         self._lost: dict[str, LostProcess] = {}
 
-    def lose(self, member_id: str, worker: Worker, now: datetime) -> None:
+    def lose(self, member_id: str, worker: ShardOwner, now: datetime) -> None:
         """Register a process that does not respond."""
         self._lost[member_id] = LostProcess(worker, now)
 
-    def join(self, member_id: str, worker: Worker) -> None:
+    def join(self, member_id: str, worker: ShardOwner) -> None:
         """Register a process that has connected. It is back, or takes the place of a lost one.
 
         A process on the same machine is replaced first. Containers get a new host name with each start, so
@@ -44,7 +44,7 @@ class LostProcesses:
         """Return the processes that are gone and were not replaced."""
         return [process for process in self._lost.values() if _GRACE <= now - process.since < _FORGOTTEN]
 
-    def start(self, workers: Mapping[str, Worker], own_id: str, own: Worker, now: datetime) -> None:
+    def start(self, workers: Mapping[str, ShardOwner], own_id: str, own: ShardOwner, now: datetime) -> None:
         """Start with the processes that an earlier leader knew. They count as lost until they connect."""
         for member_id, worker in workers.items():
             if member_id != own_id:

@@ -2,10 +2,11 @@
 
 from collections.abc import Callable, Mapping, Sequence
 
+from clusterlink_engine.base.retries import Stall
 from clusterlink_engine.coordination.messages import Command, Key, ShardGrant, Usage, WorkerReport
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.model.mirrors import MirrorTopic
-from clusterlink_engine.model.shards import Worker
+from clusterlink_engine.model.shards import ShardOwner
 from clusterlink_engine.replication.status import (
     RECENTLY,
     CopyStatus,
@@ -17,7 +18,6 @@ from clusterlink_engine.replication.status import (
     glance_over,
     status_of,
 )
-from clusterlink_engine.retries import Stall
 from clusterlink_engine.security.validity import Expiry
 
 
@@ -35,7 +35,7 @@ class MemberProcess:
     """
 
     def __init__(self, report: WorkerReport, send: Callable[[Command], None]) -> None:
-        self.about = Worker(slot=-1, host=report.host, pid=report.pid, process=report.process)
+        self.about = ShardOwner(slot=-1, host=report.host, pid=report.pid, process=report.process)
         self.member_id = report.member_id
         self.site = report.site
         self.sights = report.sights

@@ -5,11 +5,11 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from clusterlink_engine.base.retries import Stall
 from clusterlink_engine.model.lag import silence_ms
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
-from clusterlink_engine.model.reach import Sight, Sights
+from clusterlink_engine.model.reach import BrokerReach, Sights
 from clusterlink_engine.replication.status import RECENTLY, PartitionStatus
-from clusterlink_engine.retries import Stall
 from clusterlink_engine.security.validity import Expiry
 
 Key = tuple[str, int]
@@ -171,5 +171,5 @@ class WorkerReport:
         values["usage"] = Usage(*values["usage"])
         values["certificates"] = tuple(Expiry(*expiry) for expiry in values["certificates"])
         if values["sights"] is not None:
-            values["sights"] = {link: Sight(*sight) for link, sight in values["sights"].items()}
+            values["sights"] = {link: BrokerReach(*sight) for link, sight in values["sights"].items()}
         return WorkerReport(**values)

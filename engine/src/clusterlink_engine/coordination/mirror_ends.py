@@ -11,7 +11,7 @@ from time import monotonic
 from typing import NamedTuple
 from uuid import uuid4
 
-from clusterlink_engine.aio import wait_for
+from clusterlink_engine.base.aio import wait_for
 from clusterlink_engine.coordination.messages import Key
 from clusterlink_engine.core.events import LogState
 from clusterlink_engine.replication.cursor import Cursor
@@ -20,7 +20,7 @@ from clusterlink_engine.replication.cursor import Cursor
 _CALLS_PER_SECOND = 500
 
 
-class End(NamedTuple):
+class CopiedEnd(NamedTuple):
     """Offset below which the in-sync replicas of a mirror partition have all records of its source."""
 
     topic: str
@@ -33,8 +33,8 @@ class OwnEnds:
     """Ends of the partitions of this process."""
 
     def __init__(self) -> None:
-        self._ends: dict[Key, End] = {}
-        self._unsent: dict[Key, End] = {}
+        self._ends: dict[Key, CopiedEnd] = {}
+        self._unsent: dict[Key, CopiedEnd] = {}
         self._news = asyncio.Event()
 
     def note(self, cursor: Cursor) -> None:
@@ -45,7 +45,7 @@ class OwnEnds:
         if has_failed or (
             core.log_state is LogState.COPYING and not core.is_sealing and core.source_high_watermark >= 0
         ):
-            end = End(cursor.topic, cursor.index, cursor.topic_id, 0 if has_failed else core.log_end)
+            end = CopiedEnd(cursor.topic, cursor.index, cursor.topic_id, 0 if has_failed else core.log_end)
             if self._ends.get(cursor.key) != end:
                 self._ends[cursor.key] = self._unsent[cursor.key] = end
                 self._news.set()
@@ -54,7 +54,7 @@ class OwnEnds:
         """Leave a partition to its next owner."""
         self._ends.pop(cursor.key, None)
 
-    async def send_to(self, send: Callable[[list[End]], Awaitable[None]]) -> None:
+    async def send_to(self, send: Callable[[list[CopiedEnd]], Awaitable[None]]) -> None:
         """Send all ends to a new leader, and then each change. Run until cancelled, or until `send` fails."""
         self._unsent = dict(self._ends)
         while True:
@@ -74,11 +74,11 @@ class MirrorEnds:
         """Start without ends. `gateways` returns the number of those that watch."""
         self.leader, self.version = uuid4().hex, 0
         self._gateways = gateways
-        self._ends: dict[Key, tuple[int, End]] = {}  # With their versions, the latest last.
+        self._ends: dict[Key, tuple[int, CopiedEnd]] = {}  # With their versions, the latest last.
         self._published = asyncio.Event()
         self._not_before, self._is_due = -inf, False
 
-    async def take(self, ends: Iterable[End]) -> None:
+    async def take(self, ends: Iterable[CopiedEnd]) -> None:
         """Take changed ends. After a quiet time they are published at once."""
         for end in ends:
             _, known = self._ends.pop((end.topic, end.partition), (0, end))
@@ -97,7 +97,7 @@ class MirrorEnds:
             found.setdefault(end.topic, {})[end.partition] = end.end
         return found
 
-    def after(self, version: int, topic_ids: Mapping[str, str]) -> list[End]:
+    def after(self, version: int, topic_ids: Mapping[str, str]) -> list[CopiedEnd]:
         """Return the ends of some mirror topics that have changed since a version."""
         changed = takewhile(lambda entry: entry[0] > version, reversed(self._ends.values()))
         return [end for _, end in changed if topic_ids.get(end.topic) == end.topic_id]

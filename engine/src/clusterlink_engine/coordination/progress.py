@@ -5,15 +5,15 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from itertools import islice
 
-from clusterlink_engine.aio import Tasks
+from clusterlink_engine.base.aio import Tasks
+from clusterlink_engine.base.errors import ClusterlinkError, StateFencedError, is_retriable
+from clusterlink_engine.base.retries import Backoff
 from clusterlink_engine.core.batch_header import FailureReason
 from clusterlink_engine.core.memory import Memory
-from clusterlink_engine.errors import ClusterlinkError, StateFencedError, is_retriable
 from clusterlink_engine.model.applications import is_purged_by_streams
-from clusterlink_engine.model.mirrors import Failure, PartitionProgress
+from clusterlink_engine.model.mirrors import PartitionFailure, PartitionProgress
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.replication.cursor import Cursor
-from clusterlink_engine.retries import Backoff
 from clusterlink_engine.state.view import View
 
 log = logging.getLogger(__name__)
@@ -43,7 +43,7 @@ class ProgressKeeper:
         self._tasks = tasks
         self._new: dict[Cursor, None] = {}
         self._lost: Counter[Cursor] = Counter()
-        self._failures: dict[Cursor, Failure] = {}
+        self._failures: dict[Cursor, PartitionFailure] = {}
         self._warnings: dict[Cursor, dict[MirrorWarning, str]] = {}
         self._storing = False
         # Number of cursors that are stored together. It shrinks after a rejection, because one
@@ -68,7 +68,7 @@ class ProgressKeeper:
 
     def failed(self, cursor: Cursor, refusal: FailureReason) -> None:
         """Store that a partition has failed. Only its first failure is kept."""
-        self._failures.setdefault(cursor, Failure(**refusal._asdict()))
+        self._failures.setdefault(cursor, PartitionFailure(**refusal._asdict()))
         self._store_soon(cursor)
 
     def warned(self, cursor: Cursor, warning: MirrorWarning, text: str) -> None:

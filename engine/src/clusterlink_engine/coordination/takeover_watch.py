@@ -16,9 +16,9 @@ import asyncio
 import logging
 
 from clusterlink_engine.admin import partitions as logs
-from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.base.errors import KafkaError
+from clusterlink_engine.base.retries import Backoff
 from clusterlink_engine.replication.lease import Lease
-from clusterlink_engine.retries import Backoff
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection, choose_version
 from clusterlink_engine.wire.protocol import fetch

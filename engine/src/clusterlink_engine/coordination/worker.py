@@ -4,13 +4,13 @@ import asyncio
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from time import process_time
 
-from clusterlink_engine.aio import Tasks, now_ms
+from clusterlink_engine.base.aio import Tasks, now_ms
+from clusterlink_engine.base.errors import KafkaError, Side
 from clusterlink_engine.coordination.assignment import first_shard, shard_of
 from clusterlink_engine.coordination.messages import Command, Key, ShardGrant, Usage
 from clusterlink_engine.coordination.mirror_ends import OwnEnds
 from clusterlink_engine.coordination.partition_counts import PartitionCounts
 from clusterlink_engine.coordination.shared_records import decoded
-from clusterlink_engine.errors import KafkaError, Side
 from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, PartitionProgress, Phase, Stop
 from clusterlink_engine.model.protection import is_synchronous
@@ -354,7 +354,10 @@ class LocalWorker:
         tells = mirror.phase in MIRRORED and is_synchronous(mirror, self.view.routes)
         for cursor in cursors:
             cursor.on_end = self.ends.note if tells else None
-            (self.ends.note if tells else self.ends.forget)(cursor)
+            if tells:
+                self.ends.note(cursor)
+            else:
+                self.ends.forget(cursor)
 
     async def watch_silent_sources(self) -> None:
         """Store the last batches of routes' topics when their source falls silent, because this process may die too."""

@@ -115,7 +115,7 @@ class Filler(NamedTuple):
 PlanStep = Copy | Recode | Gap | Filler | Tombstones
 
 
-class Reading(NamedTuple):
+class FetchedPlan(NamedTuple):
     """Plan for the batches of a fetch.
 
     Attributes:
@@ -128,17 +128,19 @@ class Reading(NamedTuple):
     end: int
     refusal: FailureReason | None
 
-    def until(self, write_limit: int | None) -> "Reading":
+    def until(self, write_limit: int | None) -> "FetchedPlan":
         """Omit everything after the first step that ends above the offset `write_limit`. None means no limit."""
         if write_limit is None:
             return self
         for number, piece in enumerate(self.pieces[:-1]):
             if piece.end > write_limit:
-                return Reading(self.pieces[: number + 1], piece.end, None)
+                return FetchedPlan(self.pieces[: number + 1], piece.end, None)
         return self
 
 
-def read(batches: Iterable[BatchHeader], aborted: Sequence[tuple[int, int]], wanted: int, since: int = -1) -> Reading:
+def read(
+    batches: Iterable[BatchHeader], aborted: Sequence[tuple[int, int]], wanted: int, since: int = -1
+) -> FetchedPlan:
     """Plan how to write fetched batches from the offset `wanted` on.
 
     Args:
@@ -154,7 +156,7 @@ def read(batches: Iterable[BatchHeader], aborted: Sequence[tuple[int, int]], wan
     aborting: set[int] = set()
     for batch in batches:
         if batch.magic != 2:
-            return Reading(pieces, wanted, _old_format(batch))
+            return FetchedPlan(pieces, wanted, _old_format(batch))
         while coming and coming[-1][1] <= batch.last_offset:
             aborting.add(coming.pop()[0])
         is_visible = _is_visible(batch, aborting)
@@ -171,7 +173,7 @@ def read(batches: Iterable[BatchHeader], aborted: Sequence[tuple[int, int]], wan
             end, is_hole = batch.last_offset + 1, not batch.records
             _add_gap(pieces, Gap(first, end, batch.max_timestamp, is_hole, since))
         wanted = batch.last_offset + 1
-    return Reading(pieces, wanted, None)
+    return FetchedPlan(pieces, wanted, None)
 
 
 def with_gaps_in_order(batches: Sequence[BatchHeader], wanted: int) -> Sequence[BatchHeader]:

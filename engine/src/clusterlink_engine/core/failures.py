@@ -2,9 +2,9 @@
 
 import re
 
+from clusterlink_engine.base.printable import command_line
 from clusterlink_engine.core.batch_header import FailureReason
 from clusterlink_engine.model.states import MirrorError
-from clusterlink_engine.printable import command_line
 
 
 def batch_refused(name: str, first: int, end: int, response: str) -> FailureReason:

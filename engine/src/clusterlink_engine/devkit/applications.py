@@ -15,7 +15,7 @@ from typing import Any
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 
-from clusterlink_engine.devkit.journal import Entry, Kind, placed
+from clusterlink_engine.devkit.journal import Entry, EntryKind, placed
 
 GROUP = "billing"
 RECORDS_IN_TRANSACTION = 5
@@ -62,15 +62,15 @@ class _Application:
                 # `produce` has only the error _STATE if the transaction has failed before it.
                 if not error.args[0].txn_requires_abort() and error.args[0].code() != KafkaError._STATE:  # noqa: SLF001
                     raise
-                _say(Kind.ERROR, str(error))
+                _say(EntryKind.ERROR, str(error))
                 _retried(producer.abort_transaction)
             else:
                 for value in values:
-                    _say(Kind.RECORD, value)
+                    _say(EntryKind.RECORD, value)
 
     def consume(self) -> None:
         consumer = Consumer({**self._settings, "group.id": GROUP, "auto.offset.reset": "earliest"})
-        consumer.subscribe([self._topic], on_assign=lambda _, partitions: _say(Kind.IDLE) if partitions else None)
+        consumer.subscribe([self._topic], on_assign=lambda _, partitions: _say(EntryKind.IDLE) if partitions else None)
         while True:
             if (message := consumer.poll(_POLL_SECONDS)) is not None:
                 _report(message.error(), message)
@@ -80,7 +80,7 @@ class _Application:
         for turn in count(1):
             if not self._switch.exists():
                 producer.flush()
-                _say(Kind.IDLE)
+                _say(EntryKind.IDLE)
                 while not self._switch.exists():
                     time.sleep(_POLL_SECONDS)
             yield turn
@@ -118,11 +118,11 @@ def _text(message: Message) -> str:
 
 def _report(error: KafkaError | None, message: Message) -> None:
     if error is None:
-        _say(Kind.RECORD, _text(message))
+        _say(EntryKind.RECORD, _text(message))
     elif error.fatal():
         raise KafkaException(error)
     else:
-        _say(Kind.ERROR, str(error))
+        _say(EntryKind.ERROR, str(error))
 
 
 def _retried(call: Callable[[], None]) -> None:
@@ -134,7 +134,7 @@ def _retried(call: Callable[[], None]) -> None:
                 raise
 
 
-def _say(kind: Kind, text: str = "") -> None:
+def _say(kind: EntryKind, text: str = "") -> None:
     print(Entry(time.time(), kind, text).line(), flush=True)
 
 

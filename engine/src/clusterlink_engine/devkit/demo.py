@@ -9,7 +9,7 @@ from clusterlink_engine.devkit import jars
 from clusterlink_engine.devkit.console import Console
 from clusterlink_engine.devkit.disaster_demo import DisasterDemo
 from clusterlink_engine.devkit.mirror_demo import MirrorDemo
-from clusterlink_engine.devkit.stage import Stage
+from clusterlink_engine.devkit.stage import DemoStage
 from clusterlink_engine.devkit.switchover_demo import SwitchoverDemo
 
 _INTERRUPTED = 130
@@ -33,9 +33,8 @@ def run(keep: bool, *, switchover: bool = False, disaster: bool = False) -> int:
         signal.signal(number, _interrupt)
     try:
         with ExitStack() as stack:
-            (DisasterDemo if disaster else SwitchoverDemo if switchover else MirrorDemo)(Stage(console, stack)).play(
-                keep
-            )
+            demo = DisasterDemo if disaster else SwitchoverDemo if switchover else MirrorDemo
+            demo(DemoStage(console, stack)).play(keep)
     except KeyboardInterrupt:
         print(f"\nStopped and cleaned up ({console.seconds:.0f} s).")
         return 0 if keep else _INTERRUPTED

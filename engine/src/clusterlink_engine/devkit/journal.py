@@ -8,7 +8,7 @@ from itertools import pairwise
 from typing import NamedTuple, Self
 
 
-class Kind(StrEnum):
+class EntryKind(StrEnum):
     """What has happened to an application."""
 
     IDLE = "idle"  # A producer has no record in flight, or a consumer has got partitions.
@@ -20,14 +20,14 @@ class Entry(NamedTuple):
     """One line of an application's output. The text of a record is its value, or its `placed` value."""
 
     seconds: float
-    kind: Kind
+    kind: EntryKind
     text: str
 
     @classmethod
     def parse(cls, line: str) -> Self:
         """Return the entry of a line that `line` has made."""
         seconds, kind, text = line.split(" ", 2)
-        return cls(float(seconds), Kind(kind), text)
+        return cls(float(seconds), EntryKind(kind), text)
 
     def line(self) -> str:
         """Return the entry as one line."""
@@ -66,7 +66,7 @@ class Tally:
 
 def records(entries: Iterable[Entry]) -> list[Entry]:
     """Return the entries that are about records."""
-    return [entry for entry in entries if entry.kind is Kind.RECORD]
+    return [entry for entry in entries if entry.kind is EntryKind.RECORD]
 
 
 def placed(value: str, partition: int, offset: int) -> str:

@@ -8,8 +8,8 @@ import grpc
 
 from clusterlink_engine.devkit import records, terraform
 from clusterlink_engine.devkit.engine import EngineApi
-from clusterlink_engine.devkit.stage import PARTITIONS, TOPIC, DemoError, Stage
-from clusterlink_engine.devkit.terraform import Outcome, Terraform
+from clusterlink_engine.devkit.stage import PARTITIONS, TOPIC, DemoError, DemoStage
+from clusterlink_engine.devkit.terraform import Terraform, TerraformResult
 from clusterlink_engine.verify.comparing import Options, compare
 from clusterlink_engine.verify.reading import Topic
 from clusterlink_proto import v1
@@ -38,7 +38,7 @@ resource "clusterlink_link" "more" {
 class MirrorDemo:
     """Steps of the demo in their order."""
 
-    def __init__(self, stage: Stage) -> None:
+    def __init__(self, stage: DemoStage) -> None:
         self._stage = stage
         self._console = stage.console
         self._obstacle = terraform.obstacle()
@@ -51,7 +51,10 @@ class MirrorDemo:
         self._stage.start()
         api = self._stage.stack.enter_context(EngineApi(self._stage.engine.endpoint))
         with console.step(f"A link and a mirror topic, with {'the command line' if self._obstacle else 'Terraform'}"):
-            (self._stage.mirror if self._obstacle else self._apply)()
+            if self._obstacle:
+                self._stage.mirror()
+            else:
+                self._apply()
         with console.step(f'{_RECORDS:,} records written to "{TOPIC}" at the source, and mirrored immediately'):
             self._write_and_follow(api)
         with console.step("Verification of the mirror, record by record"):
@@ -148,7 +151,7 @@ class MirrorDemo:
             raise DemoError(f"the mirror topic failed: {topic.error}: {topic.error_message}")
         return sum(max(0, int(p.log_end_offset)) for p in topic.partitions)
 
-    def _run(self, *arguments: str, expected: int = 0) -> Outcome:
+    def _run(self, *arguments: str, expected: int = 0) -> TerraformResult:
         self._console.command(" ".join([self._name, *arguments]))
         outcome = self._terraform.run(*arguments)
         if outcome.code != expected:
@@ -158,5 +161,5 @@ class MirrorDemo:
         return outcome
 
 
-def _summary(outcome: Outcome, beginning: str) -> str:
+def _summary(outcome: TerraformResult, beginning: str) -> str:
     return next((line for line in outcome.output.splitlines() if line.startswith(beginning)), "")

@@ -69,7 +69,7 @@ def report_ends(processes: Sequence[ChildProcess]) -> Iterator[str]:
         time.sleep(_WATCH_SECONDS)
 
 
-class Stage:
+class DemoStage:
     """Clusters and engine of a demo. The exit stack stops everything that is started here.
 
     Attributes:

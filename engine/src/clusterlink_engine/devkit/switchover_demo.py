@@ -7,8 +7,8 @@ from dataclasses import astuple, fields
 
 from clusterlink_engine.devkit import applications, journal, ports
 from clusterlink_engine.devkit.applications import Work
-from clusterlink_engine.devkit.journal import Entry, Kind, Tally
-from clusterlink_engine.devkit.stage import LINK, TOPIC, Background, DemoError, Stage
+from clusterlink_engine.devkit.journal import Entry, EntryKind, Tally
+from clusterlink_engine.devkit.stage import LINK, TOPIC, Background, DemoError, DemoStage
 
 ROUTE = "apps"
 
@@ -41,7 +41,7 @@ class SwitchoverDemo:
 
     _first_move = "switchover"
 
-    def __init__(self, stage: Stage) -> None:
+    def __init__(self, stage: DemoStage) -> None:
         self._stage = stage
         self._console = stage.console
         self._address = f"127.0.0.1:{ports.free_ports(_PORTS).start}"
@@ -124,7 +124,7 @@ class SwitchoverDemo:
         rows, errors = [], []
         for name, process in self._applications.items():
             entries = self._journal(name)
-            seen = [f"{name}: {entry.text}" for entry in entries if entry.kind is Kind.ERROR]
+            seen = [f"{name}: {entry.text}" for entry in entries if entry.kind is EntryKind.ERROR]
             pauses = [f"{journal.longest_pause(entries, *period):.1f} s" for period in periods]
             rows.append([name, str(process.pid), *pauses, str(len(seen))])
             errors += seen
@@ -170,8 +170,8 @@ class SwitchoverDemo:
         return [journal.value_of(text) for text in self._texts(names)]
 
     def _are_idle(self, names: Iterable[str]) -> bool:
-        kinds = [[entry.kind for entry in self._journal(name) if entry.kind is not Kind.ERROR] for name in names]
-        return all(each[-1:] == [Kind.IDLE] for each in kinds)
+        kinds = [[entry.kind for entry in self._journal(name) if entry.kind is not EntryKind.ERROR] for name in names]
+        return all(each[-1:] == [EntryKind.IDLE] for each in kinds)
 
 
 def _wait(condition: Callable[[], bool], failure: str) -> None:

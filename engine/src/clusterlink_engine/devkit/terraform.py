@@ -13,7 +13,7 @@ _FRAME = re.compile(r"^[╷│╵]\s?")
 
 
 @dataclass(frozen=True)
-class Outcome:
+class TerraformResult:
     """Result of a Terraform command.
 
     Attributes:
@@ -79,7 +79,7 @@ class Terraform:
         if response.returncode != 0:
             raise RuntimeError(f"cannot install the provider:\n{response.stdout}{response.stderr}".rstrip())
 
-    def run(self, *arguments: str) -> Outcome:
+    def run(self, *arguments: str) -> TerraformResult:
         """Run a command without interactive input."""
         response = subprocess.run(
             [self.program, *arguments, "-no-color"],
@@ -91,7 +91,7 @@ class Terraform:
             text=True,
             check=False,
         )
-        return Outcome(response.returncode, response.stdout)
+        return TerraformResult(response.returncode, response.stdout)
 
     def _environment(self) -> dict[str, str]:
         foreign = ("TF_", "TERRAFORM_", "CLUSTERLINK_")

@@ -11,11 +11,11 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 
-from clusterlink_engine.aio import wait_for
+from clusterlink_engine.base.aio import wait_for
+from clusterlink_engine.base.errors import BrokerRefusedError, ClusterlinkError, NotLeadingError, is_retriable
+from clusterlink_engine.base.retries import Delays
 from clusterlink_engine.core.events import AppendError
-from clusterlink_engine.errors import BrokerRefusedError, ClusterlinkError, NotLeadingError, is_retriable
 from clusterlink_engine.model.events import Event, EventKind, Occurrence, combine, limited
-from clusterlink_engine.retries import Delays
 from clusterlink_engine.wire.error_codes import append_error
 
 log = logging.getLogger(__name__)

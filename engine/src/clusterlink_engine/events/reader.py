@@ -5,8 +5,8 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any, NamedTuple, Protocol, TypeVar
 
-from clusterlink_engine.aio import wait_for
-from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.base.aio import wait_for
+from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.events.topic import EventTopic
 from clusterlink_engine.model.events import Event
@@ -21,7 +21,7 @@ Result = TypeVar("Result")
 Matches = Callable[[Event], bool]
 
 
-class Log(Protocol):
+class EventLog(Protocol):
     """Events with increasing numbers. Numbers can be missing."""
 
     async def ends(self) -> tuple[int, int]:
@@ -31,7 +31,7 @@ class Log(Protocol):
         """Return the events of a range with their numbers."""
 
 
-class Page(NamedTuple):
+class EventPage(NamedTuple):
     """Result of a call.
 
     Attributes:
@@ -46,7 +46,7 @@ class Page(NamedTuple):
     end: int
 
 
-async def newest(log: Log, matches: Matches, limit: int, end: int | None = None) -> Page:
+async def newest(log: EventLog, matches: Matches, limit: int, end: int | None = None) -> EventPage:
     """Return the newest events that match, optionally only those before the number `end`.
 
     The log is read backwards, so the time does not depend on its size.
@@ -62,10 +62,10 @@ async def newest(log: Log, matches: Matches, limit: int, end: int | None = None)
     if len(found) > limit:
         found = found[-limit:]
         at = found[0][0]
-    return Page([event for _, event in found], at, end)
+    return EventPage([event for _, event in found], at, end)
 
 
-async def later(log: Log, matches: Matches, limit: int, first: int) -> Page:
+async def later(log: EventLog, matches: Matches, limit: int, first: int) -> EventPage:
     """Return the first events that match, from the number `first` on."""
     start, log_end = await log.ends()
     first = at = max(first, start)
@@ -76,9 +76,9 @@ async def later(log: Log, matches: Matches, limit: int, first: int) -> Page:
             if matches(event):
                 found.append(event)
             if len(found) == limit:
-                return Page(found, first, number + 1)
+                return EventPage(found, first, number + 1)
         at = end
-    return Page(found, first, max(at, first))
+    return EventPage(found, first, max(at, first))
 
 
 class _Memory:
@@ -106,7 +106,7 @@ class _Joint:
             caller that came after it.
     """
 
-    def __init__(self, log: Log, changed: asyncio.Event) -> None:
+    def __init__(self, log: EventLog, changed: asyncio.Event) -> None:
         self.changed = changed
         self._log = log
         self._running: dict[object, asyncio.Task[Any]] = {}
@@ -205,7 +205,7 @@ class EventReader:
                 wait.cancel()
 
     async def _look(self, query: Query) -> Response:
-        log: Log
+        log: EventLog
         if self._journal.is_refused:
             log, name = _Memory(self._journal), self._instance_id
         else:

@@ -10,8 +10,8 @@ from clusterlink_engine.admin.own_topic import OwnTopic
 from clusterlink_engine.admin.single_batches import LogOffset
 from clusterlink_engine.admin.topic_admin import TopicAdmin
 from clusterlink_engine.admin.topics import Topics
-from clusterlink_engine.aio import CallerTurns
-from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.base.aio import CallerTurns
+from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.model.events import Event, decode, encode
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.wire.metadata import TopicInfo

@@ -4,7 +4,7 @@ import asyncio
 import logging
 from collections.abc import Callable
 
-from clusterlink_engine.aio import all_of, wait_for
+from clusterlink_engine.base.aio import all_of, wait_for
 from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.probe import Endpoint, problem_of
 from clusterlink_engine.gateway.route import RouteView

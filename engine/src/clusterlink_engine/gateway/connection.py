@@ -12,9 +12,9 @@ from collections.abc import Awaitable, Callable
 from math import inf
 from typing import Final
 
-from clusterlink_engine.address import format_address
+from clusterlink_engine.base.address import format_address
 from clusterlink_engine.gateway.clients import Client
-from clusterlink_engine.gateway.connection_states import TRANSITIONS, Event, State
+from clusterlink_engine.gateway.connection_states import TRANSITIONS, ConnectionEvent, ConnectionState
 from clusterlink_engine.gateway.exchange import Exchange, Frame, Held, RefusalError, Request
 from clusterlink_engine.gateway.outbox import Outbox
 from clusterlink_engine.gateway.pipeline import Pipeline
@@ -109,7 +109,7 @@ class Connection:
 
     def __init__(self, owner: Owner, accepted: socket.socket, client: Client) -> None:
         """Take over the socket of a client. Nothing is read before `open`."""
-        self.state = State.HANDSHAKING if isinstance(accepted, ssl.SSLSocket) else State.NEW
+        self.state = ConnectionState.HANDSHAKING if isinstance(accepted, ssl.SSLSocket) else ConnectionState.NEW
         self.client = client
         self.buffered_bytes = self.names = 0
         self.is_logged_in = False
@@ -135,7 +135,7 @@ class Connection:
     def open(self, login_seconds: float) -> None:
         """Start to serve the client, which has this time for its handshake and its login."""
         self._set_timer(login_seconds, self._login_due)
-        if self.state is State.HANDSHAKING:
+        if self.state is ConnectionState.HANDSHAKING:
             self._opening = self._downstream.handshake()
             self._opening.add_done_callback(self._secured)
         self._go_on()
@@ -152,7 +152,7 @@ class Connection:
     def drain(self) -> None:
         """Close the connection once the requests in flight have their responses."""
         self._reset_if_unused(is_idle=not self._pipeline.awaits_broker or not self.is_logged_in)
-        self._on(Event.DRAIN)
+        self._on(ConnectionEvent.DRAIN)
         self._go_on()
 
     def interrupt(self) -> None:
@@ -176,7 +176,7 @@ class Connection:
 
     def close(self) -> None:
         """Close the connection. The client can still read the responses that it was sent."""
-        self._on(Event.CLOSE)
+        self._on(ConnectionEvent.CLOSE)
         self._go_on()
 
     def evict(self, fault: Fault, reason: str) -> None:
@@ -207,20 +207,20 @@ class Connection:
 
     # States.
 
-    def _on(self, event: Event) -> None:
+    def _on(self, event: ConnectionEvent) -> None:
         """Make the transition for an event, and do what the new state begins with."""
         state = TRANSITIONS[self.state].get(event)
         if state is None:
             return
         self.state = state
-        if state is State.CONNECTING:
+        if state is ConnectionState.CONNECTING:
             self._opening = asyncio.create_task(self._connect(), name="connect to a broker")
-        elif state is State.SERVING or state is State.CLOSED:
-            self.is_logged_in = self.is_logged_in or state is State.SERVING
+        elif state is ConnectionState.SERVING or state is ConnectionState.CLOSED:
+            self.is_logged_in = self.is_logged_in or state is ConnectionState.SERVING
             self._set_timer(inf, self.abort)
-        elif state is State.ORPHANED or state is State.DRAINING:
+        elif state is ConnectionState.ORPHANED or state is ConnectionState.DRAINING:
             self._set_timer(_ENDING_SECONDS, self.abort)
-        elif state is State.CLOSING:
+        elif state is ConnectionState.CLOSING:
             self._set_timer(_ENDING_SECONDS, self.abort)
             if self._opening is not None:
                 self._opening.cancel()
@@ -245,12 +245,12 @@ class Connection:
             self._start_requests()
         except Exception as error:
             self._refuse(error)
-        if self.state is State.ORPHANED:
+        if self.state is ConnectionState.ORPHANED:
             if pipeline.is_held or pipeline.is_polling or (pipeline.is_empty and not self._has_request()):
-                self._on(Event.CLOSE)
-        elif self.state is State.DRAINING and not pipeline.awaits_broker and self._outbox.is_empty:
-            self._on(Event.CLOSE)
-        if self.state is State.CLOSING:
+                self._on(ConnectionEvent.CLOSE)
+        elif self.state is ConnectionState.DRAINING and not pipeline.awaits_broker and self._outbox.is_empty:
+            self._on(ConnectionEvent.CLOSE)
+        if self.state is ConnectionState.CLOSING:
             self._close_upstream()
         self.apply_back_pressure()
         self._tell_owner()
@@ -268,7 +268,7 @@ class Connection:
         for kind in self._pipeline.forget():
             self._loop.call_later(_IN_DOUBT_SECONDS, self._landed, kind)
         if not self._downstream.is_open and (upstream is None or not upstream.is_open):
-            self._on(Event.SOCKETS_CLOSED)
+            self._on(ConnectionEvent.SOCKETS_CLOSED)
 
     def _landed(self, kind: Held) -> None:
         self._route.holds.in_flight[kind] -= 1
@@ -283,7 +283,9 @@ class Connection:
         # What waits for the broker belongs to unfinished requests, unless these need no response.
         outgoing = max(pipeline.request_bytes, 0 if self._upstream is None else self._upstream.unsent)
         size = len(self._input) + outgoing + pipeline.response_bytes + self._outbox.size + self._downstream.unsent
-        names = 0 if self.state is State.CLOSING or self.state is State.CLOSED else self.client.names
+        names = (
+            0 if self.state is ConnectionState.CLOSING or self.state is ConnectionState.CLOSED else self.client.names
+        )
         if size != self.buffered_bytes or names != self.names:
             more_bytes, more_names = size - self.buffered_bytes, names - self.names
             self.buffered_bytes, self.names = size, names
@@ -303,13 +305,17 @@ class Connection:
     def _lacks_room(self) -> bool:
         """Return whether a Fetch response has to stay in the socket, because it could not be held."""
         is_tight = self._outbox.is_full or not self._owner.has_room_to_hold
-        return is_tight and self._pipeline.is_polling and self.state is not State.CLOSING
+        return is_tight and self._pipeline.is_polling and self.state is not ConnectionState.CLOSING
 
     def apply_back_pressure(self) -> None:
         """Read from each side only while there is room for more."""
-        if self.state is State.HANDSHAKING or self.state is State.CLOSING:
+        if self.state is ConnectionState.HANDSHAKING or self.state is ConnectionState.CLOSING:
             return
-        wants_request = self.state is State.NEW or self.state is State.LOGGING_IN or self.state is State.SERVING
+        wants_request = (
+            self.state is ConnectionState.NEW
+            or self.state is ConnectionState.LOGGING_IN
+            or self.state is ConnectionState.SERVING
+        )
         # A short way ahead, so that the end of the connection is seen. Before the login, that would drop a request.
         reads_ahead = self.is_logged_in and len(self._input) < _READ_AHEAD_BYTES
         is_reading = wants_request and (reads_ahead or (self._can_start() and not self._has_request()))
@@ -333,8 +339,10 @@ class Connection:
     def _start_requests(self) -> None:
         for _ in range(_STARTS_IN_A_ROW):
             state = self.state
-            is_open = state is State.SERVING or state is State.LOGGING_IN or state is State.NEW
-            if not (is_open or state is State.ORPHANED) or not self._can_start():
+            is_open = (
+                state is ConnectionState.SERVING or state is ConnectionState.LOGGING_IN or state is ConnectionState.NEW
+            )
+            if not (is_open or state is ConnectionState.ORPHANED) or not self._can_start():
                 return
             size, present = self._next_size(), len(self._input)
             if not _SIZE_BYTES <= size <= self._owner.max_request_bytes:
@@ -346,10 +354,10 @@ class Connection:
             needs_login = not self.is_logged_in and (self._is_login_due or is_large)
             if present < size and not needs_login:
                 return
-            if state is State.NEW and self._route.is_fenced:
+            if state is ConnectionState.NEW and self._route.is_fenced:
                 return  # A closed connection would make the client back off, or give up.
-            if state is State.NEW:
-                self._on(Event.FIRST_REQUEST)
+            if state is ConnectionState.NEW:
+                self._on(ConnectionEvent.FIRST_REQUEST)
             elif needs_login:
                 self._pipeline.start(self._check_broker(None), 0)
             else:
@@ -387,7 +395,7 @@ class Connection:
         address = self._address if broker_id is None else self._route.active_brokers.get(broker_id)
         if address is not None and address != self._address:
             raise _WrongBrokerError
-        self._on(Event.LOGGED_IN)
+        self._on(ConnectionEvent.LOGGED_IN)
         self._right_broker_until = self._route.clock() + _BROKER_CHECK_SECONDS if address is None else inf
         if exchange is None:
             return None
@@ -400,11 +408,11 @@ class Connection:
             return
         self._owner.blame(self, Fault.BAD_REQUEST, _reason(error))
         self._input = bytearray()
-        self._on(Event.CLOSE if self.state is State.ORPHANED else Event.DRAIN)
+        self._on(ConnectionEvent.CLOSE if self.state is ConnectionState.ORPHANED else ConnectionEvent.DRAIN)
 
     def _login_due(self) -> None:
         """Ask the broker whether an idle client is logged in, because some listeners need no login."""
-        if self.state is State.LOGGING_IN and not self._is_login_due:
+        if self.state is ConnectionState.LOGGING_IN and not self._is_login_due:
             self._is_login_due = True
             self._set_timer(_LOGIN_CHECK_SECONDS, self._login_due)
             self._go_on()
@@ -420,7 +428,7 @@ class Connection:
     def _secured(self, handshake: "asyncio.Future[None]") -> None:
         error = None if handshake.cancelled() else handshake.exception()
         if error is None:
-            self._on(Event.SECURED)
+            self._on(ConnectionEvent.SECURED)
             self._go_on()
         elif isinstance(error, ssl.SSLError) and not isinstance(error, ssl.SSLEOFError):
             self.evict(Fault.TLS_HANDSHAKE, f"its TLS handshake failed ({error.reason}); check its TLS settings")
@@ -442,7 +450,7 @@ class Connection:
     def _client_ended(self) -> None:
         self.client.has_gone = True
         self._outbox.drop()
-        self._on(Event.CLIENT_GONE)
+        self._on(ConnectionEvent.CLIENT_GONE)
         self._go_on()
 
     # The broker's side.
@@ -457,7 +465,7 @@ class Connection:
             self.interrupt()
         else:
             self._opening = None
-            self._on(Event.CONNECTED)
+            self._on(ConnectionEvent.CONNECTED)
             self._go_on()
 
     def _broker_ended(self) -> None:
@@ -482,7 +490,7 @@ class Connection:
             else:
                 broker = format_address(*self._address) if self._address is not None else "unknown"
                 self._owner.blame(self, Fault.BAD_RESPONSE, f"{_reason(error)} (broker {broker})")
-            self._on(Event.CLOSE)
+            self._on(ConnectionEvent.CLOSE)
         if self.client.may_be_stuck and not was_stuck:
             self._loop.call_later(_STUCK_SECONDS, self._close_if_stuck)
         self._go_on()

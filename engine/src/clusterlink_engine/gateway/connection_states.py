@@ -5,7 +5,7 @@ from enum import Enum, StrEnum, auto
 from typing import Final
 
 
-class State(StrEnum):
+class ConnectionState(StrEnum):
     """State of a connection."""
 
     HANDSHAKING = auto()
@@ -28,7 +28,7 @@ class State(StrEnum):
     """Both sockets are closed."""
 
 
-class Event(Enum):
+class ConnectionEvent(Enum):
     """Cause of a transition."""
 
     SECURED = auto()
@@ -41,17 +41,26 @@ class Event(Enum):
     SOCKETS_CLOSED = auto()
 
 
-_ENDS_AT_ONCE: Final = dict.fromkeys((Event.CLIENT_GONE, Event.DRAIN, Event.CLOSE), State.CLOSING)
+_ENDS_AT_ONCE: Final = dict.fromkeys(
+    (ConnectionEvent.CLIENT_GONE, ConnectionEvent.DRAIN, ConnectionEvent.CLOSE), ConnectionState.CLOSING
+)
 
-TRANSITIONS: Final[Mapping[State, Mapping[Event, State]]] = {
-    State.HANDSHAKING: {Event.SECURED: State.NEW, **_ENDS_AT_ONCE},
-    State.NEW: {Event.FIRST_REQUEST: State.CONNECTING, **_ENDS_AT_ONCE},
-    State.CONNECTING: {Event.CONNECTED: State.LOGGING_IN, **_ENDS_AT_ONCE},
-    State.LOGGING_IN: {Event.LOGGED_IN: State.SERVING, **_ENDS_AT_ONCE},
-    State.SERVING: {Event.CLIENT_GONE: State.ORPHANED, Event.DRAIN: State.DRAINING, Event.CLOSE: State.CLOSING},
-    State.ORPHANED: {Event.CLOSE: State.CLOSING},
-    State.DRAINING: {Event.CLIENT_GONE: State.CLOSING, Event.CLOSE: State.CLOSING},
-    State.CLOSING: {Event.SOCKETS_CLOSED: State.CLOSED},
-    State.CLOSED: {},
+TRANSITIONS: Final[Mapping[ConnectionState, Mapping[ConnectionEvent, ConnectionState]]] = {
+    ConnectionState.HANDSHAKING: {ConnectionEvent.SECURED: ConnectionState.NEW, **_ENDS_AT_ONCE},
+    ConnectionState.NEW: {ConnectionEvent.FIRST_REQUEST: ConnectionState.CONNECTING, **_ENDS_AT_ONCE},
+    ConnectionState.CONNECTING: {ConnectionEvent.CONNECTED: ConnectionState.LOGGING_IN, **_ENDS_AT_ONCE},
+    ConnectionState.LOGGING_IN: {ConnectionEvent.LOGGED_IN: ConnectionState.SERVING, **_ENDS_AT_ONCE},
+    ConnectionState.SERVING: {
+        ConnectionEvent.CLIENT_GONE: ConnectionState.ORPHANED,
+        ConnectionEvent.DRAIN: ConnectionState.DRAINING,
+        ConnectionEvent.CLOSE: ConnectionState.CLOSING,
+    },
+    ConnectionState.ORPHANED: {ConnectionEvent.CLOSE: ConnectionState.CLOSING},
+    ConnectionState.DRAINING: {
+        ConnectionEvent.CLIENT_GONE: ConnectionState.CLOSING,
+        ConnectionEvent.CLOSE: ConnectionState.CLOSING,
+    },
+    ConnectionState.CLOSING: {ConnectionEvent.SOCKETS_CLOSED: ConnectionState.CLOSED},
+    ConnectionState.CLOSED: {},
 }
 """Next state for each event. A state ignores the events that it does not list."""

@@ -8,7 +8,7 @@ from typing import Final
 
 from clusterlink_engine.gateway.clients import Client, ClientMemory
 from clusterlink_engine.gateway.connection import Connect, Connection, Owner
-from clusterlink_engine.gateway.connection_states import State
+from clusterlink_engine.gateway.connection_states import ConnectionState
 from clusterlink_engine.gateway.route import RouteView
 from clusterlink_engine.gateway.traffic import Fault
 
@@ -99,12 +99,12 @@ class Pool(Owner):
 
     def entered(self, connection: Connection) -> None:
         """See `Owner`."""
-        if connection.state is State.CONNECTING:
+        if connection.state is ConnectionState.CONNECTING:
             del self._silent[connection]
             self._logging_in[connection] = None
-        elif connection.state is State.SERVING:
+        elif connection.state is ConnectionState.SERVING:
             del self._logging_in[connection]
-        elif connection.state is State.CLOSING:
+        elif connection.state is ConnectionState.CLOSING:
             self._silent.pop(connection, None)
             self._logging_in.pop(connection, None)
             self.open.remove(connection)
@@ -112,7 +112,7 @@ class Pool(Owner):
             self._remember(connection.client)
             if connection.is_logged_in:
                 self.memory.keep_requests(connection.client)
-        elif connection.state is State.CLOSED:
+        elif connection.state is ConnectionState.CLOSED:
             self.closing.remove(connection)
 
     def count(self, connection: Connection, buffered_bytes: int, names: int) -> None:
@@ -124,7 +124,7 @@ class Pool(Owner):
         while buffered_bytes > 0 and self.buffered_bytes > self._max_buffered_bytes:
             reason = "the messages of all clients take more memory than limits.max_buffered_bytes allows"
             largest = max(self.open | self.closing, key=_dispensability)
-            if largest.state is State.CLOSING:
+            if largest.state is ConnectionState.CLOSING:
                 largest.abort()
             else:
                 largest.evict(Fault.MEMORY_LIMIT, reason)

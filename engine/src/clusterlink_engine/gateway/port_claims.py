@@ -9,7 +9,7 @@ import socket
 from collections.abc import Iterable
 from contextlib import ExitStack
 
-from clusterlink_engine.address import format_address
+from clusterlink_engine.base.address import format_address
 
 log = logging.getLogger(__name__)
 

@@ -14,12 +14,12 @@ from kafka.protocol.metadata.api_versions import ApiVersionsRequest, ApiVersions
 from kafka.protocol.metadata.metadata import MetadataRequest, MetadataResponse
 from kafka.protocol.sasl import SaslHandshakeRequest, SaslHandshakeResponse
 
-from clusterlink_engine.address import format_address
-from clusterlink_engine.aio import all_of
+from clusterlink_engine.base.address import format_address
+from clusterlink_engine.base.aio import all_of
+from clusterlink_engine.base.printable import printable, quoted_name, some_of
 from clusterlink_engine.gateway.clients import Client
 from clusterlink_engine.gateway.exchange import Request
 from clusterlink_engine.gateway.route import Address
-from clusterlink_engine.printable import printable, quoted_name, some_of
 from clusterlink_engine.security.expiry import SERVERS, chain_of
 from clusterlink_engine.wire.framing import SIZE
 

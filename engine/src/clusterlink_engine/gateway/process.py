@@ -13,8 +13,9 @@ from uuid import uuid4
 import grpc
 from google.rpc import error_details_pb2, status_pb2
 
-from clusterlink_engine.address import format_address, parse_address
-from clusterlink_engine.errors import InvalidArgumentError, LimitExceededError
+from clusterlink_engine.base.address import format_address, parse_address
+from clusterlink_engine.base.errors import InvalidArgumentError, LimitExceededError
+from clusterlink_engine.base.retries import Delays
 from clusterlink_engine.gateway import engine_calls
 from clusterlink_engine.gateway.endpoints import endpoints
 from clusterlink_engine.gateway.engine_calls import EngineChannel
@@ -24,7 +25,6 @@ from clusterlink_engine.gateway.settings import GatewaySettings
 from clusterlink_engine.gateway.standby_feed import StandbyFeed
 from clusterlink_engine.model.gateway_workers import of_worker
 from clusterlink_engine.observability.exposition import USAGE, render
-from clusterlink_engine.retries import Delays
 from clusterlink_engine.settings import SettingsError
 from clusterlink_engine.supervisor.child import Supervised
 from clusterlink_proto import rpc, v1

@@ -92,7 +92,7 @@ class FetchEpochs:
         self._end += SIZE.unpack_from(self._data)[0]
         self._at += SIZE.size + 4  # Correlation id.
         yield from self._tags()
-        self._at += 4 + 6 * (self._version >= 7)  # Throttle time. Error code and session id.
+        self._at += 4 + (6 if self._version >= 7 else 0)  # Throttle time. Error code and session id.
         yield from self._topics()
         yield from self._tags()
         if self._at != self._end:
@@ -122,14 +122,16 @@ class FetchEpochs:
             yield from self._tags()
 
     def _partition(self) -> _Parsing:
-        self._at += 22 + 8 * (self._version >= 5)  # Index, error code, high watermark, last stable offset. Log start.
+        self._at += 22 + (
+            8 if self._version >= 5 else 0
+        )  # Index, error code, high watermark, last stable offset. Log start.
         if self._is_flexible:
             for _ in range((yield from self._length())):
                 self._at += _ABORTED_TRANSACTION_BYTES
                 yield from self._tags()
         else:
             yield from self._skip(_INT32, _ABORTED_TRANSACTION_BYTES)
-        self._at += 4 * (self._version >= 11)  # Preferred read replica.
+        self._at += 4 if self._version >= 11 else 0  # Preferred read replica.
         if size := (yield from self._length()):
             yield from self._batches(size)
         yield from self._tags(has_epochs=True)

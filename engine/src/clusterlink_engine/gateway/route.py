@@ -7,7 +7,7 @@ from math import inf
 from typing import Any
 from uuid import UUID
 
-from clusterlink_engine.address import parse_address
+from clusterlink_engine.base.address import parse_address
 from clusterlink_engine.gateway.awaited import Awaited, Offset
 from clusterlink_engine.gateway.holds import Holds
 from clusterlink_engine.gateway.recent_names import RecentNames

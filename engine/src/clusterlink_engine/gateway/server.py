@@ -12,12 +12,12 @@ from time import monotonic
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from clusterlink_engine.address import format_address, parse_address
-from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.base.address import format_address, parse_address
+from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.gateway.certificates import Renewals
 from clusterlink_engine.gateway.clients import Client, described
 from clusterlink_engine.gateway.cluster_watch import watch_clusters
-from clusterlink_engine.gateway.connection_states import State
+from clusterlink_engine.gateway.connection_states import ConnectionState
 from clusterlink_engine.gateway.listener import Listener, bind
 from clusterlink_engine.gateway.pool import Pool
 from clusterlink_engine.gateway.probe import Endpoint
@@ -39,7 +39,7 @@ _TIMER_SECONDS = 0.001
 
 _LOOK_SECONDS = 0.02
 
-_WITHOUT_BROKER = (State.HANDSHAKING, State.NEW)
+_WITHOUT_BROKER = (ConnectionState.HANDSHAKING, ConnectionState.NEW)
 
 
 class Gateway:
@@ -80,10 +80,10 @@ class Gateway:
         """Size of all requests and responses in memory."""
         return self._pool.buffered_bytes
 
-    def states(self) -> dict[State, int]:
+    def states(self) -> dict[ConnectionState, int]:
         """Return the number of connections in each state."""
         found = Counter(connection.state for connection in self._pool.open | self._pool.closing)
-        return {state: found[state] for state in State if state is not State.CLOSED}
+        return {state: found[state] for state in ConnectionState if state is not ConnectionState.CLOSED}
 
     def certificates(self) -> list[Expiry]:
         """Return the certificates that the gateway uses, and those of the brokers."""

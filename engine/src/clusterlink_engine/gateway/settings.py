@@ -9,14 +9,14 @@ from typing import Any, Self
 
 from pydantic import Field, field_validator, model_validator
 
-from clusterlink_engine.address import parse_address
+from clusterlink_engine.base.address import parse_address
 from clusterlink_engine.configs import text
 from clusterlink_engine.configs.errors import ConfigError, refuse_stray_secrets
 from clusterlink_engine.security.connection import TlsFiles
 from clusterlink_engine.security.section import Section
 from clusterlink_engine.settings import SettingsError
-from clusterlink_engine.settings_api import ListenAddress
-from clusterlink_engine.settings_errors import not_toml
+from clusterlink_engine.settings.api import ListenAddress
+from clusterlink_engine.settings.messages import not_toml
 from clusterlink_proto.link.addresses import bootstrap_addresses
 
 _MIB = 1024 * 1024

@@ -7,7 +7,7 @@ from weakref import ref
 
 import grpc
 
-from clusterlink_engine.aio import run_all
+from clusterlink_engine.base.aio import run_all
 from clusterlink_engine.gateway.awaited import Reading
 from clusterlink_engine.gateway.engine_calls import Call
 from clusterlink_engine.gateway.route import RouteView

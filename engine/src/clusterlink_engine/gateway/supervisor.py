@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from time import monotonic
 
-from clusterlink_engine.address import parse_address
+from clusterlink_engine.base.address import parse_address
 from clusterlink_engine.gateway.endpoints import endpoints
 from clusterlink_engine.gateway.port_claims import PortClaims
 from clusterlink_engine.gateway.process import greeting, stop_seconds, unavailable

@@ -8,8 +8,8 @@ from collections.abc import Iterable
 from contextlib import ExitStack
 from functools import partial
 
-from clusterlink_engine.address import format_address, parse_address
-from clusterlink_engine.aio import wait_for
+from clusterlink_engine.base.address import format_address, parse_address
+from clusterlink_engine.base.aio import wait_for
 from clusterlink_engine.gateway.certificates import Renewals
 from clusterlink_engine.gateway.probe import Endpoint, problem_of
 from clusterlink_engine.gateway.route import Address, RouteView

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from uuid import uuid4
 
-from clusterlink_engine.errors import StateUnavailableError
+from clusterlink_engine.base.errors import StateUnavailableError
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.specs import MirrorTopicSpec

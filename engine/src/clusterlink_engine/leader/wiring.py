@@ -8,7 +8,8 @@ from datetime import UTC, datetime
 
 from clusterlink_engine import __version__
 from clusterlink_engine.admin.topics import Topics
-from clusterlink_engine.aio import CallerTurns, FatalHandler, Tasks
+from clusterlink_engine.base.aio import CallerTurns, FatalHandler, Tasks
+from clusterlink_engine.base.errors import CutOffError, KafkaError
 from clusterlink_engine.checks.certificate_watch import CertificateWatch
 from clusterlink_engine.checks.copy_estimates import CopyEstimates
 from clusterlink_engine.checks.descriptions import Descriptions
@@ -21,7 +22,6 @@ from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.group import Membership
 from clusterlink_engine.coordination.messages import WorkerReport
 from clusterlink_engine.coordination.worker import LocalWorker
-from clusterlink_engine.errors import CutOffError, KafkaError
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.events.reader import EventReader, Query
 from clusterlink_engine.events.topic import EventTopic
@@ -34,8 +34,8 @@ from clusterlink_engine.lifecycle.commands.rebuild import Rebuilds
 from clusterlink_engine.lifecycle.commands.repair import Repairs
 from clusterlink_engine.lifecycle.commands.restore import Restores
 from clusterlink_engine.lifecycle.commands.stopping import StopCommands
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.last_copies import LastCopies
-from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
 from clusterlink_engine.lifecycle.status.continuations import Continuations
 from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
@@ -56,9 +56,9 @@ from clusterlink_engine.model.protection import Protection
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.shards import ShardAssignment
 from clusterlink_engine.operations.launch import Launch
-from clusterlink_engine.operations.means import Means
 from clusterlink_engine.operations.previews import Previews
 from clusterlink_engine.operations.runner import Operations
+from clusterlink_engine.operations.services import LeaderServices
 from clusterlink_engine.routes.clusters import RouteClusters
 from clusterlink_engine.routes.commands import Routes
 from clusterlink_engine.routes.enrollment import Enrollment
@@ -98,23 +98,23 @@ class Commands:
 class Status:
     """Observers of links and mirror topics. They change no cluster."""
 
-    def __init__(self, parts: Parts, journal: Journal, local: Cluster) -> None:
-        self._parts = parts
+    def __init__(self, context: LeaderContext, journal: Journal, local: Cluster) -> None:
+        self._context = context
         self.writers = Writers()
-        self.continuations = Continuations(parts)
-        self.lags = Lags(parts, self.writers)
-        self.former_sources = FormerSources(parts.state, parts.local_worker, journal.add, self.writers)
-        self.recorder = EventRecorder(parts.state, parts.local_worker, journal.add)
-        self.state_tracker = StateTracker(parts, self.recorder)
-        self.overview = Overview(parts, self.lags, self.state_tracker, self.former_sources)
-        self.sizes = Sizes(parts.state, local)
+        self.continuations = Continuations(context)
+        self.lags = Lags(context, self.writers)
+        self.former_sources = FormerSources(context.state, context.local_worker, journal.add, self.writers)
+        self.recorder = EventRecorder(context.state, context.local_worker, journal.add)
+        self.state_tracker = StateTracker(context, self.recorder)
+        self.overview = Overview(context, self.lags, self.state_tracker, self.former_sources)
+        self.sizes = Sizes(context.state, local)
 
     def start(self, tasks: Tasks) -> None:
         """Start the loops."""
         tasks.start("states", self.state_tracker.run())
         tasks.start("lags", self.lags.run())
         tasks.start("watching former sources", self.former_sources.run())
-        tasks.start("watching diverged ranges", diverged_ranges.forget_deleted(self._parts))
+        tasks.start("watching diverged ranges", diverged_ranges.forget_deleted(self._context))
         tasks.start("overview", self.overview.run())
         tasks.start("sizes", self.sizes.run())
 
@@ -122,19 +122,19 @@ class Status:
 class Routing:
     """Commands and loops of routes and their gateways."""
 
-    def __init__(self, leader: "Leader", parts: Parts, tasks: Tasks) -> None:
-        state, status = parts.state, leader.status
+    def __init__(self, leader: "Leader", context: LeaderContext, tasks: Tasks) -> None:
+        state, status = context.state, leader.status
         self._history = RouteHistory(state, leader.journal.add)
         state.listeners.append(self._history)
-        self._clusters = RouteClusters(state, parts.local_worker)
+        self._clusters = RouteClusters(state, context.local_worker)
         self.gateways = Gateways(state)
         self.routes = Routes(state, self._clusters)
         self.enrollment = Enrollment(state, self.gateways)
         self.checks = RouteChecks(
-            parts, self.gateways, status.lags, status.state_tracker, leader.settings.local_cluster
+            context, self.gateways, status.lags, status.state_tracker, leader.settings.local_cluster
         )
         self.parts = RouteParts(
-            *parts,
+            *context,
             self.gateways,
             leader.reconciler.waits_for,
             self.checks.newcomers,
@@ -208,7 +208,7 @@ class Leader:
             is_on=settings.replication.write_guard == "auto" and not settings.local_cluster.uses_iam,
             may_write=membership.lease.confirmed,
         )
-        parts, destroyed = Parts(state, local_worker, self.coordinator), DestructionHistory(journal)
+        parts, destroyed = LeaderContext(state, local_worker, self.coordinator), DestructionHistory(journal)
         creation = Creation(parts, tasks)
         verifications = Verifications(state, self.coordinator, settings, journal.add, tasks)
         adoption = Adoption(parts, verifications)
@@ -257,22 +257,22 @@ class Leader:
             certificates=self.certificates.facts,
             set_aside_obstacle=set_topic.obstacle,
         )
-        self.means = self._means(parts)
-        self.operations = Operations(self.means, tasks)
+        self.services = self._services(parts)
+        self.operations = Operations(self.services, tasks)
 
-    def _means(self, parts: Parts) -> Means:
+    def _services(self, context: LeaderContext) -> LeaderServices:
         status, commands, launch = self.status, self.commands, self.routing.launch
         descriptions = Descriptions(
-            parts, self.reconciler, self.guard, status.lags, status.state_tracker, status.overview
+            context, self.reconciler, self.guard, status.lags, status.state_tracker, status.overview
         )
-        return Means(
+        return LeaderServices(
             self.state,
             commands.links,
             commands.bulk_changes,
             commands.restores,
             launch,
             descriptions,
-            Previews(parts, descriptions, status.lags, self.readiness, launch, self.turns),
+            Previews(context, descriptions, status.lags, self.readiness, launch, self.turns),
             self.estimates,
             status.lags,
             self.last_copies,
@@ -280,17 +280,17 @@ class Leader:
             self.settings.local_cluster.servers_for_clients,
         )
 
-    def _commands(self, parts: Parts, mirror_topics: MirrorTopics, verifications: Verifications) -> Commands:
+    def _commands(self, context: LeaderContext, mirror_topics: MirrorTopics, verifications: Verifications) -> Commands:
         settings, status, tasks = self.settings, self.status, self._tasks
         stops, restores = (
-            StopCommands(parts, self.reconciler, status.lags),
-            Restores(parts, status.writers, status.continuations, self.last_copies),
+            StopCommands(context, self.reconciler, status.lags),
+            Restores(context, status.writers, status.continuations, self.last_copies),
         )
-        repairs = Repairs(parts, status.writers, status.continuations, self.last_copies, self.journal)
+        repairs = Repairs(context, status.writers, status.continuations, self.last_copies, self.journal)
         return Commands(
-            Links(parts, self.local, settings.limits, settings.state.topic),
+            Links(context, self.local, settings.limits, settings.state.topic),
             mirror_topics,
-            Rebuilds(parts, mirror_topics, status.writers, status.continuations, self.last_copies),
+            Rebuilds(context, mirror_topics, status.writers, status.continuations, self.last_copies),
             stops,
             restores,
             BulkChanges(self.state, mirror_topics, stops, restores, repairs, status.former_sources, self.turns, tasks),

@@ -7,12 +7,12 @@ from contextlib import suppress
 
 from clusterlink_engine.admin.consumer_groups import SHARE, describe_listed
 from clusterlink_engine.admin.group_offsets import Committed
-from clusterlink_engine.admin.log_comparison import Log, has_records
+from clusterlink_engine.admin.log_comparison import ComparedLog, has_records
 from clusterlink_engine.admin.share_offsets import started
 from clusterlink_engine.admin.topic_groups import committed_offsets
-from clusterlink_engine.aio import all_of, both
-from clusterlink_engine.errors import ClusterlinkError
-from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.base.aio import all_of, both
+from clusterlink_engine.base.errors import ClusterlinkError
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.model import diverged
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
@@ -24,7 +24,7 @@ log = logging.getLogger(__name__)
 _LOOK_SECONDS = 10.0
 
 
-async def groups_before_range(parts: Parts, mirror: MirrorTopic, *, has_gateways: bool = False) -> str | None:
+async def groups_before_range(context: LeaderContext, mirror: MirrorTopic, *, has_gateways: bool = False) -> str | None:
     """Return which group would skip records of the source, or read others, if it moved to the mirror now.
 
     Through gateways, all groups move, and running consumers keep their positions. So the source must have reached the end.
@@ -32,7 +32,7 @@ async def groups_before_range(parts: Parts, mirror: MirrorTopic, *, has_gateways
     Raises:
         KafkaError: The source does not respond.
     """
-    source, sync = parts.local_worker.flow(mirror).source, parts.state.links[mirror.link].consumer_offset_sync
+    source, sync = context.local_worker.flow(mirror).source, context.state.links[mirror.link].consumer_offset_sync
     if not mirror.diverged or not (sync.enable or has_gateways):
         return None
     topic = await source.topics.visible(mirror.source_topic)
@@ -47,7 +47,7 @@ async def groups_before_range(parts: Parts, mirror: MirrorTopic, *, has_gateways
         offsets = [(committed[group][index].offset, group) for group in groups if index in committed[group]]
         offset, group = min(offsets, default=(last.end, ""))
         unread = range(max(offset, starts.get(index, 0)), min(last.end, ends.get(index, 0)))
-        if await has_records(Log(source.cluster, topic), index, unread):
+        if await has_records(ComparedLog(source.cluster, topic), index, unread):
             return f'the group "{group}" has not passed {where}'
     return None
 
@@ -63,27 +63,29 @@ async def _start_offsets(cluster: Cluster, topic: str) -> dict[str, dict[int, Co
     return found
 
 
-async def all_before_ranges(parts: Parts, mirrors: Iterable[MirrorTopic], *, has_gateways: bool = False) -> list[str]:
+async def all_before_ranges(
+    context: LeaderContext, mirrors: Iterable[MirrorTopic], *, has_gateways: bool = False
+) -> list[str]:
     """Return the results of `groups_before_range` for several mirror topics."""
     found = await all_of(
-        groups_before_range(parts, mirror, has_gateways=has_gateways) for mirror in mirrors if mirror.diverged
+        groups_before_range(context, mirror, has_gateways=has_gateways) for mirror in mirrors if mirror.diverged
     )
     return list(filter(None, found))
 
 
-async def forget_deleted(parts: Parts) -> None:
+async def forget_deleted(context: LeaderContext) -> None:
     """Remove the ranges that lie below the log starts of both topics, again and again."""
     while True:
         await asyncio.sleep(_LOOK_SECONDS)
-        for mirror in [mirror for mirror in parts.state.mirrors.values() if mirror.diverged]:
-            runtime = parts.local_worker.find(mirror.link)
+        for mirror in [mirror for mirror in context.state.mirrors.values() if mirror.diverged]:
+            runtime = context.local_worker.find(mirror.link)
             if runtime is not None and runtime.error is None and mirror.phase in (Phase.ACTIVE, Phase.STOPPED):
                 with suppress(ClusterlinkError):  # The state of the link shows it.
-                    await _forget(parts, mirror)
+                    await _forget(context, mirror)
 
 
-async def _forget(parts: Parts, mirror: MirrorTopic) -> None:
-    flow, state = parts.local_worker.flow(mirror), parts.state
+async def _forget(context: LeaderContext, mirror: MirrorTopic) -> None:
+    flow, state = context.local_worker.flow(mirror), context.state
     source, own = await both(flow.source.topics.find(mirror.source_topic), flow.destination.topics.find(mirror.name))
     if source is None or own is None or (source.topic_id, own.topic_id) != (mirror.source_topic_id, mirror.topic_id):
         return

@@ -8,17 +8,17 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from clusterlink_engine.admin.destruction import OtherCopies
+from clusterlink_engine.base.errors import FailedPreconditionError, KafkaError, Side
+from clusterlink_engine.base.printable import counted
 from clusterlink_engine.core.memory import newest_epoch
-from clusterlink_engine.errors import FailedPreconditionError, KafkaError, Side
-from clusterlink_engine.lifecycle.parts import Parts
-from clusterlink_engine.lifecycle.status.continuations import End
+from clusterlink_engine.lifecycle.context import LeaderContext
+from clusterlink_engine.lifecycle.status.continuations import ClusterTopic
 from clusterlink_engine.model import spans
 from clusterlink_engine.model.continuation import Continuation
 from clusterlink_engine.model.mirrors import MirrorTopic
-from clusterlink_engine.model.record_sets import AtFailover, Cause, Tally
+from clusterlink_engine.model.record_sets import AtFailover, Cause, RecordCount
 from clusterlink_engine.model.spans import Spans
-from clusterlink_engine.printable import counted
-from clusterlink_engine.set_aside.reading import Log, Tallies
+from clusterlink_engine.set_aside.reading import RecordCounter, TopicLog
 from clusterlink_engine.set_aside.sets import Occasion, RecordSets
 from clusterlink_engine.set_aside.topic import CANNOT_SET_ASIDE
 
@@ -43,16 +43,16 @@ class LastCopies:
         sets: Where they are set aside.
     """
 
-    def __init__(self, parts: Parts, sets: RecordSets) -> None:
-        self.sets, self._state, self._local_worker = sets, parts.state, parts.local_worker
-        self._tallies = Tallies()
+    def __init__(self, context: LeaderContext, sets: RecordSets) -> None:
+        self.sets, self._state, self._local_worker = sets, context.state, context.local_worker
+        self._tallies = RecordCounter()
 
-    async def tally(self, mirror: MirrorTopic, own: End, offsets: Spans) -> Tally:
+    async def tally(self, mirror: MirrorTopic, own: ClusterTopic, offsets: Spans) -> RecordCount:
         """Return the amount of the records at some offsets of one of the topics of a mirror topic."""
         return await self._tallies.of(self._log(mirror, own), offsets)
 
     async def given_up(
-        self, mirror: MirrorTopic, own: End, consent: Consent, *, deleted: Spans, kept: Spans | None = None
+        self, mirror: MirrorTopic, own: ClusterTopic, consent: Consent, *, deleted: Spans, kept: Spans | None = None
     ) -> Spans:
         """Return those of the last copies of a topic that a request gives up. The others are set aside.
 
@@ -85,7 +85,13 @@ class LastCopies:
         return {}
 
     async def secure(
-        self, mirror: MirrorTopic, own: End, cause: Cause, found: Continuation, ends: Mapping[int, int], given_up: Spans
+        self,
+        mirror: MirrorTopic,
+        own: ClusterTopic,
+        cause: Cause,
+        found: Continuation,
+        ends: Mapping[int, int],
+        given_up: Spans,
     ) -> OtherCopies:
         """Set the last copies below some offsets aside for a few seconds, and return the evidence so far.
 
@@ -122,7 +128,7 @@ class LastCopies:
                     continue
                 due = spans.common(wanted, spans.below(await end.topics.stable_ends(topic)))
                 key = str(sum(each.end for some in mirror.diverged.values() for each in some))
-                aside = await self.sets.fill(Occasion(mirror, Log(end, topic), Cause.DIVERGED, key), due)
+                aside = await self.sets.fill(Occasion(mirror, TopicLog(end, topic), Cause.DIVERGED, key), due)
             except KafkaError as error:
                 if error.side is Side.LOCAL:
                     raise
@@ -141,10 +147,10 @@ class LastCopies:
 
         await self._state.change(self._state.mirrors, mirror.name, changed)
 
-    def _log(self, mirror: MirrorTopic, own: End) -> Log:
+    def _log(self, mirror: MirrorTopic, own: ClusterTopic) -> TopicLog:
         source = mirror.stopping.source_at_failover
         if source is None or own.topic.topic_id != mirror.source_topic_id:
-            return Log(*own)
+            return TopicLog(*own)
         known = {
             index: AtFailover(
                 source.failed_over_at,
@@ -154,7 +160,7 @@ class LastCopies:
             )
             for index in own.topic.partitions
         }
-        return Log(*own, known)
+        return TopicLog(*own, known)
 
 
 def progress_of(evidence: OtherCopies) -> str:

@@ -4,7 +4,7 @@ import asyncio
 import logging
 from contextlib import closing
 
-from clusterlink_engine.errors import ClusterlinkError
+from clusterlink_engine.base.errors import ClusterlinkError
 from clusterlink_engine.model.active_side import OlderTopics
 from clusterlink_engine.model.links import LATEST, Link
 from clusterlink_engine.model.start_offsets import older_sources

@@ -5,7 +5,10 @@ import logging
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 
-from clusterlink_engine.aio import Tasks
+from clusterlink_engine.base.aio import Tasks
+from clusterlink_engine.base.errors import BrokerRefusedError, ClusterlinkError, is_retriable
+from clusterlink_engine.base.printable import duration
+from clusterlink_engine.base.retries import RETRYING, Trouble
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.core.batch_header import FailureReason
 from clusterlink_engine.core.topic_rules import (
@@ -16,13 +19,10 @@ from clusterlink_engine.core.topic_rules import (
     claim_about_mirror,
     claim_about_source,
 )
-from clusterlink_engine.errors import BrokerRefusedError, ClusterlinkError, is_retriable
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic
 from clusterlink_engine.model.properties import value_of
 from clusterlink_engine.model.states import EXTRA_PARTITIONS, MirrorWarning
-from clusterlink_engine.printable import duration
-from clusterlink_engine.retries import RETRYING, Trouble
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.wire.error_codes import Code, name_of
 from clusterlink_engine.wire.metadata import Metadata, TopicInfo

@@ -13,20 +13,20 @@ from enum import StrEnum
 from typing import Any
 from uuid import uuid4
 
-from clusterlink_engine.aio import Tasks, Turns
-from clusterlink_engine.coordination.coordinator import Coordinator
-from clusterlink_engine.errors import (
+from clusterlink_engine.base.aio import Tasks, Turns
+from clusterlink_engine.base.errors import (
     AlreadyExistsError,
     ClusterlinkError,
     FailedPreconditionError,
     NotFoundError,
     TooManyCallsError,
 )
+from clusterlink_engine.base.printable import counted
+from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.events.journal import Add
 from clusterlink_engine.model.events import MAX_NAMES, Event, EventKind
 from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.properties import MAX_BYTES_PER_SECOND, value_of
-from clusterlink_engine.printable import counted
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.verify.comparing import Options
@@ -55,7 +55,7 @@ _MAX_KEYS = 200_000
 _LINE_BYTES = 1024 * 1024
 
 
-class Result(StrEnum):
+class VerificationState(StrEnum):
     """State of a verification. The names are those of the API."""
 
     WAITING = "WAITING"
@@ -115,7 +115,7 @@ class Verification:
     wanted: Wanted
     names: Sequence[str]
     offsets: int
-    result: Result = Result.RUNNING
+    result: VerificationState = VerificationState.RUNNING
     detail: str = ""
     compared: int = 0
     current: str = ""
@@ -133,7 +133,7 @@ class Verification:
     @property
     def is_active(self) -> bool:
         """Whether the verification has no result yet."""
-        return self.result in (Result.WAITING, Result.RUNNING)
+        return self.result in (VerificationState.WAITING, VerificationState.RUNNING)
 
 
 class Verifications:
@@ -252,9 +252,9 @@ class Verifications:
             async with asyncio.timeout(None) as verification.timeout:
                 self._keep(verification)
                 if self._turn.locked():
-                    verification.result = Result.WAITING
+                    verification.result = VerificationState.WAITING
                 async with self._turn:
-                    verification.result = Result.RUNNING
+                    verification.result = VerificationState.RUNNING
                     await self._compare_all(verification)
         except TimeoutError:
             verification.detail = (
@@ -275,9 +275,9 @@ class Verifications:
             verification.current = ""
             verification.ends_at = loop.time()
             is_complete = not verification.detail and not verification.uncompared
-            verification.result = Result.EQUAL if is_complete else Result.INCOMPLETE
+            verification.result = VerificationState.EQUAL if is_complete else VerificationState.INCOMPLETE
             if verification.count:
-                verification.result = Result.DIFFERENT
+                verification.result = VerificationState.DIFFERENT
             self._report(verification)
 
     async def _compare_all(self, verification: Verification) -> None:

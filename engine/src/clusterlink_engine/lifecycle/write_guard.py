@@ -19,21 +19,21 @@ from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import dataclass
 
 from clusterlink_engine.admin.acls import chunks, create_acls, delete_acls, describe_acls, may_be_open, may_describe
-from clusterlink_engine.aio import wait_for
-from clusterlink_engine.errors import (
+from clusterlink_engine.base.aio import wait_for
+from clusterlink_engine.base.errors import (
     BrokerRefusedError,
     ClusterlinkError,
     ClusterTimeoutError,
     KafkaError,
     is_retriable,
 )
+from clusterlink_engine.base.retries import Backoff, Trouble
 from clusterlink_engine.model.acls import Acl, AclFilter
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Phase
 from clusterlink_engine.model.states import WriteGuardMethod
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.synced import GuardAcl
-from clusterlink_engine.retries import Backoff, Trouble
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.sync.contested import Contested

@@ -3,7 +3,7 @@
 from collections.abc import Collection
 from enum import IntEnum
 
-from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.model.stored import Stored
 from clusterlink_proto.link.filters import mistake_in_acl_filter
 

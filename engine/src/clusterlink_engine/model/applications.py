@@ -10,10 +10,10 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from clusterlink_engine.base.printable import counted, duration, some_of
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.properties import OFFSET_WAIT_MS, value_of
-from clusterlink_engine.printable import counted, duration, some_of
 
 # Ends of the names that Kafka Streams gives its internal topics. Those with "subscription" are for foreign-key joins.
 _REPARTITION = re.compile(r"-repartition$|-subscription-(registration|response)(-\d+)?-topic$", re.IGNORECASE)
@@ -38,7 +38,7 @@ def purge_delay_ms(link: Link, mirror: MirrorTopic) -> int:
     return 2 * (sync.interval_ms + value_of(link.config, OFFSET_WAIT_MS))
 
 
-class Activity(NamedTuple):
+class WorkingGroup(NamedTuple):
     """Consumer group with members at the source. Topics are source topics of mirror topics.
 
     Attributes:
@@ -57,7 +57,7 @@ class Activity(NamedTuple):
 
 
 @dataclass(slots=True)
-class Verdict:
+class GroupVerdict:
     """What the groups mean for the topics of a promote.
 
     Attributes:
@@ -82,14 +82,14 @@ class GroupWatch:
 
     def judge(
         self,
-        groups: Iterable[Activity],
+        groups: Iterable[WorkingGroup],
         promoted: Collection[str],
         *,
         recent: Collection[str],
         live: Collection[str],
         now: float,
         timeout: float,
-    ) -> Verdict:
+    ) -> GroupVerdict:
         """Judge all groups and topics at one moment.
 
         Args:
@@ -101,9 +101,9 @@ class GroupWatch:
             now: Time in seconds.
             timeout: Time in seconds to wait for a group that commits nothing.
         """
-        verdict = Verdict()
+        verdict = GroupVerdict()
         seen: dict[str, tuple[object, float]] = {}
-        stalled: dict[str, list[Activity]] = {}
+        stalled: dict[str, list[WorkingGroup]] = {}
         for group in groups:
             unread = [topic for topic in promoted if topic in group.backlog]
             concerned = unread or [topic for topic in promoted if group.owns(topic)]
@@ -131,13 +131,16 @@ class GroupWatch:
             for topic in delayed:
                 if topic not in verdict.waits or not is_futile:
                     verdict.waits[topic] = _working(group, unread, timeout - (now - since), is_suspect=not concerned)
-                    (verdict.futile.add if is_futile else verdict.futile.discard)(topic)
+                    if is_futile:
+                        verdict.futile.add(topic)
+                    else:
+                        verdict.futile.discard(topic)
         self._seen = seen
         verdict.warnings = {topic: _stalled(some, timeout) for topic, some in stalled.items()}
         return verdict
 
 
-def _working(group: Activity, unread: Collection[str], left: float, *, is_suspect: bool) -> str:
+def _working(group: WorkingGroup, unread: Collection[str], left: float, *, is_suspect: bool) -> str:
     topics = sorted(unread or group.backlog)
     count = counted(sum(group.backlog[topic] for topic in topics), "record")
     text = f'the group "{group.name}" has members at the source and has not processed {count} of {some_of(topics, 3)}'
@@ -146,7 +149,7 @@ def _working(group: Activity, unread: Collection[str], left: float, *, is_suspec
     return f"{text}; if it commits nothing, the wait ends in {duration(left)}"
 
 
-def _stalled(groups: Collection[Activity], timeout: float) -> str:
+def _stalled(groups: Collection[WorkingGroup], timeout: float) -> str:
     names = some_of([f'"{group.name}" ({counted(sum(group.backlog.values()), "record")})' for group in groups])
     return (
         f"These consumer groups had members and unprocessed records at the source, but committed nothing for "

@@ -13,7 +13,7 @@ from clusterlink_engine.model.diverged import Diverged
 _WINDOW = 64
 
 
-class Look(NamedTuple):
+class WindowComparison(NamedTuple):
     """Result of a comparison of the offsets from `start` to `until` (exclusive). It ends at the first difference.
 
     Attributes:
@@ -51,7 +51,7 @@ def compare(
     known: Collection[Diverged] = (),
     rewritten: Collection[int] = (),
     is_compacted: bool = False,
-) -> Look:
+) -> WindowComparison:
     """Compare the committed records of two logs, by offset.
 
     Args:
@@ -69,12 +69,12 @@ def compare(
             continue
         is_in_both = offset in own and offset in source
         if offset in rewritten or (own.get(offset) != source.get(offset) and (is_in_both or not is_compacted)):
-            return Look(window.start, offset, last_equal, differs=True)
+            return WindowComparison(window.start, offset, last_equal, differs=True)
         last_equal = offset if is_in_both else last_equal
-    return Look(window.start, window.stop, last_equal)
+    return WindowComparison(window.start, window.stop, last_equal)
 
 
-def search(low: int, expected: int, high: int) -> Generator[range, Look, Common]:
+def search(low: int, expected: int, high: int) -> Generator[range, WindowComparison, Common]:
     """Yield offsets to compare, of which each look covers at least the first one, and return where the logs part.
 
     Args:
@@ -83,7 +83,7 @@ def search(low: int, expected: int, high: int) -> Generator[range, Look, Common]
         high: End of the committed records of the shorter log.
     """
     top = begin = min(max(expected, low), high)
-    proof: Look | None = None
+    proof: WindowComparison | None = None
     end, step = None, _WINDOW
     while top > (floor := low if proof is None else proof.until):
         if proof is None:
@@ -108,11 +108,13 @@ def search(low: int, expected: int, high: int) -> Generator[range, Look, Common]
     return Common(min(look.until, high), last_equal if look.last_equal is None else look.last_equal, look.differs)
 
 
-def _read(start: int, end: int, *, to_the_end: bool) -> Generator[range, Look, Look]:
+def _read(start: int, end: int, *, to_the_end: bool) -> Generator[range, WindowComparison, WindowComparison]:
     """Compare up to the first difference. Without `to_the_end`, the first look with an equal record is enough."""
-    total = Look(start, start)
+    total = WindowComparison(start, start)
     while total.until < end and not total.differs and (to_the_end or total.last_equal is None):
         look = yield range(total.until, end)
         last_equal = total.last_equal if look.last_equal is None else look.last_equal
-        total = Look(start, look.until, last_equal, look.differs, min(total.aborted_from, look.aborted_from))
+        total = WindowComparison(
+            start, look.until, last_equal, look.differs, min(total.aborted_from, look.aborted_from)
+        )
     return total

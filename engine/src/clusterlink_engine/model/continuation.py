@@ -51,7 +51,7 @@ def offsets_of(truncations: Iterable[Truncation]) -> Spans:
     return spans.union(*({cut.partition: [(cut.offset, cut.offset + cut.size)]} for cut in truncations))
 
 
-class Standing(NamedTuple):
+class LogPair(NamedTuple):
     """Log of a partition that is to become the mirror, beside that of its source.
 
     Attributes:
@@ -115,13 +115,13 @@ class Continuation(NamedTuple):
         begins_to_compact: Whether only its source is compacted, which may therefore lack any of its records.
     """
 
-    partitions: Mapping[int, Standing]
+    partitions: Mapping[int, LogPair]
     ranges: Ranges = MappingProxyType({})
     is_compacted: bool = False
     obstacle: str = ""
     is_open: bool = False
     retention_ms: int = -1
-    working: Mapping[int, Standing] = MappingProxyType({})
+    working: Mapping[int, LogPair] = MappingProxyType({})
     begins_to_follow: bool = False
     begins_to_compact: bool = False
 
@@ -149,7 +149,7 @@ class Continuation(NamedTuple):
                 return f"partition {index} has no record in common with its source, and differs at offset {standing.common.end}"
         for index, standing in self.partitions.items():
             if standing.tail and (self.is_compacted or tails is Tails.DELETE):
-                what = "it is compacted, and " * (tails is not Tails.DELETE)
+                what = "it is compacted, and " if tails is not Tails.DELETE else ""
                 return f"{what}partition {index} differs from its source from offset {standing.common.end} on"
         for index, standing in self.partitions.items():
             if tails is Tails.DELETE and not standing.is_shown:
@@ -178,7 +178,7 @@ class Continuation(NamedTuple):
         return {index: some[-1].end for index, some in self.kept(self.ranges, 0).items()}
 
     @property
-    def logs(self) -> dict[int, Standing]:
+    def logs(self) -> dict[int, LogPair]:
         """All partitions, in their order."""
         return dict(sorted({**self.working, **self.partitions}.items()))
 

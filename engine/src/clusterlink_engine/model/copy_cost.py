@@ -72,7 +72,7 @@ UNSAMPLED = Density(size=500, batches=0.02)
 """Assumption if no topic has a sample."""
 
 
-class Log(NamedTuple):
+class SourceLog(NamedTuple):
     """Source partition.
 
     Attributes:
@@ -156,18 +156,18 @@ class Estimate(NamedTuple):
         return self.catch_up_seconds > _LONG_SECONDS
 
 
-def estimate(logs: Sequence[Log], path: CopyPath) -> Estimate:
+def estimate(logs: Sequence[SourceLog], path: CopyPath) -> Estimate:
     """Return the cost of copying these partitions at the same time."""
     # The engine merges only while that helps.
     choices = [_estimate(logs, path._replace(merges=merges)) for merges in dict.fromkeys((path.merges, False))]
     return min(choices, key=lambda found: (found.catch_up_seconds, max(found.load, 1), found.seconds))
 
 
-def _estimate(logs: Sequence[Log], path: CopyPath) -> Estimate:
+def _estimate(logs: Sequence[SourceLog], path: CopyPath) -> Estimate:
     heads, holes = sum(log.head for log in logs), sum(map(_holes, logs))
     # Nothing is copied before the head of a topic is gone.
     head = max(_filler_seconds(max((log.head for log in logs), default=0), path), _shared_filler_seconds(heads, path))
-    cleanup = _HEAD_CLEANUP_SECONDS * bool(heads) + _GAP_CLEANUP_SECONDS * bool(holes)
+    cleanup = (_HEAD_CLEANUP_SECONDS if heads else 0) + (_GAP_CLEANUP_SECONDS if holes else 0)
     cleanup += max(holes / path.destination_brokers, *map(_holes, logs), 0.0) / _CLEANED_FILLERS
     before = _START_SECONDS + _START_ROUND_TRIPS * path.destination_round_trip + head + cleanup
     backlog = _bottlenecks(logs, [_backlog(log, path) for log in logs], path)
@@ -198,11 +198,11 @@ class _Work(NamedTuple):
     fillers: float
 
 
-def _size(log: Log) -> float:
+def _size(log: SourceLog) -> float:
     return log.offsets * log.density.size if log.size is None else log.size
 
 
-def _holes(log: Log) -> float:
+def _holes(log: SourceLog) -> float:
     return log.bulk * _scaled(log).missing if log.bulk else 0.0
 
 
@@ -216,7 +216,7 @@ def _filler_bytes(density: Density, path: CopyPath) -> float:
     return embedded if _embeds_fillers(density, path) else SEPARATE_FILLER_BYTES
 
 
-def _scaled(log: Log) -> Density:
+def _scaled(log: SourceLog) -> Density:
     """Return the density that fits the size of a log.
 
     Compaction leaves far less of some parts of a log than of others, so a sample can miss most of its gaps.
@@ -230,7 +230,7 @@ def _scaled(log: Log) -> Density:
     return density._replace(size=density.size * factor, batches=min(density.batches * factor, 1), missing=missing)
 
 
-def _backlog(log: Log, path: CopyPath) -> _Work:
+def _backlog(log: SourceLog, path: CopyPath) -> _Work:
     return _work(log.offsets, _scaled(log), log.bulk, path)
 
 
@@ -246,7 +246,7 @@ def _work(offsets: float, density: Density, bulk: int, path: CopyPath) -> _Work:
     return _Work(size, cpu_seconds, max(batches, gaps), gaps, (offsets - bulk) * density.missing, fillers)
 
 
-def _bottlenecks(logs: Sequence[Log], works: Sequence[_Work], path: CopyPath) -> list[Bottleneck]:
+def _bottlenecks(logs: Sequence[SourceLog], works: Sequence[_Work], path: CopyPath) -> list[Bottleneck]:
     """Return the time of each shared resource and of each partition, always in the same order."""
     fetched: defaultdict[int, float] = defaultdict(float)
     for log, work in zip(logs, works, strict=True):

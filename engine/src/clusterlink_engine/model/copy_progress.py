@@ -23,7 +23,7 @@ _BYTES_PER_MARKER = 100_000
 _OFFSETS_PER_RECORD = 20
 
 
-class Reading(NamedTuple):
+class CopyTotals(NamedTuple):
     """Sums of the partitions of a mirror topic at one time.
 
     Attributes:
@@ -65,8 +65,8 @@ class Reading(NamedTuple):
     limited_seconds: Mapping[str, float] = {}
 
 
-class Progress(NamedTuple):
-    """Copy of a link. The numbers include the mirror topics that have caught up meanwhile. See `Reading`.
+class CopyProgress(NamedTuple):
+    """Copy of a link. The numbers include the mirror topics that have caught up meanwhile. See `CopyTotals`.
 
     Attributes:
         topics: Number of mirror topics that still have a backlog.
@@ -90,11 +90,11 @@ class Progress(NamedTuple):
 class _Window:
     """Recent readings of one mirror topic."""
 
-    def __init__(self, reading: Reading) -> None:
+    def __init__(self, reading: CopyTotals) -> None:
         self._readings = deque([reading])
         self.last = reading
 
-    def add(self, reading: Reading) -> None:
+    def add(self, reading: CopyTotals) -> None:
         readings, last = self._readings, self.last
         # The counters of a partition start again in another process.
         stage, last_stage = ((each.partitions, each.has_head) for each in (reading, last))
@@ -148,7 +148,7 @@ class CopyMeter:
         """Names of the mirror topics that belong to the copy."""
         return self._windows.keys()
 
-    def look(self, readings: Mapping[str, Reading]) -> Progress | None:
+    def look(self, readings: Mapping[str, CopyTotals]) -> CopyProgress | None:
         """Return the progress, or None if no mirror topic has a backlog. Those without a reading are forgotten."""
         self._windows = {name: self._windows.get(name) or _Window(reading) for name, reading in readings.items()}
         for name, reading in readings.items():
@@ -170,7 +170,7 @@ class CopyMeter:
         if limit is Limit.GAPS:  # The only limit at which a topic does not get faster when the others have finished.
             seconds = _time_left([slowest], work)
         falling = tuple(name for name, each in self._windows.items() if each.last.is_behind and each.is_falling_behind)
-        return Progress(
+        return CopyProgress(
             len(behind), copied, lag, written, left, seconds, is_falling and seconds is None, limit, falling
         )
 

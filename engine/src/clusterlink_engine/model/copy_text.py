@@ -2,10 +2,10 @@
 
 from collections.abc import Mapping
 
+from clusterlink_engine.base.printable import byte_size, counted, duration, some_of
 from clusterlink_engine.model.copy_cost import Estimate, Limit
-from clusterlink_engine.model.copy_progress import Progress
+from clusterlink_engine.model.copy_progress import CopyProgress
 from clusterlink_engine.model.properties import MAX_BYTES_PER_SECOND
-from clusterlink_engine.printable import byte_size, counted, duration, some_of
 
 _LIMITS: Mapping[Limit, str] = {
     Limit.FILLERS: "fillers: to keep offsets equal, the engine writes and deletes one for each old offset without a record",
@@ -49,7 +49,7 @@ def estimate_text(found: Estimate, topics: int) -> str:
     return f"{subject} {time}. {cause} {remedy}".rstrip()
 
 
-def progress_text(found: Progress) -> str:
+def progress_text(found: CopyProgress) -> str:
     """Return the sentences about a copy that is running."""
     if found.fillers_left:
         text = f"{_share(found.fillers_written, found.fillers_left, 'filler')} written"

@@ -3,9 +3,9 @@
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.model.record_sets import day_of
 from clusterlink_engine.model.spans import Spans
-from clusterlink_engine.printable import some_of
 
 MAX_RANGES = 16
 """Largest number of ranges in a partition."""
@@ -79,7 +79,9 @@ def warning(ranges: Ranges) -> str:
     """Return the warning of a mirror topic with at least one range."""
     every = [(index, each) for index, some in sorted(ranges.items()) for each in some]
     places = [
-        f"{each.first}{f' to {each.end - 1}' * (each.end - each.first > 1)} of partition {index}"
+        f"{each.first} to {each.end - 1} of partition {index}"
+        if each.end - each.first > 1
+        else f"{each.first} of partition {index}"
         for index, each in every
     ]
     times = [each.ends_at for _, each in every]

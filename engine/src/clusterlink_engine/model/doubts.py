@@ -45,7 +45,7 @@ class WrittenBatch(NamedTuple):
         return (self.sequence + self.records - 1) % SEQUENCES
 
 
-class Lookup(NamedTuple):
+class DoubtResult(NamedTuple):
     """What the engine has found after it has heard of a doubt.
 
     Attributes:

@@ -12,10 +12,10 @@ from typing import Any
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationError, model_validator
 
-from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.base.errors import InvalidArgumentError
+from clusterlink_engine.base.printable import counted
 from clusterlink_engine.model.lag import MAX_RECORDS
 from clusterlink_engine.model.names import MAX_TOPIC_NAME, is_topic_name
-from clusterlink_engine.printable import counted
 from clusterlink_proto import stray_secrets
 
 VERSION = 1

@@ -6,28 +6,28 @@ A failover is a switchover that needs nothing of the old cluster. From the phase
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import zip_longest
 
-from clusterlink_engine.errors import FailedPreconditionError, InvalidArgumentError, Side
+from clusterlink_engine.base.errors import FailedPreconditionError, InvalidArgumentError, Side
+from clusterlink_engine.base.printable import command_line, counted, some_of
 from clusterlink_engine.model import switchovers
 from clusterlink_engine.model.continuation import Use
-from clusterlink_engine.model.gateway_reports import Witness
+from clusterlink_engine.model.gateway_reports import WitnessReport
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop, StopOptions
 from clusterlink_engine.model.producer_ids import virtual_id
 from clusterlink_engine.model.routes import (
     FENCED,
     NEXT_PHASES,
-    Failover,
     GroupHandover,
     Loss,
     PreparedId,
     ProducerTables,
     Route,
+    RouteFailover,
     RoutePhase,
     Switchover,
     source_side,
 )
 from clusterlink_engine.model.switchovers import Mirrors
-from clusterlink_engine.printable import command_line, counted, some_of
 
 # Each skipped offset is a marker, and clients wait while they are written.
 MAX_SKIP_OFFSETS = 1_000_000
@@ -41,7 +41,7 @@ Ends = Mapping[str, Mapping[int, int]]
 """Offsets by topic and partition."""
 
 
-def failover_of(route: Route) -> Failover:
+def failover_of(route: Route) -> RouteFailover:
     """Return the failover of a route that has had one."""
     assert route.failover is not None, route.name  # noqa: S101 - only a failover enters the phase FENCING
     return route.failover
@@ -105,7 +105,7 @@ def started(route: Route, mirrors: Mirrors, skip_offsets: int, dead_gateways: Co
         started_at=now,
         deadline=now + route.max_pause_ms,
     )
-    failover = Failover(
+    failover = RouteFailover(
         attempt=switchover.attempt,
         generation=route.generation + 1,
         skip_offsets=skip_offsets,
@@ -201,7 +201,7 @@ def check_not_active(mirror: MirrorTopic, routes: Iterable[Route], use: Use = Us
 # What the gateways have seen.
 
 
-def seen_ends(witnesses: Iterable[Witness], topics: Collection[str]) -> dict[str, tuple[int, ...]]:
+def seen_ends(witnesses: Iterable[WitnessReport], topics: Collection[str]) -> dict[str, tuple[int, ...]]:
     """Return the highest offsets of all gateways."""
     found: dict[str, tuple[int, ...]] = {}
     for witness in witnesses:
@@ -210,7 +210,7 @@ def seen_ends(witnesses: Iterable[Witness], topics: Collection[str]) -> dict[str
     return found
 
 
-def handovers(witnesses: Iterable[Witness]) -> tuple[GroupHandover, ...]:
+def handovers(witnesses: Iterable[WitnessReport]) -> tuple[GroupHandover, ...]:
     """Return the groups with their members at all gateways."""
     found: dict[str, GroupHandover] = {}
     for group in (group for witness in witnesses for group in witness.groups):
@@ -221,12 +221,12 @@ def handovers(witnesses: Iterable[Witness]) -> tuple[GroupHandover, ...]:
 
 
 def unknown_reason(
-    route: Route, silent: Collection[str], witnesses: Mapping[str, Witness], uncopied: Collection[str] = ()
+    route: Route, silent: Collection[str], witnesses: Mapping[str, WitnessReport], uncopied: Collection[str] = ()
 ) -> str:
     """Return why the offsets in the reports may not show the whole loss, as a clause. Empty if they do."""
     if silent:
         return f"these gateways have not reported: {some_of(sorted(silent))}"
-    if unaware := sorted(name for name in route.gateways if not witnesses.get(name, Witness()).is_complete):
+    if unaware := sorted(name for name in route.gateways if not witnesses.get(name, WitnessReport()).is_complete):
         return (
             f"a gateway has started or ended after the outage, or these cannot list their offsets: {some_of(unaware)}"
         )
@@ -256,7 +256,7 @@ def describe_loss(found: Loss, *, is_synchronous: bool = False) -> str:
 # The phases.
 
 
-def fenced(route: Route, witnesses: Sequence[Witness], reason: str, warnings: Sequence[str]) -> Route:
+def fenced(route: Route, witnesses: Sequence[WitnessReport], reason: str, warnings: Sequence[str]) -> Route:
     """Store what the gateways have seen, and remove the dead ones. The mirror topics are failed over at the same time."""
     topics, dead = switchovers.switchover_of(route).topics, failover_of(route).dead_gateways
     route = updated(route, seen_ends=seen_ends(witnesses, topics), unknown_reason=reason).changed(

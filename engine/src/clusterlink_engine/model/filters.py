@@ -3,7 +3,7 @@
 from collections.abc import Callable, Collection, Iterable
 from typing import Literal, NamedTuple
 
-from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.model.patterns import matcher
 from clusterlink_engine.model.stored import Stored
 from clusterlink_proto.link.filters import ANY, FILTER_TYPES, PATTERN_TYPES, mistake_in

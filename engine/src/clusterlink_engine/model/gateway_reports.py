@@ -12,10 +12,10 @@ VERSIONS_PER_KEY: Final = 100
 """Factor of the API key in a number of `RouteClient.request_versions`."""
 
 MAX_SEEN_GROUPS: Final = 2000
-"""Maximum number of groups in a `Witness`."""
+"""Maximum number of groups in a `WitnessReport`."""
 
 MAX_SEEN_PARTITIONS: Final = 10_000
-"""Maximum number of partitions of one topic in a `Witness`."""
+"""Maximum number of partitions of one topic in a `WitnessReport`."""
 
 ALL_PARTITIONS: Final = -1
 """Index that stands for all partitions of a topic in a request for source ends."""
@@ -55,7 +55,7 @@ class RouteClient:
 
 
 @dataclass(frozen=True, slots=True)
-class Witness:
+class WitnessReport:
     """What the clients of a gateway process have seen of the active cluster. The .proto file describes the fields."""
 
     generation: int = 0
@@ -84,7 +84,7 @@ class GatewayReport:
     target_problem: str = ""
     active_problem: str = ""
     doubts: tuple[Doubt, ...] = ()
-    witness: Witness = Witness()
+    witness: WitnessReport = WitnessReport()
     sync_wait_ms: int = 0
     sync_wait_topic: str = ""
     sync_wait_partition: int = 0

@@ -2,8 +2,8 @@
 
 from datetime import UTC, datetime
 
+from clusterlink_engine.base.printable import counted, duration, time_text
 from clusterlink_engine.model.lag import SILENT_MS, TopicLag
-from clusterlink_engine.printable import counted, duration, time_text
 
 SOURCE_IS_MIRROR = "The source is itself a mirror, and it is unknown what it lacks of its own source."
 

@@ -85,7 +85,7 @@ class Stop(StrEnum):
         return self in (Stop.REVERSE_AND_START, Stop.REVERSE_AND_PAUSE)
 
 
-class Failure(Stored):
+class PartitionFailure(Stored):
     """Reason for the permanent failure of a partition. It is set only once."""
 
     error: MirrorError
@@ -314,7 +314,7 @@ class MirrorTopic(Named):
     warnings: dict[MirrorWarning, str] = Field(default_factory=dict)
     """Reasons why the mirror may differ from its source, as sentences. Warnings of single
     partitions are in `PartitionProgress`."""
-    failures: dict[int, Failure] = Field(default_factory=dict)
+    failures: dict[int, PartitionFailure] = Field(default_factory=dict)
     """Failures by partition, as version 2 of the state stored them. Newer failures are stored in
     `PartitionProgress`."""
     knows_groups: bool = False
@@ -483,7 +483,7 @@ class PartitionProgress(Named):
     """Highest log start offset of the mirror that is explained: the engine moved it, or has reported a warning."""
     lost_offsets: int = 0
     """Number of offsets that the source deleted before they were mirrored."""
-    failure: Failure | None = None
+    failure: PartitionFailure | None = None
     """Permanent failure. Nothing is written to a failed partition again."""
     warnings: dict[MirrorWarning, str] = Field(default_factory=dict)
     """Reasons why the partition may differ from its source, as sentences that name the partition."""

@@ -2,7 +2,7 @@
 
 import re
 
-from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.base.errors import InvalidArgumentError
 
 # Kafka's rule for topic names (Topic.validate): 1 to 249 of these characters, but not "." or "..".
 _LEGAL = re.compile(r"[a-zA-Z0-9._-]+")

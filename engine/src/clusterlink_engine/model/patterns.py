@@ -5,7 +5,7 @@ from collections.abc import Callable, Collection
 
 import re2
 
-from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.base.errors import InvalidArgumentError
 
 # Limits for all patterns of one list of filters. The first two bound the time to parse them, and the number of
 # instructions bounds the time for each character of a name.

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from difflib import get_close_matches
 
-from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.security import pem
 from clusterlink_proto.link.table import FIELDS
 

@@ -9,14 +9,14 @@ from collections.abc import Collection, Iterable, Mapping
 from enum import StrEnum
 from typing import NamedTuple
 
-from clusterlink_engine.errors import FailedPreconditionError, InvalidArgumentError, Side
+from clusterlink_engine.base.errors import FailedPreconditionError, InvalidArgumentError, Side
+from clusterlink_engine.base.printable import command_line, some_of
 from clusterlink_engine.model import failovers
 from clusterlink_engine.model.gateway_reports import MAX_UNMIRRORED_TOPICS, GatewayReport
 from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop
 from clusterlink_engine.model.properties import MAX_BYTES_PER_SECOND, value_of
 from clusterlink_engine.model.routes import Route, RouteSpec
-from clusterlink_engine.printable import command_line, some_of
 
 WAITING_MS = 1000
 """A route is WAITING if a response has been held for this time."""

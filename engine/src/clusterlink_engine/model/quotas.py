@@ -1,6 +1,6 @@
 """Quotas of brokers that throttle a mirror topic (KIP-13), in words."""
 
-from clusterlink_engine.errors import Side
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.model.links import Direction
 
 READ_QUOTA, WRITE_QUOTA = "consumer_byte_rate", "producer_byte_rate"

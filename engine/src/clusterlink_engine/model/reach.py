@@ -21,7 +21,7 @@ _MANY = 1000
 _AWAY_SECONDS = 60.0
 
 
-class Sight(NamedTuple):
+class BrokerReach(NamedTuple):
     """Brokers of a remote cluster that a process reaches and misses, unchanged for some seconds, and why it misses them."""
 
     reached: Collection[int] = ()
@@ -29,16 +29,16 @@ class Sight(NamedTuple):
     seconds: float = 0.0
     error: str = ""
 
-    def misses_any(self, other: "Sight") -> bool:
+    def misses_any(self, other: "BrokerReach") -> bool:
         """Return whether another process reaches a broker that this one misses."""
         return any(node in self.missed or ALL_BROKERS in self.missed for node in other.reached)
 
-    def is_worse(self, other: "Sight") -> bool:
+    def is_worse(self, other: "BrokerReach") -> bool:
         """Return whether another process reaches all that this one reaches, and more."""
         return self.misses_any(other) and not other.misses_any(self)
 
 
-Sights = Mapping[str, Sight]
+Sights = Mapping[str, BrokerReach]
 """Sights of one process by link. Links that it has not tried yet are missing."""
 
 
@@ -47,14 +47,14 @@ class CutOff(NamedTuple):
 
     host: str
     link: str
-    sight: Sight
+    sight: BrokerReach
     reached_from: str
     is_up: bool
 
 
-def better(own: Sight, link: str, others: Mapping[str, Sights], *, is_steady: bool = False) -> list[str]:
+def better(own: BrokerReach, link: str, others: Mapping[str, Sights], *, is_steady: bool = False) -> list[str]:
     """Return the processes that reach a remote cluster better. With `is_steady`, only if that has lasted."""
-    least = _STEADY_SECONDS * is_steady
+    least = _STEADY_SECONDS if is_steady else 0
     found = ((member, sights[link]) for member, sights in others.items() if link in sights)
     return [member for member, other in found if own.is_worse(other) and min(own.seconds, other.seconds) >= least]
 
@@ -93,7 +93,7 @@ def better_leader(own: Sights, candidates: Mapping[str, Sights]) -> str:
         (
             member
             for member in found
-            if not any(sight.misses_any(own.get(link, Sight())) for link, sight in candidates[member].items())
+            if not any(sight.misses_any(own.get(link, BrokerReach())) for link, sight in candidates[member].items())
         ),
         "",
     )

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from pydantic import Field
 
-from clusterlink_engine.errors import Side
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.model.spans import Span
 from clusterlink_engine.model.stored import Named
 
@@ -32,7 +32,7 @@ class Cause(StrEnum):
     """They are one side of a diverged range."""
 
 
-class Tally(NamedTuple):
+class RecordCount(NamedTuple):
     """Amount of some committed records.
 
     Attributes:
@@ -50,10 +50,10 @@ class Tally(NamedTuple):
     is_exact: bool = True
 
 
-def total(tallies: Iterable[Tally]) -> Tally:
+def total(tallies: Iterable[RecordCount]) -> RecordCount:
     """Return the sum of tallies."""
-    records, sizes, newer, times, exact = zip(Tally(), *tallies, strict=True)
-    return Tally(sum(records), sum(sizes), sum(newer), max(times), all(exact))
+    records, sizes, newer, times, exact = zip(RecordCount(), *tallies, strict=True)
+    return RecordCount(sum(records), sum(sizes), sum(newer), max(times), all(exact))
 
 
 class AtFailover(NamedTuple):
@@ -92,7 +92,7 @@ class RecordSet(Named):
     """What tells this command from an earlier one with the same cause and topic id."""
     spans: dict[int, tuple[Span, ...]] = Field(default_factory=dict)
     """Offsets whose committed records the topic of the sets has acknowledged."""
-    tally: Tally = Tally()
+    tally: RecordCount = RecordCount()
     is_complete: bool = False
     """Whether it has had all records that were due."""
     created_at: int = 0

@@ -5,11 +5,11 @@
 
 from collections.abc import Iterable
 
-from clusterlink_engine.errors import AlreadyExistsError, FailedPreconditionError
+from clusterlink_engine.base.errors import AlreadyExistsError, FailedPreconditionError
+from clusterlink_engine.base.printable import command_line, some_of
 from clusterlink_engine.model.links import LinkSpec
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.specs import MirrorTopicSpec
-from clusterlink_engine.printable import command_line, some_of
 
 
 def check_new_mirror(spec: MirrorTopicSpec, link: LinkSpec, mirrors: Iterable[MirrorTopic]) -> None:

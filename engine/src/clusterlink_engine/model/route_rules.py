@@ -2,13 +2,13 @@
 
 from collections.abc import Collection, Iterable, Mapping
 
-from clusterlink_engine.address import parse_address
-from clusterlink_engine.errors import FailedPreconditionError, InvalidArgumentError, LimitExceededError, Side
+from clusterlink_engine.base.address import parse_address
+from clusterlink_engine.base.errors import FailedPreconditionError, InvalidArgumentError, LimitExceededError, Side
+from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.model.links import Link, LinkMode
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.names import check_name, check_topic_name
 from clusterlink_engine.model.routes import Route, RouteSpec, TopicIds, other_side, source_side
-from clusterlink_engine.printable import some_of
 from clusterlink_proto.link.addresses import bootstrap_addresses
 
 MAX_ROUTES = 50

@@ -10,7 +10,7 @@ import zlib
 from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from clusterlink_engine.model.doubts import SEQUENCES, FetchedBatch, Lookup, SequenceKey, last_batches
+from clusterlink_engine.model.doubts import SEQUENCES, DoubtResult, FetchedBatch, SequenceKey, last_batches
 from clusterlink_engine.model.producer_ids import virtual_id, writer_of, written_id
 from clusterlink_engine.model.routes import (
     MAX_TABLE_ENTRIES,
@@ -57,7 +57,7 @@ class LookedUp(NamedTuple):
     """Lookup for an entry, and the producers that its partition had on the active cluster when it began."""
 
     key: SequenceKey
-    lookup: Lookup
+    lookup: DoubtResult
     producers: Sequence[PartitionProducer]
 
 
@@ -107,7 +107,7 @@ def tables_after_failover(
         known = last_batches(
             {batch.last_sequence: batch for _, at, batch in batches if at == epoch}, newest.last_sequence
         )
-        entries[key] = ProducerSequence(*key, epoch, newest.last_sequence, now, lookup=Lookup(0, now, known))
+        entries[key] = ProducerSequence(*key, epoch, newest.last_sequence, now, lookup=DoubtResult(0, now, known))
     # The batches in doubt are among the newest.
     kept = sorted(
         entries.values(), key=lambda entry: -found[entry.key][-1].batch.timestamp if entry.key in found else 0

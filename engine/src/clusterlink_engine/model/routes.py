@@ -9,8 +9,8 @@ from typing import Annotated, NamedTuple, TypedDict, Unpack
 
 from pydantic import Field, field_serializer
 
-from clusterlink_engine.errors import Side
-from clusterlink_engine.model.doubts import Lookup, SequenceKey
+from clusterlink_engine.base.errors import Side
+from clusterlink_engine.model.doubts import DoubtResult, SequenceKey
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.stored import Named, Stored
@@ -103,7 +103,7 @@ class ProducerSequence(NamedTuple):
     last_sequence: int
     since: int = 0
     has_continued: bool = False
-    lookup: Lookup | None = None
+    lookup: DoubtResult | None = None
 
     @property
     def key(self) -> SequenceKey:
@@ -214,7 +214,7 @@ class Loss(NamedTuple):
     unknown_reason: str = ""
 
 
-class Failover(Stored):
+class RouteFailover(Stored):
     """What the last failover of a route has in addition to its `Switchover`."""
 
     attempt: int
@@ -288,7 +288,7 @@ class RouteChanges(TypedDict, total=False):
     tables: ProducerTables
     served_ids: dict[str, PreparedId]
     handovers: tuple[GroupHandover, ...]
-    failover: Failover
+    failover: RouteFailover
     abandoned_topics: tuple[str, ...]
     protected_topics: dict[str, str]
     protection_revision: int
@@ -328,7 +328,7 @@ class Route(RouteSpec):
     """Transactional ids that gateways have reported in this generation. An idle producer has no connection that shows it."""
     handovers: tuple[GroupHandover, ...] = ()
     """Groups of the last switchover that has reached SETTLING, or of the last failover that has left FENCING."""
-    failover: Failover | None = None
+    failover: RouteFailover | None = None
     abandoned_topics: tuple[str, ...] = ()
     """Topics that were failed over without the route, or are still mirrors after its failover. They get no records."""
     protected_topics: dict[str, str] = Field(default_factory=dict)

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping
 
-from clusterlink_engine.printable import some_of
+from clusterlink_engine.base.printable import some_of
 
 
 def describe_seals(seals: Mapping[str, Iterable[int]]) -> str:

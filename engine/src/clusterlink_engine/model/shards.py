@@ -16,7 +16,7 @@ class Grant(Stored):
     """Whether no write of an earlier owner could be pending in a broker when the grant was given."""
 
 
-class Worker(Stored):
+class ShardOwner(Stored):
     """Engine process that has, or had, shards."""
 
     slot: int
@@ -42,7 +42,7 @@ class ShardAssignment(Named):
     """Shards without a grant whose last owner may have a write pending in a broker."""
     lanes: tuple[str, ...] = ()
     """Directions of links whose partitions have shards of their own, because only some processes can take them."""
-    workers: dict[str, Worker] = Field(default_factory=dict)
+    workers: dict[str, ShardOwner] = Field(default_factory=dict)
     """Processes by member id: all that have grants, and candidates for new grants."""
     gap_producer_ids: tuple[int, ...] = Field(
         default=(), validation_alias=AliasChoices("fillers", "gap_producer_ids"), serialization_alias="fillers"

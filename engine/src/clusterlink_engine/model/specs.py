@@ -7,7 +7,7 @@ from datetime import datetime
 from functools import partial
 from typing import NamedTuple
 
-from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.model import names, properties, topic_settings
 from clusterlink_engine.model.acls import check_acl_filters
 from clusterlink_engine.model.filters import check_filters, patterns_of

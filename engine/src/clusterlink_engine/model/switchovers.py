@@ -7,7 +7,8 @@ are milliseconds since 1970.
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import TypedDict, Unpack
 
-from clusterlink_engine.errors import FailedPreconditionError, Side
+from clusterlink_engine.base.errors import FailedPreconditionError, Side
+from clusterlink_engine.base.printable import duration, some_of
 from clusterlink_engine.model import route_rules, transition_table, transitions
 from clusterlink_engine.model.mirrors import JointStop, MirrorTopic, Phase, Stop, StopOptions
 from clusterlink_engine.model.routes import (
@@ -24,7 +25,6 @@ from clusterlink_engine.model.routes import (
     SwitchoverResult,
     source_side,
 )
-from clusterlink_engine.printable import duration, some_of
 
 PREPARATION_MS = 60_000
 """Time limit for the phase PREPARING, in which clients work."""

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import NamedTuple
 
-from clusterlink_engine.errors import FailedPreconditionError
+from clusterlink_engine.base.errors import FailedPreconditionError
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import (
     MirrorTopic,
@@ -36,7 +36,7 @@ class Command(Enum):
     DELETE_TOPIC_WITH_DATA = auto()
 
 
-class Result(Enum):
+class StepResult(Enum):
     """What a step of the reconciler has done or found."""
 
     CLEARED = auto()
@@ -263,7 +263,7 @@ def _removal(cell: Cell, *, stopped: Cell, stopping: Cell = _STOPPING) -> dict[P
     )
 
 
-TABLE: Mapping[Command | Result, Mapping[Phase, Cell]] = {
+TABLE: Mapping[Command | StepResult, Mapping[Phase, Cell]] = {
     Command.UPDATE: _while_mirrored(Special.SAME),
     Command.PAUSE: _while_mirrored(If(lambda mirror: mirror.paused, Unchanged("it was paused already"), Special.SAME)),
     Command.RESUME: _while_mirrored(If(lambda mirror: mirror.paused, Special.SAME, Unchanged("it was not paused"))),
@@ -339,28 +339,28 @@ TABLE: Mapping[Command | Result, Mapping[Phase, Cell]] = {
     ),
     Command.DELETE_TOPIC: _removal(If(_replaces_normal_topic, _HAS_OTHER_DATA, DELETING), stopped=_HAS_OTHER_DATA),
     Command.DELETE_TOPIC_WITH_DATA: _removal(DELETING, stopped=DELETING),
-    Result.CLEARED: {CLEARING: CREATING},
-    Result.SOURCE_REPLACED: {CREATING: CLEARING},
-    Result.CREATED: {CREATING: ACTIVE},
-    Result.CREATED_WITH_FILLERS: {CREATING: SEEDING},
-    Result.ATTACHED: {CREATING: ACTIVE},
-    Result.ATTACHED_WITH_OLDER_RECORDS: {CREATING: CONTINUING},
-    Result.FOUND: {CREATING: COMPARING},
-    Result.COMPARED: {COMPARING: CONTINUING},
-    Result.KEPT: {CLEARING: CONTINUING},  # In the transaction of the command, so nothing is deleted.
-    Result.SEEDED: {SEEDING: ACTIVE},
-    Result.ABANDONED: {PROMOTING: ACTIVE},
-    Result.CAUGHT_UP: {PROMOTING: SEALING},  # The point of no return.
-    Result.SEALED: {SEALING: RELEASING},
-    Result.RELEASED: {RELEASING: STOPPED},
-    Result.TURNED: {RELEASING: REVERSING},
-    Result.PREPARED: {REVERSING: ACTIVE, CONTINUING: ACTIVE},
-    Result.REFUSED: dict.fromkeys((CLEARING, DETACHING, DELETING), Special.BEFORE),
+    StepResult.CLEARED: {CLEARING: CREATING},
+    StepResult.SOURCE_REPLACED: {CREATING: CLEARING},
+    StepResult.CREATED: {CREATING: ACTIVE},
+    StepResult.CREATED_WITH_FILLERS: {CREATING: SEEDING},
+    StepResult.ATTACHED: {CREATING: ACTIVE},
+    StepResult.ATTACHED_WITH_OLDER_RECORDS: {CREATING: CONTINUING},
+    StepResult.FOUND: {CREATING: COMPARING},
+    StepResult.COMPARED: {COMPARING: CONTINUING},
+    StepResult.KEPT: {CLEARING: CONTINUING},  # In the transaction of the command, so nothing is deleted.
+    StepResult.SEEDED: {SEEDING: ACTIVE},
+    StepResult.ABANDONED: {PROMOTING: ACTIVE},
+    StepResult.CAUGHT_UP: {PROMOTING: SEALING},  # The point of no return.
+    StepResult.SEALED: {SEALING: RELEASING},
+    StepResult.RELEASED: {RELEASING: STOPPED},
+    StepResult.TURNED: {RELEASING: REVERSING},
+    StepResult.PREPARED: {REVERSING: ACTIVE, CONTINUING: ACTIVE},
+    StepResult.REFUSED: dict.fromkeys((CLEARING, DETACHING, DELETING), Special.BEFORE),
 }
 """The next phase. Commands have a cell for every phase. A step is stored only in the phase in which it ran."""
 
 
-def outcome(mirror: MirrorTopic, trigger: Command | Result) -> Phase | Unchanged:
+def outcome(mirror: MirrorTopic, trigger: Command | StepResult) -> Phase | Unchanged:
     """Return the phase in which a mirror topic is after a command or a step, or why a command has nothing to do.
 
     Raises:
@@ -383,7 +383,7 @@ def changes(mirror: MirrorTopic, command: Command) -> bool:
     return not isinstance(_cell(mirror, command), (Refusal, Unchanged))
 
 
-def _cell(mirror: MirrorTopic, trigger: Command | Result) -> Phase | Unchanged | Refusal | Special:
+def _cell(mirror: MirrorTopic, trigger: Command | StepResult) -> Phase | Unchanged | Refusal | Special:
     cell = TABLE[trigger][mirror.phase]
     while isinstance(cell, If):
         cell = cell.then if cell.condition(mirror) else cell.otherwise

@@ -12,11 +12,11 @@ from clusterlink_engine.model.continuation import Continuation, Tails
 from clusterlink_engine.model.diverged import Ranges
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import (
-    Failure,
     JointStop,
     MirrorTopic,
     MirrorTopicChanges,
     Origin,
+    PartitionFailure,
     PartitionProgress,
     Phase,
     Replacement,
@@ -39,7 +39,7 @@ from clusterlink_engine.model.transition_table import (
     TURNING,
     VALID_IN,
     Command,
-    Result,
+    StepResult,
     Unchanged,
     can_take_back,
     error_of,
@@ -58,14 +58,14 @@ class _Changes(MirrorTopicChanges, total=False):
     origin: Origin
     knows_groups: bool
     restored_at: int
-    failures: dict[int, Failure]
+    failures: dict[int, PartitionFailure]
     seals: tuple[int, ...]
     joint_stop: JointStop | None
     with_link: bool
     before: MirrorTopic | None
 
 
-def _next(mirror: MirrorTopic, trigger: Command | Result, **changes: Unpack[_Changes]) -> MirrorTopic | Unchanged:
+def _next(mirror: MirrorTopic, trigger: Command | StepResult, **changes: Unpack[_Changes]) -> MirrorTopic | Unchanged:
     """Return the record after a command or a step, without the fields that are not valid in its phase."""
     phase = outcome(mirror, trigger)
     if isinstance(phase, Unchanged):
@@ -75,7 +75,7 @@ def _next(mirror: MirrorTopic, trigger: Command | Result, **changes: Unpack[_Cha
     return mirror.model_copy(update={**changes, **emptied, "phase": phase})
 
 
-def _after(mirror: MirrorTopic, result: Result, **changes: Unpack[_Changes]) -> MirrorTopic:
+def _after(mirror: MirrorTopic, result: StepResult, **changes: Unpack[_Changes]) -> MirrorTopic:
     found = _next(mirror, result, **changes)
     return mirror if isinstance(found, Unchanged) else found
 
@@ -285,7 +285,7 @@ def restoring(mirror: MirrorTopic, found: Continuation, given_up: Spans, now: in
     """Complete the result of `restore` or `undo` with what the comparison of both topics has shown."""
     changes = {
         "end_offsets": {index: standing.read_until for index, standing in found.partitions.items()},
-        "restored_at": now * mirror.is_managed_by_terraform,
+        "restored_at": now if mirror.is_managed_by_terraform else 0,
         "replacement": mirror.replacement.model_copy(update={"given_up": spans.union(given_up)}),
     }
     return mirror.model_copy(update=changes)
@@ -306,7 +306,7 @@ def in_place(
     origin = before.origin if is_undo else mirror.origin.model_copy(update={"own_until": found.ends})
     kept = _after(
         mirror,
-        Result.KEPT,
+        StepResult.KEPT,
         topic_id=mirror.replacement.replaces,
         partition_count=len(found.partitions),
         origin=origin.model_copy(update={"has_stale_groups": True}),
@@ -379,7 +379,7 @@ def cleared(mirror: MirrorTopic, source_topic_id: str, partition_count: int) -> 
     replacement = Replacement(replaces=mirror.replacement.replaces, restoring=mirror.is_restoring)
     return _after(
         mirror,
-        Result.CLEARED,
+        StepResult.CLEARED,
         source_topic_id=source_topic_id,
         partition_count=partition_count,
         replacement=replacement,
@@ -388,7 +388,7 @@ def cleared(mirror: MirrorTopic, source_topic_id: str, partition_count: int) -> 
 
 def source_replaced(mirror: MirrorTopic) -> MirrorTopic:
     """Look again for the source of a rebuilt mirror topic."""
-    return _after(mirror, Result.SOURCE_REPLACED)
+    return _after(mirror, StepResult.SOURCE_REPLACED)
 
 
 def created(
@@ -403,7 +403,7 @@ def created(
     """Note that the topic exists. Without `seed`, it needs no fillers."""
     return _after(
         mirror,
-        Result.CREATED if seed is None else Result.CREATED_WITH_FILLERS,
+        StepResult.CREATED if seed is None else StepResult.CREATED_WITH_FILLERS,
         topic_id=topic_id,
         replication_factor=replication_factor,
         origin=mirror.origin.recreated(first_offsets),
@@ -431,7 +431,7 @@ def attached(
     heads = {index: each.fillers[1] for index, each in enumerate(progress) if each.fillers[1] and not each.fillers[0]}
     continued = _after(
         mirror,
-        Result.ATTACHED_WITH_OLDER_RECORDS if has_older_records else Result.ATTACHED,
+        StepResult.ATTACHED_WITH_OLDER_RECORDS if has_older_records else StepResult.ATTACHED,
         topic_id=topic_id,
         partition_count=len(found.partitions),
         replication_factor=replication_factor,
@@ -456,7 +456,7 @@ def adopting(
     origin = {"first_offsets": late, "own_until": found.ends, "kept_retention": dict(kept_retention)}
     continued = _after(
         mirror,
-        Result.FOUND,
+        StepResult.FOUND,
         topic_id=topic_id,
         partition_count=len(found.partitions),
         replication_factor=replication_factor,
@@ -469,7 +469,7 @@ def adopting(
 
 def compared(mirror: MirrorTopic) -> MirrorTopic:
     """Note that the adopted topic has the records of its source."""
-    return _after(mirror, Result.COMPARED)
+    return _after(mirror, StepResult.COMPARED)
 
 
 def retained(mirror: MirrorTopic, retention: Mapping[str, str]) -> MirrorTopic:
@@ -480,7 +480,7 @@ def retained(mirror: MirrorTopic, retention: Mapping[str, str]) -> MirrorTopic:
 
 def seeded(mirror: MirrorTopic) -> MirrorTopic:
     """Note that the fillers are gone."""
-    return _after(mirror, Result.SEEDED)
+    return _after(mirror, StepResult.SEEDED)
 
 
 def fillers_stayed(mirror: MirrorTopic) -> MirrorTopic:
@@ -491,12 +491,12 @@ def fillers_stayed(mirror: MirrorTopic) -> MirrorTopic:
 
 def abandoned(mirror: MirrorTopic) -> MirrorTopic:
     """Cancel a promote or reverse that can never be completed."""
-    return _after(mirror, Result.ABANDONED, paused=mirror.stopping.was_paused)
+    return _after(mirror, StepResult.ABANDONED, paused=mirror.stopping.was_paused)
 
 
 def caught_up(mirror: MirrorTopic, ends: dict[int, int], warnings: Mapping[MirrorWarning, str]) -> MirrorTopic:
     """Note that the mirror has all records of its source, which ends at these offsets."""
-    return _after(mirror, Result.CAUGHT_UP, end_offsets=ends, warnings={**mirror.warnings, **warnings})
+    return _after(mirror, StepResult.CAUGHT_UP, end_offsets=ends, warnings={**mirror.warnings, **warnings})
 
 
 def sealed(
@@ -510,7 +510,7 @@ def sealed(
     stopping = mirror.stopping.model_copy(update={"unsealed": unsealed})
     return _after(
         mirror,
-        Result.SEALED,
+        StepResult.SEALED,
         end_offsets=ends,
         stopping=stopping,
         seals=tuple(sorted({*seals, *unsealed})),
@@ -520,7 +520,7 @@ def sealed(
 
 def released(mirror: MirrorTopic, warnings: Mapping[MirrorWarning, str] | None = None) -> MirrorTopic:
     """Note that other clients can write to the topic."""
-    return _after(mirror, Result.RELEASED, warnings={**mirror.warnings, **(warnings or {})})
+    return _after(mirror, StepResult.RELEASED, warnings={**mirror.warnings, **(warnings or {})})
 
 
 def turned(
@@ -536,7 +536,7 @@ def turned(
     ends = mirror.end_offsets
     return _after(
         _without_records(mirror),
-        Result.TURNED,
+        StepResult.TURNED,
         direction=mirror.direction.reversed,
         source_topic_id=mirror.topic_id,
         topic_id=mirror.source_topic_id,
@@ -560,9 +560,9 @@ def turned(
 def prepared(mirror: MirrorTopic, desired: dict[str, str]) -> MirrorTopic:
     """Note that the new mirror has the settings of a mirror topic, which end the block."""
     replacement = mirror.replacement.model_copy(update={"given_up": {}})
-    return _after(mirror, Result.PREPARED, desired=desired, producer_block={}, replacement=replacement)
+    return _after(mirror, StepResult.PREPARED, desired=desired, producer_block={}, replacement=replacement)
 
 
 def refused(mirror: MirrorTopic) -> MirrorTopic:
     """Return to the earlier record, because the cluster refuses to delete or detach the topic."""
-    return _after(mirror, Result.REFUSED) if mirror.before is None else mirror.before
+    return _after(mirror, StepResult.REFUSED) if mirror.before is None else mirror.before

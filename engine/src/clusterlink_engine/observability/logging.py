@@ -4,7 +4,7 @@ import logging
 import time
 from collections import Counter
 
-from clusterlink_engine.printable import printable
+from clusterlink_engine.base.printable import printable
 from clusterlink_proto import stray_secrets
 
 # Maximum length of a line without its traceback.

@@ -9,13 +9,13 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, Metric
 
 from clusterlink_engine import __version__
-from clusterlink_engine.aio import CallerTurns
-from clusterlink_engine.build_info import MODULES
+from clusterlink_engine.base.aio import CallerTurns
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.lifecycle.status.recent_losses import MINUTES
 from clusterlink_engine.lifecycle.status.state_tracker import StateTracker
 from clusterlink_engine.model.lag import PartitionLag, silence_ms
 from clusterlink_engine.model.states import MirrorTopicState
+from clusterlink_engine.observability.build_info import MODULES
 from clusterlink_engine.replication.memory_budget import Budget
 from clusterlink_engine.replication.status import Blocker
 from clusterlink_engine.runtime.link import LinkRuntime, Local

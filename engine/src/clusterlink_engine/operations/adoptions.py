@@ -3,18 +3,18 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
-from clusterlink_engine.aio import now_ms
+from clusterlink_engine.base.aio import now_ms
+from clusterlink_engine.base.printable import byte_size, counted, duration, some_of
 from clusterlink_engine.checks.copy_estimates import PlannedCopy
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.model.links import EARLIEST, Direction
 from clusterlink_engine.model.mirrors import STARTING, Phase, TopicDisposal
 from clusterlink_engine.model.operations import Confirmation, Operation, checksum
-from clusterlink_engine.operations.means import Means
-from clusterlink_engine.operations.plan import UNFINISHED, Plan, Result, Saved, Stage
+from clusterlink_engine.operations.plan import UNFINISHED, OperationPlan, OperationStage, Saved, TopicResult
 from clusterlink_engine.operations.progress import CHANGED_SINCE, plan_of
+from clusterlink_engine.operations.services import LeaderServices
 from clusterlink_engine.operations.steps import Step
-from clusterlink_engine.printable import byte_size, counted, duration, some_of
 
 # What `verify` reads in a second from each cluster, if the network allows it.
 _BYTES_PER_SECOND = 20_000_000
@@ -25,26 +25,26 @@ _WAY = Direction.REMOTE_TO_LOCAL
 class Adoptions:
     """Planner of adoptions. One that is refused does not affect the others. See `Planner`."""
 
-    def __init__(self, means: Means, operation: Operation, *, has_started: bool = False) -> None:
-        self._means, self._operation, self._has_started = means, operation, has_started
-        self._results: dict[str, Result] | None = None
+    def __init__(self, services: LeaderServices, operation: Operation, *, has_started: bool = False) -> None:
+        self._services, self._operation, self._has_started = services, operation, has_started
+        self._results: dict[str, TopicResult] | None = None
         self._unstarted: list[str] = []
 
-    async def preview(self) -> Plan:
+    async def preview(self) -> OperationPlan:
         """Compare the ends of the topics, and return what the rest costs."""
-        means, at, names = self._means, now_ms(), await self._names()
-        outcomes = await means.changes.run(replace(self._change(names), validate_only=True)) if names else []
-        results = {outcome.name: Result.of(outcome) for outcome in outcomes}
+        services, at, names = self._services, now_ms(), await self._names()
+        outcomes = await services.changes.run(replace(self._change(names), validate_only=True)) if names else []
+        results = {outcome.name: TopicResult.of(outcome) for outcome in outcomes}
         running = [
-            name for name in names if name in means.state.mirrors and means.state.mirrors[name].phase in STARTING
+            name for name in names if name in services.state.mirrors and services.state.mirrors[name].phase in STARTING
         ]
-        results |= dict.fromkeys(running, Result(UNFINISHED))
-        new = [name for name, result in results.items() if result == Result()]
-        plan = Plan(results=results, total=len(results))
+        results |= dict.fromkeys(running, TopicResult(UNFINISHED))
+        new = [name for name, result in results.items() if result == TopicResult()]
+        plan = OperationPlan(results=results, total=len(results))
         plan.confirmation = Confirmation(at=at, topics=frozenset(checksum(name, _WAY) for name in [*new, *running]))
         if new:
-            link = means.state.link(self._operation.link)
-            whole = await means.estimates.of(
+            link = services.state.link(self._operation.link)
+            whole = await services.estimates.of(
                 PlannedCopy(link, [name.removeprefix(link.topic_prefix) for name in new], start=EARLIEST)
             )
             size = whole.cost.size if whole and whole.cost else None
@@ -61,55 +61,59 @@ class Adoptions:
             ]
         return plan
 
-    async def next(self, saved: Saved, *, is_attended: bool) -> Plan:  # noqa: ARG002 - it moves no application
+    async def next(self, saved: Saved, *, is_attended: bool) -> OperationPlan:  # noqa: ARG002 - it moves no application
         """Start the confirmed adoptions, and look at those that have not ended."""
-        means, operation = self._means, self._operation
+        services, operation = self._services, self._operation
         if self._results is None:
             confirmed = operation.confirmation.topics
             named = dict.fromkeys(operation.names, CHANGED_SINCE)
-            names = [name for name in await self._names(*means.state.mirrors) if checksum(name, _WAY) in confirmed]
-            self._results = named | dict.fromkeys(names, Result(UNFINISHED))
-            self._unstarted = [] if self._has_started else [name for name in names if name not in means.state.mirrors]
+            names = [name for name in await self._names(*services.state.mirrors) if checksum(name, _WAY) in confirmed]
+            self._results = named | dict.fromkeys(names, TopicResult(UNFINISHED))
+            self._unstarted = (
+                [] if self._has_started else [name for name in names if name not in services.state.mirrors]
+            )
         running = [
             name for name, result in self._results.items() if result.is_unfinished and name not in self._unstarted
         ]
-        topics = await means.descriptions.of(running)
+        topics = await services.descriptions.of(running)
         for name in running:
-            if (mirror := means.state.mirrors.get(name)) is None:
-                refusal = means.changes.mirror_topics.refusal(name)
-                gone = Result("CANCELLED", "it was refused or deleted in the meantime; see `clusterlink events`")
-                self._results[name] = Result(refusal.reason, str(refusal)) if refusal else gone
+            if (mirror := services.state.mirrors.get(name)) is None:
+                refusal = services.changes.mirror_topics.refusal(name)
+                gone = TopicResult("CANCELLED", "it was refused or deleted in the meantime; see `clusterlink events`")
+                self._results[name] = TopicResult(refusal.reason, str(refusal)) if refusal else gone
             elif name in topics:
                 self._results[name] = (
-                    Result(UNFINISHED, topics[name].state_detail) if mirror.phase in STARTING else Result()
+                    TopicResult(UNFINISHED, topics[name].state_detail) if mirror.phase in STARTING else TopicResult()
                 )
-        plan = plan_of(self._results, Stage.COMPARING, has_started=not self._unstarted)
-        plan.steps = [self._change(self._unstarted)] * bool(self._unstarted)
+        plan = plan_of(self._results, OperationStage.COMPARING, has_started=not self._unstarted)
+        plan.steps = [self._change(self._unstarted)] if self._unstarted else []
         return plan
 
     def took(self, outcomes: Sequence[Outcome]) -> None:
         """Learn which adoptions have started."""
         self._unstarted = []
         for outcome in outcomes:
-            if self._results is not None and Result.of(outcome).has_failed:
-                self._results[outcome.name] = Result.of(outcome)
+            if self._results is not None and TopicResult.of(outcome).has_failed:
+                self._results[outcome.name] = TopicResult.of(outcome)
 
     def undo(self) -> Sequence[Step] | None:
         """Return the deletion of the mirror topics that are still being compared, which leaves their topics as they are."""
-        mirrors = self._means.state.mirrors
+        mirrors = self._services.state.mirrors
         names = [name for name in self._results or () if name in mirrors and mirrors[name].phase is Phase.COMPARING]
-        return [Change(Action.DELETE, self._operation.link, names, disposal=TopicDisposal.KEEP_TOPIC)] * bool(names)
+        return [Change(Action.DELETE, self._operation.link, names, disposal=TopicDisposal.KEEP_TOPIC)] if names else []
 
     def _change(self, names: Sequence[str]) -> Change:
         return Change(Action.ADOPT, self._operation.link, tuple(names), is_automatic=self._operation.is_for_all)
 
     async def _names(self, *more: str) -> list[str]:
         """Return the named topics, or all that the link's filters select and that exist without a mirror topic."""
-        means, operation = self._means, self._operation
-        names = means.changes.names(Change(Action.ADOPT, operation.link, operation.names, operation.is_for_all))
+        services, operation = self._services, self._operation
+        names = services.changes.names(Change(Action.ADOPT, operation.link, operation.names, operation.is_for_all))
         if not operation.is_for_all:
             return names
-        link = means.state.link(operation.link)
-        selected = {link.topic_prefix + name for name in await means.estimates.selected(link)}
-        present = selected.intersection(await means.changes.mirror_topics.local_topics()) - means.state.managed_topics()
+        link = services.state.link(operation.link)
+        selected = {link.topic_prefix + name for name in await services.estimates.selected(link)}
+        present = (
+            selected.intersection(await services.changes.mirror_topics.local_topics()) - services.state.managed_topics()
+        )
         return sorted({*names, *present, *more})

@@ -4,10 +4,11 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from itertools import chain
 
-from clusterlink_engine.aio import all_of, now_ms
+from clusterlink_engine.base.aio import all_of, now_ms
+from clusterlink_engine.base.errors import ClusterlinkError, FailedPreconditionError, KafkaError, RequestError, Side
+from clusterlink_engine.base.printable import command_line, counted, printable
 from clusterlink_engine.checks.finding import MAX_TEXT, Finding, Severity
 from clusterlink_engine.checks.selection import refuses
-from clusterlink_engine.errors import ClusterlinkError, FailedPreconditionError, KafkaError, RequestError, Side
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.lifecycle.diverged_ranges import all_before_ranges
@@ -19,11 +20,17 @@ from clusterlink_engine.model.routes import Route, SwitchoverResult
 from clusterlink_engine.model.states import MirrorTopicState
 from clusterlink_engine.operations import restore_preview, restores
 from clusterlink_engine.operations.launch import SwitchoverOptions
-from clusterlink_engine.operations.means import Means
-from clusterlink_engine.operations.plan import NOT_CONFIRMED, Plan, Saved, Stage, State, listed
-from clusterlink_engine.operations.scope import Scope, names_of, route_text, waiting_text, without_route
+from clusterlink_engine.operations.plan import (
+    NOT_CONFIRMED,
+    OperationPlan,
+    OperationStage,
+    OperationState,
+    Saved,
+    listed,
+)
+from clusterlink_engine.operations.scope import LinkScope, names_of, route_text, waiting_text, without_route
+from clusterlink_engine.operations.services import LeaderServices
 from clusterlink_engine.operations.steps import CancelSwitchover, ChangeMode, ResumeLink, Step, SwitchOver, change_mode
-from clusterlink_engine.printable import command_line, counted, printable
 
 # Producers without a gateway count as stopped after this time without a write.
 _QUIET_MS = 5000
@@ -45,27 +52,27 @@ _PASSING_FINDINGS = (
 class Failback:
     """Planner of the failback of a link. See `Planner`."""
 
-    def __init__(self, means: Means, operation: Operation) -> None:
-        self._means, self._operation = means, operation
+    def __init__(self, services: LeaderServices, operation: Operation) -> None:
+        self._services, self._operation = services, operation
         self._restored: set[str] = set()
 
-    async def preview(self) -> Plan:
+    async def preview(self) -> OperationPlan:
         """Return all that is left to do, and what it discards. The remote cluster must respond."""
-        return await _Look(self._means, self._operation, is_preview=True).preview()
+        return await _LinkNow(self._services, self._operation, is_preview=True).preview()
 
-    async def next(self, saved: Saved, *, is_attended: bool) -> Plan:
+    async def next(self, saved: Saved, *, is_attended: bool) -> OperationPlan:
         """Return the plan of the first stage that is not complete."""
-        look = _Look(self._means, self._operation)
+        look = _LinkNow(self._services, self._operation)
         look.require_confirmed()
         look.require_restored(self._restored)
         plan = await look.next(saved, is_attended=is_attended)
-        if plan.stage is not Stage.PREPARING:
+        if plan.stage is not OperationStage.PREPARING:
             self._operation = self._operation.model_copy(update={"resumes": False})
         return plan
 
-    async def next_for_client(self) -> Plan:
+    async def next_for_client(self) -> OperationPlan:
         """Return the plan for a client that takes the steps itself, and knows only when its user has confirmed."""
-        return await _Look(self._means, self._operation, is_open=True).next({}, is_attended=True)
+        return await _LinkNow(self._services, self._operation, is_open=True).next({}, is_attended=True)
 
     def took(self, outcomes: Sequence[Outcome]) -> None:
         """Raise the error of a mirror topic, unless it passes. That of a cluster is retried."""
@@ -76,10 +83,10 @@ class Failback:
 
     def undo(self) -> Sequence[Step] | None:
         """Return the cancellation of a move that still waits. None while one is past its point of no return."""
-        state = self._means.state
+        state = self._services.state
         if self._operation.link not in state.links:
             return []
-        scope = Scope.of(state, self._operation.link)
+        scope = LinkScope.of(state, self._operation.link)
         moving = [
             route
             for route in scope.routes
@@ -88,16 +95,18 @@ class Failback:
         if any(switchovers.has_passed(route, state.mirrors) for route in moving):
             return None
         names = scope.reversing_back()
-        cancel = [Change(Action.CANCEL, scope.link.name, names)] * bool(names)
+        cancel = [Change(Action.CANCEL, scope.link.name, names)] if names else []
         return [*(CancelSwitchover(route.name) for route in moving), *cancel]
 
 
-class _Look:
+class _LinkNow:
     """One look at a link. `is_open` means that the confirmation has nothing but its time and the accepted risks."""
 
-    def __init__(self, means: Means, operation: Operation, *, is_preview: bool = False, is_open: bool = False) -> None:
-        self._means, self._operation, self._is_preview, self._is_open = means, operation, is_preview, is_open
-        self._link, self._mirrors, self._routes, _ = Scope.of(means.state, operation.link)
+    def __init__(
+        self, services: LeaderServices, operation: Operation, *, is_preview: bool = False, is_open: bool = False
+    ) -> None:
+        self._services, self._operation, self._is_preview, self._is_open = services, operation, is_preview, is_open
+        self._link, self._mirrors, self._routes, _ = LinkScope.of(services.state, operation.link)
         self._began_at = now_ms() if is_preview else operation.confirmation.at
         self._inbound = inbound = [
             mirror
@@ -182,13 +191,14 @@ class _Look:
     def _changes_mode(self) -> bool:
         return bool(self._stopped or self._away) and self._link.mode is not LinkMode.BIDIRECTIONAL
 
-    async def preview(self) -> Plan:
+    async def preview(self) -> OperationPlan:
         """Return the plan of the current stage without its steps, and with sentences about all that is left."""
-        means, stopped = self._means, self._stopped
+        services, stopped = self._services, self._stopped
         compared = await self._compare()
         plan = await self.next({}, is_attended=True)
-        plan.warnings += [plan.text] * (plan.state is State.WAITING)
-        if plan.state is State.DONE:
+        if plan.state is OperationState.WAITING:
+            plan.warnings.append(plan.text)
+        if plan.state is OperationState.DONE:
             return replace(plan, confirmation=Confirmation(at=self._began_at))
         notes = plan.notes
         if self._link.paused:
@@ -197,7 +207,7 @@ class _Look:
             notes.append("The link becomes BIDIRECTIONAL.")
         if paused := [mirror.name for mirror in self._away if mirror.paused]:
             notes.append(f"Mirroring is resumed for {listed(paused)}.")
-        await restore_preview.describe(means, self._operation, compared, plan)
+        await restore_preview.describe(services, self._operation, compared, plan)
         if (estimate := plan.estimate) is not None and (not estimate.cost or estimate.cost.is_long or estimate.caveats):
             (plan.warnings if estimate.cost and estimate.cost.is_long else notes).append(estimate.text)
         notes += [
@@ -218,7 +228,7 @@ class _Look:
         plan.confirmation = restores.confirming(confirmation, self._operation, compared)
         plan.notes = [*notes, *(f"Risk: {_text(found)}" for found in self._risks)]
         plan.discards = {outcome.name: outcome.truncations or () for outcome in compared}
-        return replace(plan, state=State.RUNNING, reason="", steps=())
+        return replace(plan, state=OperationState.RUNNING, reason="", steps=())
 
     async def _compare(self) -> list[Outcome]:
         found: list[Outcome] = []
@@ -227,7 +237,7 @@ class _Look:
         for start in range(0, len(self._stopped), restores.AT_ONCE):
             try:
                 found += await all_of(
-                    self._means.restores.preview(mirror, restores.wanted(self._operation, mirror))
+                    self._services.restores.preview(mirror, restores.wanted(self._operation, mirror))
                     for mirror in self._stopped[start : start + restores.AT_ONCE]
                 )
             except KafkaError as error:
@@ -239,7 +249,7 @@ class _Look:
                 ) from error
         return found
 
-    async def next(self, saved: Saved, *, is_attended: bool) -> Plan:
+    async def next(self, saved: Saved, *, is_attended: bool) -> OperationPlan:
         """Return the plan of the first stage that is not complete."""
         plan = (
             await self._prepare()
@@ -253,37 +263,40 @@ class _Look:
         plan.total = len(self._stopped) + len(self._away)
         return plan
 
-    async def _prepare(self) -> Plan | None:
+    async def _prepare(self) -> OperationPlan | None:
         name, paused = self._link.name, [mirror.name for mirror in self._away if mirror.paused]
         steps: list[Step] = [ResumeLink(name)] if self._link.paused and (self._stopped or self._away) else []
         if self._changes_mode:
-            await change_mode(self._means, name, validate_only=True)
+            await change_mode(self._services, name, validate_only=True)
             steps.append(ChangeMode(name))
-        steps += [Change(Action.RESUME, name, paused)] * bool(paused)
+        if paused:
+            steps.append(Change(Action.RESUME, name, paused))
         if steps and not self._operation.resumes:
             text = f"Paused after the failback began: {listed(paused) if paused else 'the link'}. It goes on after a resume."
-            return Plan.waiting(Stage.PREPARING, "PAUSED", text)
-        return Plan(stage=Stage.PREPARING, text="preparing the link", steps=steps) if steps else None
+            return OperationPlan.waiting(OperationStage.PREPARING, "PAUSED", text)
+        return OperationPlan(stage=OperationStage.PREPARING, text="preparing the link", steps=steps) if steps else None
 
-    async def _settle(self) -> Plan | None:
+    async def _settle(self) -> OperationPlan | None:
         """Wait for what is in progress, also if another command has started it."""
         if switching := [route for route in self._routes if route.is_switching]:
-            return Plan(stage=Stage.SWITCHING_OVER, text=route_text(switching[0]))
+            return OperationPlan(stage=OperationStage.SWITCHING_OVER, text=route_text(switching[0]))
         if reversing := [
             mirror for mirror in self._mirrors if mirror.is_being_reversed or mirror.phase is Phase.REVERSING
         ]:
-            return Plan(stage=Stage.REVERSING, text=await waiting_text(self._means, reversing, "reversing"))
+            return OperationPlan(
+                stage=OperationStage.REVERSING, text=await waiting_text(self._services, reversing, "reversing")
+            )
         if self._stopped and any(map(failovers.has_open_old_cluster, self._moving)):
             text = "blocking the former sources, and ending their group members and transactions"
-            return Plan(stage=Stage.SETTLING, text=text)
+            return OperationPlan(stage=OperationStage.SETTLING, text=text)
         return None
 
-    async def _restore(self, saved: Saved) -> Plan | None:
+    async def _restore(self, saved: Saved) -> OperationPlan | None:
         if not self._stopped:
             return None
-        means, operation = self._means, self._operation
+        services, operation = self._services, self._operation
         plan, refused = await restores.plan_restores(
-            means, operation, self._stopped, saved, is_confirmed=not (self._is_preview or self._is_open)
+            services, operation, self._stopped, saved, is_confirmed=not (self._is_preview or self._is_open)
         )
         errors = [outcome.error for outcome in refused if outcome.error]
         if lasting := [error for error in errors if not _passes(error)]:
@@ -293,7 +306,7 @@ class _Look:
             plan.warnings += dict.fromkeys(map(str, errors))
         elif is_first and (plan.steps or plan.discards):
             await restores.require_unused(
-                means, operation, None if self._is_open else operation.confirmation, self._stopped
+                services, operation, None if self._is_open else operation.confirmation, self._stopped
             )
         if plan.steps:
             plan.text = f"restoring {counted(len(self._stopped), 'mirror topic')}"
@@ -301,53 +314,53 @@ class _Look:
             plan.text = f"waiting: {errors[0]}"
         elif not plan.discards:
             copying = [mirror for mirror in self._away if mirror.is_restoring]
-            plan.text = await waiting_text(means, copying, f"{len(self._stopped):,} wait for their turn; copying")
+            plan.text = await waiting_text(services, copying, f"{len(self._stopped):,} wait for their turn; copying")
         return plan
 
-    async def _catch_up(self) -> Plan | None:
-        topics = (await self._means.descriptions.of(names_of(self._away))).values()
+    async def _catch_up(self) -> OperationPlan | None:
+        topics = (await self._services.descriptions.of(names_of(self._away))).values()
         if failed := [topic for topic in topics if topic.state is MirrorTopicState.FAILED]:
             names, command = [topic.name for topic in failed], command_line("mirror describe", [failed[0].name])
             text = f"Failed: {listed(names)}. {failed[0].error_message} `{command}` shows what helps."
-            return Plan.waiting(Stage.COPYING, "MIRROR_TOPIC_FAILED", text)
+            return OperationPlan.waiting(OperationStage.COPYING, "MIRROR_TOPIC_FAILED", text)
         if behind := [mirror for mirror in self._away if mirror.is_restoring or mirror.phase is not Phase.ACTIVE]:
             what = f"copying {counted(sum(topic.lag.records for topic in topics), 'record')} to the remote cluster for"
-            text = await waiting_text(self._means, behind, what)
-            return Plan(stage=Stage.COPYING, text=text, done=len(self._away) - len(behind))
+            text = await waiting_text(self._services, behind, what)
+            return OperationPlan(stage=OperationStage.COPYING, text=text, done=len(self._away) - len(behind))
         return None
 
-    async def _switch_over(self, *, is_attended: bool) -> Plan | None:
+    async def _switch_over(self, *, is_attended: bool) -> OperationPlan | None:
         if not self._moving:
             return None
-        route, stage = self._moving[0], Stage.SWITCHING_OVER
+        route, stage = self._moving[0], OperationStage.SWITCHING_OVER
         last = route.switchover
         if last and last.result is SwitchoverResult.ROLLED_BACK and last.started_at >= self._began_at:
             text = f'The switchover of the route "{route.name}" was aborted: {last.message}'
-            return Plan.waiting(stage, "SWITCHOVER_ABORTED", text)
-        return await self._checked_switchover(route) if is_attended else Plan.unattended(stage)
+            return OperationPlan.waiting(stage, "SWITCHOVER_ABORTED", text)
+        return await self._checked_switchover(route) if is_attended else OperationPlan.unattended(stage)
 
-    async def _checked_switchover(self, route: Route) -> Plan:
-        operation, stage = self._operation, Stage.SWITCHING_OVER
+    async def _checked_switchover(self, route: Route) -> OperationPlan:
+        operation, stage = self._operation, OperationStage.SWITCHING_OVER
         wanted = SwitchoverOptions(Side.REMOTE, 0, operation.accepts_risks, (), operation.confirmation.risk_codes)
-        findings = (await self._means.launch.run(route.name, wanted, validate_only=True)).findings
+        findings = (await self._services.launch.run(route.name, wanted, validate_only=True)).findings
         refusals, self._risks = [*filter(refuses, findings)], [found for found in findings if not refuses(found)]
         unseen = [] if self._is_preview else [found for found in self._risks if found.code not in wanted.accepted_codes]
         if lasting := [_text(found) for found in refusals if found.code not in _PASSING_FINDINGS]:
-            return Plan.waiting(
+            return OperationPlan.waiting(
                 stage, "SWITCHOVER_REFUSED", _with_list(f'The route "{route.name}" cannot move:', lasting)
             )
         if refusals:
-            return Plan(stage=stage, text=f"waiting: {_text(refusals[0])}")
+            return OperationPlan(stage=stage, text=f"waiting: {_text(refusals[0])}")
         if unseen and not operation.accepts_risks:
             headline = f'The switchover of the route "{route.name}" has risks that you have to accept:'
-            return Plan.waiting(stage, "RISKS_NOT_ACCEPTED", _with_list(headline, [*map(_text, unseen)]))
+            return OperationPlan.waiting(stage, "RISKS_NOT_ACCEPTED", _with_list(headline, [*map(_text, unseen)]))
         text, steps = f"switching the route {route.name} over", [SwitchOver(route.name, wanted)]
-        return Plan(stage=stage, text=text, steps=steps, warnings=[*map(_text, unseen)])
+        return OperationPlan(stage=stage, text=text, steps=steps, warnings=[*map(_text, unseen)])
 
-    async def _reverse(self, *, is_attended: bool) -> Plan | None:
-        means, operation, stage = self._means, self._operation, Stage.REVERSING
+    async def _reverse(self, *, is_attended: bool) -> OperationPlan | None:
+        services, operation, stage = self._services, self._operation, OperationStage.REVERSING
         if not (self._away and is_attended):
-            return Plan.unattended(stage) if self._away else None
+            return OperationPlan.unattended(stage) if self._away else None
         wanted = Change(
             Action.REVERSE_AND_START,
             self._link.name,
@@ -356,38 +369,40 @@ class _Look:
             is_together=True,
             ignores_transactions=operation.ignores_transactions,
         )
-        outcomes = await means.changes.run(replace(wanted, validate_only=True))
-        preview = await means.previews.of_change(wanted, outcomes)
-        topics, now = (await means.descriptions.of(wanted.names)).values(), now_ms()
+        outcomes = await services.changes.run(replace(wanted, validate_only=True))
+        preview = await services.previews.of_change(wanted, outcomes)
+        topics, now = (await services.descriptions.of(wanted.names)).values(), now_ms()
         since = max(self._began_at, now - _UNATTENDED_QUIET_MS) if operation.is_unattended else self._began_at
         running = [f'the consumers of the group "{group.name}"' for group in preview.groups]
         running += [f'the producers of the topic "{topic.name}"' for topic in topics if topic.last_write_at > since]
         if refusals := [
             str(outcome.error) for outcome in outcomes if outcome.error and outcome.error.reason != "NOT_TOGETHER"
         ]:
-            return Plan.waiting(stage, "REVERSE_REFUSED", _with_list("The mirror topics cannot be reversed:", refusals))
-        if behind := await all_before_ranges(means.previews.parts, self._away):
+            return OperationPlan.waiting(
+                stage, "REVERSE_REFUSED", _with_list("The mirror topics cannot be reversed:", refusals)
+            )
+        if behind := await all_before_ranges(services.previews.context, self._away):
             headline = (
                 "Consumers would read other records on the remote cluster. Let these groups work, or delete them:"
             )
-            return Plan.waiting(stage, "GROUP_BEFORE_RANGE", _with_list(headline, behind))
+            return OperationPlan.waiting(stage, "GROUP_BEFORE_RANGE", _with_list(headline, behind))
         # A topic that has continued in place can start later than its source. With a chosen start, the user has asked for it.
         late = [
             found for _, found in preview.readiness if (found.code, found.severity) == ("GROUP_OFFSETS", Severity.ERROR)
         ]
         if late and operation.start in ("", EARLIEST):
-            return Plan.waiting(stage, "GROUP_BEFORE_RANGE", _text(late[0]))
+            return OperationPlan.waiting(stage, "GROUP_BEFORE_RANGE", _text(late[0]))
         if running:
             headline = "The remote cluster has its mirrors again. Stop these clients of the local cluster:"
-            return Plan.waiting(stage, "CLIENTS_RUNNING", _with_list(headline, running))
+            return OperationPlan.waiting(stage, "CLIENTS_RUNNING", _with_list(headline, running))
         if now - max((topic.quiet_since or now for topic in topics), default=now) < _QUIET_MS:
-            return Plan(stage=stage, text="checking that no producer writes")
+            return OperationPlan(stage=stage, text="checking that no producer writes")
         warnings = [_text(found) for _, found in preview.readiness if found.severity is not Severity.OK]
         text = f"reversing {counted(len(topics), 'mirror topic')}"
-        return Plan(stage=stage, text=text, steps=[wanted], warnings=warnings)
+        return OperationPlan(stage=stage, text=text, steps=[wanted], warnings=warnings)
 
-    def _finish(self) -> Plan:
-        link, mirrors, plan = self._link, self._mirrors, Plan(State.DONE, has_started=True)
+    def _finish(self) -> OperationPlan:
+        link, mirrors, plan = self._link, self._mirrors, OperationPlan(OperationState.DONE, has_started=True)
         lines = [f'The link "{link.name}" has nothing to fail back.']
         if not self._is_preview:
             lines = [f'The link "{link.name}" has failed back: it copies from the remote cluster to the local one.']
@@ -422,5 +437,5 @@ def _text(finding: Finding) -> str:
 
 
 def _with_list(headline: str, entries: Sequence[str], most: int = 20) -> str:
-    more = [f"and {len(entries) - most:,} more"] * (len(entries) > most)
+    more = [f"and {len(entries) - most:,} more"] if len(entries) > most else []
     return "\n  ".join([headline, *entries[:most], *more])

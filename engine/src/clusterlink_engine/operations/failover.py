@@ -2,9 +2,10 @@
 
 from collections.abc import Sequence
 
-from clusterlink_engine.aio import now_ms
+from clusterlink_engine.base.aio import now_ms
+from clusterlink_engine.base.errors import Side
+from clusterlink_engine.base.printable import counted, some_of
 from clusterlink_engine.checks.recovery import recovery
-from clusterlink_engine.errors import Side
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.model import failovers
@@ -15,12 +16,19 @@ from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop
 from clusterlink_engine.model.operations import Confirmation, Kind, Operation, checksum
 from clusterlink_engine.model.routes import Route
-from clusterlink_engine.operations.means import Means
-from clusterlink_engine.operations.plan import NOT_CONFIRMED, NOT_FAILED_OVER, Plan, Saved, Stage, State, listed
-from clusterlink_engine.operations.scope import Scope, names_of, route_text, waiting_text, without_route
+from clusterlink_engine.operations.plan import (
+    NOT_CONFIRMED,
+    NOT_FAILED_OVER,
+    OperationPlan,
+    OperationStage,
+    OperationState,
+    Saved,
+    listed,
+)
+from clusterlink_engine.operations.scope import LinkScope, names_of, route_text, waiting_text, without_route
+from clusterlink_engine.operations.services import LeaderServices
 from clusterlink_engine.operations.steps import FailRouteOver, Step
 from clusterlink_engine.operations.topics import TopicChanges
-from clusterlink_engine.printable import counted, some_of
 
 _NOT_COPIED = "MIRROR_TOPIC_NOT_READY"
 
@@ -28,34 +36,35 @@ _NOT_COPIED = "MIRROR_TOPIC_NOT_READY"
 class LinkFailover:
     """Planner of the failover of a link. Mirrors on the remote cluster stay, for the time when it returns. See `Planner`."""
 
-    def __init__(self, means: Means, operation: Operation, *, has_started: bool = False) -> None:
+    def __init__(self, services: LeaderServices, operation: Operation, *, has_started: bool = False) -> None:
         failovers.check_skip_offsets(operation.options.skip_offsets)
-        self._means, self._operation, self._has_started = means, operation, has_started
+        self._services, self._operation, self._has_started = services, operation, has_started
         self._direct: TopicChanges | None = None  # For the mirror topics whose clients have no gateway.
 
-    async def preview(self) -> Plan:
+    async def preview(self) -> OperationPlan:
         """Return what would be lost, and the steps."""
-        means, scope, at = self._means, Scope.of(self._means.state, self._operation.link), now_ms()
+        services, scope, at = self._services, LinkScope.of(self._services.state, self._operation.link), now_ms()
         steps, notes = [], []
         for step in map(self._step, _in_need(scope)):
-            launched, loss = await means.previews.of_route(*step)
+            launched, loss = await services.previews.of_route(*step)
             if launched.expected_loss is not None:
                 steps.append(step)
                 topics = listed(names_of(launched.route.mirrors_among(scope.mirrors)))
                 notes.append(
                     f'The route "{step.route}" moves its running clients to the local cluster, and fails over {topics}. {loss}'
                 )
-        live, plan = _direct(scope), Plan()
+        live, plan = _direct(scope), OperationPlan()
         if due := [mirror for mirror in live if mirror.stop is not Stop.FAILOVER]:
             plan = await self._changes(due).preview()
         refused = {name for name, result in plan.results.items() if result.has_failed}
         possible = [mirror.name for mirror in due if mirror.name not in refused]
         change = Change(Action.FAILOVER, scope.link.name, possible, options=self._operation.options)
-        plan.steps = [*steps, *[change] * bool(possible), *(cancellations := _cancellations(scope))]
+        plan.steps = [*steps, *([change] if possible else []), *(cancellations := _cancellations(scope))]
         if steps and not (plan.topics and plan.topics.source_text):
-            notes.insert(0, await means.previews.source_text([*filter(_is_live, scope.mirrors)]))
+            notes.insert(0, await services.previews.source_text([*filter(_is_live, scope.mirrors)]))
         notes += [f"The reverse of {some_of(step.names)} to the remote cluster is cancelled." for step in cancellations]
-        notes += ["This cannot be undone."] * bool(steps and not possible)  # Otherwise a consequence says so.
+        if steps and not possible:  # Otherwise a consequence says so.
+            notes.append("This cannot be undone.")
         plan.notes = list(filter(None, notes))
         plan.confirmation = Confirmation(
             at=at,
@@ -63,15 +72,19 @@ class LinkFailover:
             routes=tuple(step.route for step in steps),
         )
         running = [mirror for mirror in live if mirror.stop is Stop.FAILOVER]
-        plan.text = await waiting_text(means, running, "failing over") if running else ""
+        plan.text = await waiting_text(services, running, "failing over") if running else ""
         return await self._concluded(scope, plan, is_running=bool(running))
 
-    async def next(self, saved: Saved, *, is_attended: bool) -> Plan:
+    async def next(self, saved: Saved, *, is_attended: bool) -> OperationPlan:
         """Return the steps that are left. It asks no cluster, so the lost one causes no delay."""
-        scope = Scope.of(self._means.state, self._operation.link)
+        scope = LinkScope.of(self._services.state, self._operation.link)
         if self._direct is None and (live := _direct(scope)):
             self._direct = self._changes(live)
-        plan = await self._direct.next(saved, is_attended=is_attended) if self._direct else Plan(State.DONE)
+        plan = (
+            await self._direct.next(saved, is_attended=is_attended)
+            if self._direct
+            else OperationPlan(OperationState.DONE)
+        )
         if not self._has_started:  # Otherwise a failback may have followed.
             plan.steps = [
                 *map(self._step, filter(self._is_confirmed, _in_need(scope))),
@@ -80,7 +93,7 @@ class LinkFailover:
             ]
         if plan.total:
             plan.text = f"failing over {counted(plan.total, 'mirror topic')}: {plan.text}"
-        return await self._concluded(scope, plan, is_running=plan.state is State.RUNNING)
+        return await self._concluded(scope, plan, is_running=plan.state is OperationState.RUNNING)
 
     def took(self, outcomes: Sequence[Outcome]) -> None:
         """Learn which mirror topics have started."""
@@ -93,7 +106,7 @@ class LinkFailover:
 
     def _changes(self, mirrors: Sequence[MirrorTopic]) -> TopicChanges:
         fields = {"kind": Kind.FAILOVER, "names": tuple(names_of(mirrors))}
-        return TopicChanges(self._means, self._operation.model_copy(update=fields), has_started=self._has_started)
+        return TopicChanges(self._services, self._operation.model_copy(update=fields), has_started=self._has_started)
 
     def _is_confirmed(self, route: Route) -> bool:
         confirmed, last = self._operation.confirmation, route.switchover
@@ -104,7 +117,7 @@ class LinkFailover:
         dead = [name for name in self._operation.dead_gateways if named(route.gateways, [name])]
         return FailRouteOver(route.name, dead, self._operation.options.skip_offsets)
 
-    async def _concluded(self, scope: Scope, plan: Plan, *, is_running: bool) -> Plan:
+    async def _concluded(self, scope: LinkScope, plan: OperationPlan, *, is_running: bool) -> OperationPlan:
         """Complete the plan of the mirror topics without a route. If they are running, its text says for what they wait."""
         refused = {name: result.message for name, result in plan.results.items() if result.has_failed}
         empty = (route for route in scope.routes if route.active is Side.REMOTE and route not in scope.served)
@@ -112,7 +125,12 @@ class LinkFailover:
             f'The route "{route.name}" has no mirror topics, so its clients do not move.' for route in empty
         ]
         plan.warnings += [f"{name}: {text}" for name, text in refused.items()]
-        plan.state, plan.reason, plan.stage, plan.has_started = State.RUNNING, "", Stage.FAILING_OVER, not plan.steps
+        plan.state, plan.reason, plan.stage, plan.has_started = (
+            OperationState.RUNNING,
+            "",
+            OperationStage.FAILING_OVER,
+            not plan.steps,
+        )
         if plan.steps:
             plan.text = "starting the failover"
         elif moving := [route for route in scope.served if route.is_failover and route.is_switching]:
@@ -121,44 +139,47 @@ class LinkFailover:
             return plan
         elif left := names_of([*filter(_is_live, scope.mirrors)]):
             reasons = {result.reason for result in plan.results.values() if result.has_failed}
-            plan.state, plan.reason = State.FAILED, min(reasons - {_NOT_COPIED, NOT_CONFIRMED}, default=NOT_FAILED_OVER)
+            plan.state, plan.reason = (
+                OperationState.FAILED,
+                min(reasons - {_NOT_COPIED, NOT_CONFIRMED}, default=NOT_FAILED_OVER),
+            )
             advice = "Delete them, or repeat this when they have their first copy." if reasons == {_NOT_COPIED} else ""
             plan.text = f"Not failed over: {listed(left)}. {advice}".rstrip()
         else:
             await self._finish(scope, plan)
         return plan
 
-    async def _finish(self, scope: Scope, plan: Plan) -> None:
-        means, lines = self._means, []
+    async def _finish(self, scope: LinkScope, plan: OperationPlan) -> None:
+        services, lines = self._services, []
         routes = [route for route in scope.routes if route.is_failover]
         for route in routes:
             lines.append(
-                f'The route "{route.name}" leads to the local cluster. {means.previews.lost_by(route)}'.rstrip()
+                f'The route "{route.name}" leads to the local cluster. {services.previews.lost_by(route)}'.rstrip()
             )
             plan.warnings += route.switchover.warnings if route.switchover else ()
         inbound = [mirror for mirror in scope.mirrors if mirror.direction is Direction.REMOTE_TO_LOCAL]
         if direct := without_route([mirror for mirror in inbound if mirror.stop is Stop.FAILOVER], routes):
-            topics = (await means.descriptions.of(names_of(direct))).values()
-            lag = combined(filter(None, map(means.lags.at_failover, direct)))
+            topics = (await services.descriptions.of(names_of(direct))).values()
+            lag = combined(filter(None, map(services.lags.at_failover, direct)))
             at = max((topic.failed_over_at for topic in topics), default=0)
             lines.append(f"Failed over: {listed(names_of(direct))}. {missing_records(lag, at)}")
             plan.warnings += [f"{topic.name}: {warning}" for topic in topics for warning in topic.warnings]
-        if now := recovery(scope.link, scope.mirrors, scope.routes, means.local_servers):
+        if now := recovery(scope.link, scope.mirrors, scope.routes, services.local_servers):
             lines += now.lines()
         nothing = f'The link "{scope.link.name}" has no mirror topic on the local cluster to fail over.'
-        plan.state, plan.stage, plan.text = State.DONE, None, "\n".join(lines) or nothing
+        plan.state, plan.stage, plan.text = OperationState.DONE, None, "\n".join(lines) or nothing
 
 
 def _is_live(mirror: MirrorTopic) -> bool:
     return mirror.direction is Direction.REMOTE_TO_LOCAL and mirror.phase is not Phase.STOPPED
 
 
-def _in_need(scope: Scope) -> list[Route]:
+def _in_need(scope: LinkScope) -> list[Route]:
     """Return the routes that need a failover. One without mirror topics would be refused, and block the others."""
     return [route for route in scope.served if failovers.is_needed(route)]
 
 
-def _direct(scope: Scope) -> list[MirrorTopic]:
+def _direct(scope: LinkScope) -> list[MirrorTopic]:
     """Return the mirror topics that do not fail over with a route."""
     moving = [
         route for route in scope.served if failovers.is_needed(route) or (route.is_failover and route.is_switching)
@@ -166,7 +187,7 @@ def _direct(scope: Scope) -> list[MirrorTopic]:
     return without_route([*filter(_is_live, scope.mirrors)], moving)
 
 
-def _cancellations(scope: Scope) -> list[Change]:
+def _cancellations(scope: LinkScope) -> list[Change]:
     """End the reverses of a failback whose remote cluster is lost again, because they block the local producers."""
     names = scope.reversing_back()
     return [Change(Action.CANCEL, scope.link.name, names)] if names else []

@@ -7,17 +7,17 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from clusterlink_engine.admin.topic_groups import committed_offsets
-from clusterlink_engine.aio import all_of, both, now_ms
-from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.base.aio import all_of, both, now_ms
+from clusterlink_engine.base.errors import KafkaError
+from clusterlink_engine.base.printable import byte_size, command_line, counted, duration, printable, some_of
 from clusterlink_engine.lifecycle.last_copies import LastCopies
-from clusterlink_engine.lifecycle.status.continuations import End, Pair
+from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, TopicPair
 from clusterlink_engine.model import spans
 from clusterlink_engine.model.continuation import Tails, offsets_of
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic
-from clusterlink_engine.model.record_sets import RecordSet, Tally, day_of, total
-from clusterlink_engine.printable import byte_size, command_line, counted, duration, printable, some_of
+from clusterlink_engine.model.record_sets import RecordCount, RecordSet, day_of, total
 from clusterlink_engine.set_aside.sets import RecordSets
 
 # Speed at which one core sets records aside.
@@ -31,7 +31,7 @@ _LATE_PRODUCER = (
     "mirrors. If the applications have never left that cluster, undo the failover instead."
 )
 
-Compared = Sequence[tuple[MirrorTopic, Pair]]
+Compared = Sequence[tuple[MirrorTopic, TopicPair]]
 
 
 class Fate(Enum):
@@ -42,7 +42,7 @@ class Fate(Enum):
     CANNOT_BE_SET_ASIDE = auto()
 
 
-class Said(NamedTuple):
+class LastCopyNotes(NamedTuple):
     """Sentences of a preview about last copies."""
 
     fate: Fate | None = None
@@ -50,7 +50,7 @@ class Said(NamedTuple):
     warnings: Sequence[str] = ()
 
 
-async def describe(last_copies: LastCopies, compared: Compared, tails: Tails, *, discards: bool) -> Said:
+async def describe(last_copies: LastCopies, compared: Compared, tails: Tails, *, discards: bool) -> LastCopyNotes:
     """Say how many last copies give up their offsets or lie in new ranges, and where they go.
 
     Raises:
@@ -58,17 +58,17 @@ async def describe(last_copies: LastCopies, compared: Compared, tails: Tails, *,
         KafkaError: A cluster does not respond.
     """
 
-    async def count(mirror: MirrorTopic, pair: Pair) -> tuple[Tally, Tally]:
+    async def count(mirror: MirrorTopic, pair: TopicPair) -> tuple[RecordCount, RecordCount]:
         if pair.own is None:
-            return Tally(), Tally()
-        own, deleted = End(pair.end, pair.own), offsets_of(pair.found.losses(tails))
+            return RecordCount(), RecordCount()
+        own, deleted = ClusterTopic(pair.site, pair.own), offsets_of(pair.found.losses(tails))
         kept = spans.without(pair.found.tails, deleted)
         return await both(last_copies.tally(mirror, own, deleted), last_copies.tally(mirror, own, kept))
 
     tallies = await all_of(count(*each) for each in compared)
     having = [each for each, found in zip(compared, tallies, strict=True) if total(found).records]
     if not having:
-        return Said()
+        return LastCopyNotes()
     deleted, every = total(found for found, _ in tallies), total(total(found) for found in tallies)
     has = "has" if len(having) == 1 else "have"
     what = f"{named([mirror.name for mirror, _ in having])} {has} {_records(every)} that only {_cluster(having)} has."
@@ -83,7 +83,7 @@ async def describe(last_copies: LastCopies, compared: Compared, tails: Tails, *,
         seconds = max(every.size / _BYTES_PER_SECOND + every.records / _RECORDS_PER_SECOND, 1)
         until = _until(last_copies.sets.expires_at(now_ms()))
         fate, where = Fate.SET_ASIDE, f"They are set aside {until}: {byte_size(every.size)}, about {duration(seconds)}."
-    return Said(fate, [what + _newer(every), where], warnings)
+    return LastCopyNotes(fate, [what + _newer(every), where], warnings)
 
 
 async def describe_return(last_copies: LastCopies, link: Link, compared: Compared) -> list[str]:
@@ -93,9 +93,9 @@ async def describe_return(last_copies: LastCopies, link: Link, compared: Compare
         KafkaError: A cluster does not respond.
     """
 
-    async def count(mirror: MirrorTopic, pair: Pair) -> Tally:
+    async def count(mirror: MirrorTopic, pair: TopicPair) -> RecordCount:
         logs = pair.found.partitions
-        ends = await pair.source.end.topics.stable_ends(pair.source.topic)
+        ends = await pair.source.site.topics.stable_ends(pair.source.topic)
         firsts = {index: logs[index].common.end if index in logs else 0 for index in ends}
         if pair.found.obstacle:  # The topic may be empty, and get all records. Only the new ones are news.
             firsts = {index: mirror.end_offsets.get(index, 0) for index in ends}
@@ -115,13 +115,13 @@ async def describe_return(last_copies: LastCopies, link: Link, compared: Compare
     ]
 
 
-async def _moved_groups(link: Link, mirror: MirrorTopic, pair: Pair) -> list[str]:
+async def _moved_groups(link: Link, mirror: MirrorTopic, pair: TopicPair) -> list[str]:
     """Return the copied groups that are further on the new source than the failover has left them."""
     sync = link.consumer_offset_sync
     if not sync.enable:
         return []
     ours, theirs = await all_of(
-        committed_offsets(end.cluster, mirror.name, with_undecided=False) for end in (pair.end, pair.source.end)
+        committed_offsets(end.cluster, mirror.name, with_undecided=False) for end in (pair.site, pair.source.site)
     )
 
     def has_moved(group: str) -> bool:
@@ -149,15 +149,15 @@ def named(names: Sequence[str]) -> str:
 
 
 def _cluster(compared: Compared) -> str:
-    sides = {pair.end.cluster.side for _, pair in compared}
+    sides = {pair.site.cluster.side for _, pair in compared}
     return f"the {sides.pop()} cluster" if len(sides) == 1 else "one cluster"
 
 
-def _records(tally: Tally, noun: str = "record") -> str:
+def _records(tally: RecordCount, noun: str = "record") -> str:
     return counted(tally.records, noun) if tally.is_exact else f"about {counted(tally.records, noun)}"
 
 
-def _newer(tally: Tally) -> str:
+def _newer(tally: RecordCount) -> str:
     if not tally.newer:
         return ""
     count = f"{'' if tally.is_exact else 'About '}{tally.newer:,} {'is' if tally.newer == 1 else 'are'}"

@@ -4,14 +4,14 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from clusterlink_engine.base.errors import FailedPreconditionError, Side
+from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.checks.finding import Finding
 from clusterlink_engine.checks.selection import refuses
 from clusterlink_engine.checks.switchover import RouteChecks
-from clusterlink_engine.errors import FailedPreconditionError, Side
 from clusterlink_engine.model import failovers
 from clusterlink_engine.model.route_rules import check_max_pause
 from clusterlink_engine.model.routes import Loss, Route
-from clusterlink_engine.printable import some_of
 from clusterlink_engine.routes.clusters import RouteClusters
 from clusterlink_engine.routes.enrollment import Enrollment
 from clusterlink_engine.routes.gateways import OVERDUE_SECONDS, Gateways

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import NamedTuple, Protocol
 
+from clusterlink_engine.base.printable import counted, some_of
 from clusterlink_engine.checks.copy_estimates import Estimated
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.model.continuation import Truncation
@@ -12,14 +13,13 @@ from clusterlink_engine.model.operations import Confirmation
 from clusterlink_engine.operations.last_copies import Fate
 from clusterlink_engine.operations.previews import Preview
 from clusterlink_engine.operations.steps import Step
-from clusterlink_engine.printable import counted, some_of
 
 UNFINISHED, NOT_CONFIRMED = "UNFINISHED", "NOT_CONFIRMED"
 NOT_FAILED_OVER = "NOT_FAILED_OVER"
 UNATTENDED, SAVE_RECORDS = "UNATTENDED", "SAVE_RECORDS"
 
 
-class State(StrEnum):
+class OperationState(StrEnum):
     """See OperationState in the API."""
 
     RUNNING = "RUNNING"
@@ -31,10 +31,10 @@ class State(StrEnum):
     @property
     def is_final(self) -> bool:
         """Whether the operation has ended."""
-        return self not in (State.RUNNING, State.WAITING)
+        return self not in (OperationState.RUNNING, OperationState.WAITING)
 
 
-class Stage(StrEnum):
+class OperationStage(StrEnum):
     """Part of an operation."""
 
     PREPARING = "PREPARING"
@@ -50,7 +50,7 @@ class Stage(StrEnum):
     COMPARING = "COMPARING"
 
 
-class Result(NamedTuple):
+class TopicResult(NamedTuple):
     """What has become of one mirror topic. See MirrorTopicResult in the API. `note` says why nothing was to do."""
 
     reason: str = ""
@@ -61,7 +61,7 @@ class Result(NamedTuple):
     trimmed: Mapping[int, int] = {}
 
     @classmethod
-    def of(cls, outcome: Outcome) -> "Result":
+    def of(cls, outcome: Outcome) -> "TopicResult":
         """Return the result of a command."""
         if (error := outcome.error) is not None:
             return cls(error.reason, str(error), is_pending=error.is_pending)
@@ -79,7 +79,7 @@ class Result(NamedTuple):
 
 
 @dataclass(slots=True)
-class Plan:
+class OperationPlan:
     """Result of a look at an operation. See the message Operation in the API.
 
     Attributes:
@@ -90,13 +90,13 @@ class Plan:
         topics: Preview of the change of the mirror topics in `results`.
     """
 
-    state: State = State.RUNNING
+    state: OperationState = OperationState.RUNNING
     reason: str = ""
-    stage: Stage | None = None
+    stage: OperationStage | None = None
     text: str = ""
     steps: Sequence[Step] = ()
     warnings: list[str] = field(default_factory=list)
-    results: Mapping[str, Result] = field(default_factory=dict)
+    results: Mapping[str, TopicResult] = field(default_factory=dict)
     discards: Mapping[str, Sequence[Truncation]] = field(default_factory=dict)
     done: int = 0
     total: int = 0
@@ -109,12 +109,12 @@ class Plan:
     confirmation: Confirmation | None = None
 
     @classmethod
-    def waiting(cls, stage: Stage | None, reason: str, text: str) -> "Plan":
+    def waiting(cls, stage: OperationStage | None, reason: str, text: str) -> "OperationPlan":
         """Return the plan of an operation that cannot go on before the user has done something."""
-        return cls(State.WAITING, reason, stage, text)
+        return cls(OperationState.WAITING, reason, stage, text)
 
     @classmethod
-    def unattended(cls, stage: Stage | None) -> "Plan":
+    def unattended(cls, stage: OperationStage | None) -> "OperationPlan":
         """Return the plan of an operation whose next step needs a user who watches."""
         return cls.waiting(stage, UNATTENDED, "The next step blocks or moves applications, and no client watches.")
 
@@ -126,10 +126,10 @@ Saved = Mapping[str, Sequence[Truncation]]
 class Planner(Protocol):
     """Rules of one kind of operation. An error of a method ends the operation, unless it is retriable."""
 
-    async def preview(self) -> Plan:
+    async def preview(self) -> OperationPlan:
         """Return what the operation would do, with the confirmation for that."""
 
-    async def next(self, saved: Saved, *, is_attended: bool) -> Plan:
+    async def next(self, saved: Saved, *, is_attended: bool) -> OperationPlan:
         """Return what is left of what the user has confirmed."""
 
     def took(self, outcomes: Sequence[Outcome]) -> None:

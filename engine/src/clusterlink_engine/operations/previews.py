@@ -6,7 +6,9 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from clusterlink_engine.aio import CallerTurns, now_ms
+from clusterlink_engine.base.aio import CallerTurns, now_ms
+from clusterlink_engine.base.errors import NotFoundError
+from clusterlink_engine.base.printable import printable
 from clusterlink_engine.checks.descriptions import Descriptions
 from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.checks.facts.move import MaxLag
@@ -15,16 +17,15 @@ from clusterlink_engine.checks.facts.preview import (
     CutoverRequest,
     Links,
     LiveSource,
-    Removal,
+    RemovalRequest,
     RoutedFailover,
 )
 from clusterlink_engine.checks.finding import MAX_TEXT, Finding, Severity
 from clusterlink_engine.checks.readiness import Readiness
 from clusterlink_engine.checks.selection import judge
-from clusterlink_engine.errors import NotFoundError
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
-from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup, copied_groups, groups_with_members
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.model import failovers
@@ -33,7 +34,6 @@ from clusterlink_engine.model.lag_text import beyond_gateways, missing_records
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Stop, TopicDisposal
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.operations.launch import Launch, Launched
-from clusterlink_engine.printable import printable
 
 WAIT_SECONDS = 4.0
 """Time for which a check of the readiness waits for the clusters."""
@@ -78,7 +78,7 @@ def with_texts(
     if change.action is Action.DELETE:
         destroys = change.disposal is not TopicDisposal.KEEP_TOPIC
         destroyed = [mirror for mirror in changed if destroys or mirror.is_incomplete]
-        return preview._replace(consequences=severe_first(Removal(changed, destroyed, links)))
+        return preview._replace(consequences=severe_first(RemovalRequest(changed, destroyed, links)))
     if change.action not in Stop.__members__:
         return preview
     if changed:
@@ -99,7 +99,7 @@ def severe_first(facts: object) -> list[Finding]:
 class Previews:
     """Previews of the engine leader. They change nothing."""
 
-    parts: Parts
+    context: LeaderContext
     descriptions: Descriptions
     lags: Lags
     readiness: Readiness
@@ -121,14 +121,14 @@ class Previews:
             preview = Preview(groups, error, findings, source)
         possible = await self.descriptions.of(mirror.name for mirror in mirrors)
         unchanged = {outcome.name for outcome in outcomes if outcome.note}
-        preview = with_texts(preview, change, list(possible.values()), unchanged, self.parts.state.links)
+        preview = with_texts(preview, change, list(possible.values()), unchanged, self.context.state.links)
         if change.action is Action.FAILOVER:
             preview = preview._replace(consequences=[*preview.consequences, *self._routes(possible.keys() - unchanged)])
         return preview
 
     async def of_route(self, name: str, dead: Collection[str], skip_offsets: int) -> tuple[Launched, str]:
         """Check the failover of a route, and also return what it would lose. It raises the errors of `Launch.fail_over`."""
-        state = self.parts.state
+        state = self.context.state
         mirrors = state.route(name).mirrors_among(state.mirrors.values())
         await self.lags.ask_sources(mirrors)
         launched = await self.launch.fail_over(name, dead, skip_offsets, validate_only=True)
@@ -143,7 +143,9 @@ class Previews:
         """Return what the last failover of a route has lost. Empty while that is not known."""
         if not (route.is_failover and route.switchover and (loss := failovers.failover_of(route).loss)):
             return ""
-        lag = combined(filter(None, map(self.lags.at_failover, route.mirrors_among(self.parts.state.mirrors.values()))))
+        lag = combined(
+            filter(None, map(self.lags.at_failover, route.mirrors_among(self.context.state.mirrors.values())))
+        )
         seen = failovers.describe_loss(loss, is_synchronous=route.is_synchronous)
         return seen + beyond_gateways(lag, loss.records, route.switchover.started_at)
 
@@ -153,7 +155,7 @@ class Previews:
         return "" if rate is None else " ".join(finding.text for finding in judge(LiveSource(rate)))
 
     async def _groups(self, mirrors: Sequence[MirrorTopic], action: Action) -> tuple[list[AffectedGroup], str]:
-        state, local_worker, coordinator = self.parts
+        state, local_worker, coordinator = self.context
         live, lags, error = [mirror for mirror in mirrors if mirror.phase in MIRRORED], {}, ""
         async with self.turns as turns:
             for mirror in live:
@@ -186,7 +188,7 @@ class Previews:
 
     def _routes(self, changed: Collection[str]) -> Iterator[Finding]:
         """Yield what the failover of mirror topics does to routes."""
-        state = self.parts.state
+        state = self.context.state
         for _, route in sorted(state.routes.items()):
             mirrors = route.mirrors_among(state.mirrors.values())
             leaving = (mirror for mirror in mirrors if failovers.is_abandoning(route, mirror, state.mirrors))

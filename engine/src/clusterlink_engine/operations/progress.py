@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Mapping
 from enum import Enum, auto
 
+from clusterlink_engine.base.printable import counted
 from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
 from clusterlink_engine.model.continuation import Tails
@@ -10,8 +11,14 @@ from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import Stop
 from clusterlink_engine.model.operations import Kind, Operation, checksum
 from clusterlink_engine.model.states import MirrorTopicState as Is
-from clusterlink_engine.operations.plan import NOT_CONFIRMED, UNFINISHED, Plan, Result, Stage, State
-from clusterlink_engine.printable import counted
+from clusterlink_engine.operations.plan import (
+    NOT_CONFIRMED,
+    UNFINISHED,
+    OperationPlan,
+    OperationStage,
+    OperationState,
+    TopicResult,
+)
 
 _RESTORE = Kind.TRUNCATE_AND_RESTORE
 _RESTORES = (_RESTORE, Kind.UNDO_FAILOVER)
@@ -23,19 +30,19 @@ _FAILED = (Is.FAILED, Is.LINK_FAILED)
 _RESTORED = (Is.ACTIVE, Is.DEGRADED, Is.PAUSED, *_FAILED)
 
 _STAGES = {
-    Kind.PROMOTE: Stage.PROMOTING,
-    Kind.FAILOVER: Stage.FAILING_OVER,
-    Kind.REVERSE_AND_START: Stage.REVERSING,
-    Kind.REVERSE_AND_PAUSE: Stage.REVERSING,
-    Kind.UNBLOCK_PRODUCERS: Stage.UNBLOCKING,
-    Kind.REPAIR: Stage.REPAIRING,
-    **dict.fromkeys(_RESTORES, Stage.RESTORING),
+    Kind.PROMOTE: OperationStage.PROMOTING,
+    Kind.FAILOVER: OperationStage.FAILING_OVER,
+    Kind.REVERSE_AND_START: OperationStage.REVERSING,
+    Kind.REVERSE_AND_PAUSE: OperationStage.REVERSING,
+    Kind.UNBLOCK_PRODUCERS: OperationStage.UNBLOCKING,
+    Kind.REPAIR: OperationStage.REPAIRING,
+    **dict.fromkeys(_RESTORES, OperationStage.RESTORING),
 }
 
-CHANGED_SINCE = Result(NOT_CONFIRMED, "it has changed since the preview; repeat the command")
+CHANGED_SINCE = TopicResult(NOT_CONFIRMED, "it has changed since the preview; repeat the command")
 
 
-class Progress(Enum):
+class TopicProgress(Enum):
     """Progress of one mirror topic, also if another command has started its change."""
 
     TO_DO = auto()
@@ -77,7 +84,7 @@ def awaits_copy(operation: Operation, topic: Described) -> bool:
     return operation.waits_for_copy and topic.state in _STARTING
 
 
-def progress(kind: Kind, topic: Described, target: Direction, tails: Tails = Tails.DELETE) -> Progress:
+def progress(kind: Kind, topic: Described, target: Direction, tails: Tails = Tails.DELETE) -> TopicProgress:
     """Return how far a mirror topic is. One that is being changed in another way is still to do."""
     has_turned = topic.direction is target and not topic.is_stopped
     if kind in _RESTORES:
@@ -97,26 +104,26 @@ def progress(kind: Kind, topic: Described, target: Direction, tails: Tails = Tai
         is_running = topic.stop is Stop[kind] and not topic.is_stopped
         # After a failover, records may be missing. So it does not count as a promote.
         is_done = topic.is_stopped and (kind is Kind.FAILOVER or topic.stop is Stop.PROMOTE)
-    return Progress.RUNNING if is_running else Progress.DONE if is_done else Progress.TO_DO
+    return TopicProgress.RUNNING if is_running else TopicProgress.DONE if is_done else TopicProgress.TO_DO
 
 
-def foreseen(operation: Operation, topic: Described | None, found: Result) -> Result:
+def foreseen(operation: Operation, topic: Described | None, found: TopicResult) -> TopicResult:
     """Return the result in a preview, from that of the validation. It is UNFINISHED if the change has begun already."""
     if topic is None:
         return found
     kind, wanted = operation.kind, operation.direction
     now = progress(kind, topic, target_of(operation, topic), operation.tails)
-    if now is Progress.DONE and (kind is Kind.FAILOVER or wanted or not found.reason):
+    if now is TopicProgress.DONE and (kind is Kind.FAILOVER or wanted or not found.reason):
         otherwise = f"its direction is {wanted} already" if wanted else "it was a normal topic already"
-        return Result(note=found.note or otherwise)
-    if now is Progress.TO_DO and kind is _RESTORE and wanted:
+        return TopicResult(note=found.note or otherwise)
+    if now is TopicProgress.TO_DO and kind is _RESTORE and wanted:
         if not topic.is_stopped:
-            return Result("MIRROR_TOPIC_NOT_STOPPED", f"it is {topic.state}; promote it or fail over first")
+            return TopicResult("MIRROR_TOPIC_NOT_STOPPED", f"it is {topic.state}; promote it or fail over first")
         if topic.direction is wanted:
-            return Result("WRONG_DIRECTION", f"its direction is {wanted}, and a restore would reverse it")
+            return TopicResult("WRONG_DIRECTION", f"its direction is {wanted}, and a restore would reverse it")
     if found.reason == UNFINISHED:  # Only the validation is.
         return found._replace(reason="TIMEOUT_ERROR")
-    if now is Progress.RUNNING and not found.reason:
+    if now is TopicProgress.RUNNING and not found.reason:
         return found._replace(reason=UNFINISHED, message=topic.state_detail)
     return found
 
@@ -133,11 +140,11 @@ class Tracker:
         self,
         operation: Operation,
         targets: Mapping[str, Direction],
-        results: Mapping[str, Result],
+        results: Mapping[str, TopicResult],
         *,
         has_started: bool,
     ) -> None:
-        self.targets, self.results = targets, {**results, **dict.fromkeys(targets, Result(UNFINISHED))}
+        self.targets, self.results = targets, {**results, **dict.fromkeys(targets, TopicResult(UNFINISHED))}
         self._operation = operation
         self._unstarted = set(() if has_started else targets)
         self._awaits_copy = False
@@ -160,36 +167,38 @@ class Tracker:
         self._awaits_copy = ready != due
         return [] if self._operation.is_together and self._awaits_copy else ready
 
-    def started(self, name: str, found: Result) -> None:
+    def started(self, name: str, found: TopicResult) -> None:
         """Take the result of the command for a mirror topic."""
         self._unstarted.discard(name)
         self.results[name] = found if found.has_failed else found._replace(reason=UNFINISHED, note="")
 
-    def plan(self) -> Plan:
+    def plan(self) -> OperationPlan:
         """Return where the operation stands, without steps."""
         kind = self._operation.kind
         is_copying = self.has_started if kind in _RESTORES else self._awaits_copy
-        return plan_of(self.results, Stage.COPYING if is_copying else _STAGES[kind], has_started=self.has_started)
+        return plan_of(
+            self.results, OperationStage.COPYING if is_copying else _STAGES[kind], has_started=self.has_started
+        )
 
-    def _set(self, name: str, result: Result) -> None:
+    def _set(self, name: str, result: TopicResult) -> None:
         before = self.results[name]
         self.results[name] = result._replace(truncations=before.truncations, trimmed=before.trimmed)
         if result.reason != UNFINISHED:
             self._unstarted.discard(name)
 
-    def _judge(self, name: str, topic: Described | None) -> Result:
+    def _judge(self, name: str, topic: Described | None) -> TopicResult:
         if topic is None:
-            return Result("MIRROR_TOPIC_NOT_FOUND", "it was deleted in the meantime")
+            return TopicResult("MIRROR_TOPIC_NOT_FOUND", "it was deleted in the meantime")
         operation, target = self._operation, self.targets[name]
         now = progress(operation.kind, topic, target, operation.tails)
-        if now is Progress.DONE:
-            return Result(topic.error, topic.error_message) if topic.state in _FAILED else Result()
-        if now is Progress.TO_DO and name in self._unstarted and not self._is_as_confirmed(topic, target):
+        if now is TopicProgress.DONE:
+            return TopicResult(topic.error, topic.error_message) if topic.state in _FAILED else TopicResult()
+        if now is TopicProgress.TO_DO and name in self._unstarted and not self._is_as_confirmed(topic, target):
             return CHANGED_SINCE
-        if now is Progress.RUNNING and operation.kind.use:
+        if now is TopicProgress.RUNNING and operation.kind.use:
             self._unstarted.discard(name)  # Other commands are sent again, because they may add options.
-        if now is Progress.RUNNING or name in self._unstarted:
-            return Result(UNFINISHED, topic.state_detail)
+        if now is TopicProgress.RUNNING or name in self._unstarted:
+            return TopicResult(UNFINISHED, topic.state_detail)
         return self._undone(topic)
 
     def _is_as_confirmed(self, topic: Described, target: Direction) -> bool:
@@ -200,23 +209,25 @@ class Tracker:
             ) and topic.failed_over_at <= operation.confirmation.at
         return operation.kind.is_reverse or topic.direction is target
 
-    def _undone(self, topic: Described) -> Result:
+    def _undone(self, topic: Described) -> TopicResult:
         """Return why a change that has begun is not in progress any more."""
         if topic.error:
-            return Result(topic.error, topic.error_message)
+            return TopicResult(topic.error, topic.error_message)
         if self._operation.kind in _RESTORES:
-            return Result("CANCELLED", "The restore was refused, cancelled or failed over; see `clusterlink events`.")
+            return TopicResult(
+                "CANCELLED", "The restore was refused, cancelled or failed over; see `clusterlink events`."
+            )
         if topic.is_stopped:
-            return Result("CANCELLED", "another command has stopped it in the meantime")
-        return Result("CANCELLED", "the operation was cancelled; it is a mirror topic as before")
+            return TopicResult("CANCELLED", "another command has stopped it in the meantime")
+        return TopicResult("CANCELLED", "the operation was cancelled; it is a mirror topic as before")
 
 
-def plan_of(results: Mapping[str, Result], stage: Stage, *, has_started: bool) -> Plan:
+def plan_of(results: Mapping[str, TopicResult], stage: OperationStage, *, has_started: bool) -> OperationPlan:
     """Return where an operation stands whose mirror topics have these results, without steps."""
     waiting = [name for name, result in results.items() if result.is_unfinished]
     failed = [name for name, result in results.items() if result.has_failed]
     done, total = len(results) - len(waiting) - len(failed), len(results)
-    plan = Plan(results=dict(results), done=done, total=total, has_started=has_started)
+    plan = OperationPlan(results=dict(results), done=done, total=total, has_started=has_started)
     if waiting:
         name = next((name for name in waiting if results[name].message), "")
         plan.stage, detail = stage, results[name].message if name else ""
@@ -228,8 +239,8 @@ def plan_of(results: Mapping[str, Result], stage: Stage, *, has_started: bool) -
     elif failed:
         first = results[failed[0]]
         is_cancelled = all(results[name].reason == "CANCELLED" for name in failed)
-        plan.state, plan.reason = State.CANCELLED if is_cancelled else State.FAILED, first.reason
+        plan.state, plan.reason = OperationState.CANCELLED if is_cancelled else OperationState.FAILED, first.reason
         plan.text = f"{len(failed):,} of {counted(total, 'mirror topic')} not changed. {failed[0]}: {first.message}"
     else:
-        plan.state, plan.text = State.DONE, f"It is complete for {counted(total, 'mirror topic')}."
+        plan.state, plan.text = OperationState.DONE, f"It is complete for {counted(total, 'mirror topic')}."
     return plan

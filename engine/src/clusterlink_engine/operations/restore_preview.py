@@ -3,7 +3,8 @@
 import asyncio
 from collections.abc import Sequence
 
-from clusterlink_engine.aio import now_ms
+from clusterlink_engine.base.aio import now_ms
+from clusterlink_engine.base.printable import byte_size, counted, duration, some_of
 from clusterlink_engine.checks.copy_estimates import Estimated, PlannedCopy
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.model import diverged, spans
@@ -13,14 +14,15 @@ from clusterlink_engine.model.mirrors import MirrorTopic, by_flow
 from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.routes import other_side, source_side
 from clusterlink_engine.operations import last_copies
-from clusterlink_engine.operations.means import Means
-from clusterlink_engine.operations.plan import Plan
-from clusterlink_engine.printable import byte_size, counted, duration, some_of
+from clusterlink_engine.operations.plan import OperationPlan
+from clusterlink_engine.operations.services import LeaderServices
 
 _Topics = Sequence[tuple[MirrorTopic, Continuation]]
 
 
-async def describe(means: Means, operation: Operation, outcomes: Sequence[Outcome], plan: Plan) -> None:
+async def describe(
+    services: LeaderServices, operation: Operation, outcomes: Sequence[Outcome], plan: OperationPlan
+) -> None:
     """Add to a preview what moves where, and the cost of all its copies if they have the same link and direction.
 
     It raises the errors of `last_copies.describe`.
@@ -28,9 +30,9 @@ async def describe(means: Means, operation: Operation, outcomes: Sequence[Outcom
     compared = [(each.mirror, each.pair) for each in outcomes if each.mirror and each.pair]
     if not compared:
         return
-    said = await last_copies.describe(means.last_copies, compared, operation.tails, discards=operation.discards)
+    said = await last_copies.describe(services.last_copies, compared, operation.tails, discards=operation.discards)
     notes, plan.estimate = await _copies(
-        means, operation, [(mirror, pair.found) for mirror, pair in compared], said.fate
+        services, operation, [(mirror, pair.found) for mirror, pair in compared], said.fate
     )
     plan.fate = said.fate
     plan.notes += [*said.notes, *notes]
@@ -38,11 +40,11 @@ async def describe(means: Means, operation: Operation, outcomes: Sequence[Outcom
     if operation.kind.use is Use.RESTORE:
         for link in sorted({mirror.link for mirror, _ in compared}):
             some = [each for each in compared if each[0].link == link]
-            plan.notes += await last_copies.describe_return(means.last_copies, means.state.link(link), some)
+            plan.notes += await last_copies.describe_return(services.last_copies, services.state.link(link), some)
 
 
 async def _copies(
-    means: Means, operation: Operation, topics: _Topics, fate: last_copies.Fate | None
+    services: LeaderServices, operation: Operation, topics: _Topics, fate: last_copies.Fate | None
 ) -> tuple[list[str], Estimated | None]:
     tails, use = operation.tails, operation.kind.use
     is_alike = len(by_flow(mirror for mirror, _ in topics)) == 1
@@ -58,9 +60,9 @@ async def _copies(
             for mirror, found in some
             if not found.is_copied_again(chosen)
         }
-        names, link = [mirror.source_topic for mirror, _ in some], means.state.link(topics[0][0].link)
+        names, link = [mirror.source_topic for mirror, _ in some], services.state.link(topics[0][0].link)
         planned = PlannedCopy(link, names, way, operation.start or EARLIEST, copied=copied)
-        return await means.estimates.of(planned) if is_alike else None
+        return await services.estimates.of(planned) if is_alike else None
 
     kept = [each for each in topics if not each[1].why_not(tails)]
     deleted = [each for each in topics if each[1].is_copied_again(tails)]
@@ -113,7 +115,7 @@ def _named(topics: _Topics) -> str:
 
 def _cost(estimate: Estimated | None, words: str, *, is_late: bool = False) -> str:
     if estimate is None or estimate.cost is None:
-        return f"an unknown amount{', for a time' * is_late} {words}"
+        return f"an unknown amount, for a time {words}" if is_late else f"an unknown amount {words}"
     size, time = byte_size(estimate.cost.size), f"about {duration(max(estimate.cost.seconds, 1))}"
     return f"{size}, {time} {words}" if is_late else f"{size} {words}, {time}"
 

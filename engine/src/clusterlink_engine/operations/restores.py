@@ -4,16 +4,16 @@ import asyncio
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 
-from clusterlink_engine.aio import all_of
-from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.base.aio import all_of
+from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, unsaved
 from clusterlink_engine.lifecycle.commands.restore import Restore
 from clusterlink_engine.lifecycle.last_copies import Consent
 from clusterlink_engine.model.continuation import Use
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.operations import Confirmation, Operation, checksum, loss_of
-from clusterlink_engine.operations.means import Means
-from clusterlink_engine.operations.plan import SAVE_RECORDS, Plan, Saved, Stage, listed
+from clusterlink_engine.operations.plan import SAVE_RECORDS, OperationPlan, OperationStage, Saved, listed
+from clusterlink_engine.operations.services import LeaderServices
 from clusterlink_engine.operations.steps import restore
 
 AT_ONCE = 20
@@ -45,7 +45,7 @@ def confirming(confirmation: Confirmation, operation: Operation, outcomes: Itera
 
 
 async def require_unused(
-    means: Means, operation: Operation, confirmed: Confirmation | None, mirrors: Iterable[MirrorTopic]
+    services: LeaderServices, operation: Operation, confirmed: Confirmation | None, mirrors: Iterable[MirrorTopic]
 ) -> None:
     """Check all topics before the first becomes a mirror. If applications use one, their quiet topics stay too.
 
@@ -54,7 +54,7 @@ async def require_unused(
     """
     with suppress(KafkaError):  # Each restore checks its own topic again.
         await all_of(
-            means.restores.require_stopped(
+            services.restores.require_stopped(
                 mirror, wanted(operation, mirror).use, confirmed.accepted_ends(mirror) if confirmed else {}
             )
             for mirror in mirrors
@@ -62,15 +62,21 @@ async def require_unused(
 
 
 async def plan_restores(
-    means: Means, operation: Operation, mirrors: Sequence[MirrorTopic], saved: Saved, *, is_confirmed: bool = True
-) -> tuple[Plan, list[Outcome]]:
+    services: LeaderServices,
+    operation: Operation,
+    mirrors: Sequence[MirrorTopic],
+    saved: Saved,
+    *,
+    is_confirmed: bool = True,
+) -> tuple[OperationPlan, list[Outcome]]:
     """Return the plan for those of some mirror topics whose turn it is, and the outcomes of those that are refused now.
 
     Without `is_confirmed`, the confirmation does not say which topics are deleted, so all may be.
     """
     confirmed = operation.confirmation
     copying = sum(
-        mirror.is_restoring and bool(mirror.replacement.replaces) for mirror in means.state.mirrors_of(mirrors[0].link)
+        mirror.is_restoring and bool(mirror.replacement.replaces)
+        for mirror in services.state.mirrors_of(mirrors[0].link)
     )
     kept, deleted = ([mirror for mirror in mirrors if confirmed.deletes(mirror) is kind] for kind in (False, True))
     steps = {
@@ -79,17 +85,17 @@ async def plan_restores(
         )
         for mirror in [*kept[:AT_ONCE], *deleted[: max(_SINGLE_COPIES - copying, 0)]]
     }
-    outcomes = await asyncio.gather(*(restore(means, step, validate_only=True) for step in steps.values()))
+    outcomes = await asyncio.gather(*(restore(services, step, validate_only=True) for step in steps.values()))
     refused = [outcome for outcome in outcomes if outcome.error]
     discards = {outcome.name: outcome.truncations or () for outcome in outcomes if not outcome.error}
     missing = {name: cuts for name, cuts in discards.items() if unsaved(cuts, saved.get(name, ()))}
     if operation.saves_records and missing:
         text = f"Waiting for the client to save the records of {listed([*missing])} (--save-to)."
-        plan = Plan.waiting(Stage.RESTORING, SAVE_RECORDS, text)
+        plan = OperationPlan.waiting(OperationStage.RESTORING, SAVE_RECORDS, text)
         plan.discards = missing
         return plan, refused
     due = [
         steps[name]._replace(discards=cuts, saved=cuts if operation.saves_records else ())
         for name, cuts in discards.items()
     ]
-    return Plan(stage=Stage.RESTORING, steps=due), refused
+    return OperationPlan(stage=OperationStage.RESTORING, steps=due), refused

@@ -12,8 +12,8 @@ from math import inf
 from secrets import token_hex
 from time import monotonic
 
-from clusterlink_engine.aio import Tasks, now_ms, wait_for
-from clusterlink_engine.errors import ClusterlinkError, FailedPreconditionError, NotFoundError, is_retriable
+from clusterlink_engine.base.aio import Tasks, now_ms, wait_for
+from clusterlink_engine.base.errors import ClusterlinkError, FailedPreconditionError, NotFoundError, is_retriable
 from clusterlink_engine.lifecycle.reconciler import Reconciler
 from clusterlink_engine.lifecycle.step import alone
 from clusterlink_engine.model.continuation import Truncation
@@ -24,8 +24,17 @@ from clusterlink_engine.model.record_sets import RecordSet
 from clusterlink_engine.operations.adoptions import Adoptions
 from clusterlink_engine.operations.failback import Failback
 from clusterlink_engine.operations.failover import LinkFailover
-from clusterlink_engine.operations.means import Means
-from clusterlink_engine.operations.plan import SAVE_RECORDS, UNATTENDED, Plan, Planner, Result, Saved, Stage, State
+from clusterlink_engine.operations.plan import (
+    SAVE_RECORDS,
+    UNATTENDED,
+    OperationPlan,
+    OperationStage,
+    OperationState,
+    Planner,
+    Saved,
+    TopicResult,
+)
+from clusterlink_engine.operations.services import LeaderServices
 from clusterlink_engine.operations.steps import Step, Taken, moves_applications, take
 from clusterlink_engine.operations.topics import TopicChanges
 from clusterlink_engine.state.records import key_of
@@ -47,7 +56,7 @@ Report = Callable[[Operation, Step, Taken | ClusterlinkError], None]
 
 
 @dataclass(slots=True, eq=False)
-class Run:
+class OperationRun:
     """An operation, and what this engine leader knows about it.
 
     Attributes:
@@ -63,7 +72,7 @@ class Run:
 
     operation: Operation
     planner: Planner
-    plan: Plan = field(default_factory=lambda: Plan(text="starting"))
+    plan: OperationPlan = field(default_factory=lambda: OperationPlan(text="starting"))
     warnings: dict[str, None] = field(default_factory=dict)
     saved: dict[str, Sequence[Truncation]] = field(default_factory=dict)
     only_reports: bool = False
@@ -78,7 +87,7 @@ class Run:
         return self.operation.name
 
     @property
-    def phase(self) -> State:
+    def phase(self) -> OperationState:
         """State of the operation."""
         return self.plan.state
 
@@ -90,16 +99,16 @@ class Run:
     @property
     def can_cancel(self) -> bool:
         """Whether it can be cancelled now."""
-        return not self.phase.is_final and (self.phase is State.WAITING or self.planner.undo() is not None)
+        return not self.phase.is_final and (self.phase is OperationState.WAITING or self.planner.undo() is not None)
 
 
 class Operations:
     """Operations of the engine leader. `report` receives each step with its result, for the history."""
 
-    def __init__(self, means: Means, tasks: Tasks) -> None:
+    def __init__(self, services: LeaderServices, tasks: Tasks) -> None:
         self.report: Report = lambda *_: None
-        self._means, self._state = means, means.state
-        self._runs: dict[str, Run] = {}
+        self._services, self._state = services, services.state
+        self._runs: dict[str, OperationRun] = {}
         step = alone(self._is_due, self._attempt, _LOOK_SECONDS)
         self.reconciler = Reconciler("operation", self._runs, [step], tasks, _ERROR_SECONDS)
 
@@ -107,28 +116,27 @@ class Operations:
         """Continue the stored operations."""
         for name, stored in self._state.operations.items():
             operation = stored.model_copy(update={"is_for_all": False})  # Only its confirmation names mirror topics.
-            self._runs[name] = Run(operation, self.planner(operation))
+            self._runs[name] = OperationRun(operation, self.planner(operation))
         self.reconciler.start()
 
     def planner(self, operation: Operation, *, has_started: bool = False) -> Planner:
         """Return the rules of an operation."""
         if operation.kind is Kind.FAILBACK:
-            return Failback(self._means, operation)
+            return Failback(self._services, operation)
         if operation.kind is Kind.ADOPT:
-            return Adoptions(self._means, operation, has_started=has_started)
-        return (LinkFailover if operation.kind is Kind.LINK_FAILOVER else TopicChanges)(
-            self._means, operation, has_started=has_started
-        )
+            return Adoptions(self._services, operation, has_started=has_started)
+        planner = LinkFailover if operation.kind is Kind.LINK_FAILOVER else TopicChanges
+        return planner(self._services, operation, has_started=has_started)
 
-    async def preview(self, wanted: Operation) -> Plan:
+    async def preview(self, wanted: Operation) -> OperationPlan:
         """Return what an operation would do. See `Planner.preview`."""
         plan = await self.planner(wanted).preview()
         for run in self._replaced_by(wanted):
-            plan.state = State.RUNNING
+            plan.state = OperationState.RUNNING
             plan.notes.append(f"The failback that is in progress ({run.name}) is cancelled.")
         return plan
 
-    async def begin(self, wanted: Operation, *, only_reports: bool = False) -> Run:
+    async def begin(self, wanted: Operation, *, only_reports: bool = False) -> OperationRun:
         """Start an operation, or give its new options and confirmation to the same one that has not ended.
 
         Raises:
@@ -155,21 +163,21 @@ class Operations:
             planner = self.planner(operation, has_started=only_reports)
             if operation.kind.is_stored and not only_reports:
                 await self._state.write(operation)
-            run = self._runs.setdefault(name, Run(operation, planner))
+            run = self._runs.setdefault(name, OperationRun(operation, planner))
             run.operation, run.planner, run.only_reports = operation, planner, only_reports
-            run.plan = replace(run.plan, state=State.RUNNING, reason="", has_started=False)
+            run.plan = replace(run.plan, state=OperationState.RUNNING, reason="", has_started=False)
             run.saved.clear()  # They may be in the folder of another client.
         return await self._attend(run, _START_SECONDS)
 
-    async def watch(self, name: str, saved: Saved) -> Run:
+    async def watch(self, name: str, saved: Saved) -> OperationRun:
         """Return an operation after a new look, for a client that watches it and has saved some records."""
         run = self.get(name)
         run.saved.update((topic, cuts) for topic, cuts in saved.items() if topic in run.plan.discards)
         if run.plan.reason == UNATTENDED or (saved and run.plan.reason == SAVE_RECORDS):
-            run.plan = replace(run.plan, state=State.RUNNING, reason="", text="going on", discards={})
+            run.plan = replace(run.plan, state=OperationState.RUNNING, reason="", text="going on", discards={})
         return run if run.phase.is_final else await self._attend(run, _WATCH_SECONDS)
 
-    def get(self, name: str) -> Run:
+    def get(self, name: str) -> OperationRun:
         """Return an operation, or raise NotFoundError."""
         if name not in self._runs:
             text = f'There is no operation "{name}". It may have ended; `clusterlink status` shows the others.'
@@ -186,14 +194,14 @@ class Operations:
             is_named = any(checksum(found.mirror_topic, way) in confirmed for way in Direction)
             return is_past and is_named and found.is_complete
 
-        recent = (found for found in self._means.last_copies.sets.list(operation.link) if found.updated_at >= since)
+        recent = (found for found in self._services.last_copies.sets.list(operation.link) if found.updated_at >= since)
         return list(filter(is_own, recent)) if operation.kind.use else []
 
-    def unfinished(self) -> list[Run]:
+    def unfinished(self) -> list[OperationRun]:
         """Return the operations that have not ended, the oldest first."""
         return [run for run in self._runs.values() if not run.phase.is_final]
 
-    async def cancel(self, name: str) -> Run:
+    async def cancel(self, name: str) -> OperationRun:
         """End an operation, and take back what still waits. If it has ended, nothing is changed.
 
         Raises:
@@ -213,13 +221,13 @@ class Operations:
             self._end(run, "It was cancelled. What it had done stays.")
         return run
 
-    def _same(self, wanted: Operation) -> list[Run]:
+    def _same(self, wanted: Operation) -> list[OperationRun]:
         def key(operation: Operation) -> object:
             return operation.kind, operation.link, operation.kind.is_for_link or operation.confirmation.topics
 
         return [run for run in self.unfinished() if key(run.operation) == key(wanted)]
 
-    def _replaced_by(self, wanted: Operation) -> list[Run]:
+    def _replaced_by(self, wanted: Operation) -> list[OperationRun]:
         is_failover = wanted.kind is Kind.LINK_FAILOVER
         return self._same(wanted.model_copy(update={"kind": Kind.FAILBACK})) if is_failover else []
 
@@ -229,7 +237,7 @@ class Operations:
             if number >= _MAX_KEPT or monotonic() - run.looked_at > _KEPT_SECONDS:
                 del self._runs[run.name]
 
-    async def _attend(self, run: Run, seconds: float) -> Run:
+    async def _attend(self, run: OperationRun, seconds: float) -> OperationRun:
         if not run.is_watched or run.plan.stage is None:
             run.looked_at = -inf
         run.watched_at = monotonic()
@@ -237,23 +245,25 @@ class Operations:
         self.reconciler.wake(run.name)
         await wait_for(run.looked, seconds)
         # A client that is told to fetch its user ends, so it does not watch any more.
-        is_left = run.phase is State.WAITING and run.plan.reason not in (UNATTENDED, SAVE_RECORDS)
+        is_left = run.phase is OperationState.WAITING and run.plan.reason not in (UNATTENDED, SAVE_RECORDS)
         run.watched_at = -inf if is_left else monotonic()
         return run
 
-    def _end(self, run: Run, text: str) -> None:
-        cancelled = Result("CANCELLED", "the operation was cancelled")
+    def _end(self, run: OperationRun, text: str) -> None:
+        cancelled = TopicResult("CANCELLED", "the operation was cancelled")
         results = {name: cancelled if result.is_unfinished else result for name, result in run.plan.results.items()}
-        run.plan = replace(run.plan, state=State.CANCELLED, reason="CANCELLED", text=text, results=results, discards={})
+        run.plan = replace(
+            run.plan, state=OperationState.CANCELLED, reason="CANCELLED", text=text, results=results, discards={}
+        )
         run.looked_at = monotonic()
         run.looked.set()
         self.reconciler.wake(run.name)
 
-    def _is_due(self, run: Run) -> bool:
+    def _is_due(self, run: OperationRun) -> bool:
         return not run.phase.is_final or run.name in self._state.operations
 
-    async def _attempt(self, run: Run) -> None:
-        idle = _WAITING_SECONDS if run.phase is State.WAITING else _LOOK_SECONDS / 2
+    async def _attempt(self, run: OperationRun) -> None:
+        idle = _WAITING_SECONDS if run.phase is OperationState.WAITING else _LOOK_SECONDS / 2
         pause = max(run.plan.total * _SECONDS_PER_TOPIC, 0.0 if run.is_watched else idle)
         async with run.lock:
             if not run.phase.is_final and monotonic() - run.looked_at >= pause:
@@ -263,7 +273,7 @@ class Operations:
         if not self._is_due(run):
             self.reconciler.wake(run.name)
 
-    async def _look(self, run: Run) -> None:
+    async def _look(self, run: OperationRun) -> None:
         """Ask the planner, and take its steps."""
         planner, before = run.planner, run.plan
 
@@ -279,44 +289,53 @@ class Operations:
                     planner.took(taken)
         except Exception as error:
             if isinstance(error, ClusterlinkError) and not is_retriable(error):
-                state, reason, text = State.FAILED, error.reason, str(error)
+                state, reason, text = OperationState.FAILED, error.reason, str(error)
             else:
                 cause = error if isinstance(error, ClusterlinkError) else "unexpected error in the engine; see its log"
-                state, reason, text = State.RUNNING, "", f"waiting: {cause}"
+                state, reason, text = OperationState.RUNNING, "", f"waiting: {cause}"
             if is_current():
                 await self._show(run, replace(run.plan, state=state, reason=reason, text=text, steps=()))
-            if state is State.RUNNING:
+            if state is OperationState.RUNNING:
                 raise  # The reconciler logs it, and tries again.
         run.looked_at = monotonic() if is_current() or run.phase.is_final else -inf
         if run.plan.steps and run.plan.steps != before.steps:  # Steps without an effect must not be repeated at once.
             run.looked_at = -inf
             self.reconciler.wake(run.name)
 
-    async def _plan(self, run: Run) -> Plan:
+    async def _plan(self, run: OperationRun) -> OperationPlan:
         operation, before = run.operation, run.plan
         is_attended = operation.is_unattended or run.is_watched
         plan = await run.planner.next(run.saved, is_attended=is_attended)
         if run.only_reports and operation.kind is Kind.FAILBACK and not plan.state.is_final:
-            return Plan(State.CANCELLED, "CANCELLED", text="It has failed or was cancelled; see `clusterlink events`.")
+            return OperationPlan(
+                OperationState.CANCELLED, "CANCELLED", text="It has failed or was cancelled; see `clusterlink events`."
+            )
         stored = self._state.operations.get(run.name)
-        if stored is not None and stored.resumes and plan.stage is not Stage.PREPARING and run.operation is operation:
+        if (
+            stored is not None
+            and stored.resumes
+            and plan.stage is not OperationStage.PREPARING
+            and run.operation is operation
+        ):
             await self._state.change(
                 self._state.operations, run.name, lambda record: record.model_copy(update={"resumes": False})
             )
         if not is_attended and any(map(moves_applications, plan.steps)):
-            plan = replace(Plan.unattended(plan.stage), results=plan.results, done=plan.done, total=plan.total)
-        if plan.reason == UNATTENDED and before.state is State.WAITING and before.stage is plan.stage:
+            plan = replace(OperationPlan.unattended(plan.stage), results=plan.results, done=plan.done, total=plan.total)
+        if plan.reason == UNATTENDED and before.state is OperationState.WAITING and before.stage is plan.stage:
             plan = before  # The user still has to know what it was waiting for.
-        is_abandoned = plan.state is State.WAITING and now_ms() - operation.started_at > _KEPT_SECONDS * 1000
+        is_abandoned = plan.state is OperationState.WAITING and now_ms() - operation.started_at > _KEPT_SECONDS * 1000
         if is_abandoned and not (operation.kind.is_stored or run.is_watched):
-            return replace(plan, state=State.CANCELLED, text="It was given up, because no client watches any more.")
-        if plan.stage is Stage.COPYING and operation.link:
-            links = (await self._means.overview.look()).links
+            return replace(
+                plan, state=OperationState.CANCELLED, text="It was given up, because no client watches any more."
+            )
+        if plan.stage is OperationStage.COPYING and operation.link:
+            links = (await self._services.overview.look()).links
             copy = next((link.copy for link in links if link.link.name == operation.link), None)
             plan.seconds_left = copy.seconds_left if copy else None
         return plan
 
-    async def _show(self, run: Run, plan: Plan) -> None:
+    async def _show(self, run: OperationRun, plan: OperationPlan) -> None:
         """Let clients see a plan. After the end of an operation they may roll the engine back, so its record goes first."""
         planner = run.planner
         if plan.state.is_final:
@@ -327,15 +346,15 @@ class Operations:
             if not plan.steps or run.operation.kind is Kind.FAILBACK:
                 run.looked.set()
 
-    async def _take(self, run: Run, step: Step) -> Taken:
+    async def _take(self, run: OperationRun, step: Step) -> Taken:
         try:
-            taken = await take(self._means, step)
+            taken = await take(self._services, step)
         except ClusterlinkError as error:
             self.report(run.operation, step, error)
             raise
         self.report(run.operation, step, taken)
         return taken
 
-    async def _delete_record(self, run: Run) -> None:
+    async def _delete_record(self, run: OperationRun) -> None:
         if run.name in self._state.operations:
             await self._state.write(gone=[key_of("operation", run.name)])

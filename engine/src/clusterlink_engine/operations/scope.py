@@ -3,16 +3,16 @@
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from clusterlink_engine.base.printable import counted
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.transition_table import is_remote
-from clusterlink_engine.operations.means import Means
-from clusterlink_engine.printable import counted
+from clusterlink_engine.operations.services import LeaderServices
 from clusterlink_engine.state.store import StateStore
 
 
-class Scope(NamedTuple):
+class LinkScope(NamedTuple):
     """Link with its mirror topics and routes at one moment. `served` are the routes that have mirror topics."""
 
     link: Link
@@ -21,7 +21,7 @@ class Scope(NamedTuple):
     served: Sequence[Route]
 
     @classmethod
-    def of(cls, state: StateStore, link: str) -> "Scope":
+    def of(cls, state: StateStore, link: str) -> "LinkScope":
         """Look at a link, or raise NotFoundError."""
         mirrors = state.mirrors_of(link)
         routes = [route for _, route in sorted(state.routes.items()) if route.link == link]
@@ -39,9 +39,9 @@ class Scope(NamedTuple):
         return names_of(without_route(waiting, self.routes))
 
 
-async def waiting_text(means: Means, mirrors: Sequence[MirrorTopic], what: str) -> str:
+async def waiting_text(services: LeaderServices, mirrors: Sequence[MirrorTopic], what: str) -> str:
     """Say that a plan waits for mirror topics, with the first reason that one of them gives."""
-    topics = (await means.descriptions.of(names_of(mirrors))).values()
+    topics = (await services.descriptions.of(names_of(mirrors))).values()
     details = (f"{topic.name}: {topic.state_detail}" for topic in topics if topic.state_detail)
     return "; ".join(filter(None, [f"{what} {counted(len(mirrors), 'mirror topic')}", next(details, "")]))
 

@@ -3,14 +3,14 @@
 from collections.abc import Collection
 from typing import NamedTuple
 
-from clusterlink_engine.errors import ClusterlinkError
+from clusterlink_engine.base.errors import ClusterlinkError
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.lifecycle.commands.restore import Restore
 from clusterlink_engine.model.links import LinkMode
 from clusterlink_engine.model.mirrors import Stop
 from clusterlink_engine.operations.launch import Launched, SwitchoverOptions
-from clusterlink_engine.operations.means import Means
+from clusterlink_engine.operations.services import LeaderServices
 
 
 class ResumeLink(NamedTuple):
@@ -58,7 +58,7 @@ def moves_applications(step: Step) -> bool:
     return isinstance(step, SwitchOver | FailRouteOver)
 
 
-async def take(means: Means, step: Step) -> Taken:
+async def take(services: LeaderServices, step: Step) -> Taken:
     """Take a step.
 
     Raises:
@@ -66,31 +66,31 @@ async def take(means: Means, step: Step) -> Taken:
     """
     match step:
         case Change():
-            return await means.changes.run(step)
+            return await services.changes.run(step)
         case Restore():
-            return [await restore(means, step, validate_only=False)]
+            return [await restore(services, step, validate_only=False)]
         case SwitchOver(route, options):
-            return await means.launch.run(route, options, validate_only=False)
+            return await services.launch.run(route, options, validate_only=False)
         case FailRouteOver(route, dead, skip_offsets):
-            return await means.launch.fail_over(route, dead, skip_offsets, validate_only=False)
+            return await services.launch.fail_over(route, dead, skip_offsets, validate_only=False)
         case CancelSwitchover(route):
-            return Launched(await means.launch.switchovers.cancel(route))
+            return Launched(await services.launch.switchovers.cancel(route))
         case ResumeLink(link):
-            await means.links.set_paused(link, paused=False)
+            await services.links.set_paused(link, paused=False)
         case ChangeMode(link):
-            await change_mode(means, link, validate_only=False)
+            await change_mode(services, link, validate_only=False)
     return []
 
 
-async def change_mode(means: Means, link: str, *, validate_only: bool) -> None:
+async def change_mode(services: LeaderServices, link: str, *, validate_only: bool) -> None:
     """Make a link BIDIRECTIONAL. It raises the errors of `Links.update`."""
-    spec = means.state.link(link).model_copy(update={"mode": LinkMode.BIDIRECTIONAL})
-    await means.links.update(spec, ["mode"], validate_only=validate_only)
+    spec = services.state.link(link).model_copy(update={"mode": LinkMode.BIDIRECTIONAL})
+    await services.links.update(spec, ["mode"], validate_only=validate_only)
 
 
-async def restore(means: Means, step: Restore, *, validate_only: bool) -> Outcome:
+async def restore(services: LeaderServices, step: Restore, *, validate_only: bool) -> Outcome:
     """Start or check a restore, an undo or a repair."""
     try:
-        return await means.changes.continue_in_place(step, validate_only=validate_only)
+        return await services.changes.continue_in_place(step, validate_only=validate_only)
     except ClusterlinkError as error:
-        return Outcome(step.name, means.state.mirrors.get(step.name), error)
+        return Outcome(step.name, services.state.mirrors.get(step.name), error)

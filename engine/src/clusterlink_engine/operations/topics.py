@@ -3,15 +3,14 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
-from clusterlink_engine.aio import now_ms
-from clusterlink_engine.errors import FailedPreconditionError, NotFoundError
+from clusterlink_engine.base.aio import now_ms
+from clusterlink_engine.base.errors import FailedPreconditionError, NotFoundError
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.operations import Confirmation, Kind, Operation, checksum
 from clusterlink_engine.operations import restore_preview, restores
-from clusterlink_engine.operations.means import Means
-from clusterlink_engine.operations.plan import Plan, Result, Saved
+from clusterlink_engine.operations.plan import OperationPlan, Saved, TopicResult
 from clusterlink_engine.operations.progress import (
     CHANGED_SINCE,
     Tracker,
@@ -21,37 +20,38 @@ from clusterlink_engine.operations.progress import (
     foreseen,
     target_of,
 )
+from clusterlink_engine.operations.services import LeaderServices
 from clusterlink_engine.operations.steps import Step
 
 
 class TopicChanges:
     """Planner of an operation for mirror topics. One that fails does not affect the others. See `Planner`."""
 
-    def __init__(self, means: Means, operation: Operation, *, has_started: bool = False) -> None:
-        self._means, self._operation, self._has_started = means, operation, has_started
+    def __init__(self, services: LeaderServices, operation: Operation, *, has_started: bool = False) -> None:
+        self._services, self._operation, self._has_started = services, operation, has_started
         self._is_restore = operation.kind.use is not None
         self._tracker: Tracker | None = None
         self._are_unused = False
 
-    async def preview(self) -> Plan:
+    async def preview(self) -> OperationPlan:
         """Return the result that each mirror topic would have."""
-        means, operation, at, names = self._means, self._operation, now_ms(), self._names()
+        services, operation, at, names = self._services, self._operation, now_ms(), self._names()
         outcomes, results = await self._validate(names)
-        topics = await means.previews.of_change(change_of(operation, direction=operation.direction), outcomes)
-        changing = await means.descriptions.of(
+        topics = await services.previews.of_change(change_of(operation, direction=operation.direction), outcomes)
+        changing = await services.descriptions.of(
             name for name, result in results.items() if result.is_unfinished or not (result.reason or result.note)
         )
-        plan = Plan(results=results, total=len(results), topics=topics.without_repetitions())
+        plan = OperationPlan(results=results, total=len(results), topics=topics.without_repetitions())
         compared = [outcome for outcome in outcomes if outcome.pair and outcome.name in changing]
         confirmed = frozenset(checksum(name, target_of(operation, topic)) for name, topic in changing.items())
         plan.confirmation = restores.confirming(Confirmation(at=at, topics=confirmed), operation, compared)
-        await restore_preview.describe(means, operation, compared, plan)
+        await restore_preview.describe(services, operation, compared, plan)
         return plan
 
-    async def next(self, saved: Saved, *, is_attended: bool) -> Plan:  # noqa: ARG002 - the runner holds the steps back
+    async def next(self, saved: Saved, *, is_attended: bool) -> OperationPlan:  # noqa: ARG002 - the runner holds the steps back
         """Look at the mirror topics that are not done, and start those that can start."""
         tracker = self._tracker = self._tracker or await self._begin()
-        names = tracker.look(await self._means.descriptions.of(tracker.unfinished()))
+        names = tracker.look(await self._services.descriptions.of(tracker.unfinished()))
         if self._is_restore and names:
             return await self._restore(tracker, self._stored(names), saved)
         plan = tracker.plan()
@@ -67,7 +67,7 @@ class TopicChanges:
         """Learn which mirror topics have started."""
         for outcome in outcomes:
             if self._tracker is not None and outcome.name in self._tracker.targets:
-                self._tracker.started(outcome.name, Result.of(outcome))
+                self._tracker.started(outcome.name, TopicResult.of(outcome))
 
     def undo(self) -> Sequence[Step] | None:
         """Return the cancellation of promotes and reverses that wait. A restore can only spare the topics that are left."""
@@ -89,32 +89,32 @@ class TopicChanges:
     def _names(self) -> list[str]:
         operation = self._operation
         change = change_of(operation, operation.names, operation.direction)
-        return self._means.changes.names(replace(change, is_for_all=operation.is_for_all))
+        return self._services.changes.names(replace(change, is_for_all=operation.is_for_all))
 
     def _stored(self, names: Sequence[str]) -> list[MirrorTopic]:
-        mirrors = self._means.state.mirrors
+        mirrors = self._services.state.mirrors
         return [mirrors[name] for name in names if name in mirrors]
 
-    async def _validate(self, names: Sequence[str]) -> tuple[list[Outcome], dict[str, Result]]:
-        operation, describe = self._operation, self._means.descriptions.of
+    async def _validate(self, names: Sequence[str]) -> tuple[list[Outcome], dict[str, TopicResult]]:
+        operation, describe = self._operation, self._services.descriptions.of
         topics = await describe(names) if operation.waits_for_copy else {}
         due = [name for name in names if name not in topics or not awaits_copy(operation, topics[name])]
         change = replace(change_of(operation, due, operation.direction), validate_only=True)
-        outcomes = await self._means.changes.run(change) if due else []
+        outcomes = await self._services.changes.run(change) if due else []
         topics = await describe(outcome.name for outcome in outcomes if outcome.mirror and not _is_missing(outcome))
         found = {
-            outcome.name: foreseen(operation, topics.get(outcome.name), Result.of(outcome)) for outcome in outcomes
+            outcome.name: foreseen(operation, topics.get(outcome.name), TopicResult.of(outcome)) for outcome in outcomes
         }
-        return outcomes, {name: found.get(name, Result()) for name in names}
+        return outcomes, {name: found.get(name, TopicResult()) for name in names}
 
     async def _begin(self) -> Tracker:
         """Find the confirmed mirror topics, and why the others that the request means do not change."""
         operation = self._operation
-        targets = confirmed(operation, operation.names or sorted(self._means.state.mirrors))
+        targets = confirmed(operation, operation.names or sorted(self._services.state.mirrors))
         # A stored operation has no names.
         names = self._names() if operation.names or operation.is_for_all else []
         _, others = await self._validate([name for name in names if name not in targets])
-        results = {name: Result() for name in names if name in targets or operation.names}
+        results = {name: TopicResult() for name in names if name in targets or operation.names}
         for name, result in others.items():
             if result.has_failed or (result.note and not result.reason):
                 results[name] = result
@@ -122,16 +122,16 @@ class TopicChanges:
                 results[name] = CHANGED_SINCE
         return Tracker(operation, targets, results, has_started=self._has_started)
 
-    async def _restore(self, tracker: Tracker, mirrors: Sequence[MirrorTopic], saved: Saved) -> Plan:
-        means, operation = self._means, self._operation
+    async def _restore(self, tracker: Tracker, mirrors: Sequence[MirrorTopic], saved: Saved) -> OperationPlan:
+        services, operation = self._services, self._operation
         if not self._are_unused and operation.kind is not Kind.REPAIR:
             try:
-                await restores.require_unused(means, operation, operation.confirmation, mirrors)
+                await restores.require_unused(services, operation, operation.confirmation, mirrors)
             except FailedPreconditionError as error:
                 self.took([Outcome(mirror.name, mirror, error) for mirror in mirrors])
                 return tracker.plan()
             self._are_unused = True
-        batch, refused = await restores.plan_restores(means, operation, mirrors, saved)
+        batch, refused = await restores.plan_restores(services, operation, mirrors, saved)
         self.took(refused)
         plan = tracker.plan()
         if batch.reason:

@@ -8,10 +8,10 @@ from collections.abc import Callable, Iterable, Sequence
 from time import monotonic
 
 from clusterlink_engine.admin.partitions import ask_log_ends, read_offsets
-from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.base.errors import KafkaError
+from clusterlink_engine.base.retries import Backoff
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.lease import Lease
-from clusterlink_engine.retries import Backoff
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection
 

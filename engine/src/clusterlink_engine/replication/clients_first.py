@@ -12,9 +12,9 @@ from math import inf
 from time import monotonic
 
 from clusterlink_engine.admin.log_dirs import topic_sizes
+from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.core.backlog_rate import BacklogRate
 from clusterlink_engine.core.backlog_turns import BacklogTurns
-from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.wire.cluster import Cluster
 
 log = logging.getLogger(__name__)

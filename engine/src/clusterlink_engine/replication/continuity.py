@@ -15,10 +15,10 @@ from collections.abc import Iterable, Sequence
 from time import monotonic
 
 from clusterlink_engine.admin.single_batches import LogOffset, fetch_one
-from clusterlink_engine.aio import all_of
+from clusterlink_engine.base.aio import all_of
+from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.core import failures
 from clusterlink_engine.core.batch_header import CONTROL_BIT, TIMESTAMP_TYPE_BIT
-from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection

@@ -16,14 +16,15 @@ import logging
 from collections.abc import Callable
 from time import monotonic
 
-from clusterlink_engine.aio import wait_for
+from clusterlink_engine.base.aio import wait_for
+from clusterlink_engine.base.printable import printable
+from clusterlink_engine.base.retries import Trouble
 from clusterlink_engine.core.batch_header import BatchHeader, FailureReason
 from clusterlink_engine.core.copy_plan import Filler, Gap
 from clusterlink_engine.core.events import Fetched, LogState, PartitionStep, Probe, ProbeResult, Producer
 from clusterlink_engine.core.memory import Memory
 from clusterlink_engine.core.partition import Partition
-from clusterlink_engine.printable import printable
-from clusterlink_engine.replication.cursor_parts import Lookup, Sealing
+from clusterlink_engine.replication.cursor_parts import CursorSeal, Lookup
 from clusterlink_engine.replication.enqueue import enqueue
 from clusterlink_engine.replication.fetch_state import FetchState
 from clusterlink_engine.replication.lease import WriteGrant
@@ -32,7 +33,6 @@ from clusterlink_engine.replication.merging import Merging
 from clusterlink_engine.replication.probe_schedule import ProbeSchedule
 from clusterlink_engine.replication.roles import LogReader, Watcher
 from clusterlink_engine.replication.write_state import WriteState
-from clusterlink_engine.retries import Trouble
 from clusterlink_engine.wire.error_codes import name_of
 from clusterlink_engine.wire.protocol.produce import Acknowledgement
 from clusterlink_engine.wire.records.batch import Batch
@@ -112,7 +112,7 @@ class Cursor:
         self.prober: LogReader[Cursor] | None = None
         self.probe = ProbeSchedule(core.first_probe, self.write.backoff)
         self.lookup = Lookup()
-        self.sealing = Sealing()
+        self.sealing = CursorSeal()
         self.settled = asyncio.Event()
         self.trim_to: int | None = None
         self.is_unstorable = False

@@ -1,8 +1,8 @@
 """Parts of a cursor's state that change together, and independently of the other parts."""
 
+from clusterlink_engine.base.retries import Backoff
 from clusterlink_engine.core.copy_plan import Gap
 from clusterlink_engine.core.partition import Partition
-from clusterlink_engine.retries import Backoff
 
 
 class Lookup:
@@ -56,7 +56,7 @@ class Written:
         self.attempts = self.records = self.size = self.offsets_filled = 0
 
 
-class Sealing:
+class CursorSeal:
     """End of the mirroring of a partition.
 
     Attributes:

@@ -22,15 +22,15 @@ from typing import NamedTuple
 from clusterlink_engine.admin import partitions, single_batches
 from clusterlink_engine.admin.brokers import topic_settings
 from clusterlink_engine.admin.log_reader import committed_batches
+from clusterlink_engine.base.errors import ClusterUnavailableError, KafkaError
+from clusterlink_engine.base.printable import command_line
+from clusterlink_engine.base.retries import Backoff
 from clusterlink_engine.core.batch_header import DELETE_HORIZON_BIT
 from clusterlink_engine.core.events import LogState
 from clusterlink_engine.core.key_set import KeyRange, KeySet
-from clusterlink_engine.errors import ClusterUnavailableError, KafkaError
 from clusterlink_engine.model.numbers import whole_number
-from clusterlink_engine.printable import command_line
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.throttle import Throttle, pause
-from clusterlink_engine.retries import Backoff
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.records import record
 from clusterlink_engine.wire.records.batch import Batch, TornBatchError

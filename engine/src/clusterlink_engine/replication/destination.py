@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Collection
 
-from clusterlink_engine.aio import Tasks
+from clusterlink_engine.base.aio import Tasks
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.gap_strategy import GapStrategy
 from clusterlink_engine.replication.metadata import FormerLeaders, MetadataWatch

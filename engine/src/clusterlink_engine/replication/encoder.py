@@ -10,7 +10,7 @@ from functools import partial
 from time import monotonic
 from typing import Final
 
-from clusterlink_engine.aio import Turns, run_all
+from clusterlink_engine.base.aio import Turns, run_all
 from clusterlink_engine.core.copy_plan import Filler, Gap, Tombstones
 from clusterlink_engine.replication.broker_writer import ReadyQueue
 from clusterlink_engine.replication.cursor import Cursor

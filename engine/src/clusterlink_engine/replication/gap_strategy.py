@@ -11,14 +11,14 @@ from enum import StrEnum
 
 from clusterlink_engine.admin.markers import may_write_markers
 from clusterlink_engine.admin.transactions import TransactionalProducer, init_producer
-from clusterlink_engine.aio import Tasks
+from clusterlink_engine.base.aio import Tasks
+from clusterlink_engine.base.errors import KafkaError
+from clusterlink_engine.base.retries import Backoff
 from clusterlink_engine.core.gap_filling import MarkerFilling, TransactionFilling
-from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.replication.broker_writer import ReadyQueue
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.gap_writers import MarkerWriter, TransactionWriter
 from clusterlink_engine.replication.per_broker import PerBroker
-from clusterlink_engine.retries import Backoff
 from clusterlink_engine.settings import Replication
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.protocol.types import TopicPartition

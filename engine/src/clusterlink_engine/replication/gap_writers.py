@@ -14,13 +14,13 @@ from clusterlink_engine.admin.transactions import (
     end_transaction,
     init_producer,
 )
-from clusterlink_engine.aio import run_all
+from clusterlink_engine.base.aio import run_all
+from clusterlink_engine.base.errors import BrokerRefusedError, KafkaError
+from clusterlink_engine.base.printable import some_of
+from clusterlink_engine.base.retries import Backoff
 from clusterlink_engine.core.copy_plan import Gap
-from clusterlink_engine.errors import BrokerRefusedError, KafkaError
-from clusterlink_engine.printable import some_of
 from clusterlink_engine.replication.broker_writer import BrokerWriter, ReadyQueue
 from clusterlink_engine.replication.cursor import Cursor
-from clusterlink_engine.retries import Backoff
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection, choose_version
 from clusterlink_engine.wire.error_codes import Code, broker_error

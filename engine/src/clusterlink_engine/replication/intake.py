@@ -2,7 +2,7 @@
 
 from time import monotonic, time_ns
 
-from clusterlink_engine.aio import Turns
+from clusterlink_engine.base.aio import Turns
 from clusterlink_engine.core.events import Fetched
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.memory_budget import Frame

@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable
 from typing import NamedTuple
 
-from clusterlink_engine.aio import wait_for
+from clusterlink_engine.base.aio import wait_for
 
 # Longest time between two looks at a doubt. A lease can also expire while it is in doubt.
 _LOOK_SECONDS = 0.1

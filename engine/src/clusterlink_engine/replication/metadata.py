@@ -5,9 +5,9 @@ import logging
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable
 
-from clusterlink_engine.aio import wait_for
-from clusterlink_engine.errors import KafkaError, WrongClusterError
-from clusterlink_engine.retries import Backoff
+from clusterlink_engine.base.aio import wait_for
+from clusterlink_engine.base.errors import KafkaError, WrongClusterError
+from clusterlink_engine.base.retries import Backoff
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.metadata import Metadata, PartitionInfo
 

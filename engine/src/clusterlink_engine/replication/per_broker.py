@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable, Collection, Coroutine, Iterator
 from typing import Any, Generic, Protocol, TypeVar
 
-from clusterlink_engine.aio import Tasks
+from clusterlink_engine.base.aio import Tasks
 
 
 class _Runnable(Protocol):

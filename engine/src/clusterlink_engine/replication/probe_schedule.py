@@ -2,8 +2,8 @@
 
 from collections.abc import Collection
 
+from clusterlink_engine.base.retries import Backoff, Delays
 from clusterlink_engine.core.events import Probe
-from clusterlink_engine.retries import Backoff, Delays
 
 # Number of probes with a moving log end after which the partition fails because of another client. Late
 # requests of this link are finished by then.

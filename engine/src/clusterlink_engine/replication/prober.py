@@ -13,14 +13,14 @@ from time import monotonic
 from clusterlink_engine.admin import destruction, own_producer, partitions, single_batches
 from clusterlink_engine.admin.brokers import topic_settings
 from clusterlink_engine.admin.markers import marker_ids, run_starts
-from clusterlink_engine.aio import wait_for
+from clusterlink_engine.base.aio import wait_for
+from clusterlink_engine.base.errors import BrokerRefusedError, KafkaError
+from clusterlink_engine.base.retries import Backoff
 from clusterlink_engine.core.batch_header import BatchHeader
 from clusterlink_engine.core.events import LogState, ProbeResult, Producer
-from clusterlink_engine.errors import BrokerRefusedError, KafkaError
 from clusterlink_engine.model.topic_settings import allows
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.probe_schedule import JointRetry
-from clusterlink_engine.retries import Backoff
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import is_moved, name_of, settings_behind
 from clusterlink_engine.wire.protocol.types import TopicPartition

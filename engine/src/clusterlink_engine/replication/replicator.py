@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Mapping
 from zlib import crc32
 
 from clusterlink_engine.admin.log_dirs import log_start_interval
-from clusterlink_engine.aio import Tasks
+from clusterlink_engine.base.aio import Tasks
 from clusterlink_engine.core.memory import Memory, newest_epoch
 from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.model.applications import purge_delay_ms

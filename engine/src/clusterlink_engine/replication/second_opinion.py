@@ -10,7 +10,7 @@ from contextlib import suppress
 from itertools import count
 
 from clusterlink_engine.admin import partitions as logs
-from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.metadata import MetadataWatch
 from clusterlink_engine.wire.metadata import Metadata

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from functools import partial
 
-from clusterlink_engine.aio import run_all
+from clusterlink_engine.base.aio import run_all
 from clusterlink_engine.replication.clients_first import ClientsFirst
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.memory_budget import BufferUsage

@@ -13,8 +13,9 @@ from typing import NamedTuple
 
 from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin import single_batches
-from clusterlink_engine.aio import wait_for
-from clusterlink_engine.errors import ClusterTimeoutError, KafkaError, ProtocolViolationError
+from clusterlink_engine.base.aio import wait_for
+from clusterlink_engine.base.errors import ClusterTimeoutError, KafkaError, ProtocolViolationError
+from clusterlink_engine.base.retries import Backoff, Delays
 from clusterlink_engine.replication.continuity import Continuity
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.fetch_sizes import FetchLimits, FetchSizes
@@ -23,7 +24,6 @@ from clusterlink_engine.replication.lag import Contact
 from clusterlink_engine.replication.memory_budget import Budget, Frame
 from clusterlink_engine.replication.remote_reads import REMOTE_WAIT_MS, STUCK_ACTIVITY, STUCK_CAUSE, RemoteReads
 from clusterlink_engine.replication.throttle import LONG_THROTTLE_MS, Quota, Throttle
-from clusterlink_engine.retries import Backoff, Delays
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection
 from clusterlink_engine.wire.error_codes import Code, is_moved, name_of

@@ -5,6 +5,7 @@ from collections import deque
 from time import monotonic
 from typing import Generic
 
+from clusterlink_engine.base.retries import Backoff
 from clusterlink_engine.core.copy_plan import Gap
 from clusterlink_engine.core.events import AppendError, LogState
 from clusterlink_engine.core.partition import Partition
@@ -17,7 +18,6 @@ from clusterlink_engine.replication.roles import BatchWriter, C, Writer
 from clusterlink_engine.replication.throttle import Throttle
 from clusterlink_engine.replication.write_queue import MERGED, Waiting, WriteQueue
 from clusterlink_engine.replication.write_refusal import WriteRefusal
-from clusterlink_engine.retries import Backoff
 from clusterlink_engine.wire.error_codes import append_error, is_moved
 from clusterlink_engine.wire.protocol.produce import ProducePartition
 from clusterlink_engine.wire.records.batch import patch

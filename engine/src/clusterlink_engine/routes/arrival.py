@@ -9,15 +9,15 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
-from clusterlink_engine.aio import both, now_ms
+from clusterlink_engine.base.aio import both, now_ms
+from clusterlink_engine.base.printable import quoted_name, some_of
 from clusterlink_engine.model import switchovers
 from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.routes import GroupHandover, Route, RoutePhase, other_side
 from clusterlink_engine.model.seals import describe_seals
-from clusterlink_engine.printable import quoted_name, some_of
 from clusterlink_engine.routes import groups
 from clusterlink_engine.routes.departure import return_groups
-from clusterlink_engine.routes.stage import Stage
+from clusterlink_engine.routes.stage import RouteStage
 
 # Time after which a migrating member is given up: the default session timeout of consumers.
 _ARRIVAL_SECONDS = 45.0
@@ -31,7 +31,7 @@ _STATIC_SECONDS = 0.3
 _WATCH_SECONDS = 0.2
 
 
-async def reverse(stage: Stage) -> str | None:
+async def reverse(stage: RouteStage) -> str | None:
     """Wait until the topics of the target accept writes: the step of the phase REVERSING."""
     if unwritable := switchovers.unwritable(stage.route, stage.parts.state.mirrors):
         return stage.late(unwritable, "it is being made writable")
@@ -42,7 +42,7 @@ async def reverse(stage: Stage) -> str | None:
     return None
 
 
-async def copy_groups(stage: Stage) -> str | None:
+async def copy_groups(stage: RouteStage) -> str | None:
     """Copy the offsets and read the members, while the gateways hold the groups: the step of the phase COPYING_GROUPS."""
     if stage.waits_for_gateways():
         return stage.unconfirmed()
@@ -87,7 +87,7 @@ async def copy_groups(stage: Stage) -> str | None:
     return None
 
 
-async def hand_over(stage: Stage) -> str | None:
+async def hand_over(stage: RouteStage) -> str | None:
     """End the barrier of each group when its migrating members have arrived, or are given up: a step of SETTLING.
 
     Consumers wait for it, so it is separate from `settle`, which needs the old cluster.
@@ -108,7 +108,7 @@ async def hand_over(stage: Stage) -> str | None:
     return f"members of these groups have not arrived: {some_of(late)}" if late else None
 
 
-async def watch_groups(stage: Stage) -> str | None:
+async def watch_groups(stage: RouteStage) -> str | None:
     """Remove placeholders that come back, until their groups are stable or are given up: a step of SETTLING.
 
     A coordinator stores the members of a classic group only at the end of a rebalance. If it changes before, the next one
@@ -136,7 +136,7 @@ def _named(names: Iterable[str]) -> str:
     return some_of(list(map(quoted_name, sorted(names))))
 
 
-async def settle(stage: Stage) -> str | None:
+async def settle(stage: RouteStage) -> str | None:
     """Make the old cluster a mirror, and complete the switchover after `hand_over`: a step of the phase SETTLING."""
     # A member whose connection is still open would learn that it was removed, and drop its partitions without a commit.
     if stage.waits_for_gateways():
@@ -166,16 +166,16 @@ async def settle(stage: Stage) -> str | None:
     return None
 
 
-async def _empty_old_groups(stage: Stage) -> list[str]:
+async def _empty_old_groups(stage: RouteStage) -> list[str]:
     warnings = _given_up_gateways(stage)
     return warnings + (await stage.unless_lost(groups.empty_groups(stage.old, stage.route.handovers)) or [])
 
 
-async def _return_groups(stage: Stage) -> None:
+async def _return_groups(stage: RouteStage) -> None:
     await stage.unless_lost(return_groups(stage))
 
 
-def _given_up_gateways(stage: Stage) -> list[str]:
+def _given_up_gateways(stage: RouteStage) -> list[str]:
     """Return a warning if gateways have not confirmed the phase."""
     if not (late := stage.parts.gateways.unconfirmed(stage.route)):
         return []
@@ -223,12 +223,12 @@ class _Arrivals:
         ]
 
 
-async def _arrivals(stage: Stage) -> _Arrivals:
+async def _arrivals(stage: RouteStage) -> _Arrivals:
     idle = {member for handover in stage.route.handovers for member in handover.idle_members}
     return _Arrivals(stage.began_at, _FAILOVER_ARRIVAL_SECONDS if stage.route.is_failover else _ARRIVAL_SECONDS, idle)
 
 
-def _placeholder_groups(stage: Stage, arrivals: _Arrivals) -> set[str]:
+def _placeholder_groups(stage: RouteStage, arrivals: _Arrivals) -> set[str]:
     """Return the groups whose barrier has ended, but whose placeholder is not removed yet."""
     handovers = stage.route.handovers
     return {handover.group for handover in handovers if handover.is_complete and handover.placeholder} - arrivals.left

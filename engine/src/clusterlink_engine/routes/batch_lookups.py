@@ -10,14 +10,22 @@ from functools import partial
 
 from clusterlink_engine.admin.log_headers import headers_backward
 from clusterlink_engine.admin.producers import describe_producers
-from clusterlink_engine.aio import now_ms
-from clusterlink_engine.errors import ClusterlinkError, FailedPreconditionError
+from clusterlink_engine.base.aio import now_ms
+from clusterlink_engine.base.errors import ClusterlinkError, FailedPreconditionError
 from clusterlink_engine.model import route_tables
-from clusterlink_engine.model.doubts import Doubt, Lookup, SequenceKey, WrittenBatch, is_behind, last_batches, settles
+from clusterlink_engine.model.doubts import (
+    Doubt,
+    DoubtResult,
+    SequenceKey,
+    WrittenBatch,
+    is_behind,
+    last_batches,
+    settles,
+)
 from clusterlink_engine.model.producer_ids import is_written_by, written_id
 from clusterlink_engine.model.route_tables import LookedUp
 from clusterlink_engine.model.routes import ProducerSequence, Route
-from clusterlink_engine.routes.stage import Stage
+from clusterlink_engine.routes.stage import RouteStage
 from clusterlink_engine.wire.cluster import Cluster
 
 # Numbers of concurrent lookups, and of those among them that read logs.
@@ -35,7 +43,7 @@ _GATHER_SECONDS = 0.05
 _RETRY_SECONDS = 1.0
 
 
-async def look_up_batches(stage: Stage) -> None:
+async def look_up_batches(stage: RouteStage) -> None:
     """Store what settles the doubts of the gateways, until there are none. A slow lookup delays no other.
 
     Raises:
@@ -79,7 +87,7 @@ def _with_lookups(route: Route, found: list[LookedUp]) -> Route:
     return route.changed(tables=tables)
 
 
-def _open_doubts(stage: Stage) -> dict[ProducerSequence, Doubt]:
+def _open_doubts(stage: RouteStage) -> dict[ProducerSequence, Doubt]:
     """Return the newest doubt about each entry, except the one that its lookup has settled."""
     if not stage.is_current or not (doubts := stage.parts.gateways.doubts(stage.route)):
         return {}
@@ -91,7 +99,7 @@ def _open_doubts(stage: Stage) -> dict[ProducerSequence, Doubt]:
     }
 
 
-async def _look_up(stage: Stage, entry: ProducerSequence, doubt: Doubt, searches: asyncio.Semaphore) -> LookedUp:
+async def _look_up(stage: RouteStage, entry: ProducerSequence, doubt: Doubt, searches: asyncio.Semaphore) -> LookedUp:
     route = stage.route
     active = stage.parts.flow_from(route, route.active).source.cluster
     producers = await describe_producers(active, [(entry.topic, entry.partition)])
@@ -105,11 +113,11 @@ async def _look_up(stage: Stage, entry: ProducerSequence, doubt: Doubt, searches
             async with searches:
                 await _search(stage, entry, found, latest.last_sequence, doubt.sequence)
         batches = last_batches(found, latest.last_sequence)
-    return LookedUp(entry.key, Lookup(doubt.id, now_ms(), batches), producers)
+    return LookedUp(entry.key, DoubtResult(doubt.id, now_ms(), batches), producers)
 
 
 async def _search(
-    stage: Stage, entry: ProducerSequence, found: dict[int, WrittenBatch], last_sequence: int, sequence: int
+    stage: RouteStage, entry: ProducerSequence, found: dict[int, WrittenBatch], last_sequence: int, sequence: int
 ) -> None:
     """Add batches of both clusters to `found` until they settle a doubt. One cluster suffices if it has them all.
 

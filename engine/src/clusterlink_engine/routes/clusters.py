@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import NamedTuple
 
-from clusterlink_engine.aio import all_of
+from clusterlink_engine.base.aio import all_of
+from clusterlink_engine.base.errors import ClusterTimeoutError, KafkaError, Side, StateError
 from clusterlink_engine.coordination.worker import LocalWorker
-from clusterlink_engine.errors import ClusterTimeoutError, KafkaError, Side, StateError
 from clusterlink_engine.model import route_rules
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.state.store import StateStore

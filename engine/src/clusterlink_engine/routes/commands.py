@@ -3,11 +3,11 @@
 import logging
 from collections.abc import Collection, Mapping
 
-from clusterlink_engine.aio import now_ms
-from clusterlink_engine.errors import AlreadyExistsError, FailedPreconditionError, InvalidArgumentError
+from clusterlink_engine.base.aio import now_ms
+from clusterlink_engine.base.errors import AlreadyExistsError, FailedPreconditionError, InvalidArgumentError
+from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.model import protection, route_rules
 from clusterlink_engine.model.routes import Route, RouteSpec
-from clusterlink_engine.printable import some_of
 from clusterlink_engine.routes.clusters import RouteClusters
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore

@@ -7,8 +7,8 @@ from collections.abc import Collection
 from uuid import uuid4
 
 from clusterlink_engine.admin.open_transactions import described
-from clusterlink_engine.aio import all_of, both, now_ms
-from clusterlink_engine.errors import FailedPreconditionError
+from clusterlink_engine.base.aio import all_of, both, now_ms
+from clusterlink_engine.base.errors import FailedPreconditionError
 from clusterlink_engine.lifecycle.status.missing_offsets import missing_offsets
 from clusterlink_engine.lifecycle.steps.producer_blocks import is_applied
 from clusterlink_engine.model import switchovers
@@ -16,13 +16,13 @@ from clusterlink_engine.model.failovers import Ends
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.routes import Placeholder, PreparedId, ProducerTables, Route, RoutePhase, source_side
 from clusterlink_engine.routes import groups, producers, source_ends
-from clusterlink_engine.routes.stage import Stage
+from clusterlink_engine.routes.stage import RouteStage
 
 # Lag at which the write stall may begin.
 _LAG_SECONDS = 1.0
 
 
-async def prepare(stage: Stage) -> str | None:
+async def prepare(stage: RouteStage) -> str | None:
     """Do everything that can be done while clients work: the step of the phase PREPARING."""
     warnings = await stage.once(_prepare_target)
     if reason := stage.unconfirmed() or await _large_lag(stage):
@@ -36,7 +36,7 @@ async def prepare(stage: Stage) -> str | None:
     return None
 
 
-async def _prepare_target(stage: Stage) -> list[str]:
+async def _prepare_target(stage: RouteStage) -> list[str]:
     """Prepare groups, transactional ids and the settings of topics on the target, and return warnings."""
     topics = stage.switchover.topics
     stage.doing = "the consumer groups are being read"
@@ -54,7 +54,7 @@ async def _prepare_target(stage: Stage) -> list[str]:
     return [error.message for some in errors for error in some]
 
 
-async def drain(stage: Stage) -> str | None:
+async def drain(stage: RouteStage) -> str | None:
     """Wait until no transaction is open: the step of the phase DRAINING."""
     names = {*stage.reported_ids, *stage.switchover.prepared_ids}
     if reason := stage.unconfirmed() or await _open_transactions(stage, names):
@@ -63,7 +63,7 @@ async def drain(stage: Stage) -> str | None:
     return None
 
 
-async def hold(stage: Stage) -> str | None:
+async def hold(stage: RouteStage) -> str | None:
     """Wait until the mirrors have everything, and read the tables: the step of the phase HOLDING."""
     if reason := stage.unconfirmed():
         return reason
@@ -92,13 +92,13 @@ async def hold(stage: Stage) -> str | None:
     return None
 
 
-async def _prepare_newcomers(stage: Stage) -> tuple[dict[str, Placeholder], dict[str, PreparedId]]:
+async def _prepare_newcomers(stage: RouteStage) -> tuple[dict[str, Placeholder], dict[str, PreparedId]]:
     stage.doing = f"new groups and transactional ids are being prepared on the {stage.switchover.to} cluster"
     await _claim_groups(stage, stage.reported_groups)
     return await both(_add_placeholders(stage), _prepare_ids(stage))
 
 
-async def _read_producers(stage: Stage) -> tuple[Ends, ProducerTables]:
+async def _read_producers(stage: RouteStage) -> tuple[Ends, ProducerTables]:
     _, prepared = await stage.once(_prepare_newcomers)
     stage.doing = f"the producers are being read from the {stage.route.active} cluster"
     # First, so that every write that the tables lack shows in the log ends.
@@ -106,7 +106,7 @@ async def _read_producers(stage: Stage) -> tuple[Ends, ProducerTables]:
     return ends, await producers.read_tables(stage.old, stage.route, stage.switchover.topics, prepared, now_ms())
 
 
-async def commit(stage: Stage) -> str | None:
+async def commit(stage: RouteStage) -> str | None:
     """Get the promises of the gateways, and reverse the topics: the step of the phase COMMITTING."""
     mirrors, gateways = stage.parts.state.mirrors, stage.parts.gateways
 
@@ -126,7 +126,7 @@ async def commit(stage: Stage) -> str | None:
     return None
 
 
-async def unblock(stage: Stage) -> str | None:
+async def unblock(stage: RouteStage) -> str | None:
     """Wait until the old cluster accepts the held writes: the step of the phase ROLLING_BACK."""
     if stage.switchover.joint_stop_id:
         mirrors = _following_active(stage)
@@ -141,7 +141,7 @@ async def unblock(stage: Stage) -> str | None:
     return None
 
 
-async def tidy_up(stage: Stage) -> None:
+async def tidy_up(stage: RouteStage) -> None:
     """Remove the placeholders after an abort, and give the groups back to the offset sync: the step of the phase READY."""
     if stage.route.switchover is None:
         return
@@ -155,13 +155,13 @@ async def tidy_up(stage: Stage) -> None:
 # Groups.
 
 
-async def return_groups(stage: Stage) -> None:
+async def return_groups(stage: RouteStage) -> None:
     """Let the offset sync replace the offsets that the groups have on the cluster that is not active."""
     flow = stage.parts.flow_from(stage.route, stage.route.active)
     await flow.offset_sync.adopt(stage.switchover.groups, _following_active(stage))
 
 
-def _following_active(stage: Stage) -> list[MirrorTopic]:
+def _following_active(stage: RouteStage) -> list[MirrorTopic]:
     """Return the ACTIVE mirror topics of the switchover whose sources are on the active cluster."""
     active = stage.route.active
     return [
@@ -169,7 +169,7 @@ def _following_active(stage: Stage) -> list[MirrorTopic]:
     ]
 
 
-async def _claim_groups(stage: Stage, names: list[str]) -> None:
+async def _claim_groups(stage: RouteStage, names: list[str]) -> None:
     """Store groups before anything is done to them, so that the offset sync and an abort know of it."""
     if not set(names).issubset(stage.switchover.groups):
         await stage.store(
@@ -177,7 +177,7 @@ async def _claim_groups(stage: Stage, names: list[str]) -> None:
         )
 
 
-async def _add_placeholders(stage: Stage) -> dict[str, Placeholder]:
+async def _add_placeholders(stage: RouteStage) -> dict[str, Placeholder]:
     return await groups.add_placeholders(
         stage.old, stage.target, stage.switchover.groups, stage.switchover.placeholders
     )
@@ -186,25 +186,25 @@ async def _add_placeholders(stage: Stage) -> dict[str, Placeholder]:
 # Transactions.
 
 
-async def _prepare_ids(stage: Stage) -> dict[str, PreparedId]:
+async def _prepare_ids(stage: RouteStage) -> dict[str, PreparedId]:
     names = await producers.find_transactional_ids(stage.old, stage.route, stage.switchover.topics, stage.reported_ids)
     return await producers.prepare_ids(stage.old, stage.target, names, stage.switchover.prepared_ids)
 
 
-async def _open_transactions(stage: Stage, names: Collection[str]) -> str | None:
+async def _open_transactions(stage: RouteStage, names: Collection[str]) -> str | None:
     await stage.once(_announce_transactions)  # Later attempts leave the name of the open transaction in the message.
     still_open = await producers.open_transactions(stage.old, names) if names else []
     return described(still_open) if still_open else None
 
 
-async def _announce_transactions(stage: Stage) -> None:
+async def _announce_transactions(stage: RouteStage) -> None:
     stage.doing = f"the transactions are being read from the {stage.route.active} cluster"
 
 
 # Records.
 
 
-async def _large_lag(stage: Stage) -> str | None:
+async def _large_lag(stage: RouteStage) -> str | None:
     """Return what the mirrors lack after a second of what their sources have now, except behind open transactions."""
     ends = {name: dict(some) for name, some in (await source_ends.read(stage.flow, stage.mirrors)).items()}
     for name, some in ends.items():
@@ -213,7 +213,7 @@ async def _large_lag(stage: Stage) -> str | None:
     return await _missing_records(stage, ends)
 
 
-async def _missing_records(stage: Stage, ends: Ends) -> str | None:
+async def _missing_records(stage: RouteStage, ends: Ends) -> str | None:
     """Wait for at most a second until the mirrors have reached these log ends, and return what they still lack."""
     coordinator = stage.parts.coordinator
 

@@ -4,13 +4,13 @@ import time
 from collections import deque
 from collections.abc import Collection
 
-from clusterlink_engine.errors import FailedPreconditionError, InvalidArgumentError, LimitExceededError
+from clusterlink_engine.base.errors import FailedPreconditionError, InvalidArgumentError, LimitExceededError
+from clusterlink_engine.base.printable import printable, some_of
 from clusterlink_engine.model.gateway_reports import GatewayReport
 from clusterlink_engine.model.gateway_workers import named, rivals
 from clusterlink_engine.model.protection import with_unmirrored
 from clusterlink_engine.model.route_rules import MAX_GATEWAYS
 from clusterlink_engine.model.routes import Route
-from clusterlink_engine.printable import printable, some_of
 from clusterlink_engine.routes.gateways import SILENT_SECONDS, Gateways
 from clusterlink_engine.state.store import StateStore
 

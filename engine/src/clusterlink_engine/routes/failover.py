@@ -5,18 +5,18 @@ import time
 from collections.abc import Collection, Sequence
 from functools import partial
 
-from clusterlink_engine.aio import all_of, now_ms
-from clusterlink_engine.errors import KafkaError, RequestError, Side, is_retriable
+from clusterlink_engine.base.aio import all_of, now_ms
+from clusterlink_engine.base.errors import KafkaError, RequestError, Side, is_retriable
+from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.lifecycle.steps.producer_blocks import ProducerBlocks
 from clusterlink_engine.lifecycle.steps.skipped_offsets import advance_ends
 from clusterlink_engine.model import failovers, protection, route_tables, switchovers, transitions
 from clusterlink_engine.model.doubts import FetchedBatch
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.routes import Loss, Route
-from clusterlink_engine.printable import some_of
 from clusterlink_engine.routes import groups, producers
 from clusterlink_engine.routes.protection import OVERTAKEN, overtaken, without_mirror
-from clusterlink_engine.routes.stage import RouteParts, Stage
+from clusterlink_engine.routes.stage import RouteParts, RouteStage
 
 # Longest wait for the mirror topics to get what clients have seen, while their sources still respond.
 _CATCH_UP_SECONDS = 1.0
@@ -49,7 +49,7 @@ def _unknown_reason(parts: RouteParts, route: Route, silent: Collection[str]) ->
     return failovers.unknown_reason(route, silent, witnesses, uncopied)
 
 
-async def follow_topics(stage: Stage) -> None:
+async def follow_topics(stage: RouteStage) -> None:
     """Begin the failover of a route whose topics were all failed over: a side step."""
     mirrors = stage.parts.state.mirrors
     skip = max(mirror.stopping.options.skip_offsets for mirror in stage.route.mirrors_among(mirrors.values()))
@@ -60,18 +60,18 @@ async def follow_topics(stage: Stage) -> None:
     )
 
 
-async def forget_topics(stage: Stage) -> None:
+async def forget_topics(stage: RouteStage) -> None:
     """Let the gateways pass records to topics again that are not abandoned any more: a side step."""
     mirrors = stage.parts.state.mirrors
     await stage.store(lambda route: route.changed(abandoned_topics=failovers.still_abandoned(route, mirrors)))
 
 
-def has_topics_to_forget(stage: Stage) -> bool:
+def has_topics_to_forget(stage: RouteStage) -> bool:
     """Return whether `forget_topics` is due."""
     return failovers.still_abandoned(stage.route, stage.parts.state.mirrors) != stage.route.abandoned_topics
 
 
-async def fence(stage: Stage) -> str | None:
+async def fence(stage: RouteStage) -> str | None:
     """Wait until the gateways have closed all connections, and fail the topics over: the step of the phase FENCING."""
     parts = stage.parts
     if stage.waits_for_gateways(failovers.failover_of(stage.route).dead_gateways):
@@ -89,7 +89,8 @@ async def fence(stage: Stage) -> str | None:
             except RequestError as error:  # One topic must not keep the clients of all others waiting.
                 warnings += [] if mirror.phase is Phase.STOPPED else [str(error)]
             else:
-                changed += [found] if isinstance(found, MirrorTopic) else []
+                if isinstance(found, MirrorTopic):
+                    changed.append(found)
         reason = _unknown_reason(parts, route, parts.gateways.unconfirmed(route))
         has_last_reports = route.gateways.keys() <= parts.gateways.reports(route).keys()
         if reason and not (failovers.failover_of(route).skip_offsets and has_last_reports):
@@ -100,7 +101,7 @@ async def fence(stage: Stage) -> str | None:
     return None
 
 
-async def fail_over(stage: Stage) -> str | None:
+async def fail_over(stage: RouteStage) -> str | None:
     """Wait for the topics, advance their ends, and build the table of sequences: the step of the phase FAILING_OVER."""
     state = stage.parts.state
     if unwritable := switchovers.unwritable(stage.route, state.mirrors):
@@ -121,18 +122,18 @@ async def fail_over(stage: Stage) -> str | None:
         )
         where = f"does not know the last batches of {some_of(unknown)}" if unknown else "has no room for all producers"
         doubled = [f"Idempotent producers may have doubled records, because the engine {where}."]
-        texts = warnings + doubled * (bool(unknown) or not has_all)
+        texts = warnings + (doubled if unknown or not has_all else [])
         return failovers.switched(route, state.mirrors, tables, texts, now, knows_batches=not unknown)
 
     await stage.store(switched)
     return None
 
 
-async def _now(_: Stage) -> float:
+async def _now(_: RouteStage) -> float:
     return time.monotonic()
 
 
-async def _skip_offsets(stage: Stage) -> list[str]:
+async def _skip_offsets(stage: RouteStage) -> list[str]:
     """Write the markers, and return warnings that name their partitions."""
     give_up_at = await stage.once(_now) + _ADVANCE_SECONDS
     advanced, warnings = list[str](), list[str]()
@@ -151,10 +152,10 @@ async def _skip_offsets(stage: Stage) -> list[str]:
 
     await all_of(map(advance, stage.mirrors))
     skipped = f"These partitions skip the offsets of lost records with markers: {some_of(sorted(advanced), 20)}."
-    return [skipped] * bool(advanced) + warnings
+    return ([skipped] if advanced else []) + warnings
 
 
-def _last_batches(stage: Stage) -> tuple[dict[tuple[str, int], list[FetchedBatch]], list[str]]:
+def _last_batches(stage: RouteStage) -> tuple[dict[tuple[str, int], list[FetchedBatch]], list[str]]:
     """Return the last batches that the local cluster has, and the partitions that may have later ones."""
     fetched, unknown = {}, []
     for mirror in stage.mirrors:
@@ -173,7 +174,7 @@ def _last_batches(stage: Stage) -> tuple[dict[tuple[str, int], list[FetchedBatch
     return fetched, unknown
 
 
-async def fence_old_cluster(stage: Stage) -> str | None:
+async def fence_old_cluster(stage: RouteStage) -> str | None:
     """Block the old topics, and end the members and transactions there, as soon as their cluster responds: a side step.
 
     A gateway that cannot hear the engine still leads there. Members and transactions would delay a failback by their timeouts.

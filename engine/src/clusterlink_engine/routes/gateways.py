@@ -6,9 +6,9 @@ from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
-from clusterlink_engine.aio import wait_for
+from clusterlink_engine.base.aio import wait_for
 from clusterlink_engine.model.doubts import Doubt
-from clusterlink_engine.model.gateway_reports import GatewayReport, RouteClient, Witness
+from clusterlink_engine.model.gateway_reports import GatewayReport, RouteClient, WitnessReport
 from clusterlink_engine.model.route_rules import MAX_GATEWAYS
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.stored import Stored
@@ -47,7 +47,7 @@ class Gateways:
         # Last reports of the processes that have left during the running switchover, by route.
         self._departed: dict[str, deque[GatewayReport]] = {}
         # Last witnesses of the processes that have ended, by route.
-        self._former: dict[str, deque[Witness]] = {}
+        self._former: dict[str, deque[WitnessReport]] = {}
         self._news = asyncio.Event()
         self._change = asyncio.Event()
         state.listeners.append(self._on_change)
@@ -76,7 +76,7 @@ class Gateways:
         if report.witness.ends:
             self._former.setdefault(report.route, deque(maxlen=MAX_GATEWAYS)).append(report.witness)
 
-    def witnesses(self, route: Route) -> list[Witness]:
+    def witnesses(self, route: Route) -> list[WitnessReport]:
         """Return what the processes of a route have seen in its generation, also those that have ended."""
         present = [report.witness for report in self.reports(route).values()]
         former = list(self._former.get(route.name, ()))

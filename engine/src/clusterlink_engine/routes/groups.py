@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import NamedTuple
 
 from clusterlink_engine.admin.consumer_groups import SHARE, ListedGroup, describe_listed
-from clusterlink_engine.admin.coordinators import Outcome, at_all_brokers, at_coordinators, for_each
+from clusterlink_engine.admin.coordinators import KeyedResults, at_all_brokers, at_coordinators, for_each
 from clusterlink_engine.admin.group_members import Group, Member, describe_members, remove_members
 from clusterlink_engine.admin.group_membership import GROUP, GroupConnection
 from clusterlink_engine.admin.group_offsets import (
@@ -20,10 +20,10 @@ from clusterlink_engine.admin.group_offsets import (
     fetch_offsets,
     is_in_use,
 )
-from clusterlink_engine.errors import FailedPreconditionError, KafkaError, is_retriable
+from clusterlink_engine.base.errors import FailedPreconditionError, KafkaError, is_retriable
+from clusterlink_engine.base.printable import quoted_name, some_of
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.routes import GroupHandover, Placeholder
-from clusterlink_engine.printable import quoted_name, some_of
 from clusterlink_engine.sync.group_offsets import past_ranges
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import CLIENT_ID
@@ -270,7 +270,7 @@ async def copy_offsets(
 
 async def _read_offsets(
     cluster: Cluster, groups: Collection[str], topics: Collection[str], *, stable: bool
-) -> Outcome[str, Offsets]:
+) -> KeyedResults[str, Offsets]:
     wanted = frozenset(topics)
 
     async def ask(node: int, some: list[str]) -> tuple[dict[str, Offsets], dict[str, int]]:

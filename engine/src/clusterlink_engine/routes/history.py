@@ -4,15 +4,15 @@ import asyncio
 from collections.abc import Callable, Iterator, Mapping
 from datetime import UTC, datetime
 
-from clusterlink_engine.aio import now_ms
-from clusterlink_engine.errors import Side
+from clusterlink_engine.base.aio import now_ms
+from clusterlink_engine.base.errors import Side
+from clusterlink_engine.base.printable import duration
 from clusterlink_engine.events.journal import Add
 from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.failovers import describe_loss, failover_of
 from clusterlink_engine.model.protection import Protection, ProtectionState
 from clusterlink_engine.model.routes import Route, RoutePhase, SwitchoverResult
 from clusterlink_engine.model.stored import Stored
-from clusterlink_engine.printable import duration
 from clusterlink_engine.routes.gateways import Gateways
 from clusterlink_engine.state.view import View
 

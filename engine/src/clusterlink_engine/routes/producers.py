@@ -14,7 +14,7 @@ from clusterlink_engine.admin.producers import (
     transactional_ids_of,
 )
 from clusterlink_engine.admin.transactions import claim_at
-from clusterlink_engine.errors import BrokerRefusedError, FailedPreconditionError
+from clusterlink_engine.base.errors import BrokerRefusedError, FailedPreconditionError
 from clusterlink_engine.model import route_tables
 from clusterlink_engine.model.producer_ids import is_through_gateway
 from clusterlink_engine.model.route_tables import PartitionProducer

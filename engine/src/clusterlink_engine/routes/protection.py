@@ -1,16 +1,16 @@
 """Keep the protected topics of a synchronous route and its proof up to date, and tell its state."""
 
-from clusterlink_engine.aio import now_ms
-from clusterlink_engine.errors import Side
+from clusterlink_engine.base.aio import now_ms
+from clusterlink_engine.base.errors import Side
+from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.model import protection
 from clusterlink_engine.model.gateway_reports import GatewayReport
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.protection import WAITING_MS, Protection, ProtectionState
 from clusterlink_engine.model.routes import Route, RoutePhase
-from clusterlink_engine.printable import some_of
 from clusterlink_engine.replication.status import Blocker
 from clusterlink_engine.routes.gateways import OVERDUE_SECONDS
-from clusterlink_engine.routes.stage import RouteParts, Stage
+from clusterlink_engine.routes.stage import RouteParts, RouteStage
 
 LOOK_SECONDS = 0.25
 
@@ -27,12 +27,12 @@ _CAUSES = {
 }
 
 
-def is_due(stage: Stage) -> bool:
+def is_due(stage: RouteStage) -> bool:
     """Return whether `keep_protection` has to run."""
     return stage.route.is_synchronous and stage.phase in (RoutePhase.READY, RoutePhase.SETTLING)
 
 
-async def keep_protection(stage: Stage) -> None:
+async def keep_protection(stage: RouteStage) -> None:
     """Protect the topics that have caught up, and store the proof as soon as there is one: a side step."""
     parts = stage.parts
 
@@ -73,7 +73,7 @@ def look(parts: RouteParts, route: Route) -> Protection:
     }
     lacks = [f"these topics {text}: {some_of(names)}" for text, names in gaps.items() if names]
     careless = sorted({client.client_id for client in clients if client.uses_acks_zero})
-    unprotected = (*lacks, *[f"these clients write with acks=0: {some_of(careless)}"] * bool(careless))
+    unprotected = (*lacks, *([f"these clients write with acks=0: {some_of(careless)}"] if careless else []))
     longest = max(reports, key=lambda report: report.sync_wait_ms, default=None)
     if longest is not None and longest.sync_wait_ms >= WAITING_MS:
         return Protection(ProtectionState.WAITING, _wait(parts, longest), now - longest.sync_wait_ms, unprotected)

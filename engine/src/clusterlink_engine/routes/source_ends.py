@@ -4,8 +4,8 @@ import asyncio
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 
-from clusterlink_engine.aio import all_of
-from clusterlink_engine.errors import FailedPreconditionError, KafkaError, Side
+from clusterlink_engine.base.aio import all_of
+from clusterlink_engine.base.errors import FailedPreconditionError, KafkaError, Side
 from clusterlink_engine.model.failovers import Ends
 from clusterlink_engine.model.gateway_reports import ALL_PARTITIONS
 from clusterlink_engine.model.links import Direction

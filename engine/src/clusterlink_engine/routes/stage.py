@@ -6,18 +6,18 @@ from collections.abc import Awaitable, Callable, Collection, Coroutine, Hashable
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol, TypeVar, cast
 
-from clusterlink_engine.aio import now_ms
+from clusterlink_engine.base.aio import now_ms
+from clusterlink_engine.base.errors import KafkaError, NotLeadingError, Side
+from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.worker import LocalWorker
-from clusterlink_engine.errors import KafkaError, NotLeadingError, Side
-from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.model import switchovers
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, SourceAtFailover
 from clusterlink_engine.model.routes import Route, RoutePhase, Switchover, other_side
 from clusterlink_engine.model.stored import Stored
-from clusterlink_engine.printable import some_of
 from clusterlink_engine.routes.gateways import SILENT_SECONDS, Gateways
 from clusterlink_engine.runtime.flow import ReplicationFlow
 from clusterlink_engine.state.records import key_of
@@ -78,9 +78,9 @@ class RouteParts:
     losses: Callable[[], Collection[tuple[str, str]]] = tuple
 
     @property
-    def of_mirrors(self) -> Parts:
+    def of_mirrors(self) -> LeaderContext:
         """Parts with which the steps of mirror topics work."""
-        return Parts(self.state, self.local_worker, self.coordinator)
+        return LeaderContext(self.state, self.local_worker, self.coordinator)
 
     def flow_from(self, route: Route, side: Side) -> ReplicationFlow:
         """Return the flow of a route's link that has its sources on a side.
@@ -109,7 +109,7 @@ class RouteParts:
         await self.state.transact(decide)
 
 
-class Stage:
+class RouteStage:
     """One route in one phase. A new leader begins the stage again.
 
     Attributes:
@@ -201,7 +201,7 @@ class Stage:
 
         await self.store(change)
 
-    async def once(self, work: Callable[["Stage"], Awaitable[Result]]) -> Result:
+    async def once(self, work: Callable[["RouteStage"], Awaitable[Result]]) -> Result:
         """Return the result of work that later attempts in this stage need not repeat after it has succeeded."""
         if work not in self._results:
             self._results[work] = await work(self)

@@ -10,8 +10,8 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
-from clusterlink_engine.aio import Tasks, now_ms
-from clusterlink_engine.errors import ClusterlinkError, FailedPreconditionError, Side, is_retriable
+from clusterlink_engine.base.aio import Tasks, now_ms
+from clusterlink_engine.base.errors import ClusterlinkError, FailedPreconditionError, Side, is_retriable
 from clusterlink_engine.lifecycle.commands.failback import prepare_failback
 from clusterlink_engine.lifecycle.reconciler import Reconciler
 from clusterlink_engine.lifecycle.step import Step, alone
@@ -22,12 +22,12 @@ from clusterlink_engine.model.routes import Loss, Route, RoutePhase
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.routes import arrival, departure, failover, protection
 from clusterlink_engine.routes.batch_lookups import look_up_batches
-from clusterlink_engine.routes.stage import LOOK_SECONDS, RouteParts, Stage
+from clusterlink_engine.routes.stage import LOOK_SECONDS, RouteParts, RouteStage
 from clusterlink_engine.routes.table_upkeep import TABLES_SECONDS, keep_tables
 
 log = logging.getLogger(__name__)
 
-_Attempt = Callable[[Stage], Awaitable[str | None]]
+_Attempt = Callable[[RouteStage], Awaitable[str | None]]
 
 # Time between two looks at open transactions. Other transactional producers are waiting.
 _TRANSACTIONS_SECONDS = 0.02
@@ -43,19 +43,19 @@ _IDLE_SECONDS = 60.0
 
 
 def _step(
-    when: RoutePhase | Callable[[Stage], object],
+    when: RoutePhase | Callable[[RouteStage], object],
     attempt: _Attempt,
     look_seconds: float = LOOK_SECONDS,
     activity: str = 'the switchover of the route "{}"',
-) -> Step[Stage]:
+) -> Step[RouteStage]:
     """Return a step of a route. The end of a stage cancels it at once, because clients wait for the next one."""
     return replace(alone(when, attempt, look_seconds), unit=lambda stage: stage, cancel_seconds=0.0, activity=activity)
 
 
-def _phase(phase: RoutePhase, attempt: _Attempt, look_seconds: float = LOOK_SECONDS) -> Step[Stage]:
+def _phase(phase: RoutePhase, attempt: _Attempt, look_seconds: float = LOOK_SECONDS) -> Step[RouteStage]:
     """Return a step of a phase. Before the point of no return, its permanent errors abort the switchover."""
 
-    async def run(stage: Stage) -> str | None:
+    async def run(stage: RouteStage) -> str | None:
         try:
             reason = await attempt(stage)
         except Exception as error:
@@ -111,7 +111,7 @@ class Switchovers:
 
     def __init__(self, parts: RouteParts, tasks: Tasks) -> None:
         self._parts, self._state = parts, parts.state
-        self._stages = {name: Stage(parts, route) for name, route in parts.state.routes.items()}
+        self._stages = {name: RouteStage(parts, route) for name, route in parts.state.routes.items()}
         watch = _step(lambda stage: stage.phase is not RoutePhase.READY, self._watch)
         self.reconciler = Reconciler("route", self._stages, (watch, *_STEPS), tasks, _ERROR_SECONDS)
         parts.state.listeners.append(self._changed)
@@ -201,7 +201,7 @@ class Switchovers:
             if (route := self._state.routes.get(name)) is None:
                 self._stages.pop(name, None)
             elif name not in self._stages or not self._stages[name].is_current:
-                self._stages[name] = Stage(self._parts, route)
+                self._stages[name] = RouteStage(self._parts, route)
                 if route.switchover is not None:
                     log.info("route %s is %s now. %s", name, route.phase, route.switchover.message)
             self.reconciler.wake(name)
@@ -213,7 +213,7 @@ class Switchovers:
             if stage.phase is not RoutePhase.READY or stage.route.abandoned_topics:
                 self.reconciler.wake(name)
 
-    async def _watch(self, stage: Stage) -> None:
+    async def _watch(self, stage: RouteStage) -> None:
         """Abort a switchover if there is a reason. Otherwise store what it waits for."""
         route, obstacle = stage.route, self._obstacle(stage)
         abandoning = self._parts.gateways.abandoning(route)
@@ -223,7 +223,7 @@ class Switchovers:
             await stage.store(partial(switchovers.updated, message=obstacle))
             stage.reported_at = time.monotonic()
 
-    def _obstacle(self, stage: Stage) -> str:
+    def _obstacle(self, stage: RouteStage) -> str:
         """Return what a route waits for, with the last errors, without a full stop."""
         found = self.reconciler.obstacles(stage.name)
         if stage.doing is not None:

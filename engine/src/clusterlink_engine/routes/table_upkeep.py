@@ -3,16 +3,16 @@
 import asyncio
 from functools import partial
 
-from clusterlink_engine.aio import now_ms
+from clusterlink_engine.base.aio import now_ms
 from clusterlink_engine.model.routes import PreparedId, ProducerTables, Route, RoutePhase
 from clusterlink_engine.routes import producers
-from clusterlink_engine.routes.stage import Stage
+from clusterlink_engine.routes.stage import RouteStage
 
 TABLES_SECONDS = {RoutePhase.SETTLING: 0.3, RoutePhase.READY: 3.0, RoutePhase.PREPARING: 3.0}
 """Time between two looks at the producers of the tables. None is taken while writes are held."""
 
 
-async def keep_tables(stage: Stage) -> None:
+async def keep_tables(stage: RouteStage) -> None:
     """Store new transactional ids and the producers that have continued, and drop the entries that have expired."""
     # Reports of gateways wake all steps, but must not hasten this one.
     await asyncio.sleep(TABLES_SECONDS[stage.phase])

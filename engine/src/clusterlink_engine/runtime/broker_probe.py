@@ -5,8 +5,8 @@ from collections.abc import Callable
 from time import monotonic
 
 from clusterlink_engine.admin.brokers import ping
-from clusterlink_engine.errors import KafkaError
-from clusterlink_engine.model.reach import ALL_BROKERS, Sight
+from clusterlink_engine.base.errors import KafkaError
+from clusterlink_engine.model.reach import ALL_BROKERS, BrokerReach
 from clusterlink_engine.replication.metadata import MetadataWatch
 from clusterlink_engine.wire.connection import Connection
 
@@ -19,11 +19,11 @@ class BrokerProbe:
     def __init__(self, watch: MetadataWatch, is_paused: Callable[[], bool]) -> None:
         self._watch, self._is_paused = watch, is_paused
         self._connections: dict[int, Connection] = {}
-        self._sight: Sight | None = None
+        self._sight: BrokerReach | None = None
         self._changed_at = 0.0
 
     @property
-    def sight(self) -> Sight | None:
+    def sight(self) -> BrokerReach | None:
         """Result of the last round. None before the first one."""
         return self._sight and self._sight._replace(seconds=monotonic() - self._changed_at)
 
@@ -59,7 +59,7 @@ class BrokerProbe:
 
     def _note(self, errors: dict[int, str]) -> None:
         missed = sorted(node for node, error in errors.items() if error)
-        sight = Sight(sorted(errors.keys() - set(missed)), missed, error=errors[missed[0]] if missed else "")
+        sight = BrokerReach(sorted(errors.keys() - set(missed)), missed, error=errors[missed[0]] if missed else "")
         if self._sight is None or self._sight[:2] != sight[:2]:
             self._changed_at = monotonic()
         self._sight = sight

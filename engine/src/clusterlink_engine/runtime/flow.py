@@ -7,9 +7,9 @@ from clusterlink_engine.admin.topic_admin import TopicAdmin
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.replication.replicator import Replicator
-from clusterlink_engine.sync.consumer_offsets import ConsumerOffsetSync
+from clusterlink_engine.sync.consumer_offsets import ConsumerOffsetSyncTask
 from clusterlink_engine.sync.task import SyncTask
-from clusterlink_engine.sync.topic_configs import TopicConfigSync
+from clusterlink_engine.sync.topic_configs import TopicConfigSyncTask
 from clusterlink_engine.wire.cluster import Cluster
 
 
@@ -41,8 +41,8 @@ class ReplicationFlow:
         destination: ClusterHandle,
         *,
         replication: Replicator,
-        config_sync: TopicConfigSync,
-        offset_sync: ConsumerOffsetSync,
+        config_sync: TopicConfigSyncTask,
+        offset_sync: ConsumerOffsetSyncTask,
         start_writing: Callable[[], None],
     ) -> None:
         """Combine the parts. `start_writing` starts the connection to the destination, if necessary."""

@@ -9,8 +9,8 @@ from math import inf
 
 from clusterlink_engine.admin.topic_admin import TopicAdmin
 from clusterlink_engine.admin.topics import Topics
-from clusterlink_engine.aio import Tasks
-from clusterlink_engine.errors import KafkaError, Side, WrongClusterError
+from clusterlink_engine.base.aio import Tasks
+from clusterlink_engine.base.errors import KafkaError, Side, WrongClusterError
 from clusterlink_engine.model.acls import Acl
 from clusterlink_engine.model.links import Direction, Link, LinkMode, RemoteCluster
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Phase, Stop
@@ -36,13 +36,13 @@ from clusterlink_engine.runtime.flow import ClusterHandle, ReplicationFlow
 from clusterlink_engine.runtime.roles import Listeners
 from clusterlink_engine.settings import Replication
 from clusterlink_engine.state.view import View
-from clusterlink_engine.sync.acls import AclSync
-from clusterlink_engine.sync.consumer_offsets import ConsumerOffsetSync
+from clusterlink_engine.sync.acls import AclSyncTask
+from clusterlink_engine.sync.consumer_offsets import ConsumerOffsetSyncTask
 from clusterlink_engine.sync.discovery import AutoCreateMirror, AutoCreateOutbound
 from clusterlink_engine.sync.mirror_access import MirrorAccess
 from clusterlink_engine.sync.offset_writer import Mirrors
 from clusterlink_engine.sync.task import SyncTask
-from clusterlink_engine.sync.topic_configs import TopicConfigSync
+from clusterlink_engine.sync.topic_configs import TopicConfigSyncTask
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.records.splitting import Splitter
 
@@ -139,7 +139,7 @@ class LinkRuntime:
         self.inbound = self._flow(Direction.REMOTE_TO_LOCAL, self._remote, local.end, local.destination, lambda: None)
         self.outbound = self._return_flow() if link.mode is LinkMode.BIDIRECTIONAL else None
         self.probe = BrokerProbe(self.inbound.replication.watch, lambda: self._now().paused)
-        self.acl_sync = AclSync(
+        self.acl_sync = AclSyncTask(
             cluster,
             local.end.cluster,
             self._now,
@@ -228,8 +228,10 @@ class LinkRuntime:
                 splitter=self._local.splitter,
                 merges=self._local.settings.merge_batches == "auto",
             ),
-            config_sync=TopicConfigSync(source.admin, destination.admin, self._now, access),
-            offset_sync=ConsumerOffsetSync(source.cluster, destination.cluster, self._now, synced, listeners.may_write),
+            config_sync=TopicConfigSyncTask(source.admin, destination.admin, self._now, access),
+            offset_sync=ConsumerOffsetSyncTask(
+                source.cluster, destination.cluster, self._now, synced, listeners.may_write
+            ),
             start_writing=start_writing,
         )
 

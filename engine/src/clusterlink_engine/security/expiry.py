@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from cryptography import x509
 
-from clusterlink_engine.printable import printable
+from clusterlink_engine.base.printable import printable
 from clusterlink_engine.security import pem
 from clusterlink_engine.security.validity import CA, CALLER, OWN, SERVER, Expiry, due
 

@@ -11,7 +11,7 @@ from concurrent.futures import Future
 from typing import Any
 from weakref import WeakValueDictionary
 
-from clusterlink_engine.printable import printable
+from clusterlink_engine.base.printable import printable
 from clusterlink_engine.security import pem
 from clusterlink_engine.security.oauth_client import TokenError
 from clusterlink_engine.security.sasl import Sasl

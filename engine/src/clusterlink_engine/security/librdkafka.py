@@ -4,7 +4,7 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from clusterlink_engine.address import format_address, parse_address
+from clusterlink_engine.base.address import format_address, parse_address
 from clusterlink_engine.security import pem, tokens, trust
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.security.proxy import Proxy

@@ -4,7 +4,7 @@ import os
 from collections.abc import Iterable
 from typing import Any
 
-from clusterlink_engine.printable import printable
+from clusterlink_engine.base.printable import printable
 from clusterlink_engine.security.oauth_client import TokenError
 
 _INSTALL = "pip install aws-msk-iam-sasl-signer-python"

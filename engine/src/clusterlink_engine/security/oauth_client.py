@@ -12,7 +12,7 @@ from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple
 from urllib.parse import quote_plus, urlencode, urlsplit
 
-from clusterlink_engine.printable import without_secrets
+from clusterlink_engine.base.printable import without_secrets
 from clusterlink_engine.security import expiry, pem, tunnels
 from clusterlink_engine.security.proxy import Proxy
 from clusterlink_engine.security.sasl import OAuth, is_here

@@ -5,7 +5,7 @@ from typing import Self
 
 from pydantic import Field, field_validator, model_validator
 
-from clusterlink_engine.address import parse_address
+from clusterlink_engine.base.address import parse_address
 from clusterlink_engine.security.section import Section
 from clusterlink_proto.link.addresses import bootstrap_addresses
 

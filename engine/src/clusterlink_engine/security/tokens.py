@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 from typing import Any
 from weakref import WeakValueDictionary
 
-from clusterlink_engine.retries import Backoff, Delays
+from clusterlink_engine.base.retries import Backoff, Delays
 from clusterlink_engine.security import msk_iam, oauth_client
 from clusterlink_engine.security.oauth_client import TokenError
 from clusterlink_engine.security.proxy import Proxy

@@ -9,10 +9,10 @@ from typing import NamedTuple
 from clusterlink_engine.admin.log_reader import portions_between
 from clusterlink_engine.admin.partitions import offsets_at
 from clusterlink_engine.admin.single_batches import LogOffset
-from clusterlink_engine.aio import all_of
+from clusterlink_engine.base.aio import all_of
+from clusterlink_engine.base.errors import ClusterTimeoutError, ProtocolViolationError
 from clusterlink_engine.core.batch_header import BatchHeader, has_records
-from clusterlink_engine.errors import ClusterTimeoutError, ProtocolViolationError
-from clusterlink_engine.model.record_sets import AtFailover, Tally, total
+from clusterlink_engine.model.record_sets import AtFailover, RecordCount, total
 from clusterlink_engine.model.spans import Span, Spans
 from clusterlink_engine.replication.throttle import pause
 from clusterlink_engine.runtime.flow import ClusterHandle
@@ -30,20 +30,20 @@ _HEADER_BYTES = 8
 _AT_ONCE = 16
 
 
-class Log(NamedTuple):
+class TopicLog(NamedTuple):
     """Topic on one cluster of a link. `failover` has the partitions of a former source."""
 
-    end: ClusterHandle
+    site: ClusterHandle
     topic: TopicInfo
     failover: Mapping[int, AtFailover] = MappingProxyType({})
 
-    def tally(self, index: int, header: BatchHeader, records: int) -> Tally:
+    def tally(self, index: int, header: BatchHeader, records: int) -> RecordCount:
         """Return the tally of some records of a batch."""
         known = self.failover.get(index)
         size = records * (header.size // max(header.records, 1) + _HEADER_BYTES)
         if records and known and known.is_newer(header.last_offset, header.max_timestamp, header.leader_epoch):
-            return Tally(records, size, records, header.max_timestamp if header.max_timestamp > known.at else 0)
-        return Tally(records, size)
+            return RecordCount(records, size, records, header.max_timestamp if header.max_timestamp > known.at else 0)
+        return RecordCount(records, size)
 
 
 class Portion(NamedTuple):
@@ -54,13 +54,13 @@ class Portion(NamedTuple):
     is_stable: bool
 
 
-async def portions(log: Log, index: int, span: Span, stable_end: int) -> AsyncGenerator[Portion, None]:
+async def portions(log: TopicLog, index: int, span: Span, stable_end: int) -> AsyncGenerator[Portion, None]:
     """Yield the committed records of a span. Behind an open transaction, yield all, because they may be committed.
 
     Raises:
         KafkaError: A request failed, or the broker has not returned all records.
     """
-    cluster, topic, (offset, last) = log.end.cluster, log.topic, span
+    cluster, topic, (offset, last) = log.site.cluster, log.topic, span
     for end, isolation in ((min(last, stable_end), fetch.READ_COMMITTED), (last, fetch.READ_UNCOMMITTED)):
         if offset >= end:
             continue
@@ -82,35 +82,35 @@ async def portions(log: Log, index: int, span: Span, stable_end: int) -> AsyncGe
             raise ClusterTimeoutError(text, side=cluster.side)
 
 
-def torn(log: Log, index: int, error: TornBatchError) -> ProtocolViolationError:
+def torn(log: TopicLog, index: int, error: TornBatchError) -> ProtocolViolationError:
     """Return the error for damaged records."""
-    return ProtocolViolationError(f"In {log.topic.name}-{index}, {error}.", side=log.end.cluster.side)
+    return ProtocolViolationError(f"In {log.topic.name}-{index}, {error}.", side=log.site.cluster.side)
 
 
 async def _obey(_size: int, throttle_ms: int) -> None:
     await asyncio.sleep(pause(throttle_ms))
 
 
-class Tallies:
+class RecordCounter:
     """Counts records for previews, with a bounded amount of reading. All methods raise KafkaError."""
 
     def __init__(self) -> None:
         self._slots = asyncio.Semaphore(_AT_ONCE)
 
-    async def of(self, log: Log, spans: Spans) -> Tally:
+    async def of(self, log: TopicLog, spans: Spans) -> RecordCount:
         """Return the amount of the committed records at some offsets."""
         if not spans:
-            return Tally()
-        starts, stable = await all_of([log.end.topics.log_starts(log.topic), log.end.topics.stable_ends(log.topic)])
+            return RecordCount()
+        starts, stable = await all_of([log.site.topics.log_starts(log.topic), log.site.topics.stable_ends(log.topic)])
 
-        async def count(index: int, first: int, end: int) -> Tally:
+        async def count(index: int, first: int, end: int) -> RecordCount:
             async with self._slots:
                 return await _count(log, index, (max(first, starts[index]), end), stable[index])
 
         return total(await all_of(count(index, *span) for index, some in spans.items() for span in some))
 
 
-async def _count(log: Log, index: int, span: Span, stable_end: int) -> Tally:
+async def _count(log: TopicLog, index: int, span: Span, stable_end: int) -> RecordCount:
     first, end = span
     found = await _sample(log, index, span, stable_end)
     if found.is_exact or index not in log.failover:
@@ -120,13 +120,13 @@ async def _count(log: Log, index: int, span: Span, stable_end: int) -> Tally:
     if not last.newer:
         return found
     key, leader = (log.topic.name, index), log.topic.partitions[index].leader
-    since = (await offsets_at(log.end.cluster, leader, [key], log.failover[index].at))[key].offset
+    since = (await offsets_at(log.site.cluster, leader, [key], log.failover[index].at))[key].offset
     newer = await _sample(log, index, (since, end), stable_end) if first <= since < end else last
     return found._replace(newer=max(found.newer, newer.newer), newest_at=max(newer.newest_at, last.newest_at))
 
 
-async def _sample(log: Log, index: int, span: Span, stable_end: int) -> Tally:
-    (first, end), found = span, Tally()
+async def _sample(log: TopicLog, index: int, span: Span, stable_end: int) -> RecordCount:
+    (first, end), found = span, RecordCount()
     async with aclosing(portions(log, index, span, stable_end)) as each:
         async for batches, until, _ in each:
             for header in (batch.header for batch in batches):
@@ -134,5 +134,5 @@ async def _sample(log: Log, index: int, span: Span, stable_end: int) -> Tally:
                 found = total([found, log.tally(index, header, max(min(header.records, inside), 0))])
             if found.size >= _SAMPLE_BYTES and until < end:
                 records, size, newer = (amount * (end - first) // (until - first) for amount in found[:3])
-                return Tally(records, size, newer, found.newest_at, is_exact=False)
+                return RecordCount(records, size, newer, found.newest_at, is_exact=False)
     return found

@@ -9,8 +9,8 @@ from datetime import UTC, datetime
 from secrets import token_hex
 from typing import NamedTuple
 
-from clusterlink_engine.aio import now_ms
-from clusterlink_engine.errors import (
+from clusterlink_engine.base.aio import now_ms
+from clusterlink_engine.base.errors import (
     BrokerRefusedError,
     ClusterlinkError,
     FailedPreconditionError,
@@ -20,6 +20,7 @@ from clusterlink_engine.errors import (
     Side,
     is_retriable,
 )
+from clusterlink_engine.base.printable import byte_size, counted
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.model import spans
 from clusterlink_engine.model.events import Event, EventKind
@@ -27,9 +28,8 @@ from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.record_sets import Cause, RecordSet
 from clusterlink_engine.model.spans import Spans
 from clusterlink_engine.model.stored import Stored
-from clusterlink_engine.printable import byte_size, counted
 from clusterlink_engine.set_aside.encoding import unpacked
-from clusterlink_engine.set_aside.reading import Log
+from clusterlink_engine.set_aside.reading import TopicLog
 from clusterlink_engine.set_aside.topic import CANNOT_SET_ASIDE, Contents, SetTopic
 from clusterlink_engine.set_aside.writing import Slice
 from clusterlink_engine.state.records import key_of
@@ -63,7 +63,7 @@ class Occasion(NamedTuple):
     """Why the records of a topic are set aside. Attempts with the same values fill the same set."""
 
     mirror: MirrorTopic
-    log: Log
+    log: TopicLog
     cause: Cause
     key: str = ""
 
@@ -142,7 +142,7 @@ class RecordSets:
             occasion=key,
         )
 
-    async def _filled(self, record_set: RecordSet, source: Log, wanted: Spans) -> RecordSet:
+    async def _filled(self, record_set: RecordSet, source: TopicLog, wanted: Spans) -> RecordSet:
         if missing := spans.without(wanted, record_set.spans):
             if record_set.extents:
                 await self.require_room(record_set.tally.size * spans.size(missing) // spans.size(record_set.spans))

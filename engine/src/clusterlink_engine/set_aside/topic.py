@@ -14,8 +14,8 @@ from clusterlink_engine.admin.permission_probe import attempt, verdict
 from clusterlink_engine.admin.single_batches import LogOffset
 from clusterlink_engine.admin.topic_admin import TopicAdmin
 from clusterlink_engine.admin.topics import Topics
-from clusterlink_engine.aio import all_of
-from clusterlink_engine.errors import BrokerRefusedError, FailedPreconditionError, KafkaError
+from clusterlink_engine.base.aio import all_of
+from clusterlink_engine.base.errors import BrokerRefusedError, FailedPreconditionError, KafkaError
 from clusterlink_engine.model.acls import AclOperation, AclResourceType
 from clusterlink_engine.model.spans import Span
 from clusterlink_engine.model.topic_settings import FORCED

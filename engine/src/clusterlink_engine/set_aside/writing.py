@@ -5,13 +5,13 @@ from collections.abc import Iterator, Sequence
 from contextlib import aclosing
 from time import monotonic
 
-from clusterlink_engine.aio import all_of, now_ms
-from clusterlink_engine.errors import BrokerRefusedError
+from clusterlink_engine.base.aio import all_of, now_ms
+from clusterlink_engine.base.errors import BrokerRefusedError
 from clusterlink_engine.model import spans
-from clusterlink_engine.model.record_sets import RecordSet, Tally, total
+from clusterlink_engine.model.record_sets import RecordCount, RecordSet, total
 from clusterlink_engine.model.spans import Span, Spans
 from clusterlink_engine.set_aside.encoding import Packer
-from clusterlink_engine.set_aside.reading import Log, Portion, portions, torn
+from clusterlink_engine.set_aside.reading import Portion, TopicLog, portions, torn
 from clusterlink_engine.set_aside.topic import SetTopic
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_engine.wire.metadata import TopicInfo
@@ -27,12 +27,12 @@ _MAX_EXTENTS = 500
 class Slice:
     """Writes of one set between two stores of its record."""
 
-    def __init__(self, topic: SetTopic, log: Log, record_set: RecordSet) -> None:
+    def __init__(self, topic: SetTopic, log: TopicLog, record_set: RecordSet) -> None:
         self._topic, self._log, self._set = topic, log, record_set
-        self._packer = Packer(record_set, log.end.cluster.cluster_id, now_ms())
+        self._packer = Packer(record_set, log.site.cluster.cluster_id, now_ms())
         self._target: TopicInfo | None = None
         self._written: Span | None = None
-        self._tally, self._size = Tally(), 0
+        self._tally, self._size = RecordCount(), 0
 
     async def write(self, wanted: Spans) -> RecordSet:
         """Write the first records at some offsets, and return the set with all that was acknowledged.
@@ -41,7 +41,7 @@ class Slice:
             KafkaError: A request failed. Some records may have been written.
             FailedPreconditionError: The topic of the sets has the wrong settings.
         """
-        topics, topic, until = self._log.end.topics, self._log.topic, monotonic() + _SLICE_SECONDS
+        topics, topic, until = self._log.site.topics, self._log.topic, monotonic() + _SLICE_SECONDS
         starts, stable = await all_of([topics.log_starts(topic), topics.stable_ends(topic)])
         gone = spans.common(wanted, spans.below(starts))
         done: dict[int, list[Span]] = {}

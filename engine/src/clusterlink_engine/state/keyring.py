@@ -16,7 +16,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from pydantic import BaseModel, ConfigDict, ValidationError
 
-from clusterlink_engine.errors import StateError
+from clusterlink_engine.base.errors import StateError
 from clusterlink_engine.settings import SettingsError, State
 
 HOW_TO_MAKE_ONE = (

@@ -5,7 +5,7 @@ import logging
 from clusterlink_engine.admin.destruction import EngineTopic
 from clusterlink_engine.admin.topic_admin import TopicAdmin
 from clusterlink_engine.admin.topics import Topics
-from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.model.numbers import whole_number
 from clusterlink_engine.settings import State as StateSettings
 

@@ -16,7 +16,7 @@ from typing import Any
 
 from pydantic import BaseModel, ConfigDict, ValidationError
 
-from clusterlink_engine.errors import StateError, StateTooNewError
+from clusterlink_engine.base.errors import StateError, StateTooNewError
 from clusterlink_engine.model.active_side import OlderTopics
 from clusterlink_engine.model.filters import patterns_of
 from clusterlink_engine.model.links import Link, stored_path

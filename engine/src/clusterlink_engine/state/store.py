@@ -17,8 +17,8 @@ from math import inf
 from typing import Any, TypeVar, Unpack
 from weakref import WeakValueDictionary
 
-from clusterlink_engine.aio import FatalHandler
-from clusterlink_engine.errors import (
+from clusterlink_engine.base.aio import FatalHandler
+from clusterlink_engine.base.errors import (
     BrokerRefusedError,
     KafkaError,
     NotFoundError,
@@ -26,14 +26,14 @@ from clusterlink_engine.errors import (
     StateFencedError,
     StateUnavailableError,
 )
+from clusterlink_engine.base.printable import duration, some_of
+from clusterlink_engine.base.retries import STALL_SECONDS
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic, MirrorTopicChanges, PartitionProgress
 from clusterlink_engine.model.names import is_topic_name
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.model.stored import Named, Stored
-from clusterlink_engine.printable import duration, some_of
-from clusterlink_engine.retries import STALL_SECONDS
 from clusterlink_engine.state.provisioning import StateTopicProvisioner
 from clusterlink_engine.state.records import KINDS, key_of
 from clusterlink_engine.state.topic import Records, StateTopic

@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar
 
-from clusterlink_engine.aio import FatalHandler
+from clusterlink_engine.base.aio import FatalHandler
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.settings import LocalCluster
 from clusterlink_engine.settings import State as StateSettings

@@ -11,7 +11,7 @@ from typing import Any
 from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka import KafkaError as LibraryError
 
-from clusterlink_engine.errors import StateError, StateFencedError, StateUnavailableError
+from clusterlink_engine.base.errors import StateError, StateFencedError, StateUnavailableError
 from clusterlink_engine.security.librdkafka import changed_settings
 from clusterlink_engine.settings import LocalCluster
 from clusterlink_engine.state.records import CLAIM_KEY, Claim, decode

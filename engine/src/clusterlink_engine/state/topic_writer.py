@@ -12,7 +12,7 @@ from typing import Any
 from confluent_kafka import KafkaError as LibraryError
 from confluent_kafka import KafkaException, Producer
 
-from clusterlink_engine.errors import StateError, StateFencedError, StateTooNewError, StateUnavailableError
+from clusterlink_engine.base.errors import StateError, StateFencedError, StateTooNewError, StateUnavailableError
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.settings import LocalCluster
 from clusterlink_engine.state import transaction

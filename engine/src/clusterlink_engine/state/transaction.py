@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from confluent_kafka import KafkaError as LibraryError
 from confluent_kafka import KafkaException, Producer
 
-from clusterlink_engine.errors import StateUnavailableError
+from clusterlink_engine.base.errors import StateUnavailableError
 
 log = logging.getLogger(__name__)
 

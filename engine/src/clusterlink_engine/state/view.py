@@ -6,7 +6,13 @@ from typing import Any
 from clusterlink_engine.model import diverged
 from clusterlink_engine.model.active_side import OlderTopics
 from clusterlink_engine.model.links import Link
-from clusterlink_engine.model.mirrors import DetachedMirror, Failure, FormerMirror, MirrorTopic, PartitionProgress
+from clusterlink_engine.model.mirrors import (
+    DetachedMirror,
+    FormerMirror,
+    MirrorTopic,
+    PartitionFailure,
+    PartitionProgress,
+)
 from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.record_sets import RecordSet
 from clusterlink_engine.model.routes import Route
@@ -132,7 +138,7 @@ class View:
         """Return the keys of the stored consumer groups on mirror topics."""
         return [key for topic in topics for key in self._keys.get(("group", topic), ())]
 
-    def failures(self, mirror: MirrorTopic) -> dict[int, Failure]:
+    def failures(self, mirror: MirrorTopic) -> dict[int, PartitionFailure]:
         """Return the permanent failures of a mirror topic's partitions, by partition."""
         found = dict(mirror.failures)
         for index, progress in self._notable_of(mirror):

@@ -8,9 +8,9 @@ import socket
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Self
 
-from clusterlink_engine.aio import Tasks
+from clusterlink_engine.base.aio import Tasks
+from clusterlink_engine.base.retries import Delays
 from clusterlink_engine.observability.exposition import merge
-from clusterlink_engine.retries import Delays
 from clusterlink_engine.supervisor.child import EXIT_REPLACED, LINE_BYTES
 
 log = logging.getLogger(__name__)

@@ -17,10 +17,10 @@ from shlex import join
 
 from clusterlink_engine.admin.acls import chunks, create_acls, delete_acls, describe_acls
 from clusterlink_engine.admin.open_resources import first_acls, is_open
-from clusterlink_engine.errors import BrokerRefusedError
+from clusterlink_engine.base.errors import BrokerRefusedError
+from clusterlink_engine.base.printable import counted
 from clusterlink_engine.model.acls import Acl, AclFilter, denial
 from clusterlink_engine.model.links import Link
-from clusterlink_engine.printable import counted
 from clusterlink_engine.sync.contested import Contested
 from clusterlink_engine.sync.task import (
     CLOSES_RESOURCES,
@@ -46,7 +46,7 @@ _REFUSED_SECONDS = 30.0
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class AclChanges:
     """Changes of one run.
 
     Attributes:
@@ -72,7 +72,7 @@ def plan(
     created: Collection[Acl],
     filters: Collection[AclFilter],
     stopped: Collection[str] = (),
-) -> Plan:
+) -> AclChanges:
     """Compare the ACLs of both clusters.
 
     Args:
@@ -90,7 +90,7 @@ def plan(
     create -= left
     surplus = _ordered(create - set(created))[max(_MAX_ACLS - len(created), 0) :]
     create.difference_update(surplus)
-    return Plan(_ordered(create), _ordered(delete - left), _ordered(left), bool(selected), len(surplus))
+    return AclChanges(_ordered(create), _ordered(delete - left), _ordered(left), bool(selected), len(surplus))
 
 
 def _selects(filters: Collection[AclFilter], acl: Acl) -> bool:
@@ -115,10 +115,10 @@ def is_left_alone(acl: Acl, stopped: Collection[str], *, is_new: bool) -> bool:
     return bool(stopped) and takes_away
 
 
-class AclSync(SyncTask):
+class AclSyncTask(SyncTask):
     """ACL sync of one link."""
 
-    name = "AclSync"
+    name = "AclSyncTask"
 
     def __init__(
         self,
@@ -264,7 +264,7 @@ class AclSync(SyncTask):
         )
         return [TaskError(NO_EFFECT, text)]
 
-    def _notes(self, todo: Plan) -> list[TaskError]:
+    def _notes(self, todo: AclChanges) -> list[TaskError]:
         notes = []
         if todo.surplus:
             text = (

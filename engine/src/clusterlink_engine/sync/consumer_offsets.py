@@ -11,17 +11,17 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Hashable, Sequence
 from functools import partial
 
-from clusterlink_engine.aio import all_of
-from clusterlink_engine.errors import KafkaError, StateUnavailableError
+from clusterlink_engine.base.aio import all_of
+from clusterlink_engine.base.errors import KafkaError, StateUnavailableError
+from clusterlink_engine.base.printable import duration, some_of
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.properties import OFFSET_WAIT_MS, value_of
-from clusterlink_engine.printable import duration, some_of
 from clusterlink_engine.sync.group_settings import GroupSettingsSync
 from clusterlink_engine.sync.offset_ages import OffsetAges
 from clusterlink_engine.sync.offset_writer import Mirrors, OffsetWriter
 from clusterlink_engine.sync.output_gate import OutputGate, OutputLostError
-from clusterlink_engine.sync.source_offsets import Snapshot, SourceOffsets, group_prefix
+from clusterlink_engine.sync.source_offsets import SourceOffsets, SourceOffsetSnapshot, group_prefix
 from clusterlink_engine.sync.task import NOTHING_SELECTED, OFFSETS_AHEAD, MirrorSyncTask, TaskError, task_error
 from clusterlink_engine.wire.cluster import Cluster
 
@@ -29,14 +29,14 @@ Part = Callable[[], Awaitable[list[TaskError]]]
 """Part of a run. It returns its errors."""
 
 
-class ConsumerOffsetSync(MirrorSyncTask):
+class ConsumerOffsetSyncTask(MirrorSyncTask):
     """Consumer offset sync of one link in one direction.
 
     Attributes:
         ages: Age of the copied offsets, on the clock of the event loop.
     """
 
-    name = "ConsumerOffsetSync"
+    name = "ConsumerOffsetSyncTask"
     overlap_seconds = 1.0
 
     def __init__(
@@ -185,7 +185,7 @@ class ConsumerOffsetSync(MirrorSyncTask):
         await all_of([self._once(key, part) for key, part in parts.items()])
         return True
 
-    async def _await_output(self, snapshot: Snapshot, mirrors: Sequence[MirrorTopic]) -> list[TaskError]:
+    async def _await_output(self, snapshot: SourceOffsetSnapshot, mirrors: Sequence[MirrorTopic]) -> list[TaskError]:
         """Wait until the offsets of a snapshot may be copied. Return an error if they are copied too early.
 
         Raises:
@@ -211,7 +211,7 @@ class ConsumerOffsetSync(MirrorSyncTask):
         )
         return [TaskError(OFFSETS_AHEAD, text)]
 
-    async def _count_skipped(self, snapshot: Snapshot, mirrors: Sequence[MirrorTopic]) -> list[TaskError]:
+    async def _count_skipped(self, snapshot: SourceOffsetSnapshot, mirrors: Sequence[MirrorTopic]) -> list[TaskError]:
         """Note which groups are below the start of a mirror topic, while its source still has these records."""
         used = {topic for offsets in snapshot.offsets.values() for topic, _ in offsets}
         starts = {(topic, index): log[0] for topic in used for index, log in self._mirrors.logs(topic).items()}

@@ -18,7 +18,8 @@ from itertools import islice
 from typing import Protocol
 
 from clusterlink_engine.admin.topic_admin import TopicAdmin
-from clusterlink_engine.errors import AlreadyExistsError, ClusterlinkError
+from clusterlink_engine.base.errors import AlreadyExistsError, ClusterlinkError
+from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.model.active_side import OlderTopics, following
 from clusterlink_engine.model.filters import Filter, named, select
 from clusterlink_engine.model.links import Direction, Link
@@ -27,7 +28,6 @@ from clusterlink_engine.model.names import MAX_TOPIC_NAME, is_internal
 from clusterlink_engine.model.properties import value_of
 from clusterlink_engine.model.stored import Named
 from clusterlink_engine.model.topic_settings import is_mirror
-from clusterlink_engine.printable import some_of
 from clusterlink_engine.sync.task import (
     LEFT_ALONE,
     NOTHING_SELECTED,

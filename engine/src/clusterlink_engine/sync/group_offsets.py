@@ -20,7 +20,7 @@ LogRange = tuple[int, int]
 
 
 @dataclass(slots=True)
-class Plan:
+class PlannedCommits:
     """Planned commits for one group.
 
     Attributes:
@@ -42,7 +42,7 @@ def plan(
     logs: Mapping[TopicPartition, LogRange],
     written: Mapping[TopicPartition, Collection[Mark]],
     is_due: Callable[[TopicPartition], bool],
-) -> Plan:
+) -> PlannedCommits:
     """Plan the commits for a group.
 
     Args:
@@ -54,7 +54,7 @@ def plan(
         written: Commits that the engine may replace.
         is_due: Returns whether a commit of the engine must be repeated, so that it does not expire.
     """
-    found = Plan()
+    found = PlannedCommits()
     for key, committed in source.items():
         if key not in logs:
             continue

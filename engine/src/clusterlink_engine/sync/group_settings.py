@@ -11,7 +11,7 @@ from functools import partial
 
 from clusterlink_engine.admin.consumer_groups import CONSUMER, SHARE, STREAMS
 from clusterlink_engine.admin.group_settings import alter_settings, has_group_settings, own_settings
-from clusterlink_engine.printable import some_of
+from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.sync.task import GROUP_SETTINGS_REFUSED, LEFT_ALONE, TaskError, task_error
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error

@@ -28,15 +28,15 @@ from clusterlink_engine.admin.group_offsets import (
     read_offsets,
 )
 from clusterlink_engine.admin.share_offsets import alter_start_offsets, read_start_offsets, started
-from clusterlink_engine.aio import Turns
-from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.base.aio import Turns
+from clusterlink_engine.base.errors import KafkaError
+from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.model.links import Link, LinkMode
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.synced import SyncedGroup
-from clusterlink_engine.printable import some_of
 from clusterlink_engine.sync.group_offsets import (
     LogRange,
-    Plan,
+    PlannedCommits,
     known_commits,
     past_ranges,
     plan,
@@ -44,7 +44,12 @@ from clusterlink_engine.sync.group_offsets import (
     with_restored,
 )
 from clusterlink_engine.sync.offset_ages import OffsetAges
-from clusterlink_engine.sync.source_offsets import Snapshot, read_share_groups, reading_errors, without_share_groups
+from clusterlink_engine.sync.source_offsets import (
+    SourceOffsetSnapshot,
+    read_share_groups,
+    reading_errors,
+    without_share_groups,
+)
 from clusterlink_engine.sync.task import (
     CONSUMER_GROUP_IN_USE_ERROR,
     NO_EFFECT,
@@ -123,7 +128,7 @@ class _Group:
     name: str
     source: Mapping[str, Mapping[int, Committed]]
     records: dict[str, SyncedGroup]
-    plan: Plan
+    plan: PlannedCommits
     is_shared: bool = False
     is_in_use: bool = False
     lacking: set[str] = field(default_factory=set)
@@ -182,7 +187,7 @@ class OffsetWriter:
         self,
         node: int,
         names: Collection[str],
-        snapshot: Snapshot,
+        snapshot: SourceOffsetSnapshot,
         mirrors: Sequence[MirrorTopic],
         *,
         is_ahead: bool = False,
@@ -319,11 +324,13 @@ class OffsetWriter:
                 )
                 for topic, committed in source.items()
             }
-            group = _Group(name, source, records, Plan(), is_shared=name in shared)
+            group = _Group(name, source, records, PlannedCommits(), is_shared=name in shared)
             group.plan = self._planned(group, offsets, logs)
             if at_rest is not None and at_rest.has_members:
                 errors.extend([self._in_use(name)] if group.plan.changes else [])
-                group.plan = Plan(kept=group.plan.kept)  # Remember only that the group is in use on this cluster.
+                group.plan = PlannedCommits(
+                    kept=group.plan.kept
+                )  # Remember only that the group is in use on this cluster.
                 group.is_in_use = True
             else:
                 errors.extend(self._kept(group, group.plan))
@@ -346,7 +353,7 @@ class OffsetWriter:
             for key, value in source.items()
         }
 
-    def _planned(self, group: _Group, present: Offsets, logs: Mapping[TopicPartition, LogRange]) -> Plan:
+    def _planned(self, group: _Group, present: Offsets, logs: Mapping[TopicPartition, LogRange]) -> PlannedCommits:
         now = asyncio.get_running_loop().time()
         committed_at = self._committed_at.get(group.name, {})
         return plan(
@@ -477,7 +484,7 @@ class OffsetWriter:
         )
         return TaskError(CONSUMER_GROUP_IN_USE_ERROR, text, is_retriable=False)
 
-    def _kept(self, group: _Group, found: Plan) -> list[TaskError]:
+    def _kept(self, group: _Group, found: PlannedCommits) -> list[TaskError]:
         if not found.kept:
             return []
         side = self._destination.side

@@ -14,10 +14,10 @@ from functools import partial
 from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.joint_requests import JointRequests
 from clusterlink_engine.admin.single_batches import LogOffset
-from clusterlink_engine.aio import Turns
-from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.base.aio import Turns
+from clusterlink_engine.base.errors import KafkaError
+from clusterlink_engine.base.retries import Delays
 from clusterlink_engine.model.mirrors import MirrorTopic
-from clusterlink_engine.retries import Delays
 from clusterlink_engine.sync.group_offsets import LogRange
 from clusterlink_engine.sync.uncommitted import Uncommitted
 from clusterlink_engine.wire.cluster import Cluster

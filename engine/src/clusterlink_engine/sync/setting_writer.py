@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from clusterlink_engine.admin.destruction import OwnerChose
 from clusterlink_engine.admin.topic_admin import Settings, TopicAdmin
-from clusterlink_engine.errors import BrokerRefusedError
+from clusterlink_engine.base.errors import BrokerRefusedError
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.numbers import whole_number
 from clusterlink_engine.model.seeding_settings import NO_RETENTION

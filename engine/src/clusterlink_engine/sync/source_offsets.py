@@ -12,8 +12,8 @@ from clusterlink_engine.admin.coordinators import at_leaders
 from clusterlink_engine.admin.group_membership import GROUP, find_coordinators
 from clusterlink_engine.admin.group_offsets import Offsets, fetch_offsets
 from clusterlink_engine.admin.share_offsets import fetch_positions, fetch_start_offsets, has_share_groups, started
-from clusterlink_engine.aio import Turns
-from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.base.aio import Turns
+from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.model.filters import Filter, named, select
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic
@@ -42,7 +42,7 @@ _STARTS_SECONDS = 1.0
 
 
 @dataclass(slots=True)
-class Snapshot:
+class SourceOffsetSnapshot:
     """Offsets of the selected groups of one coordinator at the source.
 
     Attributes:
@@ -82,7 +82,9 @@ class SourceOffsets:
         self._sizes = {node: size for node, size in self._sizes.items() if node in nodes}
         return sorted(nodes)
 
-    async def read(self, node: int, link: Link, mirrors: Sequence[MirrorTopic], *, is_last: bool) -> Snapshot:
+    async def read(
+        self, node: int, link: Link, mirrors: Sequence[MirrorTopic], *, is_last: bool
+    ) -> SourceOffsetSnapshot:
         """Return the last committed offsets of the groups that a broker coordinates.
 
         Args:
@@ -96,7 +98,7 @@ class SourceOffsets:
         """
         names = {mirror.source_topic: mirror.name for mirror in mirrors}
         async with self._reading:
-            snapshot = Snapshot(asyncio.get_running_loop().time())
+            snapshot = SourceOffsetSnapshot(asyncio.get_running_loop().time())
             described = await describe_listed(self._source, node)
             listed = {group.group_id: group.type for group in described}
             selected = await asyncio.to_thread(_selected, link.consumer_offset_sync.group_filters, listed)
@@ -128,7 +130,13 @@ class SourceOffsets:
         return snapshot
 
     async def _fetch(
-        self, node: int, types: Mapping[str, str], topics: Collection[str], snapshot: Snapshot, *, is_last: bool
+        self,
+        node: int,
+        types: Mapping[str, str],
+        topics: Collection[str],
+        snapshot: SourceOffsetSnapshot,
+        *,
+        is_last: bool,
     ) -> dict[str, Offsets]:
         """Return the offsets of some groups, and add their errors to the snapshot."""
         source, shared = self._source, [name for name, kind in types.items() if kind == SHARE]
@@ -200,7 +208,8 @@ async def read_share_groups(
     found: dict[str, Offsets] = {}
     codes: Mapping[str, int] = dict.fromkeys(groups, Code.UNSUPPORTED_VERSION)
     if await has_share_groups(cluster, node):
-        found, codes = await (fetch_positions if is_source else fetch_start_offsets)(cluster, node, groups, topics)
+        fetch = fetch_positions if is_source else fetch_start_offsets
+        found, codes = await fetch(cluster, node, groups, topics)
     unsupported = [group for group, code in codes.items() if code == Code.UNSUPPORTED_VERSION]
     others = {group: code for group, code in codes.items() if code != Code.UNSUPPORTED_VERSION}
     return found, [*(without_share_groups(cluster, group) for group in unsupported), *reading_errors(cluster, others)]

@@ -8,11 +8,11 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from clusterlink_engine.admin.joint_requests import JointRequests
-from clusterlink_engine.aio import Tasks, wait_for
-from clusterlink_engine.errors import ClusterlinkError, KafkaError, StateUnavailableError, is_retriable
+from clusterlink_engine.base.aio import Tasks, wait_for
+from clusterlink_engine.base.errors import ClusterlinkError, KafkaError, StateUnavailableError, is_retriable
+from clusterlink_engine.base.printable import duration, printable
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic
-from clusterlink_engine.printable import duration, printable
 
 log = logging.getLogger(__name__)
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from clusterlink_engine.admin.topic_admin import LastSettings, Settings, TopicAdmin
-from clusterlink_engine.errors import BrokerRefusedError
+from clusterlink_engine.base.errors import BrokerRefusedError
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.numbers import whole_number
@@ -70,7 +70,7 @@ class _Memory:
     settled: _State | None = None
 
 
-class TopicConfigSync(MirrorSyncTask):
+class TopicConfigSyncTask(MirrorSyncTask):
     """Topic config sync of one link in one direction.
 
     Attributes:

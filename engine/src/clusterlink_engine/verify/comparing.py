@@ -249,10 +249,10 @@ class _Verification:
             if theirs != ours and not (both_only and (theirs is None or ours is None)):
                 self._differs(_kind(theirs, ours), offset, isolation, _shown(theirs), _shown(ours))
             if compared - reported >= _PROGRESS_EVERY:
-                self._progress(partition, (compared - reported) * is_counted)
+                self._progress(partition, compared - reported if is_counted else 0)
                 reported = compared
-        self._progress(partition, (compared - reported) * is_counted)
-        self._report.records += compared * is_counted
+        self._progress(partition, compared - reported if is_counted else 0)
+        self._report.records += compared if is_counted else 0
 
     def compare_keys(self, isolation: str, start: int, end: int) -> None:
         """Compare the last record of each key. Newer source records count too, because they replace earlier ones."""

@@ -10,12 +10,12 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import Send
 
-from clusterlink_engine.aio import CallerTurns
 from clusterlink_engine.api.access import Caller, Slots, with_role
 from clusterlink_engine.api.audit import current_caller, name_client
 from clusterlink_engine.api.errors import FailedCall
 from clusterlink_engine.api.gate import Gate
-from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.base.aio import CallerTurns
+from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_proto import v1
 
 Result = TypeVar("Result")

@@ -17,7 +17,7 @@ from starlette.types import Receive, Scope, Send
 from clusterlink_engine.api.errors import FailedCall, plain_error, refusal_of
 from clusterlink_engine.api.plain import from_plain, to_json
 from clusterlink_engine.api.request_limits import admit_list, check_sizes
-from clusterlink_engine.errors import ClusterlinkError, InvalidArgumentError, NotFoundError, PermissionDeniedError
+from clusterlink_engine.base.errors import ClusterlinkError, InvalidArgumentError, NotFoundError, PermissionDeniedError
 from clusterlink_engine.web.backend import JSON, Backend, require_json
 from clusterlink_proto import v1
 from clusterlink_proto.discarded import line

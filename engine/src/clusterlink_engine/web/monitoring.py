@@ -14,7 +14,7 @@ from starlette.routing import Route
 from starlette.types import ASGIApp
 
 from clusterlink_engine.observability.exposition import CONTENT_TYPE
-from clusterlink_engine.web.protection import Protection
+from clusterlink_engine.web.protection import RequestGuard
 from clusterlink_engine.web.shared import Shared, SharedResponse
 
 Result = TypeVar("Result")
@@ -58,7 +58,7 @@ class Monitoring:
             Route("/readyz", self.get_readiness),
         ]
         app = Starlette(routes=routes, exception_handlers={HTTPException: not_served})
-        return Protection(app, only_own_names=False)
+        return RequestGuard(app, only_own_names=False)
 
     async def on_loop(self, coroutine: Coroutine[Any, Any, Result]) -> Result:
         """Run a coroutine on the main event loop."""

@@ -12,9 +12,9 @@ from starlette.datastructures import Headers, MutableHeaders
 from starlette.responses import PlainTextResponse
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from clusterlink_engine.address import network_of
-from clusterlink_engine.errors import TooManyCallsError
-from clusterlink_engine.rates import Rates
+from clusterlink_engine.base.address import network_of
+from clusterlink_engine.base.errors import TooManyCallsError
+from clusterlink_engine.base.rates import Rates
 
 _HEADERS = {
     "content-security-policy": "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; "
@@ -32,7 +32,7 @@ _OWN_HOST = re.compile(r"(localhost|127(\.\d{1,3}){3}|\[::1\])(:\d+)?", re.IGNOR
 _MAX_PER_SECOND, _WAIT_SECONDS = 500, 1.0
 
 
-class Protection:
+class RequestGuard:
     """ASGI application around another one."""
 
     def __init__(self, app: ASGIApp, *, only_own_names: bool) -> None:

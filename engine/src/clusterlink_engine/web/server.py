@@ -22,9 +22,9 @@ from uvicorn.config import Config
 from uvicorn.protocols.http.h11_impl import H11Protocol
 from uvicorn.server import ServerState
 
-from clusterlink_engine.address import format_address, network_of, parse_address
-from clusterlink_engine.errors import InvalidArgumentError, TooManyCallsError
-from clusterlink_engine.rates import Rates
+from clusterlink_engine.base.address import format_address, network_of, parse_address
+from clusterlink_engine.base.errors import InvalidArgumentError, TooManyCallsError
+from clusterlink_engine.base.rates import Rates
 from clusterlink_engine.security.expiry import CALLERS, chain_of
 
 log = logging.getLogger(__name__)

@@ -21,7 +21,7 @@ from clusterlink_engine.api.access import authorize
 from clusterlink_engine.api.certificates import Certificates
 from clusterlink_engine.api.errors import refusal_of
 from clusterlink_engine.api.gate import Gate
-from clusterlink_engine.errors import ClusterlinkError, PermissionDeniedError
+from clusterlink_engine.base.errors import ClusterlinkError, PermissionDeniedError
 from clusterlink_engine.events.journal import Add
 from clusterlink_engine.model.events import Event
 from clusterlink_engine.settings import Role, Settings
@@ -29,7 +29,7 @@ from clusterlink_engine.web.backend import Backend, Execute
 from clusterlink_engine.web.files import Files
 from clusterlink_engine.web.json_api import JsonApi, error_response
 from clusterlink_engine.web.monitoring import Monitoring, not_served
-from clusterlink_engine.web.protection import Protection
+from clusterlink_engine.web.protection import RequestGuard
 from clusterlink_engine.web.rest.app import RestApi
 from clusterlink_engine.web.server import WebServer
 
@@ -89,7 +89,7 @@ class Site:
         app = Starlette(routes=routes, exception_handlers=handlers, middleware=[compression])
         # Tokens protect from DNS rebinding, because browsers do not send them.
         only_own_names = gate.is_open and http.is_local
-        self.app: ASGIApp = Protection(app, only_own_names=only_own_names)
+        self.app: ASGIApp = RequestGuard(app, only_own_names=only_own_names)
 
     def _in_thread(self, add_event: Add) -> Add:
         """Return a function for the thread of the web server that adds an event on the event loop of the engine."""

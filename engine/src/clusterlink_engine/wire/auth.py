@@ -19,9 +19,9 @@ from kafka.protocol.sasl import (
     SaslHandshakeResponse,
 )
 
-from clusterlink_engine.address import parse_address
-from clusterlink_engine.errors import AuthenticationFailedError, KafkaError, Side, TokenMissingError
-from clusterlink_engine.printable import without_secrets
+from clusterlink_engine.base.address import parse_address
+from clusterlink_engine.base.errors import AuthenticationFailedError, KafkaError, Side, TokenMissingError
+from clusterlink_engine.base.printable import without_secrets
 from clusterlink_engine.security import kerberos, tokens
 from clusterlink_engine.security.oauth_client import TokenError
 from clusterlink_engine.security.proxy import Proxy

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import Enum
 
-from clusterlink_engine.errors import Side, UnsupportedClusterError
+from clusterlink_engine.base.errors import Side, UnsupportedClusterError
 from clusterlink_engine.wire.protocol import fetch, list_offsets, produce
 from clusterlink_engine.wire.protocol.api_names import API_NAMES
 
@@ -62,7 +62,7 @@ _GROUPS = {"ListGroups": (1, 5), "DescribeGroups": (3, 5), "FindCoordinator": (3
 _ACLS = {"DescribeAcls": (1, 3)}
 
 
-class Use(Enum):
+class ClusterRole(Enum):
     """Use of a cluster by the engine."""
 
     SOURCE = _Needs("the source of a link", "2.4", _READING)
@@ -91,11 +91,11 @@ class Capabilities:
     versions: Mapping[int, tuple[int, int]]
 
     @property
-    def main_use(self) -> Use:
+    def main_use(self) -> ClusterRole:
         """Use without which no link works."""
-        return Use.SOURCE if self.side is Side.REMOTE else Use.DESTINATION
+        return ClusterRole.SOURCE if self.side is Side.REMOTE else ClusterRole.DESTINATION
 
-    def refusal(self, use: Use) -> str | None:
+    def refusal(self, use: ClusterRole) -> str | None:
         """Return why the cluster cannot be used in this way, as sentences for users. None if it can."""
         needs: _Needs = use.value
         lacking = [text for name, wanted in needs.versions.items() if (text := self._lack(name, *wanted))]
@@ -107,7 +107,7 @@ class Capabilities:
             f"{', '.join(lacking[:_MAX_NAMED])}{more}. Use a cluster that is compatible with Kafka {needs.kafka} or newer."
         )
 
-    def require(self, use: Use) -> None:
+    def require(self, use: ClusterRole) -> None:
         """Raise UnsupportedClusterError if the cluster cannot be used in this way."""
         if text := self.refusal(use):
             raise UnsupportedClusterError(text, side=self.side)

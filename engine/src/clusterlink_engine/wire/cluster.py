@@ -15,9 +15,9 @@ from kafka.protocol.metadata.api_versions import ApiVersionsRequest, ApiVersions
 from kafka.protocol.metadata.metadata import MetadataRequest, MetadataResponse
 
 from clusterlink_engine import __version__
-from clusterlink_engine.address import format_address, parse_address
-from clusterlink_engine.aio import Turns
-from clusterlink_engine.errors import (
+from clusterlink_engine.base.address import format_address, parse_address
+from clusterlink_engine.base.aio import Turns
+from clusterlink_engine.base.errors import (
     ClusterTimeoutError,
     ClusterUnavailableError,
     KafkaError,
@@ -25,7 +25,7 @@ from clusterlink_engine.errors import (
     Side,
     WrongClusterError,
 )
-from clusterlink_engine.retries import Backoff
+from clusterlink_engine.base.retries import Backoff
 from clusterlink_engine.security import expiry, oauth_client
 from clusterlink_engine.security.connection import Security, Tls
 from clusterlink_engine.security.validity import Expiry

@@ -19,8 +19,8 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from time import monotonic
 
-from clusterlink_engine.address import format_address
-from clusterlink_engine.errors import (
+from clusterlink_engine.base.address import format_address
+from clusterlink_engine.base.errors import (
     ClusterTimeoutError,
     ClusterUnavailableError,
     KafkaError,
@@ -29,7 +29,7 @@ from clusterlink_engine.errors import (
     UnresolvableBootstrapError,
     UnsupportedClusterError,
 )
-from clusterlink_engine.printable import printable
+from clusterlink_engine.base.printable import printable
 from clusterlink_engine.wire.arrivals import Arrival, Arrivals, Share
 from clusterlink_engine.wire.dialing import Dialer
 from clusterlink_engine.wire.frames import FrameBuffer, FramePool

@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from clusterlink_engine.errors import ClusterUnavailableError, KafkaError, Side
+from clusterlink_engine.base.errors import ClusterUnavailableError, KafkaError, Side
 from clusterlink_engine.wire.arrivals import Share
 from clusterlink_engine.wire.connection import Connection
 

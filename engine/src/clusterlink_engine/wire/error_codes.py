@@ -5,8 +5,8 @@ from enum import IntEnum
 
 from kafka import errors as kafka_errors
 
+from clusterlink_engine.base.errors import BrokerRefusedError, Side
 from clusterlink_engine.core.events import AppendError
-from clusterlink_engine.errors import BrokerRefusedError, Side
 
 
 class Code(IntEnum):

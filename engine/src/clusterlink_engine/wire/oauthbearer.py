@@ -3,7 +3,7 @@
 import json
 from collections.abc import Mapping
 
-from clusterlink_engine.printable import without_secrets
+from clusterlink_engine.base.printable import without_secrets
 
 
 class OAuthBearer:

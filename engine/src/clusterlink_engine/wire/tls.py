@@ -4,7 +4,7 @@ import asyncio
 import logging
 import ssl
 
-from clusterlink_engine.errors import CertificateRefusedError, ClusterUnavailableError, KafkaError, Side
+from clusterlink_engine.base.errors import CertificateRefusedError, ClusterUnavailableError, KafkaError, Side
 from clusterlink_engine.security import pem
 from clusterlink_engine.security.connection import Tls
 

@@ -156,7 +156,7 @@ class Tally:
             return self._counts[key]
 
 
-class Links:
+class KnownLinks:
     """The links of the engine, together with the changes that this session plans."""
 
     def __init__(self, fetch: Callable[[], Iterable[v1.Link]]) -> None:
@@ -275,7 +275,7 @@ class Session:
         self.has_operators = has_operators
         self.activity = Activity(client.wait)
         self.source_was_missing = False
-        self.links = Links(client.list_links)
+        self.links = KnownLinks(client.list_links)
         self.link_names = NamesInState()
         self.mirror_names = NamesInState()
         self.replaced_mirrors = NamesInState()

@@ -9,7 +9,7 @@ import grpc
 import psutil
 import pytest
 
-from clusterlink_engine.errors import InvalidArgumentError
+from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.settings import Api, Role, SettingsError
 from clusterlink_proto.channel import CredentialsError, Tls, open_channel, why_refused
 from tests.support.api_server import ADMITTED, TOKENS, WRONG, Pki, asked, known, made, serving

@@ -15,8 +15,8 @@ import grpc
 import pytest
 
 from clusterlink_engine.api.errors import details_of, refusal_of
+from clusterlink_engine.base.errors import NotLeadingError
 from clusterlink_engine.cli.main import main
-from clusterlink_engine.errors import NotLeadingError
 from clusterlink_engine.gateway.engine_calls import EngineChannel
 from clusterlink_engine.security.renewal import CertificateFiles
 from clusterlink_proto import rpc, v1

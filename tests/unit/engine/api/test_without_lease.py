@@ -5,7 +5,7 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from clusterlink_engine.api.calls import Standing
+from clusterlink_engine.api.calls import LeaseStatus
 from clusterlink_engine.api.errors import plain_error
 from clusterlink_engine.api.peers.service import Peers
 from clusterlink_engine.api.peers.transport import PeerTransport
@@ -26,7 +26,7 @@ async def hosts():
             async def describe(_, name=name):
                 return v1.Engine(instance_id=name)
 
-            standing = Standing(
+            standing = LeaseStatus(
                 lambda name=name: f"{name} has lost the local cluster." * (name in lost),
                 lambda name=name: [other.socket for key, other in transports.items() if key != name],
             )

@@ -2,21 +2,21 @@
 
 from dataclasses import fields, replace
 
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.checks.facts.known import Known
 from clusterlink_engine.checks.facts.move import (
-    Access,
     Acls,
     ClusterAccess,
     Coverage,
     Cutover,
     Failover,
+    Principals,
     SourceGroups,
     SourceTopics,
     Topic,
 )
 from clusterlink_engine.checks.finding import one_for_each_code
 from clusterlink_engine.checks.selection import judge
-from clusterlink_engine.errors import Side
 from clusterlink_engine.model.acls import Acl
 from clusterlink_engine.model.lag import TopicLag
 from clusterlink_engine.model.links import Link, LinkMode, RemoteCluster
@@ -66,7 +66,7 @@ def facts(*, listed=None, **changes):
     failover = changed(Failover(LINK, [topic()], failback_needs=Known([])))
     mirrors = [found.mirror for found in failover.topics]
     names = {mirror.source_topic: mirror.name for mirror in mirrors}
-    access = changed(Access(Side.LOCAL, CLUSTER, CLUSTER, {"TOPIC": names}))
+    access = changed(Principals(Side.LOCAL, CLUSTER, CLUSTER, {"TOPIC": names}))
     coverage = Coverage(failover.link, Side.LOCAL, listed or source_topics(), set(names), failover.copied_groups)
     cutover = changed(Cutover(access, coverage, mirrors, groups(), Known({"orders": 3}), Known({"orders": 3})))
     assert not unused

@@ -3,11 +3,11 @@
 import pytest
 
 from clusterlink_engine.admin.group_members import Group, Member
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.checks import selection
 from clusterlink_engine.checks.facts.compatibility import consumer_groups
 from clusterlink_engine.checks.facts.known import Known
 from clusterlink_engine.checks.facts.route import Accepted, Compatibility, GatewayClients
-from clusterlink_engine.errors import Side
 from clusterlink_engine.model.gateway_reports import RouteClient
 
 _SCRAM = "SCRAM-SHA-256"

@@ -6,9 +6,10 @@ from typing import Any
 import pytest
 
 from clusterlink_engine.admin.group_members import Group, Member
+from clusterlink_engine.base.errors import ClusterTimeoutError, Side
 from clusterlink_engine.checks import selection
 from clusterlink_engine.checks.facts.known import Known
-from clusterlink_engine.checks.facts.move import Access
+from clusterlink_engine.checks.facts.move import Principals
 from clusterlink_engine.checks.facts.route import (
     GatewayClients,
     RouteClients,
@@ -18,7 +19,6 @@ from clusterlink_engine.checks.facts.route import (
     Usage,
 )
 from clusterlink_engine.checks.finding import Finding
-from clusterlink_engine.errors import ClusterTimeoutError, Side
 from clusterlink_engine.model.acls import Acl, denial
 from clusterlink_engine.model.gateway_reports import RouteClient
 from clusterlink_engine.model.lag import TopicLag
@@ -66,7 +66,7 @@ def _of_setup(route=_ROUTE, topics=None, **changes):
 
 def _of_access(source=CLUSTER, target=CLUSTER, own_users=()):
     names = {"TOPIC": {"orders": "orders"}, "GROUP": {"billing": "billing"}, "TRANSACTIONAL_ID": {"tx": "tx"}}
-    return _judge(Access(Side.LOCAL, source, target, names, own_users))
+    return _judge(Principals(Side.LOCAL, source, target, names, own_users))
 
 
 def _is_one(found: list[Finding], code: str, *words: str, refuses: bool = True) -> None:

@@ -15,18 +15,18 @@ import grpc
 from grpc import aio
 
 from clusterlink_engine import __version__
-from clusterlink_engine.aio import now_ms, wait_for
 from clusterlink_engine.api.peers.transport import no_connection
+from clusterlink_engine.base.aio import now_ms, wait_for
+from clusterlink_engine.base.errors import ClusterlinkError, NotLeadingError, StateFencedError
+from clusterlink_engine.base.retries import stalls
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.messages import Command, Key, WorkerReport, for_report, report_pauses
-from clusterlink_engine.coordination.mirror_ends import End
+from clusterlink_engine.coordination.mirror_ends import CopiedEnd
 from clusterlink_engine.coordination.worker import LocalWorker
-from clusterlink_engine.errors import ClusterlinkError, NotLeadingError, StateFencedError
 from clusterlink_engine.model import events
 from clusterlink_engine.model.events import Event
 from clusterlink_engine.model.mirrors import PartitionProgress
 from clusterlink_engine.replication.status import PartitionStatus
-from clusterlink_engine.retries import stalls
 from clusterlink_engine.state.records import VERSION as STATE_VERSION
 from clusterlink_engine.state.records import decode, encode, key_of
 
@@ -107,7 +107,7 @@ class Peers:
         return b""
 
     async def _receive_ends(self, data: bytes, context: aio.ServicerContext[Any, Any]) -> bytes:
-        await (await self._leading(context)).mirror_ends.take(map(End._make, json.loads(data)))
+        await (await self._leading(context)).mirror_ends.take(map(CopiedEnd._make, json.loads(data)))
         return b""
 
     async def _receive_events(self, data: bytes, context: aio.ServicerContext[Any, Any]) -> bytes:

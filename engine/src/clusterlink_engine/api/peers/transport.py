@@ -9,11 +9,11 @@ from pathlib import Path
 
 from grpc import aio
 
-from clusterlink_engine.address import MAX_SOCKET_PATH_BYTES, format_address, parse_address
 from clusterlink_engine.api.certificates import Certificates
 from clusterlink_engine.api.listeners import is_listened_on
+from clusterlink_engine.base.address import MAX_SOCKET_PATH_BYTES, format_address, parse_address
+from clusterlink_engine.base.errors import NotLeadingError
 from clusterlink_engine.coordination.group import Member
-from clusterlink_engine.errors import NotLeadingError
 from clusterlink_engine.settings import Peers, SettingsError
 from clusterlink_proto.channel import why_refused, why_unreachable
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
-from clusterlink_engine.errors import Side
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.routes.gateways import Gateways

@@ -3,8 +3,8 @@
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
+from clusterlink_engine.base.printable import duration
 from clusterlink_engine.checks.finding import Finding, Severity
-from clusterlink_engine.printable import duration
 
 Value = TypeVar("Value")
 

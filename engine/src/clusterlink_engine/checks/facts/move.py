@@ -5,8 +5,8 @@ from dataclasses import dataclass, field
 from math import inf
 from typing import NamedTuple
 
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.checks.facts.known import Known
-from clusterlink_engine.errors import Side
 from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup
 from clusterlink_engine.model.acls import Acl
 from clusterlink_engine.model.lag import TopicLag
@@ -54,7 +54,7 @@ class ClusterAccess(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Access:
+class Principals:
     """Users, ACLs and quotas of both clusters.
 
     Attributes:
@@ -153,7 +153,7 @@ class Cutover:
         target_replicas: Replication factors by mirror topic.
     """
 
-    access: Access
+    access: Principals
     coverage: Coverage
     mirrors: Sequence[MirrorTopic]
     groups: Known[SourceGroups] = field(default_factory=Known)

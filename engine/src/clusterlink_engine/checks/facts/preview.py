@@ -28,7 +28,7 @@ class LiveSource(NamedTuple):
     rate: float
 
 
-class Selection(NamedTuple):
+class SelectedTopics(NamedTuple):
     """Names of the source topics that the filters of a link select."""
 
     topics: Sequence[str]
@@ -52,7 +52,7 @@ class Applications(NamedTuple):
     at: int
 
 
-class Removal(NamedTuple):
+class RemovalRequest(NamedTuple):
     """Deletion of mirror topics. The topics of those in `destroyed` are deleted with their data."""
 
     mirrors: Mirrors

@@ -5,9 +5,10 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from clusterlink_engine.admin.group_members import Group
+from clusterlink_engine.base.errors import KafkaError, Side
+from clusterlink_engine.base.printable import printable, quoted_name
 from clusterlink_engine.checks.facts.known import Known
 from clusterlink_engine.checks.facts.move import Pairs
-from clusterlink_engine.errors import KafkaError, Side
 from clusterlink_engine.model.gateway_reports import RouteClient
 from clusterlink_engine.model.lag import TopicLag
 from clusterlink_engine.model.producer_ids import is_through_gateway
@@ -15,7 +16,6 @@ from clusterlink_engine.model.route_rules import Versions
 from clusterlink_engine.model.route_tables import PartitionProducer, TransactionState
 from clusterlink_engine.model.routes import Route, other_side
 from clusterlink_engine.model.states import MirrorTopicState
-from clusterlink_engine.printable import printable, quoted_name
 from clusterlink_engine.replication.gap_strategy import fills_gaps
 from clusterlink_engine.routes.groups import is_placeholder
 

@@ -3,12 +3,12 @@
 from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.checks.facts.certificates import of_route
 from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.checks.finding import Finding, Requirement
 from clusterlink_engine.coordination.group import Member
 from clusterlink_engine.coordination.lost_processes import LostProcess
-from clusterlink_engine.errors import Side
 from clusterlink_engine.lifecycle.status.overview import LinkNow, Snapshot, TopicNow
 from clusterlink_engine.model import failovers, switchovers
 from clusterlink_engine.model.protection import Protection

@@ -16,24 +16,24 @@ from clusterlink_engine.admin.group_offsets import fetch_offsets
 from clusterlink_engine.admin.markers import may_write_markers
 from clusterlink_engine.admin.open_transactions import sees_all_transactions
 from clusterlink_engine.admin.permission_probe import cluster_operations
-from clusterlink_engine.aio import all_of, both
+from clusterlink_engine.base.aio import all_of, both
+from clusterlink_engine.base.errors import BrokerRefusedError, KafkaError, Side, UnsupportedClusterError
+from clusterlink_engine.base.printable import counted
 from clusterlink_engine.checks.facts.copy.source import CommitRates, ping
 from clusterlink_engine.checks.facts.known import Known
 from clusterlink_engine.checks.facts.move import Acls, ClusterAccess, Commits, SourceGroup, SourceGroups, SourceTopics
-from clusterlink_engine.errors import BrokerRefusedError, KafkaError, Side, UnsupportedClusterError
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic
 from clusterlink_engine.model.names import is_internal
 from clusterlink_engine.model.topic_settings import is_mirror
-from clusterlink_engine.printable import counted
 from clusterlink_engine.runtime.flow import ReplicationFlow
 from clusterlink_engine.runtime.link import LinkRuntime, open_remote
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.state.view import View
 from clusterlink_engine.sync.discovery import copies_of_ours, is_named_after
 from clusterlink_engine.sync.source_offsets import read_share_groups
-from clusterlink_engine.wire.capabilities import Use
+from clusterlink_engine.wire.capabilities import ClusterRole
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code
 
@@ -245,7 +245,7 @@ async def _groups(cluster: Cluster, topics: frozenset[str]) -> SourceGroups:
 
 
 async def _failback_needs(cluster: Cluster, topic: str) -> Sequence[str]:
-    (await cluster.capabilities()).require(Use.FAILBACK)
+    (await cluster.capabilities()).require(ClusterRole.FAILBACK)
     needs = [] if await may_write_markers(cluster, topic) else ["ALTER on the cluster"]
     return needs if await sees_all_transactions(cluster) else [*needs, "DESCRIBE on the transactional id *"]
 

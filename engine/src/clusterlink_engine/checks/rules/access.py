@@ -3,12 +3,12 @@
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
+from clusterlink_engine.base.printable import counted, quoted_name, some_of
 from clusterlink_engine.checks.facts.known import dated, unchecked
-from clusterlink_engine.checks.facts.move import Access, Cutover
+from clusterlink_engine.checks.facts.move import Cutover, Principals
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
 from clusterlink_engine.model.acls import Acl, denial
-from clusterlink_engine.printable import counted, quoted_name, some_of
 
 _EVERY_USER = "User:*"
 
@@ -18,8 +18,8 @@ _IMPLIED_BY = {"DESCRIBE": ("READ", "WRITE", "DELETE", "ALTER"), "DESCRIBE_CONFI
 _Resource = tuple[str, bool]
 
 
-@rule(Access, "USERS")
-def users(facts: Access) -> Iterator[Finding]:
+@rule(Principals, "USERS")
+def users(facts: Principals) -> Iterator[Finding]:
     """Check that the other cluster has each SCRAM user. It is only a warning if ACLs keep the user from these topics."""
     source, target, acls = facts.source.users, facts.target.users, facts.source.acls.value
     if source.value is None or target.value is None:
@@ -47,8 +47,8 @@ def users(facts: Access) -> Iterator[Finding]:
             yield dated(Finding("USERS", severity, text, subject=names), source, target)
 
 
-@rule(Access, "ACLS")
-def acls(facts: Access) -> Iterator[Finding]:
+@rule(Principals, "ACLS")
+def acls(facts: Principals) -> Iterator[Finding]:
     """Check that the other cluster has the ACLs of these topics, and of the groups and transactions of their users."""
     source, target = facts.source.acls, facts.target.acls
     if source.value is None or target.value is None:
@@ -82,8 +82,8 @@ def authorizers(facts: Cutover) -> Iterator[Finding]:
     yield dated(found, source, target)
 
 
-@rule(Access, "QUOTAS")
-def quotas(facts: Access) -> Iterator[Finding]:
+@rule(Principals, "QUOTAS")
+def quotas(facts: Principals) -> Iterator[Finding]:
     """Check that the other cluster has each quota."""
     source, target = facts.source.quotas, facts.target.quotas
     if source.value is None or target.value is None:
@@ -107,7 +107,7 @@ def _has_acls(topics: Collection[str], acls: Collection[Acl]) -> bool:
     return "*" in names or all(topic in names or topic.startswith(prefixes) for topic in topics)
 
 
-def _needed_acls(facts: Access) -> dict[Acl, list[_Resource]]:
+def _needed_acls(facts: Principals) -> dict[Acl, list[_Resource]]:
     """Return the source's ACLs of the topics, and of the groups and transactions of their users, with their resources."""
     needed = _acls_of(facts, "TOPIC")
     users = {acl.principal for acl in needed}
@@ -117,7 +117,7 @@ def _needed_acls(facts: Access) -> dict[Acl, list[_Resource]]:
     return needed
 
 
-def _acls_of(facts: Access, kind: str) -> dict[Acl, list[_Resource]]:
+def _acls_of(facts: Principals, kind: str) -> dict[Acl, list[_Resource]]:
     """Return the source's ACLs for a type of resource, each with its resources on the target."""
     names, own = facts.names.get(kind), {f"User:{user}" for user in facts.own_users}
     found: dict[Acl, list[_Resource]] = {}

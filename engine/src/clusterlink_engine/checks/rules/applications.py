@@ -5,6 +5,7 @@ A list of groups follows its heading, with one indented line for each group.
 
 from collections.abc import Iterator, Sequence
 
+from clusterlink_engine.base.printable import counted, duration, printable, shown_name, some_of
 from clusterlink_engine.checks.facts.preview import Applications, LiveSource, Mirrors
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
@@ -12,7 +13,6 @@ from clusterlink_engine.lifecycle.commands.bulk_changes import Action
 from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup
 from clusterlink_engine.model.lag_text import SOURCE_IS_MIRROR
 from clusterlink_engine.model.states import MirrorError
-from clusterlink_engine.printable import counted, duration, printable, shown_name, some_of
 
 _MAX_GROUPS = 10
 

@@ -3,12 +3,12 @@
 from collections.abc import Iterator
 from datetime import UTC, datetime
 
+from clusterlink_engine.base.printable import counted, duration, some_of
 from clusterlink_engine.checks.facts.certificates import Certificates
 from clusterlink_engine.checks.facts.status import RouteNow
 from clusterlink_engine.checks.finding import Finding, Requirement, Severity
 from clusterlink_engine.checks.permissions import Feature
 from clusterlink_engine.checks.rule import rule
-from clusterlink_engine.printable import counted, duration, some_of
 from clusterlink_engine.security.validity import CA, CALLER, SERVER, Expiry, due
 
 _CODE = "CERTIFICATE_EXPIRES"
@@ -42,7 +42,8 @@ def gateway_certificates_last(now: RouteNow) -> Iterator[Finding]:
 def _sentence(uses: list[Expiry], now: float) -> str:
     first = uses[0]
     places = {
-        use.use + f" at {use.address}" * bool(use.address) + f" of {use.holder}" * bool(use.holder) for use in uses
+        use.use + (f" at {use.address}" if use.address else "") + (f" of {use.holder}" if use.holder else "")
+        for use in uses
     }
     date = f"{datetime.fromtimestamp(max(first.at, 0), UTC):%Y-%m-%d %H:%M} UTC"
     end = f"expires in {duration(first.at - now)}, on {date}" if first.at > now else f"expired on {date}"

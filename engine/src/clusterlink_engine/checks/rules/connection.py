@@ -4,11 +4,11 @@ from collections.abc import Iterator
 
 from clusterlink_engine.admin.cluster_identity import HOW_TO_TELL
 from clusterlink_engine.admin.connectivity import HOW_TO_ADVERTISE
+from clusterlink_engine.base.errors import AuthenticationFailedError
 from clusterlink_engine.checks.facts.link.observed import Bootstrap, Brokers, Identity, Unchecked, Version
 from clusterlink_engine.checks.finding import Finding, Requirement, Severity
 from clusterlink_engine.checks.permissions import AUTHENTICATION, Feature
 from clusterlink_engine.checks.rule import rule
-from clusterlink_engine.errors import AuthenticationFailedError
 
 
 @rule(Unchecked, "NOT_CHECKED")

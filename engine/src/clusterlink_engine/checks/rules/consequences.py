@@ -2,13 +2,14 @@
 
 from collections.abc import Iterator
 
+from clusterlink_engine.base.printable import command_line, some_of
 from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.checks.facts.preview import (
     CutoverRequest,
     Links,
     Mirrors,
     Rebuild,
-    Removal,
+    RemovalRequest,
     Retention,
     RoutedFailover,
 )
@@ -21,7 +22,6 @@ from clusterlink_engine.model.links import EARLIEST
 from clusterlink_engine.model.states import ONLY_COPY, MirrorTopicState
 from clusterlink_engine.model.topic_settings import shortens_retention
 from clusterlink_engine.model.transition_table import Unchanged
-from clusterlink_engine.printable import command_line, some_of
 
 _STOPS = (Action.PROMOTE, Action.FAILOVER)
 
@@ -104,8 +104,8 @@ def offsets_are_copied(facts: CutoverRequest) -> Iterator[Finding]:
         yield Finding("GROUPS_NOT_COPIED", Severity.WARNING, text)
 
 
-@rule(Removal, "TOPIC_DELETED", "MAY_BE_ONLY_COPY", "CREATED_AGAIN")
-def no_topic_is_destroyed(facts: Removal) -> Iterator[Finding]:
+@rule(RemovalRequest, "TOPIC_DELETED", "MAY_BE_ONLY_COPY", "CREATED_AGAIN")
+def no_topic_is_destroyed(facts: RemovalRequest) -> Iterator[Finding]:
     """Check that a deletion destroys no records, and that the link does not create the mirror topics again."""
     _, mirrors, links = facts
     if not mirrors:
@@ -130,8 +130,8 @@ def no_topic_is_destroyed(facts: Removal) -> Iterator[Finding]:
         yield Finding("CREATED_AGAIN", Severity.WARNING, text)
 
 
-@rule(Removal, "UNLIMITED_RETENTION", "PRODUCERS_STAY_BLOCKED")
-def no_setting_is_left(facts: Removal) -> Iterator[Finding]:
+@rule(RemovalRequest, "UNLIMITED_RETENTION", "PRODUCERS_STAY_BLOCKED")
+def no_setting_is_left(facts: RemovalRequest) -> Iterator[Finding]:
     """Check that a deletion leaves neither an unlimited retention nor blocked producers behind."""
     destroyed = {mirror.name for mirror in facts.destroyed}
     live = [mirror for mirror in facts.mirrors if not mirror.is_stopped]

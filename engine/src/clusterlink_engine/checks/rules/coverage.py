@@ -3,16 +3,16 @@
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
+from clusterlink_engine.base.errors import Side
+from clusterlink_engine.base.printable import command_line, quoted_name, shown_name, some_of
 from clusterlink_engine.checks.facts.known import dated, unchecked
 from clusterlink_engine.checks.facts.move import Coverage, Cutover
-from clusterlink_engine.checks.facts.preview import Selection
+from clusterlink_engine.checks.facts.preview import SelectedTopics
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
-from clusterlink_engine.errors import Side
 from clusterlink_engine.model.filters import Filter, select
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.names import MAX_TOPIC_NAME
-from clusterlink_engine.printable import command_line, quoted_name, shown_name, some_of
 from clusterlink_proto.link.filters import ANY
 
 _SCHEMAS = "_schemas"
@@ -103,8 +103,8 @@ def bookkeeping_topics(facts: Cutover) -> Iterator[Finding]:
     return _unwise([mirror.name for mirror in facts.mirrors if _UNWISE.fullmatch(mirror.source_topic)])
 
 
-@rule(Selection, "UNWISE_TOPICS")
-def selected_bookkeeping(facts: Selection) -> Iterator[Finding]:
+@rule(SelectedTopics, "UNWISE_TOPICS")
+def selected_bookkeeping(facts: SelectedTopics) -> Iterator[Finding]:
     """Check that the filters select no topic that is named like the bookkeeping of MirrorMaker 2, Connect or another tool."""
     for found in _unwise([name for name in facts.topics if len(name) <= MAX_TOPIC_NAME and _UNWISE.fullmatch(name)]):
         yield found._replace(text=f"{found.text} Exclude them in the filters unless you need them.")

@@ -2,11 +2,11 @@
 
 from collections.abc import Iterator
 
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.checks.facts.link.observed import Secrets, Writing
 from clusterlink_engine.checks.finding import Finding, Requirement, Severity
 from clusterlink_engine.checks.permissions import WITHOUT_MARKERS, Feature
 from clusterlink_engine.checks.rule import rule
-from clusterlink_engine.errors import Side
 from clusterlink_engine.model.states import WriteGuardMethod
 from clusterlink_engine.state.keyring import HOW_TO_MAKE_ONE
 

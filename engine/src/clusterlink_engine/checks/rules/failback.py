@@ -2,18 +2,18 @@
 
 from collections.abc import Iterator, Sequence
 
+from clusterlink_engine.base.errors import Side
+from clusterlink_engine.base.printable import command_line, some_of
 from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.checks.facts.known import dated, unchecked
 from clusterlink_engine.checks.facts.move import Failover
 from clusterlink_engine.checks.facts.preview import CutoverRequest
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
-from clusterlink_engine.errors import Side
 from clusterlink_engine.lifecycle.commands.bulk_changes import Action
 from clusterlink_engine.model.links import Direction, Link, LinkMode
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.protection import Protection, ProtectionState
-from clusterlink_engine.printable import command_line, some_of
 
 
 @rule(CutoverRequest, "NO_FAILBACK", "FAILBACK_NEEDS_MODE")

@@ -2,12 +2,12 @@
 
 from collections.abc import Iterator, Sequence
 
+from clusterlink_engine.base.printable import command_line, shown_name, some_of
 from clusterlink_engine.checks.facts.known import dated, unchecked
 from clusterlink_engine.checks.facts.move import Coverage, Cutover, Failover
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
 from clusterlink_engine.model.filters import select
-from clusterlink_engine.printable import command_line, shown_name, some_of
 from clusterlink_engine.sync.source_offsets import group_prefix
 
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
+from clusterlink_engine.base.printable import command_line, counted, duration, some_of
 from clusterlink_engine.checks.facts.known import dated, unchecked
 from clusterlink_engine.checks.facts.move import Cutover, Failover
 from clusterlink_engine.checks.finding import Finding, Severity
@@ -11,7 +12,6 @@ from clusterlink_engine.model.lag import combined
 from clusterlink_engine.model.lag_text import SOURCE_IS_MIRROR, counted_apart
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MIRRORED, Phase, Stop
-from clusterlink_engine.printable import command_line, counted, duration, some_of
 
 
 @rule(Failover, "MIRROR_TOPICS")

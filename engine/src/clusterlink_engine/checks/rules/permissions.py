@@ -3,12 +3,12 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+from clusterlink_engine.base.printable import shown_name, some_of
 from clusterlink_engine.checks.facts.link.observed import Authorizer, ClusterPermission, DefaultAccess, ResourceAccess
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.permissions import Permission
 from clusterlink_engine.checks.rule import rule
 from clusterlink_engine.model.acls import AclOperation
-from clusterlink_engine.printable import shown_name, some_of
 
 
 @rule(ResourceAccess, "RESOURCE_PERMISSION")

@@ -6,6 +6,7 @@ A finding is an error if a client could not go on after the switchover, and a wa
 from collections.abc import Collection, Iterable, Iterator
 
 from clusterlink_engine.admin.consumer_groups import PROTOCOL_TYPE
+from clusterlink_engine.base.printable import duration, quoted_name, some_of
 from clusterlink_engine.checks.facts.route import (
     RECENT_MS,
     GatewayClients,
@@ -19,7 +20,6 @@ from clusterlink_engine.checks.rule import rule
 from clusterlink_engine.model import route_tables
 from clusterlink_engine.model.names import OFFSETS_TOPIC
 from clusterlink_engine.model.routes import PreparedId
-from clusterlink_engine.printable import duration, quoted_name, some_of
 from clusterlink_engine.routes.groups import is_placeholder
 
 

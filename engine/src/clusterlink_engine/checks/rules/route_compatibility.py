@@ -2,11 +2,11 @@
 
 from collections.abc import Iterable, Iterator
 
+from clusterlink_engine.base.printable import printable, quoted_name, some_of
 from clusterlink_engine.checks.facts.route import Compatibility, client_name
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
 from clusterlink_engine.model.gateway_reports import RouteClient
-from clusterlink_engine.printable import printable, quoted_name, some_of
 from clusterlink_engine.wire.protocol.api_names import api_name
 
 _HEARTBEAT, _API_VERSIONS = 12, 18

@@ -2,6 +2,8 @@
 
 from collections.abc import Iterator
 
+from clusterlink_engine.base.errors import Side, is_retriable
+from clusterlink_engine.base.printable import command_line, counted, duration, quoted_name
 from clusterlink_engine.checks.facts.route import (
     RouteContact,
     RouteSetup,
@@ -9,10 +11,8 @@ from clusterlink_engine.checks.facts.route import (
 )
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
-from clusterlink_engine.errors import Side, is_retriable
 from clusterlink_engine.model.routes import Route, other_side
 from clusterlink_engine.model.states import MirrorTopicState
-from clusterlink_engine.printable import command_line, counted, duration, quoted_name
 
 _MAX_LAG_MS = 10_000
 

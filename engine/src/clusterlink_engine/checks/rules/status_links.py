@@ -2,20 +2,20 @@
 
 from collections.abc import Iterator, Sequence
 
+from clusterlink_engine.base.errors import AuthenticationFailedError, WrongClusterError
+from clusterlink_engine.base.printable import counted, duration, printable, some_of
+from clusterlink_engine.base.retries import Stall
 from clusterlink_engine.checks.facts.status import EngineStatus, LinkStatus
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.permissions import AUTHENTICATION
 from clusterlink_engine.checks.rule import rule
 from clusterlink_engine.checks.stalls import stall_text
-from clusterlink_engine.errors import AuthenticationFailedError, WrongClusterError
 from clusterlink_engine.lifecycle.status.overview import LinkNow
 from clusterlink_engine.model.lag import Heard, all_heard
 from clusterlink_engine.model.lag_text import missing_records
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.quotas import READ_QUOTA, quota_text
 from clusterlink_engine.model.states import PARTLY_SILENT, LinkState, MirrorTopicState
-from clusterlink_engine.printable import counted, duration, printable, some_of
-from clusterlink_engine.retries import Stall
 from clusterlink_engine.sync.task import AUTHORIZATION_ERROR
 
 # An idle source responds every half second, and a slow one within a few seconds.
@@ -55,7 +55,7 @@ def processes_are_connected(facts: EngineStatus) -> Iterator[Finding]:
         )
         yield Finding("PROCESS_NOT_JOINED", Severity.ERROR, printable(text), state="PROCESS_NOT_JOINED")
     for host, link, sight, other, _ in facts.cut_off:
-        what = f"the brokers {some_of(sorted(sight.missed))} of " * bool(sight.reached)
+        what = f"the brokers {some_of(sorted(sight.missed))} of " if sight.reached else ""
         text = f'The host {host} cannot reach {what}the remote cluster of the link "{link}", but {other} can. {sight.error}'
         since = facts.snapshot.at - sight.seconds * 1000
         yield Finding("PROCESS_CUT_OFF", Severity.ERROR, text, state="PROCESS_CUT_OFF", since=since)

@@ -2,14 +2,14 @@
 
 from collections.abc import Iterator
 
+from clusterlink_engine.base.errors import Side
+from clusterlink_engine.base.printable import command_line, counted, duration, some_of
 from clusterlink_engine.checks.facts.status import RouteNow
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
-from clusterlink_engine.errors import Side
 from clusterlink_engine.model import switchovers
 from clusterlink_engine.model.protection import ProtectionState
 from clusterlink_engine.model.routes import HOLDING_WRITES, RoutePhase
-from clusterlink_engine.printable import command_line, counted, duration, some_of
 
 STUCK_MS = 30_000
 """Longest hold that is not an emergency. Clients begin to reach their time limits then."""
@@ -46,7 +46,9 @@ def switchover_ends(now: RouteNow) -> Iterator[Finding]:
             yield Finding("SWITCHOVER_WAITING", Severity.WARNING, reason, state=route.phase, since=began)
     elif switchover.warnings and now.at - switchover.ended_at < _WARNING_MINUTES * 60_000:
         more = len(switchover.warnings) - _MAX_WARNINGS
-        reason = " ".join(switchover.warnings[:_MAX_WARNINGS]) + f" ({counted(more, 'more warning')})" * (more > 0)
+        reason = " ".join(switchover.warnings[:_MAX_WARNINGS]) + (
+            f" ({counted(more, 'more warning')})" if more > 0 else ""
+        )
         yield Finding("SWITCHOVER_WARNINGS", Severity.WARNING, reason, state="WARNING", since=switchover.ended_at)
 
 

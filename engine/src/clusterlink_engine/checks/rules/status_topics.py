@@ -2,6 +2,8 @@
 
 from collections.abc import Iterator, Mapping
 
+from clusterlink_engine.base.printable import counted, duration
+from clusterlink_engine.base.retries import RETRYING
 from clusterlink_engine.checks.facts.status import TopicStatus
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
@@ -10,8 +12,6 @@ from clusterlink_engine.lifecycle.status.overview import TopicNow
 from clusterlink_engine.lifecycle.status.recent_losses import MINUTES
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.states import EXTRA_PARTITIONS, LOST_AT_SOURCE, ONLY_COPY, MirrorError, MirrorTopicState
-from clusterlink_engine.printable import counted, duration
-from clusterlink_engine.retries import RETRYING
 
 # A mirror that is further behind does not keep up, or waits for an open transaction.
 _BEHIND_MS = 60_000

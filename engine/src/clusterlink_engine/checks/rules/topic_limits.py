@@ -3,13 +3,13 @@
 from collections.abc import Iterator
 
 from clusterlink_engine.admin.topic_limits import NO_CEILING
+from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.checks.facts.link.observed import TOPIC_SETTINGS, AllowedSettings, RefusedSettings
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
 from clusterlink_engine.model.numbers import whole_number
 from clusterlink_engine.model.setting_limits import MAX_BYTES, TIERED, is_harmless, is_tiered
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY
-from clusterlink_engine.printable import some_of
 
 
 @rule(RefusedSettings, "TOPIC_SETTINGS")

@@ -166,7 +166,7 @@ def _emptied(link: v1.Link, given: Properties) -> dict[str, str]:
                 f"the link has no property {name} to remove; `link configuration list` shows its properties"
             )
     is_without_login = given.where(_PROTOCOL) and not given[_PROTOCOL].strip().upper().startswith("SASL_")
-    return dict.fromkeys(names + [_MECHANISM] * bool(is_without_login and link.remote_cluster.sasl.mechanism), "")
+    return dict.fromkeys(names + ([_MECHANISM] if is_without_login and link.remote_cluster.sasl.mechanism else []), "")
 
 
 def _of_options(link: v1.Link, options: argparse.Namespace, configured: Properties) -> dict[str, str]:

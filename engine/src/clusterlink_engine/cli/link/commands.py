@@ -8,6 +8,7 @@ from typing import Any
 
 import grpc
 
+from clusterlink_engine.base.printable import counted, printable, some_of
 from clusterlink_engine.cli.link import arguments as link_arguments
 from clusterlink_engine.cli.link import groups, readiness
 from clusterlink_engine.cli.shared import advice
@@ -25,7 +26,6 @@ from clusterlink_engine.cli.shared.output import (
     table,
 )
 from clusterlink_engine.configs import link_properties
-from clusterlink_engine.printable import counted, printable, some_of
 from clusterlink_proto import v1
 
 _DRY_RUN = "validate and connect as the real command does, but change nothing"

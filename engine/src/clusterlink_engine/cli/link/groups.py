@@ -5,9 +5,9 @@ from typing import Any
 
 import grpc
 
+from clusterlink_engine.base.printable import counted, duration
 from clusterlink_engine.cli.shared.common import ask, verb
 from clusterlink_engine.cli.shared.output import is_for_scripts, number, show
-from clusterlink_engine.printable import counted, duration
 from clusterlink_proto import v1
 
 

@@ -6,9 +6,9 @@ from typing import Any
 
 import grpc
 
+from clusterlink_engine.base.printable import printable
 from clusterlink_engine.cli.shared.common import ask, milliseconds, verb
 from clusterlink_engine.cli.shared.output import is_for_scripts, name_of, show, table
-from clusterlink_engine.printable import printable
 from clusterlink_proto import v1
 
 EXIT_READY, EXIT_NOT_READY, EXIT_UNKNOWN = 0, 1, 2

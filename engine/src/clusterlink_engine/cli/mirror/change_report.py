@@ -8,11 +8,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from clusterlink_engine.api.lag_messages import missing_records_of
+from clusterlink_engine.base.printable import command_line, counted
 from clusterlink_engine.cli.shared import advice
 from clusterlink_engine.cli.shared.lag import short_lag
 from clusterlink_engine.cli.shared.output import name_of
 from clusterlink_engine.model.seals import describe_seals
-from clusterlink_engine.printable import command_line, counted
 from clusterlink_proto import v1
 
 NOT_FOUND = "MIRROR_TOPIC_NOT_FOUND"
@@ -83,7 +83,8 @@ def explain_preview(verb: Verb, results: Iterable[v1.MirrorTopicResult]) -> list
         is_unblocking = verb is UNBLOCK and not result.reason and mirror.producers_blocked
         if (result.reason == UNFINISHED and verb.stop) or is_unblocking:
             result.reason = result.message = ""
-            running += [result.name] * bool(mirror.note)
+            if mirror.note:
+                running.append(result.name)
         elif mirror.note:
             result.message = mirror.note
     return running

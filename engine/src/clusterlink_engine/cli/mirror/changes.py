@@ -11,6 +11,7 @@ from typing import Any
 
 import grpc
 
+from clusterlink_engine.base.printable import counted, some_of
 from clusterlink_engine.cli.link import readiness
 from clusterlink_engine.cli.mirror import change_report
 from clusterlink_engine.cli.mirror.change_report import UNFINISHED, Verb, is_ready
@@ -29,7 +30,6 @@ from clusterlink_engine.cli.shared.common import (
 )
 from clusterlink_engine.cli.shared.output import print_error, show
 from clusterlink_engine.cli.shared.parser import EXIT_FAILURE
-from clusterlink_engine.printable import counted, some_of
 from clusterlink_proto import v1
 
 # Maximum number of names in a request. By default the engine accepts 512 KiB, and a name has up to 249 characters.

@@ -8,6 +8,7 @@ from typing import Any, NoReturn
 import grpc
 
 from clusterlink_engine.api.lag_messages import missing_records_of
+from clusterlink_engine.base.printable import command_line, counted, duration
 from clusterlink_engine.cli.shared import advice
 from clusterlink_engine.cli.shared.call import explain, reason_of
 from clusterlink_engine.cli.shared.common import (
@@ -38,7 +39,6 @@ from clusterlink_engine.cli.shared.output import (
 )
 from clusterlink_engine.cli.shared.parser import EXIT_FAILURE
 from clusterlink_engine.cli.shared.waiting import Wait
-from clusterlink_engine.printable import command_line, counted, duration
 from clusterlink_proto import v1
 from clusterlink_proto.suggestions import similar
 

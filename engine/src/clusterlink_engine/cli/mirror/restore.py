@@ -8,6 +8,7 @@ from typing import Any
 
 import grpc
 
+from clusterlink_engine.base.printable import command_line, printable
 from clusterlink_engine.cli.mirror.commands import show_mirror
 from clusterlink_engine.cli.shared import waiting
 from clusterlink_engine.cli.shared.common import (
@@ -24,7 +25,6 @@ from clusterlink_engine.cli.shared.common import (
 from clusterlink_engine.cli.shared.estimates import show_with_estimate
 from clusterlink_engine.cli.shared.output import is_for_scripts, name_of, print_error, print_warning, table
 from clusterlink_engine.cli.shared.parser import EXIT_FAILURE, Parser
-from clusterlink_engine.printable import command_line, printable
 from clusterlink_proto import v1
 
 _Restore = v1.TruncateAndRestoreMirrorTopicResponse
@@ -147,7 +147,7 @@ def run(channel: grpc.Channel, options: argparse.Namespace) -> int:
         sys.stdout.flush()
         for text in () if is_for_scripts(options) else preview.preview:
             print(printable(text), file=sys.stderr)
-        return EXIT_FAILURE * is_refused
+        return EXIT_FAILURE if is_refused else 0
     if stopped and not _is_confirmed(options, [results[found.mirror_topic.name] for found in stopped], preview):
         return EXIT_FAILURE
     if names := [name for name, result in results.items() if result.reason or not result.mirror_topic.note]:
@@ -156,7 +156,7 @@ def run(channel: grpc.Channel, options: argparse.Namespace) -> int:
         if found.state == v1.OPERATION_STATE_WAITING:
             print_error(f"{found.text} `{command_line('cancel', [found.id])}` ends that wait.")
             return waiting.EXIT_WAITING
-    return _finish(channel, options, list(results.values())) or EXIT_FAILURE * is_refused
+    return _finish(channel, options, list(results.values())) or (EXIT_FAILURE if is_refused else 0)
 
 
 def _finish(channel: grpc.Channel, options: argparse.Namespace, results: Sequence[v1.MirrorTopicResult]) -> int:

@@ -9,11 +9,11 @@ from typing import Any
 
 import grpc
 
+from clusterlink_engine.base.printable import counted, some_of
 from clusterlink_engine.cli.route import failover
 from clusterlink_engine.cli.shared.common import UsageError, ask, milliseconds, verb
 from clusterlink_engine.cli.shared.output import is_for_scripts, name_of, print_dry_run, show
 from clusterlink_engine.cli.shared.parser import Parser, add_global_options
-from clusterlink_engine.printable import counted, some_of
 from clusterlink_proto import v1
 
 COLUMNS = ("LINK", "ADDRESS", "ACTIVE", "PHASE", "GATEWAYS", "PROTECTION")

@@ -11,12 +11,12 @@ from uuid import uuid4
 
 import grpc
 
+from clusterlink_engine.base.errors import ClusterlinkError
 from clusterlink_engine.cli.serve import set_process_limits
 from clusterlink_engine.cli.shared.call import ca_file, connect
 from clusterlink_engine.cli.shared.output import print_error
 from clusterlink_engine.cli.shared.parser import EXIT_BAD_ARGUMENTS, EXIT_FAILURE, GLOBAL, Parser, add_global_options
 from clusterlink_engine.configs.errors import ConfigError
-from clusterlink_engine.errors import ClusterlinkError
 from clusterlink_engine.supervisor.child import EXIT_REPLACED, Supervised
 
 if TYPE_CHECKING:
@@ -69,7 +69,7 @@ def _serve(channel: grpc.Channel, options: argparse.Namespace) -> int:
 
     from clusterlink_engine.gateway import settings
     from clusterlink_engine.settings import SettingsError
-    from clusterlink_engine.settings_errors import first_problem
+    from clusterlink_engine.settings.messages import first_problem
 
     flags = {
         name: value for name in ("route", "listen", "name", "workers") if (value := getattr(options, name)) is not None

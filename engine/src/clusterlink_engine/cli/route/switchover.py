@@ -9,6 +9,7 @@ from collections.abc import Iterable
 
 import grpc
 
+from clusterlink_engine.base.printable import command_line, printable
 from clusterlink_engine.cli.route import commands as route_commands
 from clusterlink_engine.cli.route import progress
 from clusterlink_engine.cli.route.commands import seconds, side
@@ -16,7 +17,6 @@ from clusterlink_engine.cli.shared import waiting
 from clusterlink_engine.cli.shared.common import UsageError, add_question, ask, asks_engine, is_confirmed
 from clusterlink_engine.cli.shared.output import print_dry_run, print_error, print_warning, show
 from clusterlink_engine.cli.shared.parser import EXIT_FAILURE, Parser
-from clusterlink_engine.printable import command_line, printable
 from clusterlink_proto import v1
 
 _SIDES = {side(value): value for value in (v1.ROUTE_SIDE_LOCAL, v1.ROUTE_SIDE_REMOTE)}

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 
-from clusterlink_engine.printable import printable
+from clusterlink_engine.base.printable import printable
 from clusterlink_proto import v1
 
 

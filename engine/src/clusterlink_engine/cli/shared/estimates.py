@@ -7,9 +7,9 @@ from typing import Any
 
 import grpc
 
+from clusterlink_engine.base.printable import printable
 from clusterlink_engine.cli.shared.common import ask
 from clusterlink_engine.cli.shared.output import content_of, for_scripts, is_for_scripts, table, wrapped
-from clusterlink_engine.printable import printable
 from clusterlink_proto import v1
 
 

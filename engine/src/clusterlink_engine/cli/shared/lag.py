@@ -2,8 +2,8 @@
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from clusterlink_engine.base.printable import counted, duration, time_text
 from clusterlink_engine.model.lag import SILENT_MS
-from clusterlink_engine.printable import counted, duration, time_text
 from clusterlink_proto import v1
 
 

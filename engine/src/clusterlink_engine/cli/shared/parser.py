@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Any, NoReturn
 
+from clusterlink_engine.base.printable import printable
 from clusterlink_engine.cli.shared.examples import EXAMPLES
-from clusterlink_engine.printable import printable
 from clusterlink_proto import stray_secrets
 
 DEFAULT_PORT = 7171

@@ -13,8 +13,8 @@ from typing import Self, TypeVar
 
 import grpc
 
+from clusterlink_engine.base.printable import command_line, printable
 from clusterlink_engine.cli.shared.common import UsageError, ask
-from clusterlink_engine.printable import command_line, printable
 from clusterlink_proto import v1
 from clusterlink_proto.discarded import Saver
 from clusterlink_proto.follow import ABSENT_SECONDS, SAVED, Follower, Pace

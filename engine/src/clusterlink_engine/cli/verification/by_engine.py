@@ -8,9 +8,9 @@ from uuid import uuid4
 
 import grpc
 
+from clusterlink_engine.base.printable import counted, printable
 from clusterlink_engine.cli.shared.common import UsageError, ask
 from clusterlink_engine.cli.shared.output import is_for_scripts, show
-from clusterlink_engine.printable import counted, printable
 from clusterlink_proto import v1
 
 EXIT_DIFFERENCE, EXIT_NOT_COMPARED = 1, 3

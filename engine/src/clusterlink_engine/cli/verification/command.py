@@ -10,15 +10,15 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from clusterlink_engine import settings
+from clusterlink_engine.base.errors import ClusterlinkError
+from clusterlink_engine.base.printable import printable
 from clusterlink_engine.cli.shared import call
 from clusterlink_engine.cli.shared.output import for_scripts, is_for_scripts, print_error
 from clusterlink_engine.cli.shared.parser import EXIT_BAD_ARGUMENTS, Parser, add_global_options
 from clusterlink_engine.cli.verification import by_engine
 from clusterlink_engine.cli.verification.by_engine import EXIT_DIFFERENCE, EXIT_NOT_COMPARED
-from clusterlink_engine.errors import ClusterlinkError
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic
-from clusterlink_engine.printable import printable
 from clusterlink_engine.state.topic import StateTopic
 from clusterlink_engine.verify.comparing import Options, PartitionReport
 from clusterlink_engine.verify.job import CHANGED, NOT_YET, Job, has_changed, obstacle

@@ -119,7 +119,7 @@ class _Metadata:
         reader.skip(SIZE.size + 4)  # Correlation id.
         if self._is_flexible:
             reader.tags()
-        reader.skip(4 * (version >= 3))  # Throttle time.
+        reader.skip(4 if version >= 3 else 0)  # Throttle time.
         for _ in range(reader.array(_MAX_BROKERS) if self._is_flexible else reader.old_array(_MAX_BROKERS)):
             reader.skip(4)  # Id.
             text()  # Host.
@@ -130,14 +130,14 @@ class _Metadata:
                 reader.tags()
         if version >= _CLUSTER_ID_SINCE:
             text()
-        reader.skip(4 * (version >= 1))  # Controller.
+        reader.skip(4 if version >= 1 else 0)  # Controller.
         return reader.position
 
     def _translated(self, head: bytes) -> bytes:
         """Return the head for the client, without the size of the frame."""
         request, route = self._request, self._route
         # No topics, the authorized operations of versions 8 to 10, and no tagged fields.
-        operations = bytes(4 * (8 <= request.version <= 10))
+        operations = bytes(4 if 8 <= request.version <= 10 else 0)
         tail = b"\1" + operations + b"\0" if self._is_flexible else bytes(4) + operations
         response = request.decode_response(MetadataResponse, head + tail)
         if request.version >= _CLUSTER_ID_SINCE:

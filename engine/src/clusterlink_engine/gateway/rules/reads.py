@@ -25,9 +25,9 @@ _ISOLATION_AT = 16
 @cache
 def _layout(version: int) -> tuple[int, int, tuple[int, ...]]:
     """Return the bytes of a Fetch request before its topics, those of a partition, and the places of its epochs."""
-    head = 17 + 8 * (version >= 7)  # Sessions came with version 7.
+    head = 17 + (8 if version >= 7 else 0)  # Sessions came with version 7.
     epochs = (4, 16) if version >= FLEXIBLE_FETCH_SINCE else (4,) if version >= 9 else ()
-    return head, 16 + 8 * (version >= 5) + _EPOCH.size * len(epochs), epochs
+    return head, 16 + (8 if version >= 5 else 0) + _EPOCH.size * len(epochs), epochs
 
 
 def fetch(request: Request, route: RouteView, client: Client) -> Exchange:

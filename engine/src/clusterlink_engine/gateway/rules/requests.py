@@ -39,7 +39,7 @@ BEFORE_LOGIN = frozenset({_SASL_HANDSHAKE, _API_VERSIONS, _SASL_AUTHENTICATE})
 _SOFTWARE_SINCE = 3
 
 
-class Api(NamedTuple):
+class KnownRequest(NamedTuple):
     """Request that the gateway knows.
 
     Attributes:
@@ -90,63 +90,63 @@ def _older_api_versions(request: Request) -> Exchange:
     return request.response(ApiVersionsResponse(error_code=Code.UNSUPPORTED_VERSION, api_keys=[known]), version=0)
 
 
-APIS: Mapping[int, Api] = {
-    0: Api(produce.produce, 9, lowest=3),
-    1: Api(reads.fetch, 12, lowest=4),
-    2: Api(reads.list_offsets, 11),
-    3: Api(addresses.metadata, 12),
-    8: Api(commits.commit, 9),
-    9: Api(commits.fetch_offsets, 9),
-    10: Api(addresses.find_coordinator, 6),
-    11: Api(classic_groups.join, 9),
-    12: Api(classic_groups.heartbeat, 4),
-    13: Api(classic_groups.leave, 5),
-    14: Api(classic_groups.sync, 5),
-    15: Api(_unchanged, 6),  # DescribeGroups.
-    16: Api(_unchanged, 5),  # ListGroups.
-    _SASL_HANDSHAKE: Api(logins.handshake, 1),
-    _API_VERSIONS: Api(_api_versions, 4),
-    19: Api(admin.translated(CreateTopicsResponse, Held.WRITES), 7),
-    20: Api(admin.delete_topics, 6),
-    21: Api(_write, 2),  # DeleteRecords.
-    22: Api(transactions.init_producer_id, 4),
-    24: Api(transactions.add_partitions, 3),
-    25: Api(transactions.add_offsets, 3),
-    26: Api(transactions.end_transaction, 3),
-    28: Api(transactions.commit_offsets, 3),
-    29: Api(_unchanged, 3),  # DescribeAcls.
-    30: Api(_write, 3),  # CreateAcls.
-    31: Api(_write, 3),  # DeleteAcls.
-    32: Api(admin.describe_configs, 4),
-    33: Api(_write, 2),  # AlterConfigs.
-    34: Api(_unchanged, 2),  # AlterReplicaLogDirs.
-    35: Api(_unchanged, 5),  # DescribeLogDirs.
-    _SASL_AUTHENTICATE: Api(logins.authenticate, 2),
-    37: Api(_write, 3),  # CreatePartitions.
-    38: Api(_write, 3),  # CreateDelegationToken.
-    39: Api(_unchanged, 2),  # RenewDelegationToken.
-    40: Api(_unchanged, 2),  # ExpireDelegationToken.
-    41: Api(_unchanged, 3),  # DescribeDelegationToken.
-    42: Api(_write, 2),  # DeleteGroups.
-    43: Api(_unchanged, 2),  # ElectLeaders.
-    44: Api(_write, 1),  # IncrementalAlterConfigs.
-    45: Api(_unchanged, 1),  # AlterPartitionReassignments.
-    46: Api(_unchanged, 0),  # ListPartitionReassignments.
-    47: Api(_write, 0),  # OffsetDelete.
-    48: Api(_unchanged, 1),  # DescribeClientQuotas.
-    49: Api(_write, 1),  # AlterClientQuotas.
-    50: Api(_unchanged, 0),  # DescribeUserScramCredentials.
-    51: Api(_write, 0),  # AlterUserScramCredentials.
-    57: Api(_unchanged, 2),  # UpdateFeatures.
-    60: Api(addresses.describe_cluster, 2),
-    61: Api(admin.translated(DescribeProducersResponse), 0),
-    64: Api(_unchanged, 0),  # UnregisterBroker.
-    65: Api(admin.translated(DescribeTransactionsResponse), 0),
-    66: Api(admin.list_transactions, 2),
-    68: Api(consumer_groups.heartbeat, 1),
-    69: Api(admin.translated(ConsumerGroupDescribeResponse), 1),
-    74: Api(_unchanged, 1),  # ListConfigResources.
-    75: Api(admin.translated(DescribeTopicPartitionsResponse), 0),
+APIS: Mapping[int, KnownRequest] = {
+    0: KnownRequest(produce.produce, 9, lowest=3),
+    1: KnownRequest(reads.fetch, 12, lowest=4),
+    2: KnownRequest(reads.list_offsets, 11),
+    3: KnownRequest(addresses.metadata, 12),
+    8: KnownRequest(commits.commit, 9),
+    9: KnownRequest(commits.fetch_offsets, 9),
+    10: KnownRequest(addresses.find_coordinator, 6),
+    11: KnownRequest(classic_groups.join, 9),
+    12: KnownRequest(classic_groups.heartbeat, 4),
+    13: KnownRequest(classic_groups.leave, 5),
+    14: KnownRequest(classic_groups.sync, 5),
+    15: KnownRequest(_unchanged, 6),  # DescribeGroups.
+    16: KnownRequest(_unchanged, 5),  # ListGroups.
+    _SASL_HANDSHAKE: KnownRequest(logins.handshake, 1),
+    _API_VERSIONS: KnownRequest(_api_versions, 4),
+    19: KnownRequest(admin.translated(CreateTopicsResponse, Held.WRITES), 7),
+    20: KnownRequest(admin.delete_topics, 6),
+    21: KnownRequest(_write, 2),  # DeleteRecords.
+    22: KnownRequest(transactions.init_producer_id, 4),
+    24: KnownRequest(transactions.add_partitions, 3),
+    25: KnownRequest(transactions.add_offsets, 3),
+    26: KnownRequest(transactions.end_transaction, 3),
+    28: KnownRequest(transactions.commit_offsets, 3),
+    29: KnownRequest(_unchanged, 3),  # DescribeAcls.
+    30: KnownRequest(_write, 3),  # CreateAcls.
+    31: KnownRequest(_write, 3),  # DeleteAcls.
+    32: KnownRequest(admin.describe_configs, 4),
+    33: KnownRequest(_write, 2),  # AlterConfigs.
+    34: KnownRequest(_unchanged, 2),  # AlterReplicaLogDirs.
+    35: KnownRequest(_unchanged, 5),  # DescribeLogDirs.
+    _SASL_AUTHENTICATE: KnownRequest(logins.authenticate, 2),
+    37: KnownRequest(_write, 3),  # CreatePartitions.
+    38: KnownRequest(_write, 3),  # CreateDelegationToken.
+    39: KnownRequest(_unchanged, 2),  # RenewDelegationToken.
+    40: KnownRequest(_unchanged, 2),  # ExpireDelegationToken.
+    41: KnownRequest(_unchanged, 3),  # DescribeDelegationToken.
+    42: KnownRequest(_write, 2),  # DeleteGroups.
+    43: KnownRequest(_unchanged, 2),  # ElectLeaders.
+    44: KnownRequest(_write, 1),  # IncrementalAlterConfigs.
+    45: KnownRequest(_unchanged, 1),  # AlterPartitionReassignments.
+    46: KnownRequest(_unchanged, 0),  # ListPartitionReassignments.
+    47: KnownRequest(_write, 0),  # OffsetDelete.
+    48: KnownRequest(_unchanged, 1),  # DescribeClientQuotas.
+    49: KnownRequest(_write, 1),  # AlterClientQuotas.
+    50: KnownRequest(_unchanged, 0),  # DescribeUserScramCredentials.
+    51: KnownRequest(_write, 0),  # AlterUserScramCredentials.
+    57: KnownRequest(_unchanged, 2),  # UpdateFeatures.
+    60: KnownRequest(addresses.describe_cluster, 2),
+    61: KnownRequest(admin.translated(DescribeProducersResponse), 0),
+    64: KnownRequest(_unchanged, 0),  # UnregisterBroker.
+    65: KnownRequest(admin.translated(DescribeTransactionsResponse), 0),
+    66: KnownRequest(admin.list_transactions, 2),
+    68: KnownRequest(consumer_groups.heartbeat, 1),
+    69: KnownRequest(admin.translated(ConsumerGroupDescribeResponse), 1),
+    74: KnownRequest(_unchanged, 1),  # ListConfigResources.
+    75: KnownRequest(admin.translated(DescribeTopicPartitionsResponse), 0),
 }
 
 NOT_OFFERED: Mapping[tuple[int, ...], str] = {

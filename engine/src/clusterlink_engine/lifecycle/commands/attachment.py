@@ -2,16 +2,16 @@
 
 from collections.abc import Mapping
 
-from clusterlink_engine.aio import both
-from clusterlink_engine.errors import AlreadyExistsError, FailedPreconditionError, KafkaError, Side
-from clusterlink_engine.lifecycle.parts import Parts
-from clusterlink_engine.lifecycle.status.continuations import Continuations, End
+from clusterlink_engine.base.aio import both
+from clusterlink_engine.base.errors import AlreadyExistsError, FailedPreconditionError, KafkaError, Side
+from clusterlink_engine.lifecycle.context import LeaderContext
+from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, Continuations
 from clusterlink_engine.lifecycle.steps.adoption import Adoption, not_adopted
 from clusterlink_engine.lifecycle.steps.creation import SOURCE_FIELD
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.applications import is_purged_by_streams
 from clusterlink_engine.model.common_end import Common
-from clusterlink_engine.model.continuation import Continuation, Standing, Tails
+from clusterlink_engine.model.continuation import Continuation, LogPair, Tails
 from clusterlink_engine.model.mirrors import DetachedMirror, MirrorTopic
 from clusterlink_engine.model.properties import ADOPT, value_of
 from clusterlink_engine.model.specs import MirrorTopicSpec
@@ -27,8 +27,8 @@ _ARCHIVE_FACTOR = 10
 class Attachment:
     """Planner of mirror topics that continue an existing topic. It changes nothing."""
 
-    def __init__(self, parts: Parts, continuations: Continuations, adoption: Adoption) -> None:
-        self._state, self._local_worker = parts.state, parts.local_worker
+    def __init__(self, context: LeaderContext, continuations: Continuations, adoption: Adoption) -> None:
+        self._state, self._local_worker = context.state, context.local_worker
         self._continuations, self.adoption = continuations, adoption
 
     async def plan(
@@ -41,11 +41,11 @@ class Attachment:
             KafkaError: A cluster does not respond, or rejects a request.
         """
         flow, link = self._local_worker.flow(mirror), self._state.links[mirror.link]
-        own, other = End(flow.destination, present), End(flow.source, source)
-        detached = self._state.detached.get(mirror.name) if own.end.cluster.side is Side.LOCAL else None
+        own, other = ClusterTopic(flow.destination, present), ClusterTopic(flow.source, source)
+        detached = self._state.detached.get(mirror.name) if own.site.cluster.side is Side.LOCAL else None
         adopts = spec.adopts or bool(value_of(link.config, ADOPT))
         if detached is None and not adopts:
-            raise _exists(mirror, own.end.cluster.side)
+            raise _exists(mirror, own.site.cluster.side)
         if detached is None:
             return await self._adopt(mirror, own, other)
         if spec.automatic:
@@ -65,7 +65,9 @@ class Attachment:
                 raise
         return await self._adopt(mirror, own, other)
 
-    async def _attach(self, mirror: MirrorTopic, detached: DetachedMirror, own: End, source: End) -> MirrorTopic:
+    async def _attach(
+        self, mirror: MirrorTopic, detached: DetachedMirror, own: ClusterTopic, source: ClusterTopic
+    ) -> MirrorTopic:
         link, topic_id = self._state.links[mirror.link], own.topic.topic_id
         if detached.failure:
             raise _changed(mirror, f"it had FAILED before it was detached ({detached.failure})")
@@ -73,7 +75,7 @@ class Attachment:
             raise _changed(mirror, "it was deleted and re-created after it was detached")
         if (detached.remote_cluster_id, detached.source_topic_id) != (link.remote.cluster_id, mirror.source_topic_id):
             raise _changed(mirror, "it was a mirror of a different source topic")
-        ends = await own.end.topics.log_ends(own.topic)
+        ends = await own.site.topics.log_ends(own.topic)
         if moved := [
             f"{index}: {end} instead of {ends[index]}" for index, end in detached.log_ends.items() if ends[index] != end
         ]:
@@ -82,7 +84,7 @@ class Attachment:
             )
         # The stored leader epochs let the partitions notice a source that has changed. Only unknown ends have to be shown.
         known = {
-            index: Standing(0, end, 0, end, end, Common(end, None, differs=False))
+            index: LogPair(0, end, 0, end, end, Common(end, None, differs=False))
             for index, end in detached.log_ends.items()
         }
         found = Continuation({}, detached.diverged)
@@ -94,7 +96,7 @@ class Attachment:
         if why := found.why_not(Tails.DELETE if found.tail else Tails.KEEP):
             raise _changed(mirror, why)
         # Terraform may grant a missing permission in the same run, so an error is left to the topic config sync.
-        settings, _ = await source.end.admin.settings_of_each([source.topic.name])
+        settings, _ = await source.site.admin.settings_of_each([source.topic.name])
         return transitions.attached(
             mirror,
             found._replace(partitions={**known, **found.partitions}),
@@ -107,13 +109,13 @@ class Attachment:
             desired=mirror.desired_from(settings.get(source.topic.name, {}), link.topic_config_sync.include),
         )
 
-    async def _adopt(self, mirror: MirrorTopic, own: End, source: End) -> MirrorTopic:
+    async def _adopt(self, mirror: MirrorTopic, own: ClusterTopic, source: ClusterTopic) -> MirrorTopic:
         """Compare the ends, which refuses most other copies at once. The phase COMPARING reads the rest."""
         found = await self._continuations.between(mirror, own, source, dict.fromkeys(own.topic.partitions), {})
         if why := found.why_not(Tails.DELETE):
             raise not_adopted(mirror.name, why)
-        present, explicit = await own.end.admin.settings_and_own(mirror.name)
-        other, _ = await source.end.admin.settings_and_own(source.topic.name)
+        present, explicit = await own.site.admin.settings_and_own(mirror.name)
+        other, _ = await source.site.admin.settings_and_own(source.topic.name)
         logs = found.partitions.values()
         older = sum(max(each.source_start - each.start, 0) for each in logs)
         if is_mirror(explicit):
@@ -137,14 +139,16 @@ class Attachment:
         return adopting
 
 
-async def _may_lose_records(mirror: MirrorTopic, own: End, source: End, source_settings: Mapping[str, str]) -> bool:
+async def _may_lose_records(
+    mirror: MirrorTopic, own: ClusterTopic, source: ClusterTopic, source_settings: Mapping[str, str]
+) -> bool:
     """Return whether a topic may have records that its source has deleted or compacted away, and would follow that."""
     try:
         if has_policy(source_settings, "compact"):
-            settings, _ = await own.end.admin.settings_and_own(own.topic.name)
+            settings, _ = await own.site.admin.settings_and_own(own.topic.name)
             if not has_policy(settings, "compact"):
                 return True
-        ours, theirs = await both(own.end.topics.log_starts(own.topic), source.end.topics.log_starts(source.topic))
+        ours, theirs = await both(own.site.topics.log_starts(own.topic), source.site.topics.log_starts(source.topic))
     except KafkaError:
         return True
     return not mirror.own_retention and any(start < theirs.get(index, 0) for index, start in ours.items())

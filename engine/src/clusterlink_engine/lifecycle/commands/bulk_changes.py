@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
-from clusterlink_engine.aio import CallerTurns, Tasks
-from clusterlink_engine.errors import (
+from clusterlink_engine.base.aio import CallerTurns, Tasks
+from clusterlink_engine.base.errors import (
     ClusterlinkError,
     FailedPreconditionError,
     InvalidArgumentError,

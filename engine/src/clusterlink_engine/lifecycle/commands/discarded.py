@@ -6,11 +6,11 @@ from contextlib import aclosing
 
 from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.topics import read_offsets
-from clusterlink_engine.errors import FailedPreconditionError, InvalidArgumentError
+from clusterlink_engine.base.errors import FailedPreconditionError, InvalidArgumentError
 from clusterlink_engine.lifecycle.status.continuations import Continuations
 from clusterlink_engine.model.continuation import Use
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
-from clusterlink_engine.set_aside.reading import Log, portions, torn
+from clusterlink_engine.set_aside.reading import TopicLog, portions, torn
 from clusterlink_engine.wire.records.batch import Batch, TornBatchError
 from clusterlink_engine.wire.records.contents import Page, Record, records_of
 
@@ -34,7 +34,7 @@ async def read_discarded(
             field="name",
             reason="MIRROR_TOPIC_NOT_STOPPED",
         )
-    source, topic = pair.end, pair.own
+    source, topic = pair.site, pair.own
     if partition not in topic.partitions or not 0 <= start <= end or not pair.found.lacks(partition, start, end):
         raise InvalidArgumentError(
             f"A restore would not discard the offsets from {start} to {end} of partition {partition}; use the values of "
@@ -49,7 +49,7 @@ async def read_discarded(
             reason="MIRROR_TOPIC_NOT_READY",
         )
     start = max(start, (await source.topics.log_starts(topic))[partition])
-    log, page = Log(source, topic), Page()
+    log, page = TopicLog(source, topic), Page()
 
     def fill(batches: Sequence[Batch]) -> bool:
         return any(

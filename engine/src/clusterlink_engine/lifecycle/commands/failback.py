@@ -3,16 +3,16 @@
 from clusterlink_engine.admin import own_producer
 from clusterlink_engine.admin.markers import may_write_markers
 from clusterlink_engine.admin.open_transactions import sees_all_transactions
-from clusterlink_engine.errors import FailedPreconditionError, UnsupportedClusterError
-from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.base.errors import FailedPreconditionError, UnsupportedClusterError
+from clusterlink_engine.base.printable import command_line
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.model.links import Direction, Link, LinkMode
 from clusterlink_engine.model.mirrors import MirrorTopic
-from clusterlink_engine.printable import command_line
-from clusterlink_engine.wire.capabilities import Use
+from clusterlink_engine.wire.capabilities import ClusterRole
 
 
 async def prepare_failback(
-    parts: Parts, mirror: MirrorTopic, *, ignores_transactions: bool, validate_only: bool
+    context: LeaderContext, mirror: MirrorTopic, *, ignores_transactions: bool, validate_only: bool
 ) -> None:
     """Check what does not depend on the topic, so one call is enough for all mirror topics of a link and direction.
 
@@ -22,10 +22,10 @@ async def prepare_failback(
         FailedPreconditionError: The link is not BIDIRECTIONAL, lacks permissions, or its remote cluster is too old.
         KafkaError: The source does not respond.
     """
-    link = parts.state.link(mirror.link, "link")
+    link = context.state.link(mirror.link, "link")
     if mirror.direction is Direction.REMOTE_TO_LOCAL:  # The link has written to the local cluster before.
-        await prepare_outbound(parts, link, mirror.source_topic, validate_only=validate_only)
-    cluster = parts.local_worker.flow(mirror).source.cluster
+        await prepare_outbound(context, link, mirror.source_topic, validate_only=validate_only)
+    cluster = context.local_worker.flow(mirror).source.cluster
     if not ignores_transactions and not await sees_all_transactions(cluster):
         raise FailedPreconditionError(
             f"The engine cannot see open transactions on the {cluster.side} cluster. If one of them ends later, its marker "
@@ -37,7 +37,7 @@ async def prepare_failback(
         )
 
 
-async def prepare_outbound(parts: Parts, link: Link, topic: str, *, validate_only: bool) -> None:
+async def prepare_outbound(context: LeaderContext, link: Link, topic: str, *, validate_only: bool) -> None:
     """Check that a link can write mirrors to its remote cluster, and store the producer id that it needs there.
 
     Raises:
@@ -57,8 +57,8 @@ async def prepare_outbound(parts: Parts, link: Link, topic: str, *, validate_onl
             field="name",
             reason="LINK_NOT_BIDIRECTIONAL",
         )
-    cluster = parts.local_worker[link.name].inbound.source.cluster
-    if refusal := (await cluster.capabilities()).refusal(Use.FAILBACK):
+    cluster = context.local_worker[link.name].inbound.source.cluster
+    if refusal := (await cluster.capabilities()).refusal(ClusterRole.FAILBACK):
         raise FailedPreconditionError(refusal, field="name", reason=UnsupportedClusterError.reason)
     if not await may_write_markers(cluster, topic):
         raise FailedPreconditionError(
@@ -69,8 +69,8 @@ async def prepare_outbound(parts: Parts, link: Link, topic: str, *, validate_onl
         )
     if link.remote_producer_id < 0 and not validate_only:
         producer_id = await own_producer.init_producer_id(cluster)
-        await parts.state.change(
-            parts.state.links,
+        await context.state.change(
+            context.state.links,
             link.name,
             lambda stored: (
                 stored.model_copy(update={"remote_producer_id": producer_id}) if stored.remote_producer_id < 0 else None

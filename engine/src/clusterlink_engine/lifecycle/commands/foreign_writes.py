@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.status.log_ends import copied_ends
 from clusterlink_engine.lifecycle.status.writers import Ends, Writers
 from clusterlink_engine.model.mirrors import MirrorTopic
@@ -15,8 +15,8 @@ _READ_SECONDS = 5.0
 class ForeignWrites:
     """Records of other clients in the topics of mirrors. All methods raise KafkaError if the cluster does not respond."""
 
-    def __init__(self, parts: Parts, writers: Writers) -> None:
-        self._state, self._local_worker, self._writers = parts.state, parts.local_worker, writers
+    def __init__(self, context: LeaderContext, writers: Writers) -> None:
+        self._state, self._local_worker, self._writers = context.state, context.local_worker, writers
 
     def failed(self, mirror: MirrorTopic) -> dict[int, int]:
         """Return where foreign records begin in the partitions that have failed because of them."""

@@ -1,6 +1,6 @@
 """Delete a link together with the mirror topics that it has created by itself."""
 
-from clusterlink_engine.aio import all_of
+from clusterlink_engine.base.aio import all_of
 from clusterlink_engine.lifecycle.commands.links import Links
 from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
 from clusterlink_engine.model.links import Link

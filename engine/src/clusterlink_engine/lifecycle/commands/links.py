@@ -7,16 +7,17 @@ from typing import Any
 from uuid import uuid4
 
 from clusterlink_engine.admin import own_producer
-from clusterlink_engine.aio import CallerTurns
-from clusterlink_engine.errors import (
+from clusterlink_engine.base.aio import CallerTurns
+from clusterlink_engine.base.errors import (
     AlreadyExistsError,
     FailedPreconditionError,
     InvalidArgumentError,
     LimitExceededError,
 )
+from clusterlink_engine.base.printable import command_line, counted, some_of
 from clusterlink_engine.lifecycle.commands.remote_contact import RemoteContact, new_producer_id
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.older_sources import list_older
-from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.steps.producer_blocks import log_kept_block
 from clusterlink_engine.model.active_side import following
 from clusterlink_engine.model.links import LATEST, Direction, Link, LinkMode, LinkSpec, RemoteCluster
@@ -28,7 +29,6 @@ from clusterlink_engine.model.secret_fields import secrets_of
 from clusterlink_engine.model.specs import check_certificates, check_link
 from clusterlink_engine.model.start_offsets import record_name
 from clusterlink_engine.model.topic_settings import synced_names
-from clusterlink_engine.printable import command_line, counted, some_of
 from clusterlink_engine.settings import Limits
 from clusterlink_engine.state.keyring import HOW_TO_MAKE_ONE
 from clusterlink_engine.state.records import key_of
@@ -49,8 +49,8 @@ _SASL, _TLS, _PROXY = "remote_cluster.sasl", "remote_cluster.tls", "remote_clust
 class Links:
     """Commands for the links of the local cluster."""
 
-    def __init__(self, parts: Parts, local: Cluster, limits: Limits, state_topic: str) -> None:
-        self._state, self._local_worker, self._coordinator = parts
+    def __init__(self, context: LeaderContext, local: Cluster, limits: Limits, state_topic: str) -> None:
+        self._state, self._local_worker, self._coordinator = context
         self._local = local
         self._contact = RemoteContact(local, state_topic)
         self._limits = limits

@@ -13,18 +13,19 @@ from functools import partial
 from clusterlink_engine.admin import reassignments
 from clusterlink_engine.admin.destruction import OwnerChose
 from clusterlink_engine.admin.topics import Topics
-from clusterlink_engine.core.topic_rules import MAX_LINK_PARTITIONS
-from clusterlink_engine.errors import (
+from clusterlink_engine.base.errors import (
     AlreadyExistsError,
     FailedPreconditionError,
     InvalidArgumentError,
     LimitExceededError,
 )
+from clusterlink_engine.base.printable import counted
+from clusterlink_engine.core.topic_rules import MAX_LINK_PARTITIONS
 from clusterlink_engine.lifecycle.commands.attachment import NAME_FIELD, Attachment
 from clusterlink_engine.lifecycle.commands.failback import prepare_outbound
 from clusterlink_engine.lifecycle.commands.foreign_writes import ForeignWrites
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, apply_one
-from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
 from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
 from clusterlink_engine.lifecycle.status.writers import Writers
@@ -47,7 +48,6 @@ from clusterlink_engine.model.topic_settings import (
     shortens_retention,
 )
 from clusterlink_engine.model.transition_table import Command, Unchanged
-from clusterlink_engine.printable import counted
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.wire.metadata import TopicInfo
 
@@ -69,7 +69,7 @@ class MirrorTopics:
 
     def __init__(
         self,
-        parts: Parts,
+        context: LeaderContext,
         topics: Topics,
         reconciler: MirrorTopicReconciler,
         creation: Creation,
@@ -79,14 +79,14 @@ class MirrorTopics:
         set_aside_topic: str,
     ) -> None:
         """Configure the commands. `topics` belongs to the local cluster."""
-        self._parts = parts
-        self._state, self._local_worker, self._coordinator = parts
+        self._context = context
+        self._state, self._local_worker, self._coordinator = context
         self._topics = topics
         self._reconciler = reconciler
         self._creation = creation
         self._history = history
         self._attachment, self._set_aside_topic = attachment, set_aside_topic
-        self._foreign = ForeignWrites(parts, writers)
+        self._foreign = ForeignWrites(context, writers)
 
     def list(self, link: str = "", names: Collection[str] = ()) -> list[MirrorTopic]:
         """Return mirror topics sorted by name: all, or only those of one link, or only those with these names."""
@@ -122,7 +122,7 @@ class MirrorTopics:
             else:
                 self._check_link(link, spec)  # It may have changed while this request waited for the lock.
                 if spec.direction is Direction.LOCAL_TO_REMOTE:
-                    await prepare_outbound(self._parts, link, name, validate_only=validate_only)
+                    await prepare_outbound(self._context, link, name, validate_only=validate_only)
                 source = await source_of(self._local_worker[link.name].flow(spec.direction).source, spec.source_topic)
                 if spec.automatic:
                     self._check_partitions(link, len(source.partitions))

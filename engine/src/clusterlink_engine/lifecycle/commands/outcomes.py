@@ -3,8 +3,8 @@
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from clusterlink_engine.errors import ClusterlinkError, RequestError
-from clusterlink_engine.lifecycle.status.continuations import Pair
+from clusterlink_engine.base.errors import ClusterlinkError, RequestError
+from clusterlink_engine.lifecycle.status.continuations import TopicPair
 from clusterlink_engine.model.continuation import Truncation
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.stored import Stored
@@ -49,7 +49,7 @@ class Outcome(NamedTuple):
     truncations: Sequence[Truncation] | None = None
     trimmed: Mapping[int, int] = {}
     idle_ends: Mapping[int, int] = {}
-    pair: Pair | None = None
+    pair: TopicPair | None = None
 
     def record(self) -> MirrorTopic:
         """Return the record after a command that does not delete it, or raise the error."""

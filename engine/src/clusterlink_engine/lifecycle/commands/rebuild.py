@@ -4,13 +4,14 @@ import logging
 from collections.abc import Mapping
 from functools import partial
 
-from clusterlink_engine.errors import FailedPreconditionError
+from clusterlink_engine.base.errors import FailedPreconditionError
+from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.lifecycle.commands.foreign_writes import ForeignWrites
 from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.last_copies import Consent, LastCopies
-from clusterlink_engine.lifecycle.parts import Parts
-from clusterlink_engine.lifecycle.status.continuations import Continuations, End, Pair
+from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, Continuations, TopicPair
 from clusterlink_engine.lifecycle.status.writers import Writers
 from clusterlink_engine.lifecycle.steps.creation import require_creation, source_of
 from clusterlink_engine.model import transition_table, transitions
@@ -20,7 +21,6 @@ from clusterlink_engine.model.protection import check_not_awaited
 from clusterlink_engine.model.spans import Spans
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.transition_table import Command, Unchanged
-from clusterlink_engine.printable import some_of
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.wire.metadata import TopicInfo
 
@@ -32,15 +32,15 @@ class Rebuilds:
 
     def __init__(
         self,
-        parts: Parts,
+        context: LeaderContext,
         mirror_topics: MirrorTopics,
         writers: Writers,
         continuations: Continuations,
         last_copies: LastCopies,
     ) -> None:
         self._continuations, self._last_copies = continuations, last_copies
-        self._state, self._local_worker = parts.state, parts.local_worker
-        self._mirror_topics, self._foreign = mirror_topics, ForeignWrites(parts, writers)
+        self._state, self._local_worker = context.state, context.local_worker
+        self._mirror_topics, self._foreign = mirror_topics, ForeignWrites(context, writers)
 
     async def rebuild(
         self,
@@ -90,7 +90,7 @@ class Rebuilds:
                 if present and pair and not consent.discards:
                     lacking = offsets_of(pair.found.losses(Tails.DELETE))
                     given_up = await self._last_copies.given_up(
-                        mirror, End(pair.end, present), consent, deleted=lacking
+                        mirror, ClusterTopic(pair.site, present), consent, deleted=lacking
                     )
                 await self._state.transact(partial(self._rebuild_changes, name, source.topic_id, given_up))
                 log.info("mirror topic %s is deleted and mirrored again from the start", name)
@@ -98,7 +98,7 @@ class Rebuilds:
                 return Outcome(name, mirror, note=note)
         return Outcome(name, await self._mirror_topics.until_created(name), note=note)
 
-    async def _compare(self, mirror: MirrorTopic, source: TopicInfo, topic: TopicInfo) -> Pair:
+    async def _compare(self, mirror: MirrorTopic, source: TopicInfo, topic: TopicInfo) -> TopicPair:
         flow = self._local_worker.flow(mirror)
         if offline := _offline(topic):
             raise FailedPreconditionError(
@@ -107,8 +107,8 @@ class Rebuilds:
                 field="name",
                 reason="MIRROR_TOPIC_NOT_READY",
             )
-        found = await self._continuations.of_whole(mirror, End(flow.destination, topic))
-        return Pair(flow.destination, topic, End(flow.source, source), found)
+        found = await self._continuations.of_whole(mirror, ClusterTopic(flow.destination, topic))
+        return TopicPair(flow.destination, topic, ClusterTopic(flow.source, source), found)
 
     async def _needs_rebuild(self, mirror: MirrorTopic) -> bool:
         """Return whether a mirror topic is FAILED or DEGRADED, or will fail because one of its topics was replaced."""

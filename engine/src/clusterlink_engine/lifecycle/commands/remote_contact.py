@@ -6,7 +6,7 @@ import logging
 from clusterlink_engine.admin.cluster_identity import HOW_TO_TELL, is_local_cluster
 from clusterlink_engine.admin.connectivity import HOW_TO_ADVERTISE, advertised, reach_all, unreached
 from clusterlink_engine.admin.own_producer import init_producer_id
-from clusterlink_engine.errors import (
+from clusterlink_engine.base.errors import (
     AuthenticationFailedError,
     BrokerRefusedError,
     CertificateRefusedError,
@@ -17,7 +17,7 @@ from clusterlink_engine.errors import (
 )
 from clusterlink_engine.model.links import Link, LinkSpec, RemoteCluster
 from clusterlink_engine.runtime.link import open_remote
-from clusterlink_engine.wire.capabilities import Use
+from clusterlink_engine.wire.capabilities import ClusterRole
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.metadata import Metadata
 
@@ -48,7 +48,7 @@ class RemoteContact:
         try:
             async with asyncio.timeout(_CONNECT_SECONDS):
                 metadata = await cluster.metadata([])
-                (await cluster.capabilities()).require(Use.SOURCE)
+                (await cluster.capabilities()).require(ClusterRole.SOURCE)
                 await _require_a_broker(cluster, metadata)
                 if not spec.topic_prefix:
                     await self._check_is_another(cluster)

@@ -6,14 +6,15 @@ from datetime import UTC, datetime
 from functools import partial
 
 from clusterlink_engine.admin.destruction import require_copies
-from clusterlink_engine.aio import now_ms
-from clusterlink_engine.errors import ClusterlinkError, FailedPreconditionError
+from clusterlink_engine.base.aio import now_ms
+from clusterlink_engine.base.errors import ClusterlinkError, FailedPreconditionError
+from clusterlink_engine.base.printable import command_line, counted, some_of
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.lifecycle.commands.restore import Restore
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.last_copies import LastCopies
-from clusterlink_engine.lifecycle.parts import Parts
-from clusterlink_engine.lifecycle.status.continuations import Continuations, End, Pair
+from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, Continuations, TopicPair
 from clusterlink_engine.lifecycle.status.writers import Ends, Writers
 from clusterlink_engine.model import transition_table, transitions
 from clusterlink_engine.model.continuation import Continuation, Tails, Use
@@ -26,7 +27,6 @@ from clusterlink_engine.model.spans import Spans
 from clusterlink_engine.model.states import MirrorError
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.transition_table import Command, Unchanged
-from clusterlink_engine.printable import command_line, counted, some_of
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.wire.metadata import TopicInfo
 
@@ -42,10 +42,15 @@ class Repairs:
     """Command repair, and the loop that gives it for mirror topics that repair themselves."""
 
     def __init__(
-        self, parts: Parts, writers: Writers, continuations: Continuations, last_copies: LastCopies, journal: Journal
+        self,
+        context: LeaderContext,
+        writers: Writers,
+        continuations: Continuations,
+        last_copies: LastCopies,
+        journal: Journal,
     ) -> None:
         self._last_copies = last_copies
-        self._state, self._writers, self._continuations, self._journal = parts.state, writers, continuations, journal
+        self._state, self._writers, self._continuations, self._journal = context.state, writers, continuations, journal
 
     async def run(self, wanted: Restore, *, validate_only: bool) -> Outcome:
         """Repair a mirror topic. It has the arguments and errors of `Restores.run`."""
@@ -67,7 +72,7 @@ class Repairs:
                 return Outcome(name, mirror, truncations=truncations, trimmed=found.trim_sizes(wanted.tails), pair=pair)
             await self._require_final(pair, pair.own, wanted)
             given_up = await wanted.given_up(self._last_copies, mirror, pair)
-            await self._secure(mirror, End(pair.end, pair.own), found, tails, given_up)
+            await self._secure(mirror, ClusterTopic(pair.site, pair.own), found, tails, given_up)
             if tails is Tails.TRIM:
                 starts = some_of([f"{end} in partition {index}" for index, end in found.trimmed().items()], 25)
                 self._report(
@@ -77,21 +82,25 @@ class Repairs:
             log.info("mirror topic %s continues in the partitions %s", name, some_of(sorted(found.partitions)))
             return Outcome(name, state.mirror(name), truncations=truncations, trimmed=found.trim_sizes(wanted.tails))
 
-    async def _secure(self, mirror: MirrorTopic, own: End, found: Continuation, tails: Tails, given_up: Spans) -> None:
+    async def _secure(
+        self, mirror: MirrorTopic, own: ClusterTopic, found: Continuation, tails: Tails, given_up: Spans
+    ) -> None:
         """Set aside the last copies that a trim deletes, and those that the source has deleted since the failure."""
         cause = Cause.TRIM if tails is Tails.TRIM else Cause.OLDER
         secure = partial(self._last_copies.secure, mirror, own, cause, found, found.removed(tails), given_up)
         evidence, before = await secure(), None
         while evidence.last_copies and evidence != before:
             evidence, before = await secure(), evidence
-        require_copies(own.end.cluster, mirror.name, evidence)
+        require_copies(own.site.cluster, mirror.name, evidence)
 
-    async def _require_final(self, pair: Pair, topic: TopicInfo, wanted: Restore) -> None:
+    async def _require_final(self, pair: TopicPair, topic: TopicInfo, wanted: Restore) -> None:
         """Wait until no other client writes to the failed partitions. Only a trim is bound to the ends of its preview."""
 
         async def read(_: TopicInfo) -> Ends:
             return {
-                index: end for index, end in (await pair.end.topics.log_ends(topic)).items() if index in pair.found.ends
+                index: end
+                for index, end in (await pair.site.topics.log_ends(topic)).items()
+                if index in pair.found.ends
             }
 
         accepted = wanted.accepted if wanted.tails is Tails.TRIM else None
@@ -103,7 +112,7 @@ class Repairs:
                 "the command to see what it does now."
             )
             raise FailedPreconditionError(text, field="name", reason="NOT_CONFIRMED")
-        ends = await self._writers.require_stopped(pair.end.cluster, topic, read, accepted or pair.found.ends)
+        ends = await self._writers.require_stopped(pair.site.cluster, topic, read, accepted or pair.found.ends)
         if pair.found.is_open or ends != pair.found.ends:
             text = (
                 f'A transaction of another client on "{topic.name}" has not ended; try again after its '

@@ -13,13 +13,14 @@ from typing import NamedTuple
 from clusterlink_engine.admin.consumer_groups import groups_with_members
 from clusterlink_engine.admin.group_offsets import UNDECIDED, Committed
 from clusterlink_engine.admin.topic_groups import committed_offsets
-from clusterlink_engine.aio import now_ms
-from clusterlink_engine.errors import FailedPreconditionError, InvalidArgumentError
+from clusterlink_engine.base.aio import now_ms
+from clusterlink_engine.base.errors import FailedPreconditionError, InvalidArgumentError
+from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.lifecycle.commands.failback import prepare_failback
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, unsaved
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.last_copies import Consent, LastCopies
-from clusterlink_engine.lifecycle.parts import Parts
-from clusterlink_engine.lifecycle.status.continuations import Continuations, End, Pair
+from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, Continuations, TopicPair
 from clusterlink_engine.lifecycle.status.writers import Ends, Writers, require_unwritten
 from clusterlink_engine.lifecycle.steps.creation import require_creation
 from clusterlink_engine.lifecycle.steps.group_restore import clamped
@@ -36,7 +37,6 @@ from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.synced import SavedOffsets
 from clusterlink_engine.model.topic_settings import desired_settings, kept_retention, own_config
 from clusterlink_engine.model.transition_table import Command, Unchanged
-from clusterlink_engine.printable import some_of
 from clusterlink_engine.runtime.flow import ClusterHandle
 from clusterlink_engine.state.records import key_of
 
@@ -87,20 +87,22 @@ class Restore(NamedTuple):
                 reason="RECORDS_NOT_SAVED",
             )
 
-    async def given_up(self, last_copies: LastCopies, mirror: MirrorTopic, pair: Pair) -> Spans:
+    async def given_up(self, last_copies: LastCopies, mirror: MirrorTopic, pair: TopicPair) -> Spans:
         """Return the last copies that it gives up. It raises the errors of `LastCopies.given_up`."""
         if pair.own is None:
             return {}
-        deleted, own = offsets_of(self.losses(pair.found)), End(pair.end, pair.own)
+        deleted, own = offsets_of(self.losses(pair.found)), ClusterTopic(pair.site, pair.own)
         return await last_copies.given_up(mirror, own, self.consent, deleted=deleted, kept=pair.found.tails)
 
 
 class Restores:
     """Commands truncate-and-restore and undo."""
 
-    def __init__(self, parts: Parts, writers: Writers, continuations: Continuations, last_copies: LastCopies) -> None:
+    def __init__(
+        self, context: LeaderContext, writers: Writers, continuations: Continuations, last_copies: LastCopies
+    ) -> None:
         self._writers, self._continuations, self._last_copies = writers, continuations, last_copies
-        self._parts, self._state, self._local_worker = parts, parts.state, parts.local_worker
+        self._context, self._state, self._local_worker = context, context.state, context.local_worker
 
     async def run(self, wanted: Restore, *, validate_only: bool) -> Outcome:
         """Start a restore or undo. With `validate_only`, only check it.
@@ -120,24 +122,24 @@ class Restores:
                 return Outcome(name, mirror, note=phase.note, truncations=())
             await self._check(mirror, wanted, validate_only=validate_only)
             pair = await self._compare(mirror, wanted)
-            end, own, _, found = pair
+            site, own, _, found = pair
             truncations, is_deleted = wanted.losses(found), found.is_copied_again(wanted.tails)
             if is_deleted:
-                await require_creation(end, name)
+                await require_creation(site, name)
             if is_deleted and not wanted.may_delete and own is not None:
                 # New records are the usual reason for a deletion that the preview did not have.
-                await require_unwritten(end.cluster, own, wanted.accepted, found.ends)
-            _require_possible(wanted, found, end)
+                await require_unwritten(site.cluster, own, wanted.accepted, found.ends)
+            _require_possible(wanted, found, site)
             saved = await _saved_offsets(pair, name, is_deleted=is_deleted)
             wanted.require_saved(truncations)
             if validate_only:
                 return Outcome(name, mirror, truncations=truncations, trimmed=found.trim_sizes(wanted.tails), pair=pair)
             if own is not None:
                 ends = await self._writers.require_stopped(
-                    end.cluster, own, end.topics.log_ends, wanted.accepted or found.ends
+                    site.cluster, own, site.topics.log_ends, wanted.accepted or found.ends
                 )
                 if ends != found.ends and not is_deleted:
-                    raise _in_transaction(name, end)
+                    raise _in_transaction(name, site)
             change = await self._change(mirror, pair, wanted, await wanted.given_up(self._last_copies, mirror, pair))
             await state.transact(lambda: self._records(change(state.mirror(name)), saved))
             log.info(
@@ -158,9 +160,9 @@ class Restores:
     async def require_stopped(self, mirror: MirrorTopic, use: Use, accepted: Ends) -> None:
         """Check that no client writes to the topic that becomes the mirror. See `Writers.require_stopped`."""
         flow = self._local_worker.flow(mirror)
-        end = flow.source if use is Use.RESTORE else flow.destination
-        if (topic := await end.topics.find(mirror.name)) is not None:
-            await self._writers.require_stopped(end.cluster, topic, end.topics.log_ends, accepted)
+        site = flow.source if use is Use.RESTORE else flow.destination
+        if (topic := await site.topics.find(mirror.name)) is not None:
+            await self._writers.require_stopped(site.cluster, topic, site.topics.log_ends, accepted)
 
     async def _check(self, mirror: MirrorTopic, wanted: Restore, *, validate_only: bool) -> None:
         failovers.check_not_active(mirror, self._state.routes.values(), wanted.use)
@@ -177,9 +179,9 @@ class Restores:
             check_not_awaited(mirror, self._state.routes.values(), "An undo")
         else:
             ignores = wanted.ignores_transactions
-            await prepare_failback(self._parts, mirror, ignores_transactions=ignores, validate_only=validate_only)
+            await prepare_failback(self._context, mirror, ignores_transactions=ignores, validate_only=validate_only)
 
-    async def _compare(self, mirror: MirrorTopic, wanted: Restore) -> Pair:
+    async def _compare(self, mirror: MirrorTopic, wanted: Restore) -> TopicPair:
         pair = await self._continuations.of(mirror, wanted.use)
         if pair.own is not None:
             self._writers.seen(pair.own.name, pair.own.topic_id, pair.found.ends)
@@ -188,24 +190,26 @@ class Restores:
         return pair
 
     async def _change(
-        self, mirror: MirrorTopic, pair: Pair, wanted: Restore, given_up: Spans
+        self, mirror: MirrorTopic, pair: TopicPair, wanted: Restore, given_up: Spans
     ) -> Callable[[MirrorTopic], MirrorTopic | Unchanged]:
         """Return the transition of the stored record."""
-        end, own, (source_end, source), found = pair
+        site, own, (source_site, source), found = pair
         is_deleted = found.is_copied_again(wanted.tails)
         is_remote, is_undo = mirror.direction is Direction.REMOTE_TO_LOCAL, wanted.use is Use.UNDO
         present: Mapping[str, str] = {}
         explicit: Mapping[str, str] = {}
         if own is None:
-            replicas = await end.topics.replicas_like(source, mirror.name)
+            replicas = await site.topics.replicas_like(source, mirror.name)
         else:
-            replicas = await end.topics.replication_factor(mirror.name)
-            present, explicit = await end.admin.settings_and_own(mirror.name)
-            await end.topics.known_settings()  # Before the topic is deleted, because the cluster may have no other one.
+            replicas = await site.topics.replication_factor(mirror.name)
+            present, explicit = await site.admin.settings_and_own(mirror.name)
+            await (
+                site.topics.known_settings()
+            )  # Before the topic is deleted, because the cluster may have no other one.
         if not is_undo and (own is None or own.topic_id != mirror.source_topic_id):
             # No owner has chosen the defaults of a topic that a client has created by using it.
             present = explicit = {**(mirror.remote_config if is_remote else {}), **explicit}
-        other, _ = await source_end.admin.settings_and_own(source.name)
+        other, _ = await source_site.admin.settings_and_own(source.name)
         # The preview has counted the older records of a topic that is deleted.
         is_older = not is_deleted and any(each.start < each.source_start for each in found.partitions.values())
         retention = kept_retention(
@@ -262,9 +266,9 @@ def _check_options(wanted: Restore) -> None:
         raise InvalidArgumentError(text, field="start_offset")
 
 
-def _require_possible(wanted: Restore, found: Continuation, end: ClusterHandle) -> None:
+def _require_possible(wanted: Restore, found: Continuation, site: ClusterHandle) -> None:
     """Raise FailedPreconditionError if the topic can neither continue nor be deleted."""
-    why, topic = found.why_not(wanted.tails), f'The topic "{wanted.name}" of the {end.cluster.side} cluster'
+    why, topic = found.why_not(wanted.tails), f'The topic "{wanted.name}" of the {site.cluster.side} cluster'
     if found.is_copied_again(wanted.tails):
         if not wanted.may_delete and not found.is_empty:
             text = (
@@ -279,29 +283,29 @@ def _require_possible(wanted: Restore, found: Continuation, end: ClusterHandle) 
         )
         raise FailedPreconditionError(text, field="name", reason="TOPIC_DIFFERS")
     elif found.is_open:
-        raise _in_transaction(wanted.name, end)
+        raise _in_transaction(wanted.name, site)
 
 
-def _in_transaction(topic: str, end: ClusterHandle) -> FailedPreconditionError:
+def _in_transaction(topic: str, site: ClusterHandle) -> FailedPreconditionError:
     return FailedPreconditionError(
-        f'The end of the topic "{topic}" on the {end.cluster.side} cluster is not final, because of a transaction. Try again '
+        f'The end of the topic "{topic}" on the {site.cluster.side} cluster is not final, because of a transaction. Try again '
         "when it has ended. That takes at most its transaction.timeout.ms.",
         field="name",
         reason="MIRROR_TOPIC_NOT_READY",
     )
 
 
-async def _saved_offsets(pair: Pair, name: str, *, is_deleted: bool) -> SavedOffsets:
+async def _saved_offsets(pair: TopicPair, name: str, *, is_deleted: bool) -> SavedOffsets:
     """Return the offsets that groups get: all on a topic that is deleted, otherwise those beyond its end.
 
     Raises:
         FailedPreconditionError: A group is active on the topic.
     """
-    end, own, _, found = pair
+    site, own, _, found = pair
     if own is None:
         return SavedOffsets(name=name)
-    committed = await committed_offsets(end.cluster, name)
-    await _check_idle(end, name, committed)
+    committed = await committed_offsets(site.cluster, name)
+    await _check_idle(site, name, committed)
     _check_decided(name, committed)
     logs = found.partitions
     limits = {index: each.read_until if is_deleted else max(each.read_until, each.end) for index, each in logs.items()}
@@ -316,14 +320,14 @@ async def _saved_offsets(pair: Pair, name: str, *, is_deleted: bool) -> SavedOff
     return SavedOffsets(name=name, offsets={group: some for group, some in offsets.items() if some})
 
 
-async def _check_idle(end: ClusterHandle, topic: str, committed: Collection[str]) -> None:
+async def _check_idle(site: ClusterHandle, topic: str, committed: Collection[str]) -> None:
     """Raise FailedPreconditionError if a consumer group is active on a topic."""
-    working = await groups_with_members(end.cluster, topic)
+    working = await groups_with_members(site.cluster, topic)
     active = sorted(group for group, has_partitions in working.items() if has_partitions or group in committed)
     if active:
         groups = some_of([f'"{group}"' for group in active], 1)
         raise FailedPreconditionError(
-            f'The topic "{topic}" of the {end.cluster.side} cluster is to become a mirror, but consumer groups '
+            f'The topic "{topic}" of the {site.cluster.side} cluster is to become a mirror, but consumer groups '
             f"are active on it: {groups}. Stop their consumers first.",
             field="name",
             reason="CONSUMER_GROUP_IN_USE_ERROR",

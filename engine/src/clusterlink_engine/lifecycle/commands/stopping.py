@@ -9,11 +9,11 @@ from dataclasses import dataclass
 from functools import partial
 from uuid import uuid4
 
-from clusterlink_engine.aio import now_ms
-from clusterlink_engine.errors import ClusterlinkError, FailedPreconditionError, InvalidArgumentError
+from clusterlink_engine.base.aio import now_ms
+from clusterlink_engine.base.errors import ClusterlinkError, FailedPreconditionError, InvalidArgumentError
 from clusterlink_engine.lifecycle.commands.failback import prepare_failback
 from clusterlink_engine.lifecycle.commands.outcomes import Decision, Outcome, apply, apply_one, carry_out, decide
-from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.model import failovers, transitions
@@ -53,8 +53,8 @@ class StopCommands:
     error of a mirror topic is part of its outcome. Only a StateError is raised, after which nothing was stored.
     """
 
-    def __init__(self, parts: Parts, reconciler: MirrorTopicReconciler, lags: Lags) -> None:
-        self._parts, self._state, self._coordinator = parts, parts.state, parts.coordinator
+    def __init__(self, context: LeaderContext, reconciler: MirrorTopicReconciler, lags: Lags) -> None:
+        self._context, self._state, self._coordinator = context, context.state, context.coordinator
         self._reconciler = reconciler
         self._lags = lags
 
@@ -113,7 +113,7 @@ class StopCommands:
         async def check(mirrors: Sequence[MirrorTopic]) -> dict[str, ClusterlinkError]:
             options = {"ignores_transactions": wanted.ignores_transactions, "validate_only": validate_only}
             try:
-                await prepare_failback(self._parts, mirrors[0], **options)
+                await prepare_failback(self._context, mirrors[0], **options)
             except ClusterlinkError as error:
                 return {mirror.name: error for mirror in mirrors}
             return {}

@@ -6,9 +6,9 @@ from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
 from clusterlink_engine.admin.topics import Topics
-from clusterlink_engine.aio import Turns
+from clusterlink_engine.base.aio import Turns
+from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.coordination.worker import LocalWorker
-from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.lifecycle.status.group_activity import Backlogs, working_groups
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.lag import PartitionLag
@@ -87,7 +87,8 @@ async def copied_groups(
                     index: min(marks)[0] for index, marks in record.written.items()
                 }
                 repeated[group] += [max(lag.mirror_end - copied.get(index, 0), 0) for index, lag in lags[topic].items()]
-                repeated[group] += [-1] * bool(copied.keys() - lags[topic].keys())
+                if copied.keys() - lags[topic].keys():
+                    repeated[group].append(-1)
         link = view.links[some[0].link]
         wanted, prefix = link.consumer_offset_sync, group_prefix(link)
         names = {group.removeprefix(prefix): group for group in repeated}

@@ -5,16 +5,16 @@ from collections.abc import Hashable, Mapping
 from functools import partial
 from typing import NamedTuple
 
-from clusterlink_engine.admin.log_comparison import Log, find_common
+from clusterlink_engine.admin.log_comparison import ComparedLog, find_common
 from clusterlink_engine.admin.open_transactions import sees_all_transactions
 from clusterlink_engine.admin.partitions import high_watermarks, offsets_at
 from clusterlink_engine.admin.topics import read_offsets
-from clusterlink_engine.aio import all_of, both, now_ms
-from clusterlink_engine.errors import FailedPreconditionError
-from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.base.aio import all_of, both, now_ms
+from clusterlink_engine.base.errors import FailedPreconditionError
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.status.log_ends import copied_ends
 from clusterlink_engine.model.common_end import Common
-from clusterlink_engine.model.continuation import Continuation, Standing, Use
+from clusterlink_engine.model.continuation import Continuation, LogPair, Use
 from clusterlink_engine.model.diverged import Ranges
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.numbers import whole_number
@@ -34,19 +34,19 @@ _READ_SECONDS = 5.0
 _HANGING = "it has a hanging transaction, which no timeout ends (kafka-transactions.sh can find and abort it)"
 
 
-class End(NamedTuple):
+class ClusterTopic(NamedTuple):
     """Topic on one cluster of a link."""
 
-    end: ClusterHandle
+    site: ClusterHandle
     topic: TopicInfo
 
 
-class Pair(NamedTuple):
+class TopicPair(NamedTuple):
     """Topic that is to become the mirror, on its cluster, and its source. `own` is None if it does not exist."""
 
-    end: ClusterHandle
+    site: ClusterHandle
     own: TopicInfo | None
-    source: End
+    source: ClusterTopic
     found: Continuation
 
 
@@ -60,12 +60,12 @@ class _Offsets(NamedTuple):
 class Continuations:
     """Comparisons of the ends of logs. All methods raise KafkaError if a cluster does not respond."""
 
-    def __init__(self, parts: Parts) -> None:
-        self._state, self._local_worker = parts.state, parts.local_worker
+    def __init__(self, context: LeaderContext) -> None:
+        self._state, self._local_worker = context.state, context.local_worker
         self._slots = asyncio.Semaphore(_AT_ONCE)
         self._known: dict[Hashable, Common] = {}
 
-    async def of(self, mirror: MirrorTopic, use: Use) -> Pair:
+    async def of(self, mirror: MirrorTopic, use: Use) -> TopicPair:
         """Compare both topics of a STOPPED mirror topic, or for a repair its failed partitions.
 
         Raises:
@@ -80,19 +80,19 @@ class Continuations:
         own, source_topic = await both(end.topics.find(name), source_end.topics.find(source_name))
         if source_topic is None or source_topic.topic_id != source_id:
             raise _replaced(source_name, source_end, use)
-        source = End(source_end, source_topic)
+        source = ClusterTopic(source_end, source_topic)
         if own is None or own.topic_id != own_id:
             # Tools create empty topics on a cluster that is built again.
             ends = await end.topics.log_ends(own) if own is not None else {}
             if use is Use.REPAIR or any(ends.values()):
                 raise _replaced(name, end, use) if use is Use.REPAIR else _has_other_records(name, end)
-            empty = {index: Standing(0, 0, 0, 0, 0, Common(0, None, differs=False)) for index in ends}
-            return Pair(end, own, source, Continuation(empty, obstacle="the topic was deleted"))
+            empty = {index: LogPair(0, 0, 0, 0, 0, Common(0, None, differs=False)) for index in ends}
+            return TopicPair(end, own, source, Continuation(empty, obstacle="the topic was deleted"))
         if use is Use.REPAIR:
-            expected = await self._exact_ends(mirror, End(end, own))
+            expected = await self._exact_ends(mirror, ClusterTopic(end, own))
         else:
             expected = {index: mirror.end_offsets.get(index, 0) for index in own.partitions}
-        found = await self.between(mirror, End(end, own), source, expected, mirror.visible_ranges)
+        found = await self.between(mirror, ClusterTopic(end, own), source, expected, mirror.visible_ranges)
         if use is not Use.RESTORE and self._has_fillers(mirror, found):
             found = self._behind_fillers(mirror, found)._replace(
                 obstacle="its first copy is not complete, or has fillers"
@@ -104,57 +104,62 @@ class Continuations:
         # The engine's own empty transactions may be open on a working mirror.
         if use is not Use.REPAIR and await end.topics.has_open_transaction(name):
             found = found._replace(is_open=True)
-        elif use is not Use.REPAIR and found.is_open and await _has_hanging_transaction(End(end, own)):
+        elif use is not Use.REPAIR and found.is_open and await _has_hanging_transaction(ClusterTopic(end, own)):
             found = found._replace(obstacle=found.obstacle or _HANGING)
-        return Pair(end, own, source, found)
+        return TopicPair(end, own, source, found)
 
-    async def of_whole(self, mirror: MirrorTopic, own: End, *, without_source: bool = False) -> Continuation:
+    async def of_whole(self, mirror: MirrorTopic, own: ClusterTopic, *, without_source: bool = False) -> Continuation:
         """Compare all partitions of a mirror whose topic is to be deleted. A source that was replaced has none of its records.
 
         With `without_source`, that is assumed. So a source that is gone for good does not keep a user from going on.
         """
         source_end = self._local_worker.flow(mirror).source
         source = None if without_source else await source_end.topics.find(mirror.source_topic)
-        starts, ends = await both(own.end.topics.log_starts(own.topic), own.end.topics.log_ends(own.topic))
+        starts, ends = await both(own.site.topics.log_starts(own.topic), own.site.topics.log_ends(own.topic))
         # Only the engine's own batches are known to come from the source. Foreign ones may be unnoticed yet.
         copied = await copied_ends(
-            self._state, own.end.cluster, {mirror.name: ends}, _READ_SECONDS, {mirror.name: mirror}
+            self._state, own.site.cluster, {mirror.name: ends}, _READ_SECONDS, {mirror.name: mirror}
         )
         expected = dict.fromkeys(ends, 0) | copied.get(mirror.name, {})
         expected |= {
             index: min(end, expected[index]) for index, end in self._state.exact_ends(mirror).items() if index in ends
         }
         if source is not None and source.topic_id == mirror.source_topic_id:
-            found = await self.between(mirror, own, End(source_end, source), expected, mirror.visible_ranges)
+            found = await self.between(mirror, own, ClusterTopic(source_end, source), expected, mirror.visible_ranges)
             if has_policy(mirror.desired, "compact"):  # A first copy gets that policy only at its end.
                 found = found._replace(begins_to_compact=False)
         else:
             alone = {
-                index: Standing(start, ends[index], 0, 0, expected[index], Common(start, None, differs=False))
+                index: LogPair(start, ends[index], 0, 0, expected[index], Common(start, None, differs=False))
                 for index, start in starts.items()
             }
             found = Continuation(alone)
         return self._behind_fillers(mirror, found)._replace(obstacle="it is copied again")
 
-    async def at_start(self, mirror: MirrorTopic, own: End, source: End) -> Continuation:
+    async def at_start(self, mirror: MirrorTopic, own: ClusterTopic, source: ClusterTopic) -> Continuation:
         """Return both logs of a topic that is CONTINUING. Its command has compared them, and has stored the ranges."""
         found = await self.between(mirror, own, source, {}, mirror.diverged)
         return found._replace(begins_to_follow=not mirror.own_retention)
 
     async def between(
-        self, mirror: MirrorTopic, own: End, source: End, expected: Mapping[int, int | None], ranges: Ranges
+        self,
+        mirror: MirrorTopic,
+        own: ClusterTopic,
+        source: ClusterTopic,
+        expected: Mapping[int, int | None],
+        ranges: Ranges,
     ) -> Continuation:
         """Compare the partitions that `expected` names, which were equal up to these offsets. None stands for the log end."""
         ours, theirs = await both(_offsets(own), _offsets(source))
         is_compacted = has_policy(ours.settings, "compact") or has_policy(theirs.settings, "compact")
         expired = await _expired(own, ours, theirs)
 
-        def working(index: int) -> Standing:
+        def working(index: int) -> LogPair:
             end, common = ours.ends[index], Common(ours.ends[index], None, differs=False)
             source_offsets = theirs.starts.get(index, 0), theirs.stable.get(index, 0)
-            return Standing(ours.starts[index], end, *source_offsets, end, common, expired.get(index, 0))
+            return LogPair(ours.starts[index], end, *source_offsets, end, common, expired.get(index, 0))
 
-        async def standing(index: int) -> Standing:
+        async def standing(index: int) -> LogPair:
             start, end, hint = ours.starts[index], ours.ends[index], expected[index]
             source_start, source_end = theirs.starts.get(index, 0), theirs.stable.get(index, 0)
             hint = end if hint is None else hint
@@ -168,7 +173,7 @@ class Continuations:
                 )
                 if common.last_equal is None and start < source_start:  # Its own records before that prove nothing.
                     common = common._replace(end=min(common.end, max(hint, start)))
-            return Standing(start, end, source_start, source_end, hint, common, expired.get(index, 0))
+            return LogPair(start, end, source_start, source_end, hint, common, expired.get(index, 0))
 
         indexes = sorted(expected.keys() & ours.ends.keys())
         return Continuation(
@@ -185,8 +190,8 @@ class Continuations:
     async def _common(
         self,
         mirror: MirrorTopic,
-        own: End,
-        source: End,
+        own: ClusterTopic,
+        source: ClusterTopic,
         index: int,
         offsets: tuple[int, int, int],
         ranges: Ranges,
@@ -195,7 +200,7 @@ class Continuations:
     ) -> Common:
         epochs, known = self._state.progress(mirror.name, mirror.topic_id, index).source_epochs, ranges.get(index, ())
         logs = [
-            Log(end.cluster, topic, epochs if topic.topic_id == mirror.source_topic_id else ())
+            ComparedLog(end.cluster, topic, epochs if topic.topic_id == mirror.source_topic_id else ())
             for end, topic in (own, source)
         ]
         # A log cannot be cut without a new leader epoch.
@@ -214,7 +219,7 @@ class Continuations:
                 del self._known[next(iter(self._known))]
         return common
 
-    async def _exact_ends(self, mirror: MirrorTopic, own: End) -> dict[int, int | None]:
+    async def _exact_ends(self, mirror: MirrorTopic, own: ClusterTopic) -> dict[int, int | None]:
         """Return up to which offsets the failed partitions of a mirror are expected to be exact."""
         failures = self._state.failures(mirror)
         found = {index: failure.exact_below for index, failure in failures.items()}
@@ -226,9 +231,9 @@ class Continuations:
             for index, end in found.items()
             if end is not None and end <= mirror.origin.start_offsets.get(index, 0)
         ]
-        ends = await own.end.topics.log_ends(own.topic) if vague else {}
+        ends = await own.site.topics.log_ends(own.topic) if vague else {}
         asked = {mirror.name: {index: ends[index] for index in vague}}
-        copied = (await copied_ends(self._state, own.end.cluster, asked, _READ_SECONDS)).get(mirror.name, {})
+        copied = (await copied_ends(self._state, own.site.cluster, asked, _READ_SECONDS)).get(mirror.name, {})
         # If its own batches follow a foreign record, the search for their end says nothing.
         return found | {
             index: end
@@ -253,7 +258,7 @@ class Continuations:
         return found._replace(partitions=logs)
 
 
-async def _expired(own: End, ours: _Offsets, theirs: _Offsets) -> dict[int, int]:
+async def _expired(own: ClusterTopic, ours: _Offsets, theirs: _Offsets) -> dict[int, int]:
     """Return the offsets below which the retention of both topics has ended, if a log starts before its source."""
     limits = [
         -1 if is_only_compacted(settings) else whole_number(retention_of(settings).get("retention.ms"), -1)
@@ -262,7 +267,7 @@ async def _expired(own: End, ours: _Offsets, theirs: _Offsets) -> dict[int, int]
     if min(limits) < 0 or all(start >= theirs.starts.get(index, 0) for index, start in ours.starts.items()):
         return {}
     first_timed, first_live = await all_of(
-        read_offsets(own.end.cluster, own.topic, partial(offsets_at, timestamp=time))
+        read_offsets(own.site.cluster, own.topic, partial(offsets_at, timestamp=time))
         for time in (0, max(now_ms() - max(limits), 0))
     )
     # Records without timestamps expire only with a later one that has.
@@ -270,17 +275,17 @@ async def _expired(own: End, ours: _Offsets, theirs: _Offsets) -> dict[int, int]
     return {index: ours.ends[index] if first_live[index] < 0 else first_live[index] for index in timed}
 
 
-async def _offsets(side: End) -> _Offsets:
-    topics, topic = side.end.topics, side.topic
+async def _offsets(side: ClusterTopic) -> _Offsets:
+    topics, topic = side.site.topics, side.topic
     (starts, stable), (settings, _) = await both(
-        both(topics.log_starts(topic), topics.stable_ends(topic)), side.end.admin.settings_and_own(topic.name)
+        both(topics.log_starts(topic), topics.stable_ends(topic)), side.site.admin.settings_and_own(topic.name)
     )
     return _Offsets(starts, stable, await topics.log_ends(topic), settings)
 
 
-async def _has_hanging_transaction(side: End) -> bool:
+async def _has_hanging_transaction(side: ClusterTopic) -> bool:
     """Return whether a log has an open transaction that no coordinator knows, as after a cut that has taken its marker."""
-    (end, topic), cluster = side, side.end.cluster
+    (end, topic), cluster = side, side.site.cluster
     # In this order, a transaction that begins or ends meanwhile does not count.
     written = await read_offsets(cluster, topic, high_watermarks)
     if await end.topics.has_open_transaction(topic.name) or not await sees_all_transactions(cluster):
@@ -288,23 +293,23 @@ async def _has_hanging_transaction(side: End) -> bool:
     return any(stable < written[index] for index, stable in (await end.topics.stable_ends(topic)).items())
 
 
-def _replaced(topic: str, end: ClusterHandle, use: Use) -> FailedPreconditionError:
+def _replaced(topic: str, site: ClusterHandle, use: Use) -> FailedPreconditionError:
     advice = {
         Use.RESTORE: "Delete the mirror topic with KEEP_TOPIC, then create a new one.",
         Use.UNDO: "The failed-over topic may be the only copy of its records, so fail back instead.",
         Use.REPAIR: "Only a rebuild or a failover helps.",
     }
     return FailedPreconditionError(
-        f'The topic "{topic}" of the {end.cluster.side} cluster was deleted or re-created after it was mirrored, so it was not '
-        f"changed. {advice[use]}",
+        f'The topic "{topic}" of the {site.cluster.side} cluster was deleted or re-created after it was mirrored, so it was '
+        f"not changed. {advice[use]}",
         field="name",
         reason="TOPIC_REPLACED",
     )
 
 
-def _has_other_records(topic: str, end: ClusterHandle) -> FailedPreconditionError:
+def _has_other_records(topic: str, site: ClusterHandle) -> FailedPreconditionError:
     return FailedPreconditionError(
-        f'The topic "{topic}" of the {end.cluster.side} cluster was re-created after it was mirrored, and has records, so it '
+        f'The topic "{topic}" of the {site.cluster.side} cluster was re-created after it was mirrored, and has records, so it '
         "was not changed. If no application needs them, delete that topic, and try again.",
         field="name",
         reason="TOPIC_REPLACED",

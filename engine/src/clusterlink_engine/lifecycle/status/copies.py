@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Mapping
 
 from clusterlink_engine.coordination.coordinator import Coordinator
-from clusterlink_engine.model.copy_progress import CopyMeter, Progress, Reading
+from clusterlink_engine.model.copy_progress import CopyMeter, CopyProgress, CopyTotals
 from clusterlink_engine.model.lag import TopicLag
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.states import MirrorTopicState
@@ -27,7 +27,7 @@ class Copies:
     def __init__(self, coordinator: Coordinator) -> None:
         self._coordinator = coordinator
         self._meters: dict[str, CopyMeter] = {}
-        self._readings: defaultdict[str, dict[str, Reading]] = defaultdict(dict)
+        self._readings: defaultdict[str, dict[str, CopyTotals]] = defaultdict(dict)
 
     def read(
         self, mirror: MirrorTopic, state: MirrorTopicState, lag: TopicLag, copies: Mapping[str, CopyStatus], now: int
@@ -43,7 +43,7 @@ class Copies:
         statuses = self._coordinator.statuses(mirror.name).values()
         busy = {name for name, copy in copies.items() if copy.lag.records}
         usages = {name: usage for name, usage in self._coordinator.usages().items() if name in busy}
-        self._readings[mirror.link][mirror.name] = Reading(
+        self._readings[mirror.link][mirror.name] = CopyTotals(
             at=now / 1000,
             copied=sum(max(each.log_end - max(each.log_start, each.fillers_until), 0) for each in statuses),
             lag=lag.records,
@@ -66,7 +66,7 @@ class Copies:
             limited_seconds={name: usage.limited_seconds.get(mirror.link, 0) for name, usage in usages.items()},
         )
 
-    def progress(self) -> dict[str, Progress | None]:
+    def progress(self) -> dict[str, CopyProgress | None]:
         """Return the progress of the links that have readings, by name."""
         readings, self._readings = self._readings, defaultdict(dict)
         self._meters = {link: self._meters.get(link) or CopyMeter() for link in readings}

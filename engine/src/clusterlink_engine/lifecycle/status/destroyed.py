@@ -7,13 +7,13 @@ from datetime import UTC, datetime
 
 from clusterlink_engine.admin.destruction import OtherCopies, Requested
 from clusterlink_engine.admin.topics import Topics
-from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.base.errors import KafkaError
+from clusterlink_engine.base.printable import duration
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.model import spans
 from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.spans import Spans
-from clusterlink_engine.printable import duration
 
 # Neither a partition without a leader nor the events topic may keep a command from its work.
 _TIMEOUT_SECONDS = 2.0

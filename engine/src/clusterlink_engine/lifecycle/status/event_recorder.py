@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
 
+from clusterlink_engine.base.printable import counted
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.events.journal import Add
 from clusterlink_engine.lifecycle.status.recent_losses import RecentLosses
@@ -20,7 +21,6 @@ from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, PartitionPro
 from clusterlink_engine.model.seals import describe_seals
 from clusterlink_engine.model.states import ABOUT_RECORDS, Entered, LinkState, MirrorTopicState, MirrorWarning
 from clusterlink_engine.model.stored import Stored
-from clusterlink_engine.printable import counted
 from clusterlink_engine.runtime.link import LinkRuntime
 from clusterlink_engine.state.view import View
 

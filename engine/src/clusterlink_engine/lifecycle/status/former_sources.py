@@ -15,16 +15,16 @@ from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
 
 from clusterlink_engine.admin.partitions import high_watermarks
+from clusterlink_engine.base.errors import KafkaError
+from clusterlink_engine.base.printable import counted
+from clusterlink_engine.base.retries import Trouble
 from clusterlink_engine.coordination.worker import LocalWorker
-from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.events.journal import Add
 from clusterlink_engine.lifecycle.status.writers import Writers
 from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.lag import MAX_RECORDS
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase, by_flow
-from clusterlink_engine.printable import counted
-from clusterlink_engine.retries import Trouble
 from clusterlink_engine.state.view import View
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error
@@ -61,7 +61,7 @@ class FormerSource(NamedTuple):
 
 
 @dataclass(slots=True)
-class Reading:
+class FormerSourceEnds:
     """Last knowledge of a former source.
 
     Attributes:
@@ -90,7 +90,7 @@ class FormerSources:
         self._local_worker = local_worker
         self._add = add
         self._writers = writers
-        self._readings: dict[tuple[str, str, str], Reading] = {}
+        self._readings: dict[tuple[str, str, str], FormerSourceEnds] = {}
 
     def of(self, mirror: MirrorTopic) -> FormerSource | None:
         """Return the records that only the former source has, or None if none are known."""
@@ -100,7 +100,7 @@ class FormerSources:
         is_growing = reading.grew_at is not None and datetime.now(UTC) - reading.grew_at < _GROWING
         return FormerSource(records, _unacknowledged(mirror, reading), is_growing, reading.since)
 
-    def reading(self, mirror: MirrorTopic) -> Reading | None:
+    def reading(self, mirror: MirrorTopic) -> FormerSourceEnds | None:
         """Return the last knowledge of a former source. None unless the mirror topic is STOPPED and was looked at."""
         return self._readings.get(_key(mirror)) if mirror.phase is Phase.STOPPED else None
 
@@ -151,7 +151,7 @@ class FormerSources:
             log.exception("unexpected error in the watch of the former sources of link %s", link)
             error = "Unexpected error in the engine; see its log for details."
         for mirror in mirrors:
-            self._readings.setdefault(_key(mirror), Reading()).error = error
+            self._readings.setdefault(_key(mirror), FormerSourceEnds()).error = error
 
     async def _read(self, cluster: Cluster, mirrors: Collection[MirrorTopic]) -> None:
         asked_at = datetime.now(UTC)
@@ -164,7 +164,10 @@ class FormerSources:
         }
         ends, errors = await _log_ends(cluster, same.values())
         for mirror in mirrors:
-            reading, topic = self._readings.setdefault(_key(mirror), Reading()), topics.get(mirror.source_topic)
+            reading, topic = (
+                self._readings.setdefault(_key(mirror), FormerSourceEnds()),
+                topics.get(mirror.source_topic),
+            )
             if mirror.source_topic in same:
                 reading.error = errors.get(mirror.source_topic, "")
                 self._note(self._view.mirrors.get(mirror.name, mirror), reading, ends[mirror.source_topic])
@@ -172,9 +175,9 @@ class FormerSources:
             elif topic is not None and topic.error not in (Code.NONE, Code.UNKNOWN_TOPIC_OR_PARTITION):
                 reading.error = str(broker_error(topic.error, f'Reading the topic "{topic.name}"', cluster.side))
             else:
-                self._readings[_key(mirror)] = Reading(read_at=asked_at)
+                self._readings[_key(mirror)] = FormerSourceEnds(read_at=asked_at)
 
-    def _note(self, mirror: MirrorTopic, reading: Reading, ends: Mapping[int, int]) -> None:
+    def _note(self, mirror: MirrorTopic, reading: FormerSourceEnds, ends: Mapping[int, int]) -> None:
         """Take new log ends, and report an event if they are the first with unacknowledged records."""
         now, before = datetime.now(UTC), _unacknowledged(mirror, reading)
         unseen = 0 if reading.read_at else MAX_RECORDS  # After a complete read, an unseen partition is a new one.
@@ -211,7 +214,7 @@ def offsets_beyond(mirror: MirrorTopic, ends: Mapping[int, int], acknowledged: M
     return min(records, MAX_RECORDS)
 
 
-def _unacknowledged(mirror: MirrorTopic, reading: Reading) -> int:
+def _unacknowledged(mirror: MirrorTopic, reading: FormerSourceEnds) -> int:
     return offsets_beyond(mirror, reading.ends, mirror.stopping.acknowledged_ends)
 
 

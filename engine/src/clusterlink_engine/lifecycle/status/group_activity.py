@@ -11,8 +11,8 @@ from clusterlink_engine.admin.log_reader import committed_batches
 from clusterlink_engine.admin.share_offsets import fetch_positions, has_share_groups
 from clusterlink_engine.admin.single_batches import LogOffset
 from clusterlink_engine.admin.topics import Topics
-from clusterlink_engine.errors import KafkaError
-from clusterlink_engine.model.applications import Activity
+from clusterlink_engine.base.errors import KafkaError
+from clusterlink_engine.model.applications import WorkingGroup
 from clusterlink_engine.model.filters import Filter, select
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.records.batch import TornBatchError
@@ -92,7 +92,7 @@ class Backlogs:
         self._has_records: dict[_Range, bool] = {}
         self._earlier: dict[_Range, bool] = {}
 
-    async def of(self, groups: Mapping[str, Positions], exact: Positions, rough: Positions) -> list[Activity]:
+    async def of(self, groups: Mapping[str, Positions], exact: Positions, rough: Positions) -> list[WorkingGroup]:
         """Return the activity of groups.
 
         Args:
@@ -110,7 +110,7 @@ class Backlogs:
                 left = [span for span in left if span.end - span.start > (topic not in exact)]
                 if left and (count := await self._count(left) if topic in exact else _size(left)):
                     backlog[topic] = count
-            found.append(Activity(name, positions, backlog))
+            found.append(WorkingGroup(name, positions, backlog))
         return found
 
     async def _count(self, ranges: list[_Range]) -> int:

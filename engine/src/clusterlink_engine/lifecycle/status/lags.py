@@ -5,8 +5,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from clusterlink_engine.admin import partitions as logs
-from clusterlink_engine.aio import both, now_ms
-from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.base.aio import both, now_ms
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.status.log_ends import Offsets, copied_ends, read_offsets
 from clusterlink_engine.lifecycle.status.writers import Writers
 from clusterlink_engine.model import diverged
@@ -62,8 +62,8 @@ class _Idle:
 class Lags:
     """Lag of mirror topics. It comes from the fetches, or from the log ends of both topics if nothing is fetched."""
 
-    def __init__(self, parts: Parts, writers: Writers) -> None:
-        self._view, self._local_worker, self._coordinator = parts
+    def __init__(self, context: LeaderContext, writers: Writers) -> None:
+        self._view, self._local_worker, self._coordinator = context
         self._writers = writers
         self._read: dict[_Key, _Idle] = {}
         self._asked: dict[_Key, AskedEnds] = {}

@@ -10,8 +10,8 @@ from contextlib import closing, suppress
 from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.log_tails import own_end
 from clusterlink_engine.admin.single_batches import LogOffset
+from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.coordination.assignment import ASSIGNMENT
-from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.replication.metadata import MetadataWatch
 from clusterlink_engine.state.view import View

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from clusterlink_engine.printable import counted, some_of
+from clusterlink_engine.base.printable import counted, some_of
 from clusterlink_engine.replication.status import PartitionStatus
 from clusterlink_engine.wire.error_codes import name_of
 

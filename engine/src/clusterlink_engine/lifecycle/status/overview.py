@@ -6,16 +6,17 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from math import inf, nan
 
-from clusterlink_engine.aio import Turns, now_ms
-from clusterlink_engine.errors import KafkaError
-from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.base.aio import Turns, now_ms
+from clusterlink_engine.base.errors import KafkaError
+from clusterlink_engine.base.retries import Stall
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.status.copies import Copies
 from clusterlink_engine.lifecycle.status.evidence import Evidence
 from clusterlink_engine.lifecycle.status.former_sources import FormerSource, FormerSources
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.samples import STEP_SECONDS, Point, Samples
 from clusterlink_engine.lifecycle.status.state_tracker import StateTracker
-from clusterlink_engine.model.copy_progress import Progress
+from clusterlink_engine.model.copy_progress import CopyProgress
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.lag import SILENT_MS, Heard, TopicLag, all_heard, combined, total
 from clusterlink_engine.model.links import Link
@@ -24,7 +25,6 @@ from clusterlink_engine.model.properties import MAX_BYTES_PER_SECOND, value_of
 from clusterlink_engine.model.states import Entered, LinkState, MirrorError, MirrorTopicState
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.replication.status import CopyStatus
-from clusterlink_engine.retries import Stall
 from clusterlink_engine.sync.task import TaskError
 
 # Callers share an overview for this time, so that many consoles cost as much as one. A changed link, mirror topic or
@@ -126,7 +126,7 @@ class LinkNow:
     stalls: Sequence[Stall] = ()
     tasks_failing_since: Mapping[str, float] = field(default_factory=dict)
     bytes_per_second: float = 0.0
-    copy: Progress | None = None
+    copy: CopyProgress | None = None
     resting: Sequence[str] = ()
     chained: Sequence[str] = ()
 
@@ -147,9 +147,9 @@ class Overview:
         samples: Lag and throughput of the last hour.
     """
 
-    def __init__(self, parts: Parts, lags: Lags, states: StateTracker, former_sources: FormerSources) -> None:
+    def __init__(self, context: LeaderContext, lags: Lags, states: StateTracker, former_sources: FormerSources) -> None:
         self.samples = Samples()
-        self._view, self._local_worker, self._coordinator = parts
+        self._view, self._local_worker, self._coordinator = context
         self._lags = lags
         self._states = states
         self._former_sources = former_sources
@@ -161,7 +161,7 @@ class Overview:
         self._latest: Snapshot | None = None
         self._next_look = self._fresh_until = 0.0
         self._changed_at = inf  # Time of the first change since the last look.
-        parts.state.listeners.append(self._changed)
+        context.state.listeners.append(self._changed)
         self._records = _Copied(lambda status: status.records_written)
         self._bytes = _Copied(lambda status: status.bytes_written)
 
@@ -246,7 +246,8 @@ class Overview:
             await turns.share()
             mirror = mirrors.get(name)
             is_changed = mirror is not None and (name in changed or mirror.link in changed)
-            entered = (self._states.mirror if is_changed else self._states.latest)(mirror) if mirror else None
+            state_of = self._states.mirror if is_changed else self._states.latest
+            entered = state_of(mirror) if mirror else None
             if mirror is None or entered is None:
                 continue  # It was deleted in the meantime, or its link is starting.
             copies = self._coordinator.copy_statuses(mirror, now)
@@ -297,7 +298,7 @@ class Overview:
         topics: Sequence[TopicNow],
         rates: tuple[float, float],
         stalls: Sequence[Stall],
-        copy: Progress | None,
+        copy: CopyProgress | None,
     ) -> LinkNow | None:
         runtime, entered = self._local_worker.find(link.name), self._states.link(link)
         if runtime is None or entered is None:

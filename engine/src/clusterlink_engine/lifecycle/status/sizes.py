@@ -7,7 +7,7 @@ from contextlib import suppress
 from math import inf
 
 from clusterlink_engine.admin.log_dirs import partition_sizes
-from clusterlink_engine.errors import KafkaError
+from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.state.view import View
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.protocol.types import TopicPartition

@@ -3,13 +3,13 @@
 from collections.abc import Collection, Mapping, Sequence
 from datetime import UTC, datetime
 
-from clusterlink_engine.errors import KafkaError, Side
+from clusterlink_engine.base.errors import KafkaError, Side
+from clusterlink_engine.base.printable import duration, some_of
 from clusterlink_engine.model.lag import SILENT_MS
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.quotas import quota_text
 from clusterlink_engine.model.states import MirrorTopicState
-from clusterlink_engine.printable import duration, some_of
 from clusterlink_engine.replication.status import Blocker, PartitionStatus
 from clusterlink_engine.wire.error_codes import Code, name_of
 

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Sequence
 from datetime import UTC, datetime
 
-from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.status.event_recorder import EventRecorder
 from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import STARTING, MirrorTopic, Phase
@@ -32,9 +32,9 @@ _LOOK_PAUSE = 200
 class StateTracker:
     """Checks all states periodically, because most of them change without a request."""
 
-    def __init__(self, parts: Parts, recorder: EventRecorder) -> None:
+    def __init__(self, context: LeaderContext, recorder: EventRecorder) -> None:
         self._recorder = recorder
-        self._view, self._local_worker, self._coordinator = parts
+        self._view, self._local_worker, self._coordinator = context
         # By ids that are never reused, so a re-created link or topic does not continue the state of the old one.
         self._links: dict[str, Entered[LinkState]] = {}
         self._mirrors: dict[tuple[str, str], Entered[MirrorTopicState]] = {}

@@ -11,7 +11,7 @@ from time import monotonic
 from typing import NamedTuple
 
 from clusterlink_engine.admin.log_tails import written_between
-from clusterlink_engine.errors import FailedPreconditionError
+from clusterlink_engine.base.errors import FailedPreconditionError
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.metadata import TopicInfo
 

@@ -5,15 +5,15 @@ from collections.abc import Mapping, Sequence
 from time import monotonic
 from typing import NamedTuple
 
-from clusterlink_engine.errors import AlreadyExistsError
-from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.base.errors import AlreadyExistsError
+from clusterlink_engine.base.printable import counted
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.step import Waits
 from clusterlink_engine.lifecycle.steps.creation import SOURCE_FIELD
 from clusterlink_engine.lifecycle.steps.storing import store_step
 from clusterlink_engine.lifecycle.verifications import Verification, Verifications, Wanted
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.mirrors import MirrorTopic
-from clusterlink_engine.printable import counted
 from clusterlink_engine.state.records import key_of
 
 log = logging.getLogger(__name__)
@@ -35,8 +35,8 @@ class _Running(NamedTuple):
 class Adoption:
     """Step of mirror topics in the phase COMPARING. A new engine leader compares an unfinished topic from its start."""
 
-    def __init__(self, parts: Parts, verifications: Verifications) -> None:
-        self._state, self._local_worker = parts.state, parts.local_worker
+    def __init__(self, context: LeaderContext, verifications: Verifications) -> None:
+        self._state, self._local_worker = context.state, context.local_worker
         self._verifications = verifications
         self._running: dict[str, _Running] = {}  # By link.
         self._refused: dict[str, tuple[MirrorTopic, str]] = {}

@@ -10,16 +10,16 @@ from typing import NoReturn
 
 from clusterlink_engine.admin.destruction import OtherCopies, Requested
 from clusterlink_engine.admin.open_transactions import described, open_transactions
-from clusterlink_engine.errors import (
+from clusterlink_engine.base.errors import (
     BrokerRefusedError,
     ClusterTimeoutError,
     FailedPreconditionError,
     KafkaError,
     is_retriable,
 )
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.last_copies import LastCopies, progress_of
-from clusterlink_engine.lifecycle.parts import Parts
-from clusterlink_engine.lifecycle.status.continuations import Continuations, End
+from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, Continuations
 from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
 from clusterlink_engine.lifecycle.steps.creation import source_of
 from clusterlink_engine.lifecycle.steps.producer_blocks import is_applied
@@ -45,9 +45,9 @@ class Clearing:
     """Deletion of the topics of mirror topics in the phases CLEARING and DELETING."""
 
     def __init__(
-        self, parts: Parts, continuations: Continuations, last_copies: LastCopies, history: DestructionHistory
+        self, context: LeaderContext, continuations: Continuations, last_copies: LastCopies, history: DestructionHistory
     ) -> None:
-        self._state, self._local_worker, self._coordinator = parts
+        self._state, self._local_worker, self._coordinator = context
         self._continuations, self._last_copies, self._history = continuations, last_copies, history
         self._timers = WaitTimers()
 
@@ -87,7 +87,7 @@ class Clearing:
                 topic = await end.topics.find(mirror.name) if topic_id else None
                 if topic is None or topic.topic_id != topic_id:
                     return None
-                reason = await self._evidence(mirror, End(end, topic))
+                reason = await self._evidence(mirror, ClusterTopic(end, topic))
             return reason if isinstance(reason, str) else await self._delete(mirror, topic_id, reason)
         except (BrokerRefusedError, FailedPreconditionError) as error:
             await self._give_up(mirror, error)
@@ -98,7 +98,7 @@ class Clearing:
         topic = await end.topics.find(mirror.name)
         if topic is not None and topic.topic_id == mirror.replacement.replaces:
             try:
-                await self._compared(mirror, End(end, topic))
+                await self._compared(mirror, ClusterTopic(end, topic))
             except FailedPreconditionError as error:
                 await self._give_up(mirror, error)
 
@@ -120,7 +120,7 @@ class Clearing:
         await topics.delete_by_id(topic_id, reason)
         return None
 
-    async def _evidence(self, mirror: MirrorTopic, own: End) -> OtherCopies | str:
+    async def _evidence(self, mirror: MirrorTopic, own: ClusterTopic) -> OtherCopies | str:
         """Return the evidence for the final end of a topic, or what that waits for."""
         if not mirror.replacement.own_block:
             if (evidence := await self._secure(mirror, own)).last_copies:
@@ -129,22 +129,22 @@ class Clearing:
                 return "another command has come"
         if not await self._is_blocked(own):
             return "the brokers are applying the producer block"
-        if await own.end.topics.has_open_transaction(mirror.name):
+        if await own.site.topics.has_open_transaction(mirror.name):
             return "a transaction on the topic has not ended"
         evidence = await self._secure(mirror, own)
         return progress_of(evidence) if evidence.last_copies else evidence
 
-    async def _secure(self, mirror: MirrorTopic, own: End) -> OtherCopies:
+    async def _secure(self, mirror: MirrorTopic, own: ClusterTopic) -> OtherCopies:
         found, given_up = await self._compared(mirror, own), mirror.replacement.given_up
         return await self._last_copies.secure(mirror.before or mirror, own, _cause(mirror), found, found.ends, given_up)
 
-    async def _compared(self, mirror: MirrorTopic, own: End) -> Continuation:
+    async def _compared(self, mirror: MirrorTopic, own: ClusterTopic) -> Continuation:
         """Compare a topic with its source. If that has failed for a while, give up, or go on without it."""
         try:
             found = await self._compare(mirror, own)
             self._timers.reset(mirror.name, "source")
         except KafkaError as error:
-            if error.side is own.end.cluster.side or not self._has_waited_for_source(mirror, error):
+            if error.side is own.site.cluster.side or not self._has_waited_for_source(mirror, error):
                 raise
             if mirror.phase is Phase.CLEARING:  # The topic may be needed for a failover now.
                 text = (
@@ -158,7 +158,7 @@ class Clearing:
         waited = error.waited if isinstance(error, ClusterTimeoutError) else 0.0
         return self._timers.has_expired(mirror.name, "source", _SOURCE_SECONDS - waited)
 
-    async def _compare(self, mirror: MirrorTopic, own: End) -> Continuation:
+    async def _compare(self, mirror: MirrorTopic, own: ClusterTopic) -> Continuation:
         before, cause = mirror.before or mirror, _cause(mirror)
         if cause in (Cause.RESTORE, Cause.UNDO):
             return (await self._continuations.of(before, Use[cause])).found
@@ -166,19 +166,19 @@ class Clearing:
             await source_of(self._local_worker.flow(mirror).source, mirror.source_topic)
         return await self._continuations.of_whole(before, own)
 
-    async def _announce_block(self, mirror: MirrorTopic, own: End) -> bool:
+    async def _announce_block(self, mirror: MirrorTopic, own: ClusterTopic) -> bool:
         self._timers.reset(mirror.name, "block")
-        _, explicit = await own.end.admin.settings_and_own(mirror.name)
+        _, explicit = await own.site.admin.settings_and_own(mirror.name)
         block = {"own_block": {name: explicit.get(name, "") for name in BLOCK}}
         return await store_step(
             self._state, mirror, lambda stored: stored.changed(replacement=stored.replacement.model_copy(update=block))
         )
 
-    async def _is_blocked(self, own: End) -> bool:
+    async def _is_blocked(self, own: ClusterTopic) -> bool:
         """Block the producers of a topic. Return whether that has its effect, or the cluster allows no block."""
         try:
-            await own.end.admin.alter(own.topic.name, BLOCK)
-            if await is_applied(own.end, own.topic.name, blocked=True):
+            await own.site.admin.alter(own.topic.name, BLOCK)
+            if await is_applied(own.site, own.topic.name, blocked=True):
                 return True
         except BrokerRefusedError as error:
             if is_retriable(error):
@@ -198,17 +198,17 @@ class Clearing:
         self._history.not_deleted(mirror, error)
 
 
-async def lift_own_block(end: ClusterHandle, mirror: MirrorTopic) -> None:
+async def lift_own_block(site: ClusterHandle, mirror: MirrorTopic) -> None:
     """Let producers write to a topic again that was to be deleted.
 
     Raises:
         KafkaError: A retry may succeed.
     """
     block = mirror.replacement.own_block
-    topic = await end.topics.find(mirror.name) if block else None
+    topic = await site.topics.find(mirror.name) if block else None
     if topic is not None and topic.topic_id == (mirror.topic_id or mirror.replacement.replaces):
         try:
-            await end.admin.alter(mirror.name, {name: value or None for name, value in block.items()})
+            await site.admin.alter(mirror.name, {name: value or None for name, value in block.items()})
         except BrokerRefusedError as error:
             if is_retriable(error):
                 raise

@@ -7,11 +7,11 @@ from time import monotonic
 
 from clusterlink_engine.admin.brokers import topic_settings
 from clusterlink_engine.admin.destruction import OwnerChose, require_copies
-from clusterlink_engine.aio import all_of, both
-from clusterlink_engine.errors import FailedPreconditionError
+from clusterlink_engine.base.aio import all_of, both
+from clusterlink_engine.base.errors import FailedPreconditionError
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.last_copies import LastCopies, progress_of
-from clusterlink_engine.lifecycle.parts import Parts
-from clusterlink_engine.lifecycle.status.continuations import Continuations, End
+from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, Continuations
 from clusterlink_engine.lifecycle.steps.group_restore import GroupRestore
 from clusterlink_engine.lifecycle.steps.skipped_offsets import advance_ends
 from clusterlink_engine.lifecycle.steps.storing import store_step
@@ -35,11 +35,11 @@ class Continuing:
     """Step of mirror topics in the phase CONTINUING. Each part of it can be repeated."""
 
     def __init__(
-        self, parts: Parts, groups: GroupRestore, continuations: Continuations, last_copies: LastCopies
+        self, context: LeaderContext, groups: GroupRestore, continuations: Continuations, last_copies: LastCopies
     ) -> None:
-        self._parts, self._groups = parts, groups
+        self._context, self._groups = context, groups
         self._continuations, self._last_copies = continuations, last_copies
-        self._state, self._local_worker, self._coordinator = parts
+        self._state, self._local_worker, self._coordinator = context
         self._fill_until: dict[str, float] = {}
 
     async def prepare(self, mirror: MirrorTopic) -> str | None:
@@ -66,7 +66,7 @@ class Continuing:
         if not await _is_applied(flow.destination, mirror.name, wanted):
             return "the brokers are applying the settings of the mirror"
         prepared = partial(transitions.prepared, desired=mirror.desired_from(source, include))
-        saved = [key_of("offsets", mirror.name)] * (mirror.name in self._state.offsets)
+        saved = [key_of("offsets", mirror.name)] if mirror.name in self._state.offsets else []
         if await store_step(self._state, mirror, prepared, others=dict.fromkeys(saved)):
             log.info("mirror topic %s continues at the end of its topic", mirror.name)
         return None
@@ -79,8 +79,8 @@ class Continuing:
         )
         if not (topic and source) or (topic.topic_id, source.topic_id) != (mirror.topic_id, mirror.source_topic_id):
             return None  # Its partitions fail before they delete anything.
-        own = End(flow.destination, topic)
-        found = await self._continuations.at_start(mirror, own, End(flow.source, source))
+        own = ClusterTopic(flow.destination, topic)
+        found = await self._continuations.at_start(mirror, own, ClusterTopic(flow.source, source))
         trimmed = {index: some[-1].end for index, some in mirror.diverged.items() if index not in mirror.visible_ranges}
         is_trim = any(found.logs[index].start < end for index, end in trimmed.items())
         starts, given_up = found.new_starts(trimmed), mirror.replacement.given_up
@@ -97,7 +97,7 @@ class Continuing:
             return "it keeps its records, because they cannot be set aside"
         if evidence.last_copies:
             return progress_of(evidence)
-        require_copies(own.end.cluster, mirror.name, evidence)
+        require_copies(own.site.cluster, mirror.name, evidence)
         return None
 
     async def _fill_source(self, mirror: MirrorTopic) -> None:
@@ -109,7 +109,7 @@ class Continuing:
         if wanted:
             former = mirror.model_copy(update={"direction": mirror.direction.reversed})
             until = self._fill_until.setdefault(mirror.name, monotonic() + _FILL_SECONDS)
-            problem = await advance_ends(self._parts, former, wanted, may_retry=monotonic() < until, until=until)
+            problem = await advance_ends(self._context, former, wanted, may_retry=monotonic() < until, until=until)
         self._fill_until.pop(mirror.name, None)
         if problem or wanted != short:
             log.warning(
@@ -139,7 +139,7 @@ async def settings_to_continue(
     )
 
 
-async def _is_applied(end: ClusterHandle, name: str, wanted: Mapping[str, str]) -> bool:
-    leaders = {partition.leader for partition in (await end.topics.visible(name)).partitions.values()}
-    found = await all_of(topic_settings(end.cluster, [name], wanted, leader) for leader in leaders)
+async def _is_applied(site: ClusterHandle, name: str, wanted: Mapping[str, str]) -> bool:
+    leaders = {partition.leader for partition in (await site.topics.visible(name)).partitions.values()}
+    found = await all_of(topic_settings(site.cluster, [name], wanted, leader) for leader in leaders)
     return not any(differing(wanted, settings.get(name, {})) for settings in found)

@@ -6,9 +6,8 @@ from collections.abc import Mapping
 from functools import partial
 
 from clusterlink_engine.admin.permission_probe import attempt, verdict
-from clusterlink_engine.aio import Tasks
-from clusterlink_engine.core.topic_rules import MAX_PARTITIONS
-from clusterlink_engine.errors import (
+from clusterlink_engine.base.aio import Tasks
+from clusterlink_engine.base.errors import (
     BrokerRefusedError,
     FailedPreconditionError,
     LimitExceededError,
@@ -16,7 +15,8 @@ from clusterlink_engine.errors import (
     Side,
     is_retriable,
 )
-from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.core.topic_rules import MAX_PARTITIONS
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.steps.seeding import Seeding, hasten_deletion
 from clusterlink_engine.lifecycle.steps.start_plan import plan_start, source_is_gone
 from clusterlink_engine.lifecycle.steps.storing import Change, link_of, store_step
@@ -47,9 +47,9 @@ class Creation:
             topics.
     """
 
-    def __init__(self, parts: Parts, tasks: Tasks) -> None:
+    def __init__(self, context: LeaderContext, tasks: Tasks) -> None:
         self.new: set[str] = set()
-        self._state, self._local_worker, self._coordinator = parts
+        self._state, self._local_worker, self._coordinator = context
         self._tasks = tasks
         self._seedings: dict[str, tuple[Seeding, asyncio.Future[None]]] = {}  # By topic id.
         self._uncleaned: set[str] = set()  # Ids of source topics whose fillers stayed. A new engine leader tries again.
@@ -244,18 +244,18 @@ async def source_of(source: ClusterHandle, topic: str) -> TopicInfo:
     return found
 
 
-async def require_creation(end: ClusterHandle, topic: str) -> None:
+async def require_creation(site: ClusterHandle, topic: str) -> None:
     """Check, before a topic is deleted, that the engine may re-create it.
 
     Raises:
         FailedPreconditionError: The engine has no permission to create the topic.
         KafkaError: The cluster does not respond.
     """
-    code = (await attempt(end.cluster, AclResourceType.TOPIC, AclOperation.CREATE, [topic]))[topic]
+    code = (await attempt(site.cluster, AclResourceType.TOPIC, AclOperation.CREATE, [topic]))[topic]
     if verdict(code) is False:
         raise FailedPreconditionError(
             f'The topic "{topic}" was not deleted, because the engine has no permission to re-create it on the '
-            f"{end.cluster.side} cluster. Grant CREATE on the topic.",
+            f"{site.cluster.side} cluster. Grant CREATE on the topic.",
             field="name",
             reason=name_of(code),
         )

@@ -7,8 +7,8 @@ from contextlib import closing
 from clusterlink_engine.admin.group_membership import GROUP, find_coordinators
 from clusterlink_engine.admin.group_offsets import Committed, Offsets, commit_offsets, fetch_offsets, is_in_use
 from clusterlink_engine.admin.topic_groups import retriable_errors
-from clusterlink_engine.errors import KafkaError
-from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.base.errors import KafkaError
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.steps.storing import store_step
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Replacement
 from clusterlink_engine.model.synced import SavedOffsets
@@ -22,8 +22,8 @@ log = logging.getLogger(__name__)
 class GroupRestore:
     """Last step of a restore or undo."""
 
-    def __init__(self, parts: Parts) -> None:
-        self._state, self._local_worker, self._coordinator = parts
+    def __init__(self, context: LeaderContext) -> None:
+        self._state, self._local_worker, self._coordinator = context
 
     async def restore_offsets(self, mirror: MirrorTopic) -> str | None:
         """Commit the saved offsets as soon as the mirror has all records that both topics had.

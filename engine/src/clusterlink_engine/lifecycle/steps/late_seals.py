@@ -15,13 +15,13 @@ from dataclasses import dataclass
 
 from clusterlink_engine.admin import destruction, own_producer, partitions, single_batches
 from clusterlink_engine.admin.markers import offers_markers, write_marker
+from clusterlink_engine.base.errors import BrokerRefusedError, KafkaError
+from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.coordination.assignment import ASSIGNMENT
 from clusterlink_engine.core.batch_header import CONTROL_BIT, BatchHeader
-from clusterlink_engine.errors import BrokerRefusedError, KafkaError
-from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.states import MirrorWarning
-from clusterlink_engine.printable import some_of
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.protocol.write_txn_markers import Marker
@@ -51,8 +51,8 @@ class _Partition:
 class LateSeals:
     """Step of STOPPED mirror topics with unsealed partitions."""
 
-    def __init__(self, parts: Parts) -> None:
-        self._state, self._local_worker, self._coordinator = parts
+    def __init__(self, context: LeaderContext) -> None:
+        self._state, self._local_worker, self._coordinator = context
 
     async def write(self, mirror: MirrorTopic) -> str | None:
         """Seal the partitions that have a leader again. A leader that does not respond does not delay the others.

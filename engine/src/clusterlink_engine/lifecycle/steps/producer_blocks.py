@@ -9,12 +9,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
-from clusterlink_engine.errors import NotLeadingError
-from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.base.errors import NotLeadingError
+from clusterlink_engine.base.retries import Delays
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.steps.storing import store_steps
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.topic_settings import BLOCK
-from clusterlink_engine.retries import Delays
 from clusterlink_engine.runtime.flow import ClusterHandle
 
 log = logging.getLogger(__name__)
@@ -26,8 +26,8 @@ _APPLY_SECONDS = 0.5
 class ProducerBlocks:
     """Blocks of the producers at the sources of mirror topics."""
 
-    def __init__(self, parts: Parts) -> None:
-        self._state, self._local_worker = parts.state, parts.local_worker
+    def __init__(self, context: LeaderContext) -> None:
+        self._state, self._local_worker = context.state, context.local_worker
 
     async def present(self, mirror: MirrorTopic) -> Mapping[str, str]:
         """Return the values that the settings of the block have at the source now.
@@ -90,7 +90,7 @@ class ProducerBlocks:
         return None
 
 
-async def is_applied(end: ClusterHandle, topic: str, *, blocked: bool, only_led: bool = False) -> bool:
+async def is_applied(site: ClusterHandle, topic: str, *, blocked: bool, only_led: bool = False) -> bool:
     """Wait a moment until all partition leaders of a topic block producers, or none does, and return whether they do.
 
     With `only_led`, partitions without a leader do not count, and neither does a deleted topic. A later leader gets the
@@ -99,7 +99,7 @@ async def is_applied(end: ClusterHandle, topic: str, *, blocked: bool, only_led:
     Raises:
         KafkaError: The cluster does not respond, or rejects a request.
     """
-    found = await end.topics.find(topic)
+    found = await site.topics.find(topic)
     if found is None and only_led:
         return True
     if found is None:
@@ -110,7 +110,7 @@ async def is_applied(end: ClusterHandle, topic: str, *, blocked: bool, only_led:
             return True
     loop, backoff = asyncio.get_running_loop(), Delays(0.01, _APPLY_SECONDS)
     until = loop.time() + _APPLY_SECONDS
-    while set((await end.topics.refuses_size(found, int(BLOCK["max.message.bytes"]) + 1)).values()) != {blocked}:
+    while set((await site.topics.refuses_size(found, int(BLOCK["max.message.bytes"]) + 1)).values()) != {blocked}:
         if loop.time() > until:
             return False
         await backoff.wait()

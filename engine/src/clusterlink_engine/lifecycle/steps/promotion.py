@@ -15,9 +15,10 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from clusterlink_engine.admin.open_transactions import described, open_transactions
-from clusterlink_engine.errors import KafkaError, NotLeadingError
+from clusterlink_engine.base.errors import KafkaError, NotLeadingError
+from clusterlink_engine.base.printable import duration, some_of
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.diverged_ranges import groups_before_range
-from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.status.group_activity import Backlogs, working_groups
 from clusterlink_engine.lifecycle.status.missing_offsets import missing_offsets
 from clusterlink_engine.lifecycle.step import Waits
@@ -25,14 +26,13 @@ from clusterlink_engine.lifecycle.steps.producer_blocks import ProducerBlocks
 from clusterlink_engine.lifecycle.steps.rounds import Round
 from clusterlink_engine.lifecycle.steps.storing import Change, store_steps
 from clusterlink_engine.model import transitions
-from clusterlink_engine.model.applications import GroupWatch, Verdict
+from clusterlink_engine.model.applications import GroupVerdict, GroupWatch
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Phase
 from clusterlink_engine.model.properties import GROUP_WAIT_MS, OFFSET_WAIT_MS, value_of
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.switchovers import late_write
-from clusterlink_engine.printable import duration, some_of
 from clusterlink_engine.replication.status import silence_of
 from clusterlink_engine.sync.task import task_error
 from clusterlink_engine.wire.error_codes import Code, broker_error
@@ -125,13 +125,13 @@ class _Groups:
 class Promotion:
     """Step of mirror topics in the phase PROMOTING."""
 
-    def __init__(self, parts: Parts, blocks: ProducerBlocks) -> None:
-        self._parts = parts
-        self._state, self._local_worker, self._coordinator = parts
+    def __init__(self, context: LeaderContext, blocks: ProducerBlocks) -> None:
+        self._context = context
+        self._state, self._local_worker, self._coordinator = context
         self._blocks = blocks
         self._progress: defaultdict[str, _Progress] = defaultdict(_Progress)
         self._groups: dict[tuple[str, Direction], _Groups] = {}
-        parts.state.listeners.append(self._forget)
+        context.state.listeners.append(self._forget)
 
     async def catch_up(self, mirrors: Sequence[MirrorTopic]) -> Waits:
         """Start to seal those mirror topics of one link and direction that are ready, and return what the others wait for.
@@ -156,7 +156,7 @@ class Promotion:
         with_ranges = [
             mirror for mirror in this.ready if mirror.diverged and not mirror.stopping.options.ignores_groups
         ]
-        this.delay(await this.ask(with_ranges, partial(groups_before_range, self._parts)))
+        this.delay(await this.ask(with_ranges, partial(groups_before_range, self._context)))
         verdict = await self._judge_groups(this, mirrors, ends)
         this.delay_if(lambda mirror: self._working_group(mirror, verdict, may_block=mirror.needs_block))
         self._await_output(this, mirrors, ends)
@@ -229,7 +229,9 @@ class Promotion:
             return None
         return f"the source has to be quiet for {duration(wanted)}, and has been for {duration(quiet)}"
 
-    async def _check_unchanged(self, this: Round, mirrors: Sequence[MirrorTopic], ends: Ends, verdict: Verdict) -> None:
+    async def _check_unchanged(
+        self, this: Round, mirrors: Sequence[MirrorTopic], ends: Ends, verdict: GroupVerdict
+    ) -> None:
         """Delay the mirror topics for which records have arrived during the round."""
         if not this.ready:
             return
@@ -255,11 +257,11 @@ class Promotion:
 
     # Consumer groups.
 
-    async def _judge_groups(self, this: Round, mirrors: Sequence[MirrorTopic], ends: Ends) -> Verdict:
+    async def _judge_groups(self, this: Round, mirrors: Sequence[MirrorTopic], ends: Ends) -> GroupVerdict:
         link, flow = self._state.links[mirrors[0].link], self._local_worker.flow(mirrors[0])
         waiting = [mirror for mirror in this.ready if not mirror.stopping.options.ignores_groups]
         if not link.consumer_offset_sync.enable or not waiting:
-            return Verdict()
+            return GroupVerdict()
         followed = {
             mirror.source_topic: mirror.name
             for mirror in self._state.mirrors_of(link.name)
@@ -271,11 +273,11 @@ class Promotion:
             affected = [mirror for mirror in waiting if not self._ignores_groups(mirror)]
             this.delay({mirror.name: error for mirror in affected if self._progress[mirror.name].may_retry("groups")})
             text = f"It is unknown whether consumer groups were still working at the source. {error}"
-            return Verdict(warnings={mirror.source_topic: text for mirror in waiting})
+            return GroupVerdict(warnings={mirror.source_topic: text for mirror in waiting})
         for mirror in waiting:
             self._progress[mirror.name].failing_since.pop("groups", None)
         if not positions:
-            return Verdict()
+            return GroupVerdict()
         groups = self._groups.get((link.link_id, flow.direction))
         if (
             groups is None
@@ -316,7 +318,7 @@ class Promotion:
         is_overdue = mirror.is_being_reversed and self._progress[mirror.name].is_blocked_for(_GROUPS_SECONDS)
         return mirror.stopping.options.ignores_groups or is_overdue
 
-    def _working_group(self, mirror: MirrorTopic, verdict: Verdict, *, may_block: bool = False) -> str | None:
+    def _working_group(self, mirror: MirrorTopic, verdict: GroupVerdict, *, may_block: bool = False) -> str | None:
         """Return the group that a mirror topic waits for. With `may_block`, only a group that can finish counts.
 
         The block would end an application that is working off a backlog, because it cannot write its results.
@@ -324,7 +326,7 @@ class Promotion:
         is_pointless = may_block and (mirror.source_topic in verdict.futile or bool(mirror.producer_block))
         return None if is_pointless or self._ignores_groups(mirror) else verdict.waits.get(mirror.source_topic)
 
-    def _warnings(self, mirror: MirrorTopic, verdict: Verdict) -> dict[MirrorWarning, str]:
+    def _warnings(self, mirror: MirrorTopic, verdict: GroupVerdict) -> dict[MirrorWarning, str]:
         text = None if mirror.stopping.options.ignores_groups else verdict.warnings.get(mirror.source_topic)
         if (waits := verdict.waits.get(mirror.source_topic)) and not mirror.stopping.options.ignores_groups:
             text = f"The reverse went on after {duration(_GROUPS_SECONDS)}, because producers were blocked: {waits}."

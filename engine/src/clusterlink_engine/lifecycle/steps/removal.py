@@ -5,9 +5,9 @@ import logging
 from collections.abc import Mapping
 from contextlib import suppress
 
+from clusterlink_engine.base.errors import BrokerRefusedError, ClusterlinkError, KafkaError, is_retriable
 from clusterlink_engine.coordination.assignment import ASSIGNMENT
-from clusterlink_engine.errors import BrokerRefusedError, ClusterlinkError, KafkaError, is_retriable
-from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.status.log_ends import copied_ends
 from clusterlink_engine.lifecycle.steps.clearing import Clearing, lift_own_block
 from clusterlink_engine.lifecycle.steps.storing import link_of, record_keys, removal_changes, store_step, undo_step
@@ -25,9 +25,9 @@ _READ_SECONDS = 10.0
 class Removal:
     """Steps of mirror topics in the phases DELETING and DETACHING."""
 
-    def __init__(self, parts: Parts, clearing: Clearing) -> None:
+    def __init__(self, context: LeaderContext, clearing: Clearing) -> None:
         self._clearing = clearing
-        self._state, self._local_worker, self._coordinator = parts
+        self._state, self._local_worker, self._coordinator = context
 
     async def delete(self, mirror: MirrorTopic) -> str | None:
         """Delete the topic, then the records of the mirror topic.

@@ -5,8 +5,8 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 
 from clusterlink_engine.admin.destruction import OwnerChose
-from clusterlink_engine.aio import all_of
-from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.base.aio import all_of
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.steps.continuing import settings_to_continue
 from clusterlink_engine.lifecycle.steps.producer_blocks import is_applied
 from clusterlink_engine.lifecycle.steps.storing import Change, store_step, store_steps
@@ -21,8 +21,8 @@ log = logging.getLogger(__name__)
 class Reversal:
     """Steps that reverse one mirror topic, or a joint stop."""
 
-    def __init__(self, parts: Parts) -> None:
-        self._state, self._local_worker, self._coordinator = parts
+    def __init__(self, context: LeaderContext) -> None:
+        self._state, self._local_worker, self._coordinator = context
 
     async def switch_direction(self, mirrors: Sequence[MirrorTopic]) -> None:
         """Store that the sources of sealed mirror topics are the mirrors from now on. No record is written to them yet.
@@ -92,5 +92,5 @@ class Reversal:
         return partial(transitions.prepared, desired=desired) if is_open else None
 
 
-async def _log_starts(end: ClusterHandle, topic: str) -> dict[int, int]:
-    return await end.topics.log_starts(await end.topics.visible(topic))
+async def _log_starts(site: ClusterHandle, topic: str) -> dict[int, int]:
+    return await site.topics.log_starts(await site.topics.visible(topic))

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, Sequence
 from typing import Any, TypeVar
 
-from clusterlink_engine.errors import ClusterlinkError
+from clusterlink_engine.base.errors import ClusterlinkError
 from clusterlink_engine.model.mirrors import MirrorTopic
 
 Result = TypeVar("Result")

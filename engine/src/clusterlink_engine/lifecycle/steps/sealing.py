@@ -14,9 +14,9 @@ from collections.abc import Collection, Sequence
 from functools import partial
 
 from clusterlink_engine.admin.destruction import OwnerChose
-from clusterlink_engine.aio import all_of
-from clusterlink_engine.errors import BrokerRefusedError, is_retriable
-from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.base.aio import all_of
+from clusterlink_engine.base.errors import BrokerRefusedError, is_retriable
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.status.log_ends import copied_ends
 from clusterlink_engine.lifecycle.steps.late_seals import FILLERS_REMAIN
 from clusterlink_engine.lifecycle.steps.reversal import Reversal
@@ -51,9 +51,9 @@ _NEWS_SECONDS = 0.3
 class Sealing:
     """Steps of mirror topics in the phases SEALING and RELEASING."""
 
-    def __init__(self, parts: Parts, guard: WriteGuard, reversal: Reversal) -> None:
-        self._state, self._local_worker, self._coordinator = parts
-        self._parts = parts
+    def __init__(self, context: LeaderContext, guard: WriteGuard, reversal: Reversal) -> None:
+        self._state, self._local_worker, self._coordinator = context
+        self._context = context
         self._guard = guard
         self._reversal = reversal
         self._timers = WaitTimers()
@@ -112,7 +112,7 @@ class Sealing:
         if skip := mirror.stopping.options.skip_offsets:
             may_retry = not self._timers.has_expired(mirror.name, "skip", _SEAL_SECONDS)
             wanted = failovers.after_source(mirror, skip, {})
-            problem = await advance_ends(self._parts, mirror, wanted, may_retry=may_retry)
+            problem = await advance_ends(self._context, mirror, wanted, may_retry=may_retry)
             self._timers.reset(mirror.name, "skip")
         return partial(transitions.released, warnings={MirrorWarning.OFFSETS_NOT_SKIPPED: problem} if problem else {})
 

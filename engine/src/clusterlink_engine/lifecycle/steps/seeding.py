@@ -35,15 +35,16 @@ from clusterlink_engine.admin.brokers import TOPIC, described
 from clusterlink_engine.admin.destruction import FirstCopy
 from clusterlink_engine.admin.log_dirs import log_sizes, log_start_interval
 from clusterlink_engine.admin.topic_admin import OWN, TopicAdmin
-from clusterlink_engine.coordination.coordinator import Coordinator
-from clusterlink_engine.core.batch_header import DELETE_HORIZON_BIT
-from clusterlink_engine.errors import (
+from clusterlink_engine.base.errors import (
     BrokerRefusedError,
     ClusterlinkError,
     ClusterTimeoutError,
     KafkaError,
     is_retriable,
 )
+from clusterlink_engine.base.retries import Backoff, Delays, Trouble
+from clusterlink_engine.coordination.coordinator import Coordinator
+from clusterlink_engine.core.batch_header import DELETE_HORIZON_BIT
 from clusterlink_engine.lifecycle.steps.tail_release import LIVE_TAIL, RESERVE, TailRelease
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.seeding_settings import (
@@ -56,7 +57,6 @@ from clusterlink_engine.model.seeding_settings import (
 )
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, differing, has_policy
 from clusterlink_engine.replication.status import PartitionStatus
-from clusterlink_engine.retries import Backoff, Delays, Trouble
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code

@@ -3,7 +3,7 @@
 import asyncio
 import logging
 
-from clusterlink_engine.errors import ClusterlinkError
+from clusterlink_engine.base.errors import ClusterlinkError
 from clusterlink_engine.model.active_side import OlderTopics, following
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.runtime.flow import ReplicationFlow

@@ -6,9 +6,9 @@ from time import monotonic
 
 from clusterlink_engine.admin import own_producer, partitions
 from clusterlink_engine.admin.markers import write_marker
-from clusterlink_engine.aio import all_of
-from clusterlink_engine.errors import KafkaError, is_retriable
-from clusterlink_engine.lifecycle.parts import Parts
+from clusterlink_engine.base.aio import all_of
+from clusterlink_engine.base.errors import KafkaError, is_retriable
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.wire.error_codes import broker_error
 from clusterlink_engine.wire.protocol.write_txn_markers import Marker
@@ -17,7 +17,7 @@ _MARKERS_IN_A_REQUEST = 500
 
 
 async def advance_ends(
-    parts: Parts, mirror: MirrorTopic, wanted: Mapping[int, int], *, may_retry: bool, until: float = inf
+    context: LeaderContext, mirror: MirrorTopic, wanted: Mapping[int, int], *, may_retry: bool, until: float = inf
 ) -> str | None:
     """Write markers until the partitions of a sealed topic end at some offsets, or later. It can be repeated.
 
@@ -30,7 +30,7 @@ async def advance_ends(
         KafkaError: It has failed for now, and the caller may retry.
     """
     try:
-        if await _advance(parts, mirror, wanted, until):
+        if await _advance(context, mirror, wanted, until):
             return None
         why = "Its markers have taken too long."
     except KafkaError as error:
@@ -40,9 +40,9 @@ async def advance_ends(
     return f'The topic "{mirror.name}" may use offsets again, so consumers may skip new records. {why}'
 
 
-async def _advance(parts: Parts, mirror: MirrorTopic, wanted: Mapping[int, int], until: float) -> bool:
-    end = parts.local_worker.flow(mirror).destination
-    producer_id = parts.state.links[mirror.link].producer_id_of(mirror.direction)
+async def _advance(context: LeaderContext, mirror: MirrorTopic, wanted: Mapping[int, int], until: float) -> bool:
+    end = context.local_worker.flow(mirror).destination
+    producer_id = context.state.links[mirror.link].producer_id_of(mirror.direction)
     topic = await end.topics.visible(mirror.name)
 
     async def advance(index: int) -> bool:

@@ -4,7 +4,7 @@ import logging
 from collections.abc import Callable, Mapping, Sequence
 from typing import NoReturn
 
-from clusterlink_engine.errors import BrokerRefusedError, FailedPreconditionError, is_retriable
+from clusterlink_engine.base.errors import BrokerRefusedError, FailedPreconditionError, is_retriable
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import FormerMirror, MirrorTopic

@@ -3,8 +3,8 @@
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 
+from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.last_copies import LastCopies
-from clusterlink_engine.lifecycle.parts import Parts
 from clusterlink_engine.lifecycle.status.continuations import Continuations
 from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
 from clusterlink_engine.lifecycle.step import Step, Waits, alone
@@ -52,7 +52,7 @@ def _jointly(
 
 
 def all_steps(
-    parts: Parts,
+    context: LeaderContext,
     guard: WriteGuard,
     creation: Creation,
     adoption: Adoption,
@@ -61,10 +61,10 @@ def all_steps(
     last_copies: LastCopies,
 ) -> tuple[Step[MirrorTopic], ...]:
     """Return the steps of all phases that are not stable, and the side steps."""
-    clearing = Clearing(parts, continuations, last_copies, history)
-    blocks, removal, reversal = ProducerBlocks(parts), Removal(parts, clearing), Reversal(parts)
-    sealing, promotion = Sealing(parts, guard, reversal), Promotion(parts, blocks)
-    groups = GroupRestore(parts)
+    clearing = Clearing(context, continuations, last_copies, history)
+    blocks, removal, reversal = ProducerBlocks(context), Removal(context, clearing), Reversal(context)
+    sealing, promotion = Sealing(context, guard, reversal), Promotion(context, blocks)
+    groups = GroupRestore(context)
     restore_offsets = groups.restore_offsets
     return (
         alone(Phase.CLEARING, clearing.clear),
@@ -72,7 +72,7 @@ def all_steps(
         Step(Phase.COMPARING, adoption.compare, lambda mirror: mirror.link),
         alone(
             Phase.CONTINUING,
-            Continuing(parts, groups, continuations, last_copies).prepare,
+            Continuing(context, groups, continuations, last_copies).prepare,
             cancel_seconds=_CANCEL_SECONDS,
         ),
         alone(Phase.SEEDING, creation.seed),
@@ -88,7 +88,7 @@ def all_steps(
             alone(_has_unsecured_ranges, last_copies.secure_ranges, _RANGE_SECONDS, _CANCEL_SECONDS),
             activity="setting its diverged records aside",
         ),
-        alone(lambda mirror: mirror.stopping.unsealed, LateSeals(parts).write, _LEADERLESS_SECONDS),
+        alone(lambda mirror: mirror.stopping.unsealed, LateSeals(context).write, _LEADERLESS_SECONDS),
         alone(lambda mirror: mirror.is_restoring and mirror.phase is Phase.ACTIVE, restore_offsets),
         alone(
             lambda mirror: mirror.is_restoring and mirror.phase is Phase.STOPPED, restore_offsets, _LEADERLESS_SECONDS

@@ -8,9 +8,9 @@ import threading
 from contextlib import suppress
 from time import sleep
 
-from clusterlink_engine.address import format_address
-from clusterlink_engine.printable import printable
-from clusterlink_engine.retries import Backoff
+from clusterlink_engine.base.address import format_address
+from clusterlink_engine.base.printable import printable
+from clusterlink_engine.base.retries import Backoff
 from clusterlink_engine.security import pem, tunnels
 from clusterlink_engine.security.connection import Security, Tls
 from clusterlink_engine.security.oauth_client import TokenError

@@ -11,7 +11,7 @@ from kafka.protocol.sasl import (
     SaslHandshakeResponse,
 )
 
-from clusterlink_engine.printable import printable
+from clusterlink_engine.base.printable import printable
 from clusterlink_engine.security import kerberos
 from clusterlink_engine.security.oauth_client import TokenError
 from clusterlink_engine.security.relay import messages

@@ -14,16 +14,16 @@ from starlette.types import Receive, Scope, Send
 
 from clusterlink_engine.api.access import Caller
 from clusterlink_engine.api.errors import FailedCall, refusal_of
-from clusterlink_engine.errors import ClusterlinkError, PermissionDeniedError, UnauthenticatedError
+from clusterlink_engine.base.errors import ClusterlinkError, PermissionDeniedError, UnauthenticatedError
 from clusterlink_engine.settings import Http
 from clusterlink_engine.web.backend import JSON, Backend, require_json
 from clusterlink_engine.web.rest import links, mirrors
 from clusterlink_engine.web.rest.call import Call, Client, root_of
 from clusterlink_engine.web.rest.documents import Document, Listing
-from clusterlink_engine.web.rest.errors import Failure, RefusedError, failure_of
+from clusterlink_engine.web.rest.errors import ErrorResponse, RefusedError, failure_of
 from clusterlink_proto import v1
 
-Reply = Document | Listing | Failure | HTTPStatus
+Reply = Document | Listing | ErrorResponse | HTTPStatus
 Handler = Callable[[Call], Awaitable[Reply]]
 
 
@@ -131,7 +131,7 @@ def _response(reply: Reply, request: Request) -> Response:
     match reply:
         case HTTPStatus():
             return Response(status_code=reply)
-        case Failure():
+        case ErrorResponse():
             # With the scheme Basic, browsers would ask for credentials and remember them.
             headers = {"www-authenticate": "Bearer"} if reply.status is HTTPStatus.UNAUTHORIZED else {}
             content = json.dumps({"error_code": reply.error_code, "message": reply.message})

@@ -5,8 +5,8 @@ from typing import Annotated, Literal, Self, TypeVar
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationError, model_validator
 
-from clusterlink_engine.errors import InvalidArgumentError
-from clusterlink_engine.printable import printable
+from clusterlink_engine.base.errors import InvalidArgumentError
+from clusterlink_engine.base.printable import printable
 from clusterlink_engine.web.rest.errors import MALFORMED
 from clusterlink_proto import stray_secrets
 

@@ -8,12 +8,12 @@ from starlette.requests import Request
 from clusterlink_engine.api.access import Caller
 from clusterlink_engine.api.errors import FailedCall
 from clusterlink_engine.api.request_limits import check_sizes
-from clusterlink_engine.errors import FailedPreconditionError, InvalidArgumentError, NotFoundError
+from clusterlink_engine.base.errors import FailedPreconditionError, InvalidArgumentError, NotFoundError
 from clusterlink_engine.web.backend import Backend
 from clusterlink_engine.web.rest import bodies
 from clusterlink_engine.web.rest.documents import Documents
 from clusterlink_engine.web.rest.errors import MALFORMED, RefusedError
-from clusterlink_engine.web.rest.view import View
+from clusterlink_engine.web.rest.view import ClusterView
 from clusterlink_proto import v1
 from clusterlink_proto.rpc import method_for
 
@@ -45,12 +45,12 @@ class Client:
             raise RefusedError(response)
         return response
 
-    async def links(self, view: View) -> list[v1.Link]:
+    async def links(self, view: ClusterView) -> list[v1.Link]:
         """Return the links of a cluster."""
         found: v1.ListLinksResponse = await self.send(v1.ListLinksRequest())
         return [link for link in found.links if view.has_link(link)]
 
-    async def view(self, cluster_id: str | None, user_agent: str) -> View:
+    async def view(self, cluster_id: str | None, user_agent: str) -> ClusterView:
         """Return the cluster with this id, or the local cluster for None.
 
         Raises:
@@ -58,7 +58,7 @@ class Client:
         """
         engine: v1.Engine = await self.send(v1.GetEngineRequest())
         local_id = engine.local_cluster_id
-        view = View(cluster_id or local_id, local_id, "terraform-provider-confluent" in user_agent)
+        view = ClusterView(cluster_id or local_id, local_id, "terraform-provider-confluent" in user_agent)
         if not view.is_local and not await self.links(view):
             raise NotFoundError(
                 f'The engine serves the cluster "{local_id}" and the remote clusters of its BIDIRECTIONAL links, but '
@@ -79,7 +79,9 @@ class Call:
         documents: Describes the objects of that cluster.
     """
 
-    def __init__(self, client: Client, request: Request, path: Mapping[str, str], body: bytes, view: View) -> None:
+    def __init__(
+        self, client: Client, request: Request, path: Mapping[str, str], body: bytes, view: ClusterView
+    ) -> None:
         self._body = body
         self.client = client
         self.path = path

@@ -8,9 +8,9 @@ from uuid import UUID
 
 from clusterlink_engine.api.plain import short_name
 from clusterlink_engine.model.states import MirrorError
-from clusterlink_engine.web.rest.errors import Failure, failure_of_result
+from clusterlink_engine.web.rest.errors import ErrorResponse, failure_of_result
 from clusterlink_engine.web.rest.properties import Entry
-from clusterlink_engine.web.rest.view import View
+from clusterlink_engine.web.rest.view import ClusterView
 from clusterlink_proto import v1
 
 Document = dict[str, Any]
@@ -53,7 +53,7 @@ class Listing(NamedTuple):
 class Documents:
     """Describes the objects of one cluster."""
 
-    def __init__(self, view: View, root: str) -> None:
+    def __init__(self, view: ClusterView, root: str) -> None:
         """Set the cluster. `root` is the URL of `/kafka/v3`."""
         self._view = view
         self._url = f"{root}/clusters/{view.cluster_id}"
@@ -148,7 +148,7 @@ class Documents:
         return {"kind": kind, "metadata": {"self": self._url + path}}
 
 
-def failure_in(result: v1.MirrorTopicResult) -> Failure | None:
+def failure_in(result: v1.MirrorTopicResult) -> ErrorResponse | None:
     """Return the error of an action for one mirror topic. An action that the engine continues has none."""
     return None if result.reason in ("", "UNFINISHED") else failure_of_result(result.reason, result.message)
 

@@ -20,7 +20,7 @@ class RefusedError(Exception):
         self.refusal = refusal
 
 
-class Failure(NamedTuple):
+class ErrorResponse(NamedTuple):
     """Status and content of the response to a request that failed."""
 
     status: HTTPStatus
@@ -62,17 +62,17 @@ _BY_REASON = {
 }
 
 
-def failure_of(refusal: FailedCall) -> Failure:
+def failure_of(refusal: FailedCall) -> ErrorResponse:
     """Translate the error of a call."""
     return _failure(plain_error(refusal)["reason"], refusal.message, _BY_CODE.get(refusal.code, _INTERNAL))
 
 
-def failure_of_result(reason: str, message: str) -> Failure:
+def failure_of_result(reason: str, message: str) -> ErrorResponse:
     """Translate the error of one mirror topic in a change of many."""
     return _failure(reason, message, _INVALID)
 
 
-def _failure(reason: str, message: str, otherwise: tuple[HTTPStatus, int]) -> Failure:
+def _failure(reason: str, message: str, otherwise: tuple[HTTPStatus, int]) -> ErrorResponse:
     if reason == "LINK_NOT_FOUND":  # Confluent's migration tool kcp looks for these words.
         message = f"The cluster link does not exist. {message}"
-    return Failure(*_BY_REASON.get(reason, otherwise), f"{message} ({reason})" if reason else message)
+    return ErrorResponse(*_BY_REASON.get(reason, otherwise), f"{message} ({reason})" if reason else message)

@@ -8,8 +8,8 @@ from contextlib import nullcontext
 from http import HTTPStatus
 from weakref import WeakValueDictionary
 
-from clusterlink_engine.errors import FailedPreconditionError, InvalidArgumentError, NotFoundError
-from clusterlink_engine.printable import counted, printable
+from clusterlink_engine.base.errors import FailedPreconditionError, InvalidArgumentError, NotFoundError
+from clusterlink_engine.base.printable import counted, printable
 from clusterlink_engine.web.rest import bodies, properties
 from clusterlink_engine.web.rest.call import Call
 from clusterlink_engine.web.rest.documents import Document, Listing
@@ -131,7 +131,7 @@ class Configs:
         return HTTPStatus.NO_CONTENT
 
 
-def _log(link: v1.Link, change: properties.Change) -> None:
+def _log(link: v1.Link, change: properties.PropertyChange) -> None:
     """Log the notes about a change, because the response has no place for them."""
     for note in change.notes:
         log.warning("link %s: %s", link.name, printable(note))

@@ -6,14 +6,14 @@ from http import HTTPStatus
 from typing import TypeAlias
 
 from clusterlink_engine.api import convert
-from clusterlink_engine.errors import FailedPreconditionError, NotFoundError, PermissionDeniedError
+from clusterlink_engine.base.errors import FailedPreconditionError, NotFoundError, PermissionDeniedError
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.names import is_internal
 from clusterlink_engine.web.rest import bodies
 from clusterlink_engine.web.rest.call import Call
 from clusterlink_engine.web.rest.documents import Document, Listing, failure_in
-from clusterlink_engine.web.rest.errors import UNKNOWN_TOPIC, Failure
-from clusterlink_engine.web.rest.view import View
+from clusterlink_engine.web.rest.errors import UNKNOWN_TOPIC, ErrorResponse
+from clusterlink_engine.web.rest.view import ClusterView
 from clusterlink_proto import v1
 
 Action: TypeAlias = "v1.MirrorTopicAction.ValueType"
@@ -74,7 +74,7 @@ async def create(call: Call) -> HTTPStatus:
     return HTTPStatus.CREATED
 
 
-async def change(call: Call, action: Action) -> Listing | Failure:
+async def change(call: Call, action: Action) -> Listing | ErrorResponse:
     """Apply an action to mirror topics. Each of them has its own result."""
     view, selection = call.view, await call.body(bodies.Selection)
     in_detail = call.flag("include_partition_level_truncation_data")
@@ -108,14 +108,14 @@ async def change(call: Call, action: Action) -> Listing | Failure:
     )
 
 
-def _applies(action: Action, view: View, mirror: v1.MirrorTopic) -> bool:
+def _applies(action: Action, view: ClusterView, mirror: v1.MirrorTopic) -> bool:
     """Return whether an action for all mirror topics of a link includes this one."""
     if action == _RESTORE:
         return _is_stopped(mirror) and not view.has_mirror(mirror)
     return view.has_mirror(mirror) and not _is_stopped(mirror)
 
 
-def _obstacle(action: Action, view: View, link: v1.Link, mirror: v1.MirrorTopic) -> str | None:
+def _obstacle(action: Action, view: ClusterView, link: v1.Link, mirror: v1.MirrorTopic) -> str | None:
     """Return why an action would change the topic on the wrong cluster, or None if it would not."""
     if action in _REVERSALS:  # It has no effect if the mirror is on the other cluster already.
         return None
@@ -150,7 +150,7 @@ async def delete(call: Call, *, deletes_stopped: bool) -> HTTPStatus:
     return HTTPStatus.NO_CONTENT
 
 
-def _check_deletion(view: View, link: v1.Link, mirror: v1.MirrorTopic, *, deletes_stopped: bool) -> None:
+def _check_deletion(view: ClusterView, link: v1.Link, mirror: v1.MirrorTopic, *, deletes_stopped: bool) -> None:
     """Raise RequestError if a deletion would remove other records than copies, or would not last."""
     keep = "To keep the topic, remove it from Terraform's state with a `removed` block."
     if not view.has_mirror(mirror):  # The API would delete the topic on the other cluster.
@@ -186,5 +186,5 @@ def _is_stopped(mirror: v1.MirrorTopic) -> bool:
     return mirror.state == v1.MIRROR_TOPIC_STATE_STOPPED
 
 
-def _elsewhere(view: View, link: v1.Link, mirror: v1.MirrorTopic) -> str:
+def _elsewhere(view: ClusterView, link: v1.Link, mirror: v1.MirrorTopic) -> str:
     return f'The topic "{mirror.name}" on this cluster is the source; its mirror is on the cluster "{view.other_id(link)}".'

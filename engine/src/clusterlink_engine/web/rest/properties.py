@@ -9,12 +9,12 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from clusterlink_engine.api import convert
+from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.configs import jaas, link_properties
 from clusterlink_engine.configs.client import Translation, translate
 from clusterlink_engine.configs.errors import ConfigError
 from clusterlink_engine.configs.link_properties import CAS, CERTIFICATE, KEY, SERVER_NAME
 from clusterlink_engine.configs.properties import Properties
-from clusterlink_engine.errors import InvalidArgumentError
 from clusterlink_engine.model.links import Link, LinkSpec, RemoteCluster
 from clusterlink_engine.model.properties import ATTRIBUTES, PROPERTIES
 from clusterlink_engine.web.rest.errors import MALFORMED
@@ -43,7 +43,7 @@ class Entry(NamedTuple):
     is_secret: bool = False
 
 
-class Change(NamedTuple):
+class PropertyChange(NamedTuple):
     """Fields of a link that were changed, and sentences about properties that have no effect or are risky."""
 
     fields: list[str]
@@ -75,7 +75,7 @@ def _meaning(name: str, text: str) -> LinkSpec:
     return convert.link_spec(link)
 
 
-def write(link: v1.Link, values: Mapping[str, str | None]) -> Change:
+def write(link: v1.Link, values: Mapping[str, str | None]) -> PropertyChange:
     """Set properties of a link. None restores the default.
 
     Fields that keep their values are not reported as changed. Clients send all properties each time,
@@ -103,7 +103,7 @@ def write(link: v1.Link, values: Mapping[str, str | None]) -> Change:
     changed = {at for at in touched if attrgetter(at)(link) != attrgetter(at)(before)}
     if KEY in values and link.remote_cluster.tls.certificate_pem:  # The link was read without its key.
         changed.add("remote_cluster.tls")
-    return Change(sorted(changed), translation.notes())
+    return PropertyChange(sorted(changed), translation.notes())
 
 
 def _translated(values: Mapping[str, str | None]) -> Translation:

@@ -17,7 +17,7 @@ _RENAMED = {"CREATING": "PENDING_MIRROR", "SEEDING": "PENDING_MIRROR", "DEGRADED
 _OF_PROVIDER = frozenset({"ACTIVE", "PAUSED", "FAILED", "PENDING_STOPPED", "STOPPED"})
 
 
-class View(NamedTuple):
+class ClusterView(NamedTuple):
     """Cluster in the path of a request.
 
     Attributes:

@@ -12,7 +12,7 @@ from clusterlink_provider.framework.provider import ActionContext, Context
 from clusterlink_provider.framework.schema import Schema
 from clusterlink_provider.resources.actions.running import (
     LINK,
-    Run,
+    ActionRun,
     WithoutRules,
     names_in,
     timeout_attribute,
@@ -57,7 +57,7 @@ class CheckLinkAction(WithoutRules):
         Raises:
             DiagnosticError: The link does not work, or the check was interrupted.
         """
-        run, link = Run(context, config, _DEFAULT_TIMEOUT), config["link"]
+        run, link = ActionRun(context, config, _DEFAULT_TIMEOUT), config["link"]
         seconds = min(max(run.seconds, _SHORTEST_SECONDS), _LONGEST_SECONDS)
         checking = _start(run.session, link, names_in(config, "source_topics"), seconds)
         yield f"Checking what the link {link} needs on both clusters."

@@ -17,7 +17,7 @@ from clusterlink_provider.resources.actions.mirror_changes import (
     SAVE_TO,
     later_records,
 )
-from clusterlink_provider.resources.actions.running import LINK, Run, WithoutRules, timeout_attribute
+from clusterlink_provider.resources.actions.running import LINK, ActionRun, WithoutRules, timeout_attribute
 from clusterlink_provider.resources.actions.saving import saving
 from clusterlink_provider.resources.session import Session
 
@@ -69,7 +69,7 @@ class FailbackAction(WithoutRules):
 
     def invoke(self, context: ActionContext[Session], config: Object) -> Iterator[str]:
         """Start the failback, and wait until it has ended or needs help."""
-        run, request = Run(context, config, _DEFAULT_TIMEOUT), _request(config)
+        run, request = ActionRun(context, config, _DEFAULT_TIMEOUT), _request(config)
         request.use_latest_preview = True
         preview = run.session.client.preview_operation(request)
         del preview.confirmation.risk_codes[:]  # Only `accept_risks` accepts risks: the user has seen an earlier plan.

@@ -15,7 +15,7 @@ from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ActionContext, Context
 from clusterlink_provider.framework.schema import Schema, optional, required
 from clusterlink_provider.resources import cutover_texts, validators
-from clusterlink_provider.resources.actions.running import Run, WithoutRules, names_in
+from clusterlink_provider.resources.actions.running import ActionRun, WithoutRules, names_in
 from clusterlink_provider.resources.actions.saving import saving
 from clusterlink_provider.resources.mirror_topic.convert import FORWARD, REVERSED
 from clusterlink_provider.resources.session import Session
@@ -152,7 +152,7 @@ class MirrorTopicAction(WithoutRules, ABC):
         self.validate(config, context.diagnostics)  # Terraform may have validated unknown values only.
         if context.diagnostics.has_errors:
             return
-        run, request = Run(context, config, self.default_timeout), self.request(config)
+        run, request = ActionRun(context, config, self.default_timeout), self.request(config)
         request.use_latest_preview = True
         preview = run.session.client.preview_operation(request)
         if missing := [result for result in preview.changes.results if result.reason == "MIRROR_TOPIC_NOT_FOUND"]:
@@ -172,7 +172,7 @@ class MirrorTopicAction(WithoutRules, ABC):
         self._require_done(run, found)
         yield f"{self._count(found)} {self.outcome(preview, found)}".strip()
 
-    def _require_done(self, run: Run, found: v1.Operation) -> None:
+    def _require_done(self, run: ActionRun, found: v1.Operation) -> None:
         if found.state == v1.OPERATION_STATE_RUNNING:
             raise DiagnosticError.of(
                 f"{self.noun} is not complete",

@@ -30,7 +30,7 @@ def topics_attribute(description: str) -> Attribute:
 
 
 def timeout_attribute(default: str, description: str, *, has_quiet_time: bool = False) -> Attribute:
-    """Return the attribute `timeout`. Read it with `Run`."""
+    """Return the attribute `timeout`. Read it with `ActionRun`."""
     return optional(
         f"{description} Default `{default}`{' plus `quiet_for`' if has_quiet_time else ''}.",
         cty.STRING,
@@ -50,7 +50,7 @@ class WithoutRules:
         """Accept every configuration."""
 
 
-class Run:
+class ActionRun:
     """The run of an action: its session, its time limit and its end on request."""
 
     def __init__(self, context: ActionContext[Session], config: Object, default_timeout: str) -> None:

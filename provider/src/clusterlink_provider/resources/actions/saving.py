@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from clusterlink_provider.framework.diagnostics import DiagnosticError
 from clusterlink_provider.framework.planning import Object
-from clusterlink_provider.resources.actions.running import Run
+from clusterlink_provider.resources.actions.running import ActionRun
 
 if TYPE_CHECKING:
     from clusterlink_proto.discarded import Saver
@@ -16,7 +16,7 @@ _READ_SECONDS: Final = 60.0
 
 
 @contextmanager
-def saving(run: Run, config: Object) -> Iterator["Saver | None"]:
+def saving(run: ActionRun, config: Object) -> Iterator["Saver | None"]:
     """Provide what saves records in the folder `save_to`, or None if there is none."""
     if not config.get("save_to"):
         yield None

@@ -15,7 +15,7 @@ from clusterlink_provider.framework.provider import ActionContext, Context
 from clusterlink_provider.framework.schema import Schema, optional
 from clusterlink_provider.resources.actions.running import (
     LINK,
-    Run,
+    ActionRun,
     WithoutRules,
     names_in,
     timeout_attribute,
@@ -86,7 +86,7 @@ class VerifyAction(WithoutRules):
         Raises:
             DiagnosticError: There is a difference, or the verification is not complete.
         """
-        run = Run(context, config, _DEFAULT_TIMEOUT)
+        run = ActionRun(context, config, _DEFAULT_TIMEOUT)
         client, request = run.session.client, _new_request(config, run)
         found: v1.Verification | None = None
         try:
@@ -128,7 +128,7 @@ def _request(config: Object, *, validate_only: bool = False) -> v1.VerifyMirrorT
     )
 
 
-def _new_request(config: Object, run: Run) -> v1.VerifyMirrorTopicsRequest:
+def _new_request(config: Object, run: ActionRun) -> v1.VerifyMirrorTopicsRequest:
     """Return a request that can be repeated if its response is lost."""
     request = _request(config)
     request.id = str(uuid.uuid4())

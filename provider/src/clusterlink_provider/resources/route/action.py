@@ -7,7 +7,7 @@ from clusterlink_provider.framework.planning import Object, is_known
 from clusterlink_provider.framework.provider import ActionContext, Context
 from clusterlink_provider.framework.schema import Schema, optional, required
 from clusterlink_provider.resources import validators
-from clusterlink_provider.resources.actions.running import Run, WithoutRules, timeout_attribute
+from clusterlink_provider.resources.actions.running import ActionRun, WithoutRules, timeout_attribute
 from clusterlink_provider.resources.route import switchover
 from clusterlink_provider.resources.session import Session
 
@@ -50,4 +50,6 @@ class SwitchoverAction(WithoutRules):
     def invoke(self, context: ActionContext[Session], config: Object) -> Iterator[str]:
         """Run the switchover, and wait for its end."""
         wanted = switchover.request(config["route"], config["to"], config)
-        yield from switchover.perform(Run(context, config, switchover.DEFAULT_TIMEOUT), wanted, context.diagnostics)
+        yield from switchover.perform(
+            ActionRun(context, config, switchover.DEFAULT_TIMEOUT), wanted, context.diagnostics
+        )

@@ -11,7 +11,7 @@ from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ActionContext, Context
 from clusterlink_provider.framework.schema import Schema, optional, required
 from clusterlink_provider.resources import validators
-from clusterlink_provider.resources.actions.running import Run, WithoutRules, timeout_attribute
+from clusterlink_provider.resources.actions.running import ActionRun, WithoutRules, timeout_attribute
 from clusterlink_provider.resources.route import switchover
 from clusterlink_provider.resources.session import Session
 
@@ -68,7 +68,7 @@ class RouteFailoverAction(WithoutRules):
 
     def invoke(self, context: ActionContext[Session], config: Object) -> Iterator[str]:
         """Run the failover, and wait for its end."""
-        run, wanted = Run(context, config, switchover.DEFAULT_TIMEOUT), _request(config)
+        run, wanted = ActionRun(context, config, switchover.DEFAULT_TIMEOUT), _request(config)
         if run.is_interrupted:
             raise DiagnosticError.of(
                 "Failover was not started",

@@ -9,7 +9,7 @@ from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnost
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ActionContext, ApplyContext, PlanContext, StateContext
 from clusterlink_provider.resources import drift, identities, operators
-from clusterlink_provider.resources.actions.running import Run
+from clusterlink_provider.resources.actions.running import ActionRun
 from clusterlink_provider.resources.durations import timeout
 from clusterlink_provider.resources.route import convert, plan, switchover
 from clusterlink_provider.resources.route.schema import SCHEMA
@@ -93,7 +93,7 @@ class RouteResource(identities.Importable):
                 drift.clear(context.private)
                 drift.expect(context.private, "active", to)
                 limit = {"timeout": (planned["timeouts"] or {}).get("update")}
-                run = Run(ActionContext(context.session), limit, switchover.DEFAULT_TIMEOUT)
+                run = ActionRun(ActionContext(context.session), limit, switchover.DEFAULT_TIMEOUT)
                 for progress in switchover.perform(
                     run, switchover.request(name, to, planned), context.diagnostics, seen
                 ):

@@ -9,7 +9,7 @@ from clusterlink_provider.engine_errors import EngineError
 from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics, sentence
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.resources import durations, validators
-from clusterlink_provider.resources.actions.running import Run
+from clusterlink_provider.resources.actions.running import ActionRun
 from clusterlink_provider.resources.route.convert import is_switching, phase, side
 
 DEFAULT_TIMEOUT: Final = "10m"
@@ -66,7 +66,10 @@ def preview(client: EngineClient, wanted: v1.SwitchoverRequest, diagnostics: Dia
 
 
 def perform(
-    run: Run, wanted: v1.SwitchoverRequest, diagnostics: Diagnostics, seen: Callable[[v1.Route], None] = lambda _: None
+    run: ActionRun,
+    wanted: v1.SwitchoverRequest,
+    diagnostics: Diagnostics,
+    seen: Callable[[v1.Route], None] = lambda _: None,
 ) -> Iterator[str]:
     """Start a switchover or join the running one, wait for its end, and yield its progress.
 
@@ -93,7 +96,7 @@ def perform(
 
 
 def follow(
-    run: Run, route: v1.Route, seen: Callable[[v1.Route], None] = lambda _: None
+    run: ActionRun, route: v1.Route, seen: Callable[[v1.Route], None] = lambda _: None
 ) -> Generator[str, None, v1.Route]:
     """Yield the progress of a switchover or a failover, and return the route at its end.
 

@@ -33,8 +33,8 @@ def density_of(offset: int, headers: Sequence[BatchHeader], aborted: Iterable[tu
             gaps += (header.base_offset > expected) + min(holes, header.records)
             batches, records, expected = batches + 1, records + header.records, header.last_offset + 1
             plain += header.size * (min(header.records, _EXPANSION) if codec else 1)
-            gzip += header.size * (codec == GZIP)
-            recoded += header.size * bool(holes or header.attributes & TIMESTAMP_TYPE_BIT)
+            gzip += header.size if codec == GZIP else 0
+            recoded += header.size if holes or header.attributes & TIMESTAMP_TYPE_BIT else 0
     end, size = headers[-1].last_offset + 1, sum(header.size for header in headers)
     span, gaps = end - first, gaps + (expected < end)
     return Density(

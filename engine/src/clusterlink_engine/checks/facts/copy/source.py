@@ -15,16 +15,16 @@ from clusterlink_engine.admin.brokers import topic_settings
 from clusterlink_engine.admin.log_dirs import partition_sizes
 from clusterlink_engine.admin.single_batches import LogOffset, fetch_one
 from clusterlink_engine.admin.topics import OffsetReader
-from clusterlink_engine.aio import all_of, now_ms, run_all
+from clusterlink_engine.base.aio import all_of, now_ms, run_all
+from clusterlink_engine.base.errors import KafkaError
+from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.checks.facts.copy.density import density_of, mean
-from clusterlink_engine.errors import KafkaError
 from clusterlink_engine.lifecycle.steps.tail_release import bulk_offsets
 from clusterlink_engine.model.active_side import OlderTopics
-from clusterlink_engine.model.copy_cost import UNSAMPLED, Density, Log
+from clusterlink_engine.model.copy_cost import UNSAMPLED, Density, SourceLog
 from clusterlink_engine.model.links import EARLIEST, LATEST
 from clusterlink_engine.model.start_offsets import older_partitions
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, has_policy
-from clusterlink_engine.printable import some_of
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.metadata import TopicInfo
 from clusterlink_engine.wire.protocol import fetch
@@ -121,7 +121,7 @@ class SourceFacts:
         """Names of the topics whose offsets are known."""
         return self._partitions.keys()
 
-    def logs(self) -> Iterator[Log]:
+    def logs(self) -> Iterator[SourceLog]:
         """Yield the partitions whose offsets are known."""
         sampled = {name: sample.density for name, sample in (self._new | self._old).items()}
         usual = {
@@ -132,11 +132,11 @@ class SourceFacts:
             is_compacted, new = self._is_compacted(name), self._new.get(name)
             for each in partitions:
                 is_first, offsets = each.topic.topic_id not in self._copied, each.end - each.first
-                yield Log(
+                yield SourceLog(
                     name,
                     offsets,
                     sampled.get(name, usual[is_compacted]),
-                    head=each.first * is_first,
+                    head=each.first if is_first else 0,
                     bulk=bulk_offsets(offsets) if is_compacted and is_first else 0,
                     size=self._size(each),
                     rate=self._rate(each, new),

@@ -5,6 +5,7 @@ from clusterlink_engine.admin.brokers import broker_settings
 from clusterlink_engine.admin.markers import may_write_markers, offers_markers
 from clusterlink_engine.admin.open_resources import is_open
 from clusterlink_engine.admin.permission_probe import attempt, cluster_operations, verdict
+from clusterlink_engine.base.errors import BrokerRefusedError
 from clusterlink_engine.checks.facts.link.cluster import ProbedCluster
 from clusterlink_engine.checks.facts.link.observed import (
     Authorizer,
@@ -17,7 +18,6 @@ from clusterlink_engine.checks.facts.link.observed import (
 from clusterlink_engine.checks.facts.link.resources import ResourceNames, Subjects
 from clusterlink_engine.checks.finding import Requirement
 from clusterlink_engine.checks.permissions import Feature, Permission, Scope
-from clusterlink_engine.errors import BrokerRefusedError
 from clusterlink_engine.model.acls import AclFilter, AclOperation
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, name_of

@@ -3,16 +3,16 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 
-from clusterlink_engine.address import format_address, parse_address
 from clusterlink_engine.admin.connectivity import advertised, reach_all, unreached
+from clusterlink_engine.base.address import format_address, parse_address
+from clusterlink_engine.base.errors import KafkaError, Side, UnsupportedClusterError
 from clusterlink_engine.checks.facts.link.observed import Bootstrap, Brokers, LinkFact, Unchecked, Version
 from clusterlink_engine.checks.finding import Requirement
 from clusterlink_engine.checks.grants import Grantee
 from clusterlink_engine.checks.permissions import Feature
-from clusterlink_engine.errors import KafkaError, Side, UnsupportedClusterError
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.security.connection import Security
-from clusterlink_engine.wire.capabilities import Use
+from clusterlink_engine.wire.capabilities import ClusterRole
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.metadata import Metadata
 from clusterlink_proto.link.addresses import bootstrap_addresses
@@ -23,11 +23,11 @@ STEP = 0.2
 # Use of each cluster by the features that a link can do without.
 _USES = {
     Side.REMOTE: {
-        Feature.OFFSETS: Use.SOURCE_OF_OFFSETS,
-        Feature.ACLS: Use.SOURCE_OF_ACLS,
-        Feature.FAILBACK: Use.FAILBACK,
+        Feature.OFFSETS: ClusterRole.SOURCE_OF_OFFSETS,
+        Feature.ACLS: ClusterRole.SOURCE_OF_ACLS,
+        Feature.FAILBACK: ClusterRole.FAILBACK,
     },
-    Side.LOCAL: {Feature.OFFSETS: Use.DESTINATION_OF_OFFSETS, Feature.ACLS: Use.DESTINATION_OF_ACLS},
+    Side.LOCAL: {Feature.OFFSETS: ClusterRole.DESTINATION_OF_OFFSETS, Feature.ACLS: ClusterRole.DESTINATION_OF_ACLS},
 }
 
 

@@ -8,6 +8,7 @@ from time import time
 
 from clusterlink_engine.admin.brokers import broker_settings, controller_time, topic_settings
 from clusterlink_engine.admin.cluster_identity import is_local_cluster
+from clusterlink_engine.base.errors import BrokerRefusedError, Side, UnsupportedClusterError
 from clusterlink_engine.checks.facts.certificates import Certificates, of_link
 from clusterlink_engine.checks.facts.link import observed
 from clusterlink_engine.checks.facts.link.access import authorizer, default_access, try_permission
@@ -25,7 +26,6 @@ from clusterlink_engine.checks.facts.link.resources import Routed, Subjects, sub
 from clusterlink_engine.checks.facts.link.topic_limits import try_topic_settings
 from clusterlink_engine.checks.finding import Requirement
 from clusterlink_engine.checks.permissions import Feature, Permission, Scope, needed
-from clusterlink_engine.errors import BrokerRefusedError, Side, UnsupportedClusterError
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.numbers import whole_number
 from clusterlink_engine.model.setting_limits import MAX_BYTES

@@ -3,11 +3,11 @@
 from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
+from clusterlink_engine.base.errors import KafkaError, Side
 from clusterlink_engine.checks.facts.certificates import Certificates
 from clusterlink_engine.checks.finding import Requirement
 from clusterlink_engine.checks.grants import Grantee
 from clusterlink_engine.checks.permissions import Feature, Permission
-from clusterlink_engine.errors import KafkaError, Side
 from clusterlink_engine.model.states import WriteGuardMethod
 
 AUTO_CREATE = "auto.create.topics.enable"

@@ -6,9 +6,9 @@ from dataclasses import dataclass, field
 
 from clusterlink_engine.admin.consumer_groups import list_groups
 from clusterlink_engine.admin.group_offsets import fetch_offsets
+from clusterlink_engine.base.errors import KafkaError, Side
 from clusterlink_engine.checks.grants import ENGINE_PREFIX
 from clusterlink_engine.checks.permissions import Scope
-from clusterlink_engine.errors import KafkaError, Side
 from clusterlink_engine.model.filters import Filter, named, select
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.names import is_internal, is_topic_name

@@ -5,6 +5,7 @@ from contextlib import suppress
 
 from clusterlink_engine.admin.topic_admin import Settings, TopicAdmin
 from clusterlink_engine.admin.topic_limits import Candidate, TopicLimits
+from clusterlink_engine.base.errors import BrokerRefusedError
 from clusterlink_engine.checks.facts.link.cluster import ProbedCluster
 from clusterlink_engine.checks.facts.link.observed import (
     TOPIC_SETTINGS,
@@ -15,7 +16,6 @@ from clusterlink_engine.checks.facts.link.observed import (
 )
 from clusterlink_engine.checks.finding import Requirement
 from clusterlink_engine.checks.grants import ENGINE_PREFIX
-from clusterlink_engine.errors import BrokerRefusedError
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.names import MAX_TOPIC_NAME
 from clusterlink_engine.model.numbers import whole_number

@@ -7,7 +7,7 @@ from typing import Annotated
 
 from pydantic import AfterValidator, ConfigDict, Field, ValidationInfo, field_validator
 
-from clusterlink_engine.address import MAX_SOCKET_PATH_BYTES, parse_address
+from clusterlink_engine.base.address import MAX_SOCKET_PATH_BYTES, parse_address
 from clusterlink_engine.security.section import Section
 
 

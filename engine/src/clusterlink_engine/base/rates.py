@@ -3,7 +3,7 @@
 from collections import OrderedDict
 from collections.abc import Callable
 
-from clusterlink_engine.errors import TooManyCallsError
+from clusterlink_engine.base.errors import TooManyCallsError
 
 _MAX_RATES = 1024
 

@@ -9,7 +9,7 @@ from contextvars import copy_context
 from typing import Any, Self, TypeVar
 from weakref import WeakValueDictionary
 
-from clusterlink_engine.retries import WORK, Work
+from clusterlink_engine.base.retries import WORK, Work
 
 log = logging.getLogger(__name__)
 

@@ -7,7 +7,7 @@ from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.state.store import StateStore
 
 
-class Parts(NamedTuple):
+class LeaderContext(NamedTuple):
     """Parts of the engine leader with which commands and steps work.
 
     Attributes:

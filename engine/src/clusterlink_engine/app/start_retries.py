@@ -5,9 +5,7 @@ import logging
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
-from clusterlink_engine.checks.grants import Grantee
-from clusterlink_engine.checks.permissions import RIGHTS, Feature
-from clusterlink_engine.errors import (
+from clusterlink_engine.base.errors import (
     BrokerRefusedError,
     ClusterlinkError,
     Side,
@@ -15,7 +13,9 @@ from clusterlink_engine.errors import (
     is_retriable,
     lacks_permission,
 )
-from clusterlink_engine.retries import Delays
+from clusterlink_engine.base.retries import Delays
+from clusterlink_engine.checks.grants import Grantee
+from clusterlink_engine.checks.permissions import RIGHTS, Feature
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.wire.error_codes import Code
 

@@ -13,7 +13,7 @@ from contextvars import ContextVar
 from typing import NamedTuple
 from weakref import WeakSet
 
-from clusterlink_engine.errors import ClusterTimeoutError
+from clusterlink_engine.base.errors import ClusterTimeoutError
 
 STALL_SECONDS = 20.0
 """Time for which something may fail without being a problem. Leader elections and restarts of brokers take less."""

@@ -14,15 +14,15 @@ from typing import Any, Literal, Self
 
 from pydantic import Field, ValidationError, ValidationInfo, field_validator, model_validator
 
+from clusterlink_engine.base.errors import ClusterlinkError
 from clusterlink_engine.configs import text
 from clusterlink_engine.configs.errors import ConfigError, refuse_stray_secrets
-from clusterlink_engine.errors import ClusterlinkError
 from clusterlink_engine.model.limits import Limits
 from clusterlink_engine.security.connection import Security, TlsFiles
 from clusterlink_engine.security.sasl import LocalSasl
 from clusterlink_engine.security.section import Section
-from clusterlink_engine.settings_api import Api, ApiTls, Certificate, Http, ListenAddress, Role, Token
-from clusterlink_engine.settings_errors import first_problem, not_toml
+from clusterlink_engine.settings.api import Api, ApiTls, Certificate, Http, ListenAddress, Role, Token
+from clusterlink_engine.settings.messages import first_problem, not_toml
 from clusterlink_proto.link.addresses import bootstrap_addresses
 
 # Other modules import all settings from here.

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from enum import StrEnum
 from typing import Self
 
-from clusterlink_engine.printable import command_line, printable
+from clusterlink_engine.base.printable import command_line, printable
 from clusterlink_proto import stray_secrets
 
 

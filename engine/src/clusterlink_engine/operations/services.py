@@ -17,7 +17,7 @@ from clusterlink_engine.state.store import StateStore
 
 
 @dataclass(frozen=True, slots=True)
-class Means:
+class LeaderServices:
     """Commands and observers of the engine leader. `local_servers` are the addresses of the local cluster for clients."""
 
     state: StateStore
