@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterable, Mapping
 from enum import StrEnum
-from typing import Any, TypedDict, Unpack
+from typing import Annotated, Any, TypedDict, Unpack
 
 from pydantic import Field, SerializerFunctionWrapHandler, model_serializer
 
@@ -13,7 +13,7 @@ from clusterlink_engine.model.lag import TopicLag, missing
 from clusterlink_engine.model.links import EARLIEST, Direction, Link
 from clusterlink_engine.model.spans import Span, Spans
 from clusterlink_engine.model.states import MirrorError, MirrorWarning
-from clusterlink_engine.model.stored import Named, Stored
+from clusterlink_engine.model.stored import Named, Since, Stored
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, FORCED, desired_settings, is_only_compacted
 
 
@@ -90,7 +90,7 @@ class PartitionFailure(Stored):
 
     error: MirrorError
     message: str
-    exact_below: int | None = None
+    exact_below: Annotated[int | None, Since(11)] = None
     """If the logs of source and mirror differ, an offset below which they are known to be equal."""
 
     @property
@@ -132,16 +132,16 @@ class Origin(Stored):
     own_until: dict[int, int] = Field(default_factory=dict)
     """Offsets by partition below which the mirror has its own records, because it was the source
     when they were written. Aborted records exist there, too."""
-    kept_retention: dict[str, str] = Field(default_factory=dict)
+    kept_retention: Annotated[dict[str, str], Since(11)] = Field(default_factory=dict)
     """Retention that the topic had as the source, and keeps as the mirror. See `topic_settings.kept_retention`."""
-    kept_settings: dict[str, str] = Field(default_factory=dict)
+    kept_settings: Annotated[dict[str, str], Since(12)] = Field(default_factory=dict)
     """Settings that the local topic had as the source, and that the link did not synchronize. They take the place of
     the cluster's defaults. They are not added to `config`, which Terraform may declare."""
-    is_restored: bool = False
+    is_restored: Annotated[bool, Since(12)] = False
     """Whether a truncate-and-restore has made it the mirror."""
-    has_stale_groups: bool = False
+    has_stale_groups: Annotated[bool, Since(13)] = False
     """Whether groups have worked on the topic before it continued. Their offsets up to `start_offsets` are replaced."""
-    repairs: dict[int, int] = Field(default_factory=dict)
+    repairs: Annotated[dict[int, int], Since(13)] = Field(default_factory=dict)
     """Number of repairs by partition. A change makes its owner start the partition again."""
 
     def recreated(self, first_offsets: Mapping[int, int]) -> "Origin":
@@ -171,10 +171,10 @@ class StopOptions(Stored):
     """Whether a promote blocks the producers of the source, and leaves them blocked."""
     ignores_groups: bool = False
     """Whether consumer groups that still work at the source are not waited for."""
-    is_held: bool = False
+    is_held: Annotated[bool, Since(10)] = False
     """Whether the gateways of a route hold the producers. Its switchover has synchronized the settings, and copies the
     offsets of groups itself."""
-    skip_offsets: int = 0
+    skip_offsets: Annotated[int, Since(12)] = 0
     """Offsets that each partition skips after a failover, beyond those that its source is known to have had."""
 
     @model_serializer(mode="wrap")
@@ -191,7 +191,7 @@ class Stopping(Stored):
     """Operation that stops or has stopped the mirroring."""
 
     stop: Stop | None = None
-    options: StopOptions = Field(default=StopOptions(), alias="terms")  # words: stored name
+    options: Annotated[StopOptions, Since(10)] = Field(default=StopOptions(), alias="terms")  # words: stored name
     was_paused: bool = False
     """Whether the mirror topic was paused before a promote or reverse. It is paused again if that is cancelled."""
     source_at_failover: SourceAtFailover | None = None
@@ -199,7 +199,7 @@ class Stopping(Stored):
     unsealed: tuple[int, ...] = ()
     """Partitions that were unreachable when the others were sealed. Each one is sealed, and removed
     from this list, as soon as it has a leader."""
-    acknowledged_ends: dict[int, int] = Field(default_factory=dict)
+    acknowledged_ends: Annotated[dict[int, int], Since(10)] = Field(default_factory=dict)
     """Log ends of the former source up to which a user knows that it has records that are not here."""
 
 
@@ -218,14 +218,14 @@ class Replacement(Stored):
     """UUID of that topic. Set in the phases CLEARING and CREATING, and during `restoring`."""
     restoring: bool = False
     """Whether a restore or undo is in progress: the mirror lacks records below `end_offsets`, or the offsets of its groups."""
-    saved_ends: dict[int, int] = Field(default_factory=dict)
+    saved_ends: Annotated[dict[int, int], Since(10)] = Field(default_factory=dict)
     """Only earlier engines use it."""
-    given_up: dict[int, tuple[Span, ...]] = Field(default_factory=dict)
+    given_up: Annotated[dict[int, tuple[Span, ...]], Since(14)] = Field(default_factory=dict)
     """Offsets of that topic, or of the one that continues or is deleted, whose records the request has given up."""
-    own_block: dict[str, str] = Field(default_factory=dict)
+    own_block: Annotated[dict[str, str], Since(14)] = Field(default_factory=dict)
     """Settings that block the producers of that topic, with their earlier values, which are empty for a default. Stored
     before they are changed."""
-    fills_source: bool = False
+    fills_source: Annotated[bool, Since(13)] = False
     """Whether the topic continues instead, and its source gets markers up to that offset. An undo only reads its source."""
 
 
@@ -274,7 +274,7 @@ class MirrorTopic(Named):
     client_token: str = ""
     automatic: bool = False
     """Whether the link created the mirror topic automatically. Immutable."""
-    renamed: bool = False
+    renamed: Annotated[bool, Since(10)] = False
     """Whether the name is not the link's prefix followed by the name of the source topic. Immutable."""
 
     # Valid in all phases.
@@ -290,18 +290,18 @@ class MirrorTopic(Named):
     remote_config: dict[str, str] = Field(default_factory=dict)
     """Same as `config` for the topic on the remote cluster. Set to its own settings when the
     direction is reversed. While that topic is the source of a mirror with another retention, it also has its retention."""
-    retention_ms: int = 0
+    retention_ms: Annotated[int, Since(10)] = 0
     """Retention of the topic on the local cluster, -1 for no limit. 0 if its log start follows the source."""
     desired: dict[str, str] = Field(default_factory=dict)
     """Values that the topic gets when it is STOPPED, for settings that mirroring overrides.
     Overridden settings without a value here get the default of the cluster."""
-    repairs_itself: bool = False
+    repairs_itself: Annotated[bool, Since(13)] = False
     """Whether the engine repairs partitions that have parted from their source, and keeps their tails."""
-    restored_at: int = 0
+    restored_at: Annotated[int, Since(13)] = 0
     """Time of the last restore or undo in milliseconds since 1970. Only Terraform needs it, so it is 0 for others."""
-    diverged: dict[int, tuple[Diverged, ...]] = Field(default_factory=dict)
+    diverged: Annotated[dict[int, tuple[Diverged, ...]], Since(13)] = Field(default_factory=dict)
     """Ranges in which both topics differ, by partition. Trimmed ones stay while the source has their offsets."""
-    secured: dict[str, dict[int, tuple[Span, ...]]] = Field(default_factory=dict)
+    secured: Annotated[dict[str, dict[int, tuple[Span, ...]]], Since(14)] = Field(default_factory=dict)
     """Parts of these ranges whose records are set aside or given up, by the id of each topic."""
     origin: Origin = Origin()
     replacement: Replacement = Replacement()
@@ -326,10 +326,10 @@ class MirrorTopic(Named):
 
     seed: Seed = Seed()
     stopping: Stopping = Stopping()
-    seals: tuple[int, ...] = ()
+    seals: Annotated[tuple[int, ...], Since(11)] = ()
     """Partitions that got a seal in the last stop or reverse, or will get one because they are `unsealed`."""
-    joint_stop: JointStop | None = Field(default=None, alias="cohort")  # words: stored name
-    with_link: bool = False
+    joint_stop: Annotated[JointStop | None, Since(10)] = Field(default=None, alias="cohort")  # words: stored name
+    with_link: Annotated[bool, Since(13)] = False
     """See `DetachedMirror`."""
     before: "MirrorTopic | None" = None
     """Record to restore if the cluster refuses to delete the topic."""
@@ -452,6 +452,12 @@ class MirrorTopic(Named):
             return self
         return self.changed(remote_config={**self.remote_config, **retention})
 
+    def oldest_format(self) -> int:
+        """See `Stored`."""
+        if self.phase in (Phase.COMPARING, Phase.CONTINUING):
+            return 13
+        return 10 if MirrorWarning.GROUPS_STILL_ACTIVE in self.warnings else 0
+
     def changed(self, **changes: Unpack[MirrorTopicChanges]) -> "MirrorTopic":
         """Return the record with other values, in the same phase."""
         return self.model_copy(update=changes)
@@ -490,7 +496,7 @@ class PartitionProgress(Named):
     complete_at: int = 0
     """Time in milliseconds since 1970 up to which deletions in a compacted source were repeated on
     the mirror. 0 if unknown."""
-    last_batches: LastBatches | None = None
+    last_batches: Annotated[LastBatches | None, Since(12)] = None
     """For the failover of a route. Stored while the source does not respond, and at a failover."""
 
 
@@ -507,9 +513,9 @@ class FormerMirror(Named):
 class DetachedMirror(Named):
     """Position of a detached mirror topic, so that a later create request can continue from there."""
 
-    retention_ms: int = 0
+    retention_ms: Annotated[int, Since(10)] = 0
     """See `MirrorTopic`."""
-    renamed_on: str = ""
+    renamed_on: Annotated[str, Since(10)] = ""
     """Name of the link if the mirror topic was `renamed`. Otherwise the prefix in its name shows the link."""
     source_topic: str
     source_topic_id: str
@@ -524,7 +530,7 @@ class DetachedMirror(Named):
     """Producer ids of the engine, by which earlier engines recognize the last batch of an unread partition."""
     failure: str = ""
     """Failure of the mirror topic when it was detached. A failed topic is not attached again."""
-    with_link: bool = False
+    with_link: Annotated[bool, Since(13)] = False
     """Whether it was detached only because its link was deleted. Then the next link that selects it continues it."""
-    diverged: dict[int, tuple[Diverged, ...]] = Field(default_factory=dict)
+    diverged: Annotated[dict[int, tuple[Diverged, ...]], Since(13)] = Field(default_factory=dict)
     """See `MirrorTopic.visible_ranges`."""

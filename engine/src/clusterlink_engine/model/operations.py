@@ -3,13 +3,14 @@
 from collections.abc import Mapping
 from enum import StrEnum
 from hashlib import blake2b
+from typing import Annotated
 
 from pydantic import Field
 
 from clusterlink_engine.model.continuation import Tails, Use
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, StopOptions
-from clusterlink_engine.model.stored import Named, Stored
+from clusterlink_engine.model.stored import Named, Since, Stored
 
 
 class Kind(StrEnum):
@@ -103,8 +104,8 @@ class Operation(Named):
     accepts_risks: bool = False
     waits_for_copy: bool = False
     saves_records: bool = False
-    discards: bool = False
-    discards_shown: bool = False
+    discards: Annotated[bool, Since(14)] = False
+    discards_shown: Annotated[bool, Since(14)] = False
     """Whether its user has seen a preview which said that records cannot be set aside, and so are discarded."""
     is_unattended: bool = False
     resumes: bool = False
@@ -114,3 +115,7 @@ class Operation(Named):
     client: str = ""
     """As in an event. The history names both for each step."""
     started_at: int = 0
+
+    def oldest_format(self) -> int:
+        """See `Stored`."""
+        return 13

@@ -103,6 +103,10 @@ class RecordSet(Named):
     extents: tuple[Span, ...] = ()
     """Offsets in that topic that have its records, between those of other sets. Interrupted writes lie outside."""
 
+    def oldest_format(self) -> int:
+        """See `Stored`."""
+        return 14
+
 
 def day_of(time_ms: int) -> str:
     """Return the day of a time in UTC, such as "3 February 2027"."""

@@ -13,7 +13,7 @@ from clusterlink_engine.base.errors import Side
 from clusterlink_engine.model.doubts import DoubtResult, SequenceKey
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic
-from clusterlink_engine.model.stored import Named, Stored
+from clusterlink_engine.model.stored import Named, Since, Stored
 
 DEFAULT_MAX_PAUSE_MS = 5000
 
@@ -127,6 +127,10 @@ class ProducerTables(Stored):
 
     sequences: tuple[ProducerSequence, ...] = ()
     transactional_ids: tuple[MovedTransactionalId, ...] = ()
+
+    def oldest_format(self) -> int:
+        """See `Stored`."""
+        return 12 if any(entry.lookup for entry in self.sequences) else 0
 
     @field_serializer("sequences")
     def _without_unused(self, sequences: tuple[ProducerSequence, ...]) -> list[tuple[object, ...]]:
@@ -248,9 +252,9 @@ class RouteSpec(Named):
     topics: tuple[str, ...] = ()
     """Sorted names of mirror topics. Empty for all of the link."""
     max_pause_ms: int = DEFAULT_MAX_PAUSE_MS
-    acknowledge: Acknowledge = Acknowledge.ASYNC
-    sync_timeout_ms: int = 0
-    allow_release: bool = False
+    acknowledge: Annotated[Acknowledge, Since(12)] = Acknowledge.ASYNC
+    sync_timeout_ms: Annotated[int, Since(12)] = 0
+    allow_release: Annotated[bool, Since(12)] = False
 
     @property
     def is_synchronous(self) -> bool:
@@ -328,16 +332,16 @@ class Route(RouteSpec):
     """Transactional ids that gateways have reported in this generation. An idle producer has no connection that shows it."""
     handovers: tuple[GroupHandover, ...] = ()
     """Groups of the last switchover that has reached SETTLING, or of the last failover that has left FENCING."""
-    failover: RouteFailover | None = None
-    abandoned_topics: tuple[str, ...] = ()
+    failover: Annotated[RouteFailover | None, Since(12)] = None
+    abandoned_topics: Annotated[tuple[str, ...], Since(12)] = ()
     """Topics that were failed over without the route, or are still mirrors after its failover. They get no records."""
-    protected_topics: dict[str, str] = Field(default_factory=dict)
+    protected_topics: Annotated[dict[str, str], Since(12)] = Field(default_factory=dict)
     """Ids of the mirror topics for which clients wait, by name. See `model.protection`."""
-    protection_revision: int = 0
+    protection_revision: Annotated[int, Since(12)] = 0
     """Revision at which these topics, or the conditions of a release, have last changed."""
-    is_proven: bool = False
+    is_proven: Annotated[bool, Since(12)] = False
     """Whether these mirror topics have all that clients have seen, and no gateway can show them more."""
-    unmirrored_topics: tuple[str, ...] = ()
+    unmirrored_topics: Annotated[tuple[str, ...], Since(12)] = ()
     """Topics without a mirror that clients of a synchronous route have written. Their records outlast these clients."""
 
     @property
@@ -389,6 +393,10 @@ class Route(RouteSpec):
         if running is None or running.abort_reason:
             return self.changed(gateways=gateways)
         return self.changed(gateways=gateways, switchover=running.model_copy(update={"abort_reason": abort_reason}))
+
+    def oldest_format(self) -> int:
+        """See `Stored`."""
+        return 10
 
 
 def other_side(side: Side) -> Side:

@@ -1,8 +1,10 @@
 """Stored records of the engine processes, and of the shards that they may write."""
 
+from typing import Annotated
+
 from pydantic import AliasChoices, Field
 
-from clusterlink_engine.model.stored import Named, Stored
+from clusterlink_engine.model.stored import Named, Since, Stored
 
 
 class Grant(Stored):
@@ -40,7 +42,7 @@ class ShardAssignment(Named):
     """Grants by shard. No process writes to a shard without a grant."""
     unsettled: tuple[int, ...] = ()
     """Shards without a grant whose last owner may have a write pending in a broker."""
-    lanes: tuple[str, ...] = ()
+    lanes: Annotated[tuple[str, ...], Since(13)] = ()
     """Directions of links whose partitions have shards of their own, because only some processes can take them."""
     workers: dict[str, ShardOwner] = Field(default_factory=dict)
     """Processes by member id: all that have grants, and candidates for new grants."""

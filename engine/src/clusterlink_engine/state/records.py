@@ -10,11 +10,13 @@ was written by a version below 5, or by an engine without a key.
 
 import copy
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
+from functools import cache
 from itertools import pairwise
 from typing import Any
 
 from pydantic import BaseModel, ConfigDict, ValidationError
+from pydantic_core import to_jsonable_python
 
 from clusterlink_engine.base.errors import StateError, StateTooNewError
 from clusterlink_engine.model.active_side import OlderTopics
@@ -26,20 +28,17 @@ from clusterlink_engine.model.mirrors import (
     MirrorTopic,
     Origin,
     PartitionProgress,
-    Phase,
     Replacement,
     Seed,
-    StopOptions,
     Stopping,
 )
 from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.properties import PROPERTIES
 from clusterlink_engine.model.record_sets import RecordSet
-from clusterlink_engine.model.routes import ProducerSequence, Route
+from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.secret_fields import SECRET_FIELDS, SecretField, place_of, replace_secrets
 from clusterlink_engine.model.shards import ShardAssignment
-from clusterlink_engine.model.states import MirrorWarning
-from clusterlink_engine.model.stored import Stored
+from clusterlink_engine.model.stored import Since, Stored
 from clusterlink_engine.model.synced import GuardAcl, SavedOffsets, SyncedAcls, SyncedGroup
 from clusterlink_engine.state.keyring import Keyring, key_id_of
 from clusterlink_proto.link.table import FIELDS
@@ -51,46 +50,6 @@ PLAIN_VERSION = 9
 
 # Groups of fields of a mirror topic. They are stored next to the other fields.
 _GROUPS: Mapping[str, type[Stored]] = {"origin": Origin, "seed": Seed, "stopping": Stopping, "replacement": Replacement}
-
-# Later fields of records, with the version that added them and their default. Those of links are in their table.
-_LATER_FIELDS: Mapping[str, tuple[int, object]] = {
-    "terms": (10, StopOptions().model_dump()),
-    "cohort": (10, None),  # words: stored name
-    "saved_ends": (10, {}),
-    "retention_ms": (10, 0),
-    "acknowledged_ends": (10, {}),
-    "renamed": (10, False),
-    "renamed_on": (10, ""),
-    "kept_retention": (11, {}),
-    "seals": (11, []),
-    "last_batches": (12, None),
-    "failover": (12, None),
-    "abandoned_topics": (12, []),
-    "skip_offsets": (12, 0),
-    "is_restored": (12, False),
-    "kept_settings": (12, {}),
-    "acknowledge": (12, "ASYNC"),
-    "sync_timeout_ms": (12, 0),
-    "allow_release": (12, False),
-    "protected_topics": (12, {}),
-    "protection_revision": (12, 0),
-    "is_proven": (12, False),
-    "unmirrored_topics": (12, []),
-    "with_link": (13, False),
-    "diverged": (13, {}),
-    "has_stale_groups": (13, False),
-    "fills_source": (13, False),
-    "repairs": (13, {}),
-    "repairs_itself": (13, False),
-    "restored_at": (13, 0),
-    "lanes": (13, []),
-    "given_up": (14, {}),
-    "own_block": (14, {}),
-    "secured": (14, {}),
-    "discards": (14, False),
-    "discards_shown": (14, False),
-}
-_LATER_KINDS: Mapping[type[Stored], int] = {Route: 10, OlderTopics: 11, Operation: 13, RecordSet: 14}
 
 # Longest topic prefix before version 10, which also added filters of the type REGEX.
 _MAX_PLAIN_PREFIX = 12
@@ -172,12 +131,10 @@ _NO_KEYS = Keyring()
 def encode(key: str, value: Stored, keyring: Keyring = _NO_KEYS) -> bytes:
     """Encode a record, and encrypt its secrets if there is a key."""
     content = value.model_dump(mode="json")
+    versions = _shorten_link(value, content) if isinstance(value, Link) else _shorten(value, content)
+    version = max([PLAIN_VERSION, *versions])
     if isinstance(value, MirrorTopic):
         content = _flat(content)
-    elif isinstance(value, DetachedMirror | PartitionProgress | Route | ShardAssignment | Operation):
-        content = _without_unused(content)
-    versions = _shorten_link(value, content) if isinstance(value, Link) else _versions_in(content)
-    version = max([_LATER_KINDS.get(type(value), PLAIN_VERSION), *versions])
     if keyring.current:
         use = _use(type(value), content)
         replace_secrets(type(value), content, lambda field, secret: keyring.encrypt(secret, _place(key, field), use))
@@ -226,14 +183,7 @@ def _flat(mirror: Mapping[str, Any]) -> dict[str, Any]:
     fields = {name: value for name, value in mirror.items() if name not in _GROUPS}
     fields.update(item for group in _GROUPS for item in mirror[group].items())
     fields["before"] = fields["before"] and _flat(fields["before"])
-    return _without_unused(fields)
-
-
-def _without_unused(fields: Mapping[str, Any]) -> dict[str, Any]:
-    """Leave out the later fields of a record that have their defaults."""
-    return {
-        name: value for name, value in fields.items() if name not in _LATER_FIELDS or value != _LATER_FIELDS[name][1]
-    }
+    return fields
 
 
 def grouped(stored: Any) -> Any:
@@ -247,19 +197,29 @@ def grouped(stored: Any) -> Any:
     return fields
 
 
-def _versions_in(content: Mapping[str, Any]) -> Iterator[int]:
-    """Yield the versions that added what a record other than a link uses."""
-    yield from (_LATER_FIELDS[name][0] for name in _LATER_FIELDS.keys() & content.keys())
-    if MirrorWarning.GROUPS_STILL_ACTIVE in content.get("warnings", ()):
-        yield 10
-    if content.get("phase") in (Phase.COMPARING, Phase.CONTINUING):
-        yield 13
-    if "exact_below" in (content.get("failure") or ()):
-        yield 11
-    if any(len(entry) == len(ProducerSequence._fields) for entry in content.get("tables", {}).get("sequences", ())):
-        yield 12
-    if content.get("before"):
-        yield from _versions_in(content["before"])
+def _shorten(record: Stored, content: dict[str, Any]) -> list[int]:
+    """Remove the later fields that have their defaults, and return the formats that added what the record uses."""
+    versions = [record.oldest_format()]
+    for key, since, default in _later_fields(type(record)):
+        if content.get(key, default) == default:
+            content.pop(key, None)
+        else:
+            versions.append(since)
+    for name, field in type(record).model_fields.items():
+        if isinstance(part := getattr(record, name), Stored) and (key := field.alias or name) in content:
+            versions += _shorten(part, content[key])
+    return versions
+
+
+@cache
+def _later_fields(kind: type[Stored]) -> list[tuple[str, int, object]]:
+    """Return the stored name, format and default of each field that declares its format."""
+    return [
+        (field.alias or name, mark.version, to_jsonable_python(field.get_default(call_default_factory=True)))
+        for name, field in kind.model_fields.items()
+        for mark in field.metadata
+        if isinstance(mark, Since)
+    ]
 
 
 def _shorten_link(link: Link, content: dict[str, Any]) -> list[int]:
