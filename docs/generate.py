@@ -29,7 +29,7 @@ from clusterlink_engine.replication.memory_budget import Budget
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.state.store import StateStore
 from clusterlink_provider.resources.provider import ClusterlinkProvider
-from generator import clients, commands, errors, gateway, phases, rest, rules, versions
+from generator import clients, commands, errors, gateway, operations, phases, rest, rules, versions
 from generator.markdown import Entry, definitions, name_list, paragraph
 from generator.settings import sections
 from generator.sources import DOCS, ROOT
@@ -269,6 +269,7 @@ _PAGES: Mapping[str, Callable[[], tuple[str, list[str]]]] = {
     "reference/topic-settings.md": _topic_settings,
     "reference/permissions.md": _permissions,
     "reference/command-line.md": commands.page,
+    "reference/operations.md": operations.page,
     "reference/metrics.md": _metrics,
     "reference/alerts.md": _alerts,
     "reference/rules.md": rules.page,

@@ -52,6 +52,7 @@ under the local id, and has its real state under the remote id.
 
 Send `truncate-and-restore` to the cluster of the former source. If that topic has records which the
 other one lacks, the engine deletes it and copies it again; see [failback](../how-to/failback.md).
+Add `?differences=refuse` or `?differences=keep` for [another choice](../concepts/continue-in-place.md#tails).
 
 ## Confluent's Terraform provider
 

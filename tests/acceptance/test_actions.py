@@ -28,6 +28,7 @@ from tests.support import aging, produce
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 from tests.support.gate import Gate
+from tests.support.stops import stop_mirror_topic
 from tests.support.waiting import MAX_WAIT, wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.terraform]
@@ -244,7 +245,7 @@ def test_each_action_in_the_middle(
     call, config = _ACTIONS[kind]
     if kind == "truncate_and_restore":
         for name in _TOPICS:
-            client.stop_mirror_topic(name, "home", v1.MIRROR_TOPIC_STOP_FAILOVER, seconds=60)
+            stop_mirror_topic(client, name, "home", v1.MIRROR_TOPIC_STOP_FAILOVER, seconds=60)
         wait_until(lambda: states(client) == {"STOPPED"}, "the failover")
     stopped, ended = threading.Event(), threading.Event()
     stop = EngineClient.stop

@@ -18,6 +18,7 @@ from tests.acceptance.resident import ResidentProvider
 from tests.acceptance.terraform import Run, Terraform, program
 from tests.support import aging, produce, reading, topics
 from tests.support.compare import assert_mirrors
+from tests.support.stops import stop_mirror_topic
 from tests.support.waiting import wait_until
 
 EXAMPLES = Path(__file__).parents[2] / "examples" / "terraform"
@@ -312,7 +313,7 @@ def test_hundreds_of_mirror_topics_are_found_and_imported_as_they_are(
     for name in ("a.bulk-000", "b.bulk-001"):
         client.set_mirror_topic_paused(name, f"link-{name[0]}", True, seconds=60)
     for name, stop in (("a.bulk-002", v1.MIRROR_TOPIC_STOP_PROMOTE), ("c.bulk-003", v1.MIRROR_TOPIC_STOP_FAILOVER)):
-        client.stop_mirror_topic(name, f"link-{name[0]}", stop, seconds=60)
+        stop_mirror_topic(client, name, f"link-{name[0]}", stop, seconds=60)
         engine.source_topics.append(name)  # so that its topic is deleted after the test
         wait_until(lambda name=name: _has_stopped(client, name), f"{name} to be STOPPED")  # type: ignore[misc]
     engine.fail_mirror_topic("b.bulk-004")

@@ -9,6 +9,7 @@ from clusterlink_proto import v1
 from clusterlink_provider.engine_client import EngineClient
 from tests.acceptance.engine import Engine, RealEngine
 from tests.acceptance.terraform import Terraform, blamed, require_generated_configuration
+from tests.support.stops import stop_mirror_topic
 from tests.support.waiting import wait_until
 
 LINK = "clusterlink_link.primary"
@@ -464,7 +465,7 @@ def test_promote_warns_and_cannot_be_undone(active: Terraform, engine: Engine, c
 def test_a_failover_by_an_operator_is_drift_and_its_status_ends_it(
     active: Terraform, engine: Engine, client: EngineClient
 ) -> None:
-    client.stop_mirror_topic("orders", "from-primary", v1.MIRROR_TOPIC_STOP_FAILOVER, seconds=30)
+    stop_mirror_topic(client, "orders", "from-primary", v1.MIRROR_TOPIC_STOP_FAILOVER, seconds=30)
     planned = active.plan()
     assert (planned.code, planned.actions) == (2, {ORDERS: "update"})
     assert "Apply will refuse" in planned.diagnostics("warning")[0]["detail"]

@@ -14,6 +14,7 @@ from clusterlink_provider.engine_errors import EngineError
 from tests.acceptance.engine import RealEngine
 from tests.acceptance.terraform import Terraform, blamed
 from tests.support import topics
+from tests.support.stops import stop_mirror_topic
 
 UNKNOWN = """
 variable "name" { type = string }
@@ -252,11 +253,11 @@ def test_mirror_topics_are_refused_at_plan_and_by_the_engine(
 
 def test_engine_refuses_impossible_transitions(taken: RealEngine, client: EngineClient) -> None:
     client.create_mirror_topic(v1.MirrorTopic(link="theirs", source_topic="orders"), token="", seconds=30)
-    client.stop_mirror_topic("p.orders", "theirs", v1.MIRROR_TOPIC_STOP_FAILOVER, seconds=30)
+    stop_mirror_topic(client, "p.orders", "theirs", v1.MIRROR_TOPIC_STOP_FAILOVER, seconds=30)
     verbs: list[Callable[[], object]] = [
         lambda: client.set_mirror_topic_paused("p.orders", "theirs", True, seconds=10),
         lambda: client.set_mirror_topic_paused("p.orders", "theirs", False, seconds=10),
-        lambda: client.stop_mirror_topic("p.orders", "theirs", v1.MIRROR_TOPIC_STOP_PROMOTE, seconds=10),
+        lambda: stop_mirror_topic(client, "p.orders", "theirs", v1.MIRROR_TOPIC_STOP_PROMOTE, seconds=10),
         lambda: client.rebuild_mirror_topic("p.orders", "theirs", seconds=10),
     ]
     for verb in verbs:

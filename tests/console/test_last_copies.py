@@ -144,11 +144,9 @@ class _Console(_Entry):
         self.browser.open(f"{self.engine.http_address}/#/links/link{page}")
         self.browser.click(f"{button} …")
         for option in options:
-            wait_until(
-                lambda option=option: self.browser.evaluate(f"return !!document.getElementById('field-{option}')"),
-                option,
-            )
-            self.browser.evaluate(f"document.getElementById('field-{option}').click()")
+            label = f"[...document.querySelectorAll('label')].find((one) => one.textContent.startsWith('{option}'))"
+            wait_until(lambda label=label: self.browser.evaluate(f"return !!{label}"), option)
+            self.browser.evaluate(f"{label}.click()")
         if button == "Restore":
             self.browser.click("Preview")
         self.browser.wait_for("loses all records" if options else "set aside until")
@@ -164,7 +162,7 @@ class _Console(_Entry):
         self._confirm(f"/topics/{self.name}", "Undo the failover", "Undo the failover of 1 mirror topic")
 
     def trim(self):
-        self._confirm(f"/topics/{self.name}", "Repair", "Repair 1 mirror topic", "keep_diverged", "trim")
+        self._confirm(f"/topics/{self.name}", "Repair", "Repair 1 mirror topic", "Delete all records")
 
     def rebuild(self):
         self._confirm(f"/topics/{self.name}", "Rebuild", "Delete the topic and rebuild it")

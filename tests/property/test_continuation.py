@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 
 from clusterlink_engine.model import common_end, diverged
 from clusterlink_engine.model.common_end import Common
-from clusterlink_engine.model.continuation import Continuation, LogPair, Tails, Truncation, offsets_of
+from clusterlink_engine.model.continuation import Continuation, Differences, LogPair, Truncation, offsets_of
 from clusterlink_engine.model.diverged import MAX_RANGES, Diverged
 
 HIGH = 2**32 + 7
@@ -91,29 +91,45 @@ def test_an_earlier_range_is_left_out_and_compaction_is_no_difference():
 
 
 def partition(end, common, *, last_equal=0, differs=True, start=0, source=(0, 500), expected=100):
-    return LogPair(start, end, *source, expected, Common(common, last_equal, differs and common < end))
+    return LogPair(
+        start=start,
+        end=end,
+        source_start=source[0],
+        source_end=source[1],
+        expected=expected,
+        common=Common(common, last_equal, differs and common < end),
+    )
 
 
 def test_only_a_topic_without_a_tail_continues_unless_the_user_chooses_otherwise():
     exact, tail = Continuation({0: partition(100, 100)}), Continuation({0: partition(100, 100), 1: partition(130, 100)})
-    assert [(each.why_not(Tails.DELETE) == "", each.is_copied_again(Tails.DELETE)) for each in (exact, tail)] == [
+    assert [
+        (each.why_not(Differences.RECOPY) == "", each.is_copied_again(Differences.RECOPY)) for each in (exact, tail)
+    ] == [
         (True, False),
         (False, True),
     ]
-    assert tail.losses(Tails.DELETE) == tail.losses(Tails.TRIM) == [Truncation(0, 100, 0), Truncation(1, 100, 30)]
-    assert (tail.why_not(Tails.KEEP), tail.losses(Tails.KEEP)) == ("", [Truncation(0, 100, 0), Truncation(1, 130, 0)])
+    assert (
+        tail.losses(Differences.RECOPY)
+        == tail.losses(Differences.TRIM)
+        == [Truncation(0, 100, 0), Truncation(1, 100, 30)]
+    )
+    assert (tail.why_not(Differences.KEEP), tail.losses(Differences.KEEP)) == (
+        "",
+        [Truncation(0, 100, 0), Truncation(1, 130, 0)],
+    )
     assert tail.trimmed() == {1: 130}
-    assert tail._replace(is_compacted=True).is_copied_again(Tails.KEEP)
-    assert not exact._replace(is_compacted=True).is_copied_again(Tails.DELETE)
+    assert tail._replace(is_compacted=True).is_copied_again(Differences.KEEP)
+    assert not exact._replace(is_compacted=True).is_copied_again(Differences.RECOPY)
 
 
 def test_without_an_equal_record_only_a_new_copy_is_exact():
     other = Continuation({0: partition(100, 0, last_equal=None)})
-    assert "no record in common" in other.why_not(Tails.KEEP)
-    assert (other.is_copied_again(Tails.DELETE), other.is_copied_again(Tails.KEEP)) == (True, False)
+    assert "no record in common" in other.why_not(Differences.KEEP)
+    assert (other.is_copied_again(Differences.RECOPY), other.is_copied_again(Differences.KEEP)) == (True, False)
     expired = Continuation({0: partition(100, 100, last_equal=None, source=(100, 500))})
-    assert (expired.is_copied_again(Tails.DELETE), expired.why_not(Tails.KEEP)) == (True, "")
-    assert expired.losses(Tails.DELETE)[0] == Truncation(0, 0, 100, is_before_log_start=True)
+    assert (expired.is_copied_again(Differences.RECOPY), expired.why_not(Differences.KEEP)) == (True, "")
+    assert expired.losses(Differences.RECOPY)[0] == Truncation(0, 0, 100, is_before_log_start=True)
 
 
 def test_groups_of_a_shorter_log_keep_only_what_the_source_has_too():
@@ -138,8 +154,8 @@ def test_ranges_survive_are_cut_with_their_log_and_are_bounded():
     full = Continuation(
         {0: partition(150, 120)}, {0: tuple(Diverged(at, at + 1, at) for at in range(0, 2 * MAX_RANGES, 2))}
     )
-    assert ("ranges already" in full.why_not(Tails.KEEP), full.why_not(Tails.TRIM)) == (True, "")
-    assert sum(cut.size for cut in full.losses(Tails.TRIM)) == 30 + MAX_RANGES
+    assert ("ranges already" in full.why_not(Differences.KEEP), full.why_not(Differences.TRIM)) == (True, "")
+    assert sum(cut.size for cut in full.losses(Differences.TRIM)) == 30 + MAX_RANGES
 
 
 @st.composite
@@ -151,10 +167,12 @@ def standings(draw):
     common = Common(
         parted, parted - 1 if max(start, source_start) < parted else None, differs=parted < min(end, source_end)
     )
-    return LogPair(start, end, source_start, source_end, parted, common)
+    return LogPair(
+        start=start, end=end, source_start=source_start, source_end=source_end, expected=parted, common=common
+    )
 
 
-@given(standings(), st.sampled_from(Tails), st.booleans())
+@given(standings(), st.sampled_from(Differences), st.booleans())
 def test_a_preview_counts_each_deleted_record_that_the_source_lacks(log, tails, begins_to_follow):
     found = Continuation({0: log}, begins_to_follow=begins_to_follow)
     on_source = set(range(log.source_start, min(log.common.end, log.source_end)))

@@ -14,10 +14,10 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from clusterlink_proto import v1
+from clusterlink_proto import follow, v1
 from clusterlink_proto.generated import tfplugin6_pb2 as pb
 from clusterlink_provider.framework.cty import UNKNOWN
-from clusterlink_provider.resources import activity, equal_warnings, failover
+from clusterlink_provider.resources import activity, equal_warnings
 from clusterlink_provider.resources.actions import running
 from clusterlink_provider.resources.link import destroy_plan
 from clusterlink_provider.resources.provider import ClusterlinkProvider
@@ -44,7 +44,7 @@ def engine() -> Iterator[FakeEngine]:
 
 @pytest.fixture(autouse=True)
 def _quick(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(failover, "_LOOK_SECONDS", 0)
+    monkeypatch.setattr(follow, "_LOOK_SECONDS", 0)
     monkeypatch.setattr(running, "_LOOK_SECONDS", 0)
     # Only one call runs at a time here, so none has to wait for others.
     monkeypatch.setattr(equal_warnings, "_IDLE_SECONDS", 0)

@@ -5,9 +5,9 @@
 from datetime import UTC, datetime
 from types import SimpleNamespace
 
-from clusterlink_engine.api import convert_mirrors
 from clusterlink_engine.api.convert_problems import problem
 from clusterlink_engine.api.previews import preview_response
+from clusterlink_engine.api.requests import operation_of
 from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.checks.facts.status import TopicStatus
 from clusterlink_engine.checks.problems import of_topic
@@ -16,15 +16,26 @@ from clusterlink_engine.lifecycle.status.overview import TopicNow
 from clusterlink_engine.model.filters import Filter
 from clusterlink_engine.model.lag import TopicLag, total
 from clusterlink_engine.model.links import Direction, LinkMode
-from clusterlink_engine.model.mirrors import Phase, Stop
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Replacement, Stopping
 from clusterlink_engine.model.states import Entered, MirrorError, MirrorTopicState
 from clusterlink_engine.operations import previews
 from clusterlink_proto import v1
+from clusterlink_proto.operations.table import Verb
+from tests.support.stored import mirror_topic
 
 _STOPS = {
-    v1.MIRROR_TOPIC_STOP_PROMOTE: Stop.PROMOTE,
-    v1.MIRROR_TOPIC_STOP_FAILOVER: Stop.FAILOVER,
-    v1.MIRROR_TOPIC_STOP_REVERSE: Stop.REVERSE_AND_START,
+    v1.MIRROR_TOPIC_STOP_PROMOTE: Verb.PROMOTE,
+    v1.MIRROR_TOPIC_STOP_FAILOVER: Verb.FAILOVER,
+    v1.MIRROR_TOPIC_STOP_REVERSE: Verb.REVERSE_AND_START,
+}
+_PHASES = {
+    MirrorTopicState.CREATING: Phase.CREATING,
+    MirrorTopicState.SEEDING: Phase.SEEDING,
+    MirrorTopicState.PENDING_STOPPED: Phase.PROMOTING,
+    MirrorTopicState.PENDING_SYNCHRONIZE: Phase.PROMOTING,
+    MirrorTopicState.PENDING_MIRROR: Phase.REVERSING,
+    MirrorTopicState.PENDING_SETUP_FOR_RESTORE: Phase.CREATING,
+    MirrorTopicState.STOPPED: Phase.STOPPED,
 }
 
 
@@ -56,6 +67,26 @@ def described(topic) -> Described:
     )
 
 
+def stored(topic) -> MirrorTopic:
+    """Return the record of a mirror topic as far as its message shows it, so that the real table can judge commands."""
+    facts = described(topic)
+    phase = _PHASES.get(facts.state, Phase.ACTIVE)
+    if facts.state is MirrorTopicState.PENDING_STOPPED and facts.stop is Verb.FAILOVER:
+        phase = Phase.SEALING
+    stop = Verb.REVERSE_AND_PAUSE if facts.stop is Verb.REVERSE_AND_START and topic.paused else facts.stop
+    return mirror_topic(topic.name, link=topic.link).model_copy(
+        update={
+            "phase": phase,
+            "source_topic": topic.source_topic,
+            "direction": facts.direction,
+            "paused": topic.paused,
+            "stopping": Stopping(stop=stop),
+            "replacement": Replacement(restoring="RESTORE" in (facts.state or "")),
+            "producer_block": {"max.message.bytes": ""} if topic.producers_blocked else {},
+        }
+    )
+
+
 def add_failure(topic) -> None:
     """Give a FAILED mirror topic its problem."""
     entered = Entered(MirrorTopicState.FAILED, datetime(2027, 1, 15, 8, tzinfo=UTC))
@@ -77,7 +108,7 @@ def consequences_of(request, results, links) -> list[v1.Consequence]:
 
 def with_texts(response, request, links) -> v1.ChangeMirrorTopicsResponse:
     possible = [result.mirror_topic for result in response.results if not result.reason]
-    stored = {topic.link: _stored(links.get(topic.link, v1.Link(name=topic.link))) for topic in possible}
+    by_name = {topic.link: _link_of(links.get(topic.link, v1.Link(name=topic.link))) for topic in possible}
     groups = [
         AffectedGroup(
             one.name,
@@ -89,12 +120,12 @@ def with_texts(response, request, links) -> v1.ChangeMirrorTopicsResponse:
         for one in response.groups
     ]
     known, unchanged = previews.Preview(groups, response.groups_error), {one.name for one in possible if one.note}
-    found = previews.with_texts(known, convert_mirrors.change(request), [*map(described, possible)], unchanged, stored)
+    found = previews.with_texts(known, operation_of(request), [*map(described, possible)], unchanged, by_name)
     response.MergeFrom(preview_response(found._replace(groups=())))
     return response
 
 
-def _stored(link):
+def _link_of(link):
     automatic = link.auto_create_mirror_topics
     filters = [
         Filter(name=one.name, pattern_type=one.pattern_type, filter_type=one.filter_type) for one in automatic.filters

@@ -1,14 +1,15 @@
 """The engine's API in memory, without Kafka, for faults that a real engine cannot produce on request.
 
-It follows the comments in `clusterlink.proto`. One lock guards all data, but delays do not hold it.
+The real table of transitions decides which commands it refuses. One lock guards all data, but delays do not hold it.
 """
 
 import re
 import threading
 import time
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from types import SimpleNamespace
 from typing import Any, NoReturn
@@ -20,8 +21,14 @@ from google.rpc import error_details_pb2, status_pb2
 
 from clusterlink_engine.api import convert_mirrors
 from clusterlink_engine.api.previews import consequences
+from clusterlink_engine.api.requests import operation_of
+from clusterlink_engine.base.errors import FailedPreconditionError
 from clusterlink_engine.checks.facts.preview import Rebuild, RemovalRequest
+from clusterlink_engine.model import transition_table, transitions
+from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.mirrors import TopicDisposal
 from clusterlink_proto import rpc, v1
+from clusterlink_proto.operations.table import Verb
 from tests.support import fake_advice
 from tests.support.certificates import Certificate
 from tests.support.fake_links import RefusedError, check_link, fill_link, shown
@@ -448,10 +455,7 @@ class FakeEngine:
 
     def _delete_mirror_topic(self, request: v1.DeleteMirrorTopicRequest) -> v1.DeleteMirrorTopicResponse:
         topic = self._topic(request.name, request.link)
-        if topic.stop and request.topic_disposal == v1.TOPIC_DISPOSAL_DELETE_TOPIC:
-            raise RefusedError(
-                grpc.StatusCode.FAILED_PRECONDITION, "MIRROR_TOPIC_STOPPED", "The topic is no longer a mirror."
-            )
+        _judge(topic, TopicDisposal[v1.TopicDisposal.Name(request.topic_disposal).removeprefix("TOPIC_DISPOSAL_")])
         self.disposals[request.name] = request.topic_disposal
         if topic.stop and request.topic_disposal == v1.TOPIC_DISPOSAL_KEEP_TOPIC:
             self.plain_topics.add(topic.name)
@@ -459,7 +463,8 @@ class FakeEngine:
         return v1.DeleteMirrorTopicResponse()
 
     def _rebuild_mirror_topic(self, request: v1.RebuildMirrorTopicRequest) -> v1.MirrorTopic:
-        topic = self._live(request)
+        topic = self._topic(request.name, request.link)
+        _judge(topic, Verb.REBUILD)
         if request.validate_only:
             return v1.MirrorTopic(
                 name=topic.name, link=topic.link, consequences=consequences(Rebuild(fake_advice.described(topic)))
@@ -481,11 +486,13 @@ class FakeEngine:
 
     def _pause_mirror_topic(self, request: v1.PauseMirrorTopicRequest) -> v1.MirrorTopic:
         topic = self._topic(request.name, request.link)
+        _judge(topic, Verb.PAUSE)
         topic.paused, topic.state = True, v1.MIRROR_TOPIC_STATE_PAUSED
         return topic
 
     def _resume_mirror_topic(self, request: v1.ResumeMirrorTopicRequest) -> v1.MirrorTopic:
         topic = self._topic(request.name, request.link)
+        _judge(topic, Verb.RESUME)
         if topic.state != v1.MIRROR_TOPIC_STATE_FAILED:  # Resuming does not repair anything.
             topic.paused, topic.state = False, v1.MIRROR_TOPIC_STATE_ACTIVE
         return topic
@@ -498,13 +505,12 @@ class FakeEngine:
 
     def _stop(self, request: Any, stop: v1.MirrorTopicStop.ValueType) -> v1.MirrorTopic:
         topic = self._topic(request.name, request.link)
-        if topic.state == v1.MIRROR_TOPIC_STATE_STOPPED and topic.stop == stop:
-            return _with_note(topic, "it was a normal topic already")
-        self._live(request)
-        if topic.state == v1.MIRROR_TOPIC_STATE_FAILED and stop == v1.MIRROR_TOPIC_STOP_PROMOTE:
-            raise RefusedError(
-                grpc.StatusCode.FAILED_PRECONDITION, "MIRROR_TOPIC_FAILED", f"{topic.name} will never have all records."
-            )
+        is_promote = stop == v1.MIRROR_TOPIC_STOP_PROMOTE
+        if note := _judge(topic, Verb.PROMOTE if is_promote else Verb.FAILOVER):
+            return _with_note(topic, note)
+        if topic.state == v1.MIRROR_TOPIC_STATE_FAILED and is_promote:
+            with _as_refusal():
+                raise transition_table.error_of(fake_advice.stored(topic), transition_table.HAS_FAILED)
         if not request.validate_only:
             topic.stop, topic.paused = stop, False
             topic.stop_options.MergeFrom(getattr(request, "options", v1.StopOptions()))
@@ -513,30 +519,32 @@ class FakeEngine:
 
     def _cancel_promote_mirror_topic(self, request: v1.CancelPromoteMirrorTopicRequest) -> v1.MirrorTopic:
         topic = self._topic(request.name, request.link)
-        if not self._steps.pop(topic.name, None):
-            raise RefusedError(grpc.StatusCode.FAILED_PRECONDITION, "NOT_PROMOTING", f"{topic.name} does not wait.")
+        if note := _judge(topic, Verb.CANCEL):
+            return _with_note(topic, note)
+        self._steps.pop(topic.name, None)
         topic.state, topic.stop = v1.MIRROR_TOPIC_STATE_ACTIVE, v1.MIRROR_TOPIC_STOP_UNSPECIFIED
         topic.ClearField("stop_options")
         return topic
 
     def _acknowledge_former_source(self, request: v1.AcknowledgeFormerSourceRequest) -> v1.MirrorTopic:
         topic = self._topic(request.name, request.link)
+        _judge(topic, Verb.ACKNOWLEDGE)
         topic.former_source.unacknowledged_records = 0
         return topic
 
     def _unblock_producers(self, request: v1.UnblockProducersRequest) -> v1.MirrorTopic:
         topic = self._topic(request.name, request.link)
-        if topic.stop and topic.state != v1.MIRROR_TOPIC_STATE_STOPPED:
-            raise RefusedError(grpc.StatusCode.FAILED_PRECONDITION, "STOPPING", f"{topic.name} is being stopped.")
-        if not topic.producers_blocked:
-            return _with_note(topic, "its producers were not blocked")
+        if note := _judge(topic, Verb.UNBLOCK):
+            return _with_note(topic, note)
         topic.producers_blocked = topic.stop_options.block_producers = False
         return topic
 
     def _reverse_mirror_topic(self, request: v1.ReverseMirrorTopicRequest) -> v1.MirrorTopic:
-        topic = self._live(request)
+        topic = self._topic(request.name, request.link)
         if getattr(request, "direction", 0) == topic.direction:
             return topic
+        if note := _judge(topic, Verb.REVERSE_AND_PAUSE if request.paused else Verb.REVERSE_AND_START):
+            return _with_note(topic, note)
         self._check_failback(topic, request)
         if not request.validate_only:
             topic.stop_options.MergeFrom(request.options)
@@ -555,15 +563,13 @@ class FakeEngine:
 
     def _truncate_and_restore_mirror_topic(self, request: Any) -> v1.TruncateAndRestoreMirrorTopicResponse:
         topic = self._topic(request.name, request.link)
-        if topic.state in (v1.MIRROR_TOPIC_STATE_PENDING_SETUP_FOR_RESTORE, v1.MIRROR_TOPIC_STATE_PENDING_RESTORE):
-            return v1.TruncateAndRestoreMirrorTopicResponse(
-                mirror_topic=_with_note(topic, "this is in progress already")
-            )
+        if note := _judge(topic, Verb.RESTORE):
+            return v1.TruncateAndRestoreMirrorTopicResponse(mirror_topic=_with_note(topic, note))
         self._check_failback(topic, request)
-        if topic.state != v1.MIRROR_TOPIC_STATE_STOPPED:
-            raise RefusedError(
-                grpc.StatusCode.FAILED_PRECONDITION, "MIRROR_TOPIC_NOT_STOPPED", f"{topic.name} is not STOPPED."
-            )
+        if direction := getattr(request, "direction", None):
+            with _as_refusal():
+                wanted = Direction[v1.MirrorDirection.Name(direction).removeprefix("MIRROR_DIRECTION_")]
+                transitions.require_turn_to(fake_advice.stored(topic), wanted)
         if request.saved and list(request.saved) != self.truncations:
             raise RefusedError(grpc.StatusCode.FAILED_PRECONDITION, "RECORDS_NOT_SAVED", "There are more records.")
         if not request.validate_only:
@@ -610,10 +616,7 @@ class FakeEngine:
 
     def _change_mirror_topics(self, request: v1.ChangeMirrorTopicsRequest) -> v1.ChangeMirrorTopicsResponse:
         """Apply the method for single mirror topics to each of them."""
-        if request.all:
-            self._link(request.link)
-        live = [topic for topic in self.topics.values() if topic.state != v1.MIRROR_TOPIC_STATE_STOPPED]
-        names = sorted(topic.name for topic in live if topic.link == request.link) if request.all else request.names
+        names = self.operations.names(operation_of(request)) if request.all else request.names
         if not request.validate_only:
             self.changes.append(request)
         results = [self._change_one(request, name) for name in names]
@@ -690,12 +693,6 @@ class FakeEngine:
             )
             topic.stop = v1.MIRROR_TOPIC_STOP_UNSPECIFIED
 
-    def _live(self, request: Any) -> v1.MirrorTopic:
-        topic = self._topic(request.name, request.link)
-        if topic.state == v1.MIRROR_TOPIC_STATE_STOPPED:
-            raise RefusedError(grpc.StatusCode.FAILED_PRECONDITION, "MIRROR_TOPIC_STOPPED", f"{topic.name} is STOPPED.")
-        return topic
-
     def _check_failback(self, topic: v1.MirrorTopic, request: Any) -> None:
         if not (self.sees_transactions or request.ignore_transactions):
             raise RefusedError(
@@ -721,6 +718,21 @@ class FakeEngine:
         if topic is None or link not in {"", topic.link}:
             raise RefusedError(grpc.StatusCode.NOT_FOUND, "MIRROR_TOPIC_NOT_FOUND", f"There is no mirror topic {name}.")
         return topic
+
+
+@contextmanager
+def _as_refusal() -> Iterator[None]:
+    try:
+        yield
+    except FailedPreconditionError as error:
+        raise RefusedError(grpc.StatusCode.FAILED_PRECONDITION, error.reason, str(error)) from None
+
+
+def _judge(topic: v1.MirrorTopic, command: transition_table.Trigger) -> str:
+    """Refuse a command as the real engine does, or return why it has nothing to do."""
+    with _as_refusal():
+        found = transition_table.outcome(fake_advice.stored(topic), command)
+    return found.note if isinstance(found, transition_table.Unchanged) else ""
 
 
 def _lag(topic: v1.MirrorTopic) -> v1.MirrorLag:

@@ -12,22 +12,28 @@ import grpc
 from clusterlink_engine.api import convert_mirrors
 from clusterlink_engine.api import convert_operations as convert
 from clusterlink_engine.api.lag_messages import missing_records_of
+from clusterlink_engine.api.requests import planned_operation_of, request_for
 from clusterlink_engine.base.errors import Side
+from clusterlink_engine.lifecycle.commands.bulk_changes import applies
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, unsaved
 from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, TopicPair
 from clusterlink_engine.model import spans
 from clusterlink_engine.model.common_end import Common
 from clusterlink_engine.model.continuation import Continuation, LogPair
-from clusterlink_engine.model.operations import Confirmation, Kind, Operation, checksum
+from clusterlink_engine.model.operations import Confirmation, Operation, checksum
 from clusterlink_engine.model.record_sets import RecordCount
 from clusterlink_engine.operations import progress, restore_preview
+from clusterlink_engine.operations.failover import is_live
 from clusterlink_engine.operations.plan import SAVE_RECORDS, OperationPlan, OperationState, TopicResult
-from tests.support.fake_advice import described
+from clusterlink_proto import v1
+from clusterlink_proto.operations import messages
+from clusterlink_proto.operations.table import Verb
+from tests.support.fake_advice import described, stored
 from tests.support.fake_links import RefusedError
 from tests.support.stored import mirror_topic
 
 _EXPIRES_AT = 1_801_612_800_000  # 3 February 2027.
-_RESTORE = Kind.TRUNCATE_AND_RESTORE
+_RESTORE = Verb.RESTORE
 
 
 @dataclass
@@ -46,10 +52,10 @@ class FakeOperations:
         self.set_aside_obstacle = ""
 
     def start(self, request):
-        wanted = convert.operation(request)
-        if wanted.kind is Kind.LINK_FAILOVER:
-            wanted = wanted.model_copy(update={"kind": Kind.FAILOVER, "is_for_all": True})
-        names = self._names(wanted)
+        wanted = planned_operation_of(request)
+        names = self.names(wanted)
+        if wanted.kind is Verb.LINK_FAILOVER:
+            wanted = wanted.step(Verb.FAILOVER, names)
         response, results = self._validate(wanted, names)
         if request.validate_only:
             changing = [name for name, one in results.items() if one.is_unfinished or not (one.reason or one.note)]
@@ -57,7 +63,7 @@ class FakeOperations:
             plan = OperationPlan(total=len(results), confirmation=Confirmation(at=1, topics=topics))
             if wanted.kind is _RESTORE:
                 self._describe_restore(wanted, changing, plan)
-            message = convert.preview(wanted, plan, is_seen=not request.use_latest_preview)
+            message = convert.preview(wanted, plan)
             del response.results[:]
             message.changes.CopyFrom(response)
             message.changes.results.extend(convert.result(*entry, self._message) for entry in results.items())
@@ -94,7 +100,12 @@ class FakeOperations:
         """Describe the restore of topics whose former sources have the engine's truncations as tails."""
         logs = {
             cut.partition: LogPair(
-                0, cut.offset + cut.size, 0, cut.offset, cut.offset, Common(cut.offset, 0, differs=False)
+                start=0,
+                end=cut.offset + cut.size,
+                source_start=0,
+                source_end=cut.offset,
+                expected=cut.offset,
+                common=Common(cut.offset, 0, differs=False),
             )
             for cut in convert_mirrors.given_truncations(self._engine.truncations)
         }
@@ -113,17 +124,18 @@ class FakeOperations:
         services.last_copies.sets.expires_at = lambda _: _EXPIRES_AT
         asyncio.run(restore_preview.describe(services, wanted, outcomes, plan))
 
-    def _names(self, wanted):
+    def names(self, wanted) -> list[str]:
         if wanted.link:
             self._engine._link(wanted.link)
         if wanted.names:
             return list(dict.fromkeys(wanted.names))
-        topics = [self._facts(name) for name, topic in sorted(self._engine.topics.items()) if topic.link == wanted.link]
-        if wanted.kind is _RESTORE:
-            return [topic.name for topic in topics if topic.is_stopped or "RESTORE" in topic.state]
-        if wanted.kind is Kind.UNBLOCK_PRODUCERS:
-            return [topic.name for topic in topics if topic.is_stopped and topic.producers_blocked]
-        return [topic.name for topic in topics if not topic.is_stopped]
+        mirrors = [stored(topic) for _, topic in sorted(self._engine.topics.items()) if topic.link == wanted.link]
+        if wanted.kind is Verb.LINK_FAILOVER:
+            return [mirror.name for mirror in mirrors if is_live(mirror)]
+        return [mirror.name for mirror in mirrors if applies(wanted, mirror, has_failed=self._has_failed(mirror.name))]
+
+    def _has_failed(self, name):
+        return self._engine.topics[name].state == v1.MIRROR_TOPIC_STATE_FAILED
 
     def _validate(self, wanted, names):
         response = self._send(wanted, names, wanted.direction, validate_only=True)
@@ -132,7 +144,11 @@ class FakeOperations:
         }
 
     def _send(self, wanted, names, direction, *, validate_only=False):
-        request = convert_mirrors.change_request(progress.change_of(wanted, names, direction))
+        request = messages.preview_request(wanted.row, wanted.link, names, {}).change
+        messages.set_options(
+            request, messages.options_in(request_for(wanted.step(wanted.kind, names or [""], direction=direction)))
+        )
+        request.all = False
         request.validate_only = validate_only
         return self._engine._change_mirror_topics(request)
 

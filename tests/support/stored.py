@@ -43,10 +43,11 @@ class StateTopicInMemory:
         return "id"
 
 
-def state_of(*mirrors, link=LINK):
+def state_of(*mirrors, link=LINK, routes=()):
     """Return a state with a link and mirror topics, and its topic."""
     topic = StateTopicInMemory()
     stored = {f"link/{link.name}": link, **{f"mirror/{mirror.name}": mirror for mirror in mirrors}}
+    stored |= {f"route/{route.name}": route for route in routes}
     return StateStore(topic, topic, stored, "id", Mock(side_effect=AssertionError)), topic
 
 

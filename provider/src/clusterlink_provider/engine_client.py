@@ -189,25 +189,6 @@ class EngineClient:
         resume = v1.ResumeMirrorTopicRequest(name=name, link=link)
         return self._call_for_topic(resume, f"resume the mirror topic {name}", seconds)
 
-    def stop_mirror_topic(
-        self,
-        name: str,
-        link: str,
-        stop: v1.MirrorTopicStop.ValueType,
-        *,
-        seconds: float,
-        options: v1.StopOptions | None = None,
-    ) -> v1.MirrorTopic:
-        """Start to promote or fail over a mirror topic. It is safe to repeat the call.
-
-        `options` are only for a promote. If it waits already, they are added to the options that it has.
-        """
-        if stop == v1.MIRROR_TOPIC_STOP_PROMOTE:
-            promote = v1.PromoteMirrorTopicRequest(name=name, link=link, options=options)
-            return self._call_for_topic(promote, f"promote the mirror topic {name}", seconds)
-        failover = v1.FailoverMirrorTopicRequest(name=name, link=link)
-        return self._call_for_topic(failover, f"fail over the mirror topic {name}", seconds)
-
     def cancel_promote(self, name: str, link: str, *, seconds: float) -> v1.MirrorTopic:
         """Cancel a promote that still waits. It is safe to repeat the call."""
         request = v1.CancelPromoteMirrorTopicRequest(name=name, link=link)

@@ -5,12 +5,11 @@ from concurrent.futures import ThreadPoolExecutor
 import grpc
 import pytest
 
-from clusterlink_proto import v1
+from clusterlink_proto import follow, v1
 from clusterlink_provider.engine_client import EngineClient
-from clusterlink_provider.resources import failover
-from clusterlink_provider.resources.mirror_topic import stopping
 from tests.acceptance.terraform import Run, Terraform
 from tests.support.fake_engine import FakeEngine, Fault
+from tests.support.stops import stop_mirror_topic
 from tests.support.waiting import wait_until
 
 ORDERS = "clusterlink_mirror_topic.o"
@@ -42,7 +41,7 @@ def titles(run: Run) -> set[str]:
 @pytest.fixture
 def applied(terraform: Terraform, fake_engine: FakeEngine, monkeypatch: pytest.MonkeyPatch) -> Terraform:
     """Provide a mirror topic that is ACTIVE."""
-    monkeypatch.setattr(failover, "_LOOK_SECONDS", 0.02)
+    monkeypatch.setattr(follow, "_LOOK_SECONDS", 0.02)
     fake_engine.create_source_topic("orders")
     terraform.write(config(status="ACTIVE"))
     terraform.apply()
@@ -51,7 +50,7 @@ def applied(terraform: Terraform, fake_engine: FakeEngine, monkeypatch: pytest.M
 
 @pytest.mark.parametrize("end", ["seeded", "failed over", "deleted"])
 def test_a_promote_waits_while_the_mirror_topic_is_seeded(applied, fake_engine, monkeypatch, end) -> None:
-    monkeypatch.setattr(stopping, "_LOOK_SECONDS", 0.02)
+    monkeypatch.setattr(follow, "_LOOK_SECONDS", 0.02)
     topic = fake_engine.topics["orders"]
     topic.state = v1.MIRROR_TOPIC_STATE_SEEDING
     applied.write(config(timeout="5m"))
@@ -127,7 +126,7 @@ def test_a_block_that_an_operator_lifts_stays_lifted(applied: Terraform, fake_en
 @pytest.mark.slow
 def test_the_block_of_an_operator_is_kept_also_after_an_import(applied: Terraform, fake_engine: FakeEngine) -> None:
     client, blocking = EngineClient(fake_engine.endpoint), v1.StopOptions(block_producers=True)
-    client.stop_mirror_topic("orders", "a", v1.MIRROR_TOPIC_STOP_PROMOTE, seconds=30, options=blocking)
+    stop_mirror_topic(client, "orders", "a", v1.MIRROR_TOPIC_STOP_PROMOTE, seconds=30, options=blocking)
     applied.step(config('quiet_for = "1s"', timeout="1m"), {ORDERS: "update"})
     applied.run("state", "rm", ORDERS)
     applied.write(config().replace('timeouts     = { update = "200ms" }', ""))

@@ -6,15 +6,19 @@ from typing import Any
 
 import pytest
 
+from clusterlink_engine.api.requests import operation_of
 from clusterlink_engine.base.aio import CallerTurns, Tasks
 from clusterlink_engine.base.errors import FailedPreconditionError, InvalidArgumentError, NotFoundError
 from clusterlink_engine.lifecycle.commands import bulk_changes
-from clusterlink_engine.lifecycle.commands.bulk_changes import Action, BulkChanges, Change
+from clusterlink_engine.lifecycle.commands.bulk_changes import BulkChanges
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.model.links import Link, RemoteCluster
-from clusterlink_engine.model.mirrors import MirrorTopic, Phase, StopOptions, TopicDisposal
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.state.view import View
+from clusterlink_proto import v1
+from clusterlink_proto.operations.table import Verb
 from tests.unit.engine.test_convert import MIRROR
 
 
@@ -55,14 +59,14 @@ def commands(*names: str) -> tuple[BulkChanges, Commands]:
         state.mirrors[name] = MIRROR.model_copy(update={"name": name, "phase": phase})
     single, unused = Commands(state), Any
     tasks = Tasks(lambda error: pytest.fail(str(error)))
-    return BulkChanges(state, single, unused, unused, unused, unused, CallerTurns(), tasks), single  # type: ignore[arg-type]
+    return BulkChanges(state, single, unused, unused, unused, unused, unused, CallerTurns(), tasks), single  # type: ignore[arg-type]
 
 
 async def test_each_mirror_topic_has_its_own_result(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(bulk_changes, "_RESPONSE_SECONDS", 0.05)
     names = ("a", "refused", "hangs", "broken", "missing", "b", "a")
     bulk, single = commands("a", "b", "refused", "hangs", "broken")
-    outcomes = await bulk.run(Change(Action.PAUSE, names=names))
+    outcomes = await bulk.run(Operation(kind=Verb.PAUSE, names=names))
     assert {outcome.name: outcome.error and outcome.error.reason for outcome in outcomes} == {
         "a": None,
         "refused": "STOPPING",
@@ -77,32 +81,38 @@ async def test_each_mirror_topic_has_its_own_result(monkeypatch: pytest.MonkeyPa
 
 async def test_all_of_a_link_are_those_to_which_the_action_applies() -> None:
     bulk, single = commands("b", "a", "stopped")
-    assert [outcome.name for outcome in await bulk.run(Change(Action.PAUSE, "eu", is_for_all=True))] == ["a", "b"]
-    assert await bulk.run(Change(Action.CANCEL, "eu", is_for_all=True)) == []
+    assert [outcome.name for outcome in await bulk.run(Operation(kind=Verb.PAUSE, link="eu", is_for_all=True))] == [
+        "a",
+        "b",
+    ]
+    assert await bulk.run(Operation(kind=Verb.CANCEL, link="eu", is_for_all=True)) == []
     single.paused.clear()
-    await bulk.run(Change(Action.PAUSE, "eu", is_for_all=True, validate_only=True))
+    await bulk.run(Operation(kind=Verb.PAUSE, link="eu", is_for_all=True), validate_only=True)
     assert single.paused == []
     with pytest.raises(NotFoundError):
-        await bulk.run(Change(Action.PAUSE, "us", is_for_all=True))
+        await bulk.run(Operation(kind=Verb.PAUSE, link="us", is_for_all=True))
 
 
 @pytest.mark.parametrize(
-    ("change", "field"),
+    ("action", "fields", "field"),
     [
-        (Change(Action.PAUSE), "names"),
-        (Change(Action.PAUSE, is_for_all=True), "all"),
-        (Change(Action.PAUSE, "eu", ["a"], is_for_all=True), "all"),
-        (Change(Action.DELETE, names=["a"]), "topic_disposal"),
-        (Change(Action.FAILOVER, names=["a"], is_together=True), "together"),
-        (Change(Action.PAUSE, names=["a"], options=StopOptions(quiet_ms=1)), "options"),
-        (Change(Action.PROMOTE, names=["a"], ignores_transactions=True), "ignore_transactions"),
-        (Change(Action.PAUSE, names=["a"], disposal=TopicDisposal.KEEP_TOPIC), "topic_disposal"),
+        ("PAUSE", {}, "names"),
+        ("PAUSE", {"all": True}, "all"),
+        ("PAUSE", {"link": "eu", "names": ["a"], "all": True}, "all"),
+        ("DELETE", {"names": ["a"]}, "topic_disposal"),
+        ("FAILOVER", {"names": ["a"], "together": True}, "together"),
+        ("PAUSE", {"names": ["a"], "options": {"quiet_for_ms": 1}}, "options"),
+        ("PROMOTE", {"names": ["a"], "ignore_transactions": True}, "ignore_transactions"),
+        ("PAUSE", {"names": ["a"], "topic_disposal": "TOPIC_DISPOSAL_KEEP_TOPIC"}, "topic_disposal"),
+        ("PAUSE", {"names": ["a"], "differences": "DIFFERENCES_KEEP"}, "differences"),
+        ("REPAIR", {"names": ["a"], "differences": "DIFFERENCES_REFUSE", "trim": True}, "differences"),
     ],
 )
-async def test_a_contradictory_command_changes_nothing(change: Change, field: str) -> None:
+async def test_a_contradictory_command_changes_nothing(action: str, fields: dict[str, Any], field: str) -> None:
     bulk, single = commands("a")
+    request = v1.ChangeMirrorTopicsRequest(action=f"MIRROR_TOPIC_ACTION_{action}", **fields)
     with pytest.raises(InvalidArgumentError) as refused:
-        await bulk.run(change)
+        await bulk.run(operation_of(request))
     assert (refused.value.field, single.paused) == (field, [])
 
 
@@ -119,7 +129,7 @@ async def test_names_without_a_mirror_topic_cost_no_tasks() -> None:
 
     counting = asyncio.create_task(count())
     names = ["a", *(f"missing-{number}" for number in range(1000))]
-    outcomes = await bulk.run(Change(Action.PAUSE, names=names, validate_only=True))
+    outcomes = await bulk.run(Operation(kind=Verb.PAUSE, names=names), validate_only=True)
     counting.cancel()
     assert [outcome.name for outcome in outcomes] == names
     assert [outcome.name for outcome in outcomes if outcome.error is None] == ["a"]
@@ -129,7 +139,7 @@ async def test_names_without_a_mirror_topic_cost_no_tasks() -> None:
 async def test_many_commands_begin_one_after_another() -> None:
     """The event loop gets a break before the first steps of all have run."""
     bulk, single = commands(*(f"topic-{number:03}" for number in range(300)))
-    running = asyncio.create_task(bulk.run(Change(Action.PAUSE, "eu", is_for_all=True)))
+    running = asyncio.create_task(bulk.run(Operation(kind=Verb.PAUSE, link="eu", is_for_all=True)))
     seen = []
     while not running.done():
         seen.append(len(single.paused))
@@ -141,5 +151,5 @@ async def test_many_commands_begin_one_after_another() -> None:
 async def test_a_change_does_not_wait_for_the_long_lists_of_other_callers() -> None:
     bulk, single = commands("a")
     async with bulk.turns:
-        await bulk.run(Change(Action.PAUSE, names=["a"]))
+        await bulk.run(Operation(kind=Verb.PAUSE, names=["a"]))
     assert single.paused == ["a"]

@@ -3,9 +3,11 @@
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from clusterlink_engine.cli.mirror import change_report
-from clusterlink_engine.cli.mirror.change_report import FAILOVER, UNFINISHED
+from clusterlink_engine.cli.mirror.change_report import UNFINISHED
 from clusterlink_proto import v1
+from clusterlink_proto.operations.table import OPERATIONS, Verb
 
+FAILOVER = OPERATIONS[Verb.FAILOVER]
 NOON = Timestamp(seconds=1_800_000_000)
 
 

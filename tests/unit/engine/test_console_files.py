@@ -10,7 +10,7 @@ import pytest
 
 import clusterlink_engine.web
 from clusterlink_engine.model.routes import IRREVERSIBLE, RoutePhase
-from clusterlink_engine.web import link_fields
+from clusterlink_engine.web import link_fields, operation_table
 
 _CONSOLE = Path(clusterlink_engine.web.__file__).resolve().parent / "console"
 _MODULES = sorted(_CONSOLE.rglob("*.js"))
@@ -26,6 +26,8 @@ _FORBIDDEN = re.compile(
 )
 _ADDRESS = re.compile(r"(?:https?:)?//(?!www\.w3\.org/2000/svg)[\w-]+\.\w")
 
+_MADE = {made.PATH: made.module for made in (link_fields, operation_table)}
+
 
 def _name(path: Path) -> str:
     return path.relative_to(_CONSOLE).as_posix()
@@ -36,7 +38,7 @@ def test_imports_exist_and_are_used(module: Path) -> None:
     text = module.read_text()
     for names, source in _IMPORT.findall(text):
         path = (module.parent / source).resolve()
-        exported = set(_EXPORT.findall(link_fields.module() if _name(path) == link_fields.PATH else path.read_text()))
+        exported = set(_EXPORT.findall(_MADE[_name(path)]() if _name(path) in _MADE else path.read_text()))
         for name in (entry.strip() for entry in names.split(",") if entry.strip()):
             assert name in exported, f"{source} does not export {name}"
             assert len(re.findall(rf"\b{name}\b", text)) > 1, f"{name} is imported and not used"

@@ -11,17 +11,11 @@ from clusterlink_engine.lifecycle.status.event_recorder import EventRecorder
 from clusterlink_engine.lifecycle.status.recent_losses import RecentLosses
 from clusterlink_engine.model.events import Event, EventKind, Occurrence, combine
 from clusterlink_engine.model.links import Link, RemoteCluster
-from clusterlink_engine.model.mirrors import (
-    MirrorTopic,
-    PartitionFailure,
-    PartitionProgress,
-    Phase,
-    SourceAtFailover,
-    Stop,
-)
+from clusterlink_engine.model.mirrors import MirrorTopic, PartitionFailure, PartitionProgress, Phase, SourceAtFailover
 from clusterlink_engine.model.states import Entered, LinkState, MirrorError, MirrorTopicState, MirrorWarning
 from clusterlink_engine.state.view import View
 from clusterlink_engine.sync.task import TaskError
+from clusterlink_proto.operations.table import Verb
 from tests.support.stored import mirror_topic
 
 LINK = Link(name="dr", link_id="1", remote=RemoteCluster(bootstrap_servers=("a:1",)), producer_id=1)
@@ -128,7 +122,7 @@ def test_states_that_a_command_has_caused_are_not_repeated() -> None:
 def failed_over(name: str, at: datetime) -> MirrorTopic:
     now = int(at.timestamp() * 1000)
     source = SourceAtFailover(ends={0: 30, 1: 7}, heard_at=now - 60_000, failed_over_at=now, lag_ms=60_000)
-    return mirror(name, phase=Phase.STOPPED, stop=Stop.FAILOVER, source_at_failover=source, end_offsets={0: 10, 1: 7})
+    return mirror(name, phase=Phase.STOPPED, stop=Verb.FAILOVER, source_at_failover=source, end_offsets={0: 10, 1: 7})
 
 
 def test_a_failover_ends_with_the_number_of_lost_records() -> None:
@@ -144,8 +138,8 @@ def test_a_failover_ends_with_the_number_of_lost_records() -> None:
 
 
 def test_a_promote_loses_nothing() -> None:
-    scene = Scene(mirror("orders", phase=Phase.RELEASING, stop=Stop.PROMOTE))
-    scene.view.apply({"mirror/orders": mirror("orders", phase=Phase.STOPPED, stop=Stop.PROMOTE)})
+    scene = Scene(mirror("orders", phase=Phase.RELEASING, stop=Verb.PROMOTE))
+    scene.view.apply({"mirror/orders": mirror("orders", phase=Phase.STOPPED, stop=Verb.PROMOTE)})
     assert scene.states() == [("STATE", "STOPPED", 1)]
 
 

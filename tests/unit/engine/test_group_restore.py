@@ -12,15 +12,17 @@ from clusterlink_engine.admin import topic_groups
 from clusterlink_engine.admin.group_offsets import UNDECIDED, Committed
 from clusterlink_engine.admin.topic_groups import committed_offsets
 from clusterlink_engine.base.errors import BrokerRefusedError, ClusterUnavailableError, FailedPreconditionError, Side
-from clusterlink_engine.lifecycle.commands.restore import Restore, Restores, _check_decided
+from clusterlink_engine.lifecycle.commands.restore import Restores, _check_decided
 from clusterlink_engine.lifecycle.steps import group_restore
 from clusterlink_engine.lifecycle.steps.group_restore import GroupRestore
 from clusterlink_engine.model.mirrors import Phase
+from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.synced import SavedOffsets
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.metadata import PartitionInfo, TopicInfo
+from clusterlink_proto.operations.table import Verb
 from tests.support.stored import mirror_topic, parts_of, with_fields
 
 _MIRROR = mirror_topic(phase="ACTIVE", restoring=True)
@@ -140,7 +142,7 @@ async def test_a_restore_waits_until_the_end_of_each_partition_is_known() -> Non
     await state.write(mirror_topic(phase=Phase.STOPPED, unsealed=(0,)))
     restores = Restores(parts_of(state), None, None, None)
     with pytest.raises(FailedPreconditionError, match="partition 0 has no leader that accepts writes"):
-        await restores.run(Restore("t"), validate_only=False)
+        await restores.run(Operation(kind=Verb.RESTORE), "t", validate_only=False)
 
 
 async def test_groups_are_not_read_while_some_of_them_have_no_coordinator() -> None:

@@ -14,10 +14,11 @@ from clusterlink_engine.cli.shared.lag import short_lag
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.state_details import promoting
 from clusterlink_engine.model.lag import PartitionLag
-from clusterlink_engine.model.mirrors import MirrorTopic, Phase, SourceAtFailover, Stop
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase, SourceAtFailover
 from clusterlink_engine.model.states import Entered, MirrorTopicState
 from clusterlink_engine.state.view import View
 from clusterlink_proto import v1
+from clusterlink_proto.operations.table import Verb
 from tests.support.stored import parts_of, with_fields
 
 _AS_OF = Timestamp(seconds=1_800_000_000)
@@ -88,7 +89,7 @@ def test_the_missing_records_of_a_failover_are_kept() -> None:
     source = SourceAtFailover(ends={0: 9, 1: 5}, heard_at=2000, failed_over_at=64_000, lag_ms=70_000)
     stopped = {
         "phase": Phase.STOPPED,
-        "stop": Stop.FAILOVER,
+        "stop": Verb.FAILOVER,
         "end_offsets": {0: 5, 1: 5, 2: 7},
         "source_at_failover": source,
     }

@@ -20,11 +20,12 @@ from clusterlink_engine.coordination.lost_processes import LostProcess
 from clusterlink_engine.lifecycle.status.overview import LinkNow, Snapshot, TopicNow
 from clusterlink_engine.model.lag import Heard, TopicLag, combined
 from clusterlink_engine.model.links import Direction, Link, RemoteCluster
-from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.shards import ShardOwner
 from clusterlink_engine.model.states import Entered, LinkState, MirrorError, MirrorTopicState
 from clusterlink_engine.sync.task import TaskError
 from clusterlink_proto import v1
+from clusterlink_proto.operations.table import Verb
 from tests.support.stored import mirror_topic
 
 NOW = datetime(2027, 1, 15, 8, tzinfo=UTC)
@@ -101,7 +102,7 @@ def test_nothing_needs_attention_while_everything_is_copied_or_paused_by_a_user(
     assert not seen(link(topic("t"), topic("p", "PAUSED", silent_ms=9000), topic("s", "STOPPED")))
     assert not seen(link(topic("t", "LINK_PAUSED"), state="PAUSED"))
     assert not seen(link(topic("new", unknown=3, minutes=0)))
-    assert not seen(link(topic("t", "PENDING_STOPPED", minutes=0, phase=Phase.PROMOTING, stop=Stop.PROMOTE)))
+    assert not seen(link(topic("t", "PENDING_STOPPED", minutes=0, phase=Phase.PROMOTING, stop=Verb.PROMOTE)))
 
 
 def test_the_worst_comes_first_with_the_command_that_helps() -> None:
@@ -240,8 +241,8 @@ def test_a_partition_whose_lag_stays_unknown() -> None:
 @pytest.mark.parametrize(
     ("state", "stored", "shown", "operation"),
     [
-        ("PENDING_STOPPED", {"phase": Phase.PROMOTING, "stop": Stop.PROMOTE}, "PENDING_STOPPED", "promote"),
-        ("PENDING_SYNCHRONIZE", {"phase": Phase.PROMOTING, "stop": Stop.REVERSE_AND_START}, "", "reverse"),
+        ("PENDING_STOPPED", {"phase": Phase.PROMOTING, "stop": Verb.PROMOTE}, "PENDING_STOPPED", "promote"),
+        ("PENDING_SYNCHRONIZE", {"phase": Phase.PROMOTING, "stop": Verb.REVERSE_AND_START}, "", "reverse"),
         ("PENDING_MIRROR", {"phase": Phase.REVERSING}, "PENDING_MIRROR", "reverse"),
         ("CREATING", {"phase": Phase.DETACHING}, "DETACHING", "detach"),
         ("CREATING", {"phase": Phase.DELETING}, "DELETING", "deletion"),
@@ -257,7 +258,7 @@ def test_an_operation_that_waits_says_for_what(state: str, stored: dict[str, Any
 
 
 def test_a_promote_that_waits_for_a_dead_source_needs_a_decision() -> None:
-    waiting = topic("t", "PENDING_STOPPED", phase=Phase.PROMOTING, stop=Stop.PROMOTE)
+    waiting = topic("t", "PENDING_STOPPED", phase=Phase.PROMOTING, stop=Verb.PROMOTE)
     first, second = seen(link(waiting, state="UNAVAILABLE", error=DOWN))
     assert (first.severity, second.name, second.severity) == (v1.SEVERITY_SILENT, "t", v1.SEVERITY_STOPPED)
 

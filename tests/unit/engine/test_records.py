@@ -23,7 +23,7 @@ from clusterlink_engine.model.mirrors import (
     PartitionProgress,
     Phase,
 )
-from clusterlink_engine.model.operations import Confirmation, Kind, Operation
+from clusterlink_engine.model.operations import Confirmation, Operation
 from clusterlink_engine.model.record_sets import Cause, RecordCount, RecordSet
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.shards import Grant, ShardAssignment, ShardOwner
@@ -31,6 +31,7 @@ from clusterlink_engine.model.states import MirrorError
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.synced import GuardAcl, SavedOffsets, SyncedAcls, SyncedGroup
 from clusterlink_engine.state import records
+from clusterlink_proto.operations.table import Verb
 from tests.support.stored import mirror_topic
 
 LINK = Link(
@@ -102,7 +103,7 @@ FORMER = FormerMirror(name="orders", link="eu")
 OLDER = OlderTopics.of(LINK, ["payroll"])
 ROUTE = Route(name="apps", link="eu", advertise="kafka:9192", active=Side.REMOTE, cluster_id="c")
 OPERATION = Operation(
-    name="x", kind=Kind.FAILBACK, link="eu", confirmation=Confirmation(at=1, topics={2**47}, losses={2**47: (3, -1)})
+    name="x", kind=Verb.FAILBACK, link="eu", confirmation=Confirmation(at=1, topics={2**47}, losses={2**47: (3, -1)})
 )
 RECORD_SET = RecordSet(
     name="x",

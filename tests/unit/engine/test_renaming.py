@@ -17,8 +17,8 @@ from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.renaming import check_acl_sync, check_new_mirror
 from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.model.states import MirrorTopicState
-from clusterlink_engine.model.transition_table import Command
 from clusterlink_proto import v1
+from clusterlink_proto.operations.table import Verb
 from tests.support.fake_advice import consequences_of
 from tests.support.stored import LINK, mirror_topic
 
@@ -31,7 +31,7 @@ def _copy(**fields):
 
 
 @pytest.mark.parametrize("phase", Phase)
-@pytest.mark.parametrize("command", [Command.REVERSE_AND_START, Command.REVERSE_AND_PAUSE, Command.RESTORE])
+@pytest.mark.parametrize("command", [Verb.REVERSE_AND_START, Verb.REVERSE_AND_PAUSE, Verb.RESTORE])
 def test_the_direction_never_changes(command, phase):
     with pytest.raises(FailedPreconditionError, match='"copy" has another name than its source "orders"') as caught:
         transition_table.outcome(_copy(phase=phase), command)

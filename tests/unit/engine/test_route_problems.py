@@ -13,10 +13,11 @@ from clusterlink_engine.checks.problems import find
 from clusterlink_engine.checks.rules.status_routes import STUCK_MS
 from clusterlink_engine.cli import main, status
 from clusterlink_engine.lifecycle.status.overview import Snapshot
-from clusterlink_engine.model.mirrors import Phase, Stop
+from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.routes import HOLDING_WRITES, RoutePhase
 from clusterlink_engine.state import records
 from clusterlink_proto import v1
+from clusterlink_proto.operations.table import Verb
 from engine.deploy.monitoring.alerts import ALERTS
 from tests.support.routes import route_now
 from tests.unit.engine.test_problems import NOW_MS, link, topic
@@ -74,7 +75,7 @@ def test_a_cancel_is_advised_only_while_it_is_possible(phase, can_cancel):
 
 
 def test_the_topics_of_a_stuck_switchover_are_not_reported_again_unless_they_fail():
-    reversing = {"phase": Phase.PROMOTING, "stop": Stop.REVERSE_AND_START}
+    reversing = {"phase": Phase.PROMOTING, "stop": Verb.REVERSE_AND_START}
     topics = [topic(name, "PENDING_SYNCHRONIZE", **reversing) for name in ("moving", "other")]
     snapshot = Snapshot(NOW_MS, [link(*topics, topic("bad", "FAILED"))])
     routes = [route_now("COMMITTING", seconds=600, topics=("moving", "bad"))]

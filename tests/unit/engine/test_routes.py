@@ -24,11 +24,11 @@ from clusterlink_engine.checks.facts.status import look
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.gateway.process import is_final
 from clusterlink_engine.lifecycle.commands.links import Links
-from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop, StopCommands
+from clusterlink_engine.lifecycle.commands.stopping import StopCommands
 from clusterlink_engine.model import route_rules
 from clusterlink_engine.model.gateway_reports import GatewayReport, RouteClient
 from clusterlink_engine.model.links import LinkMode
-from clusterlink_engine.model.mirrors import Stop
+from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.protection import Protection, ProtectionState
 from clusterlink_engine.model.routes import (
     Acknowledge,
@@ -52,6 +52,7 @@ from clusterlink_engine.routes.history import RouteHistory
 from clusterlink_engine.settings import Api, Limits
 from clusterlink_engine.state import records
 from clusterlink_proto import v1
+from clusterlink_proto.operations.table import Verb
 from tests.support.stored import LINK, mirror_topic, parts_of, state_of
 
 _SYNC = "/clusterlink.v1.RouteService/SyncGateway"
@@ -223,10 +224,10 @@ async def test_a_running_switchover_allows_only_a_failover(engine):
     await engine.begin()
     lags = SimpleNamespace(ask_sources=lambda _: asyncio.sleep(0), foreign_from=lambda _: {})
     stops = StopCommands(parts_of(engine.state, None, SimpleNamespace(statuses=lambda _: {})), None, lags)
-    promoted = await stops.stop_when_equal(["a", "b"], "", OrderlyStop(Stop.PROMOTE), validate_only=False)
+    promoted = await stops.stop_when_equal(Operation(kind=Verb.PROMOTE), ["a", "b"], validate_only=False)
     assert [outcome.error and outcome.error.reason for outcome in promoted] == ["SWITCHOVER_RUNNING", None]
     for (outcome,) in (
-        await stops.stop_when_equal(["a"], "", OrderlyStop(Stop.REVERSE_AND_START), validate_only=False),
+        await stops.stop_when_equal(Operation(kind=Verb.REVERSE_AND_START), ["a"], validate_only=False),
         await stops.cancel(["a"], "", validate_only=False),
     ):
         assert outcome.error.reason == "SWITCHOVER_RUNNING"
@@ -486,7 +487,7 @@ async def test_gateways_have_their_own_role_and_limits():
 async def test_a_topic_is_not_reversed_behind_the_back_of_its_gateways(engine):
     await engine.sync()
     stops = StopCommands(parts_of(engine.state, None, SimpleNamespace(statuses=lambda _: {})), None, None)
-    (outcome,) = await stops.stop_when_equal(["a"], "", OrderlyStop(Stop.REVERSE_AND_START), validate_only=False)
+    (outcome,) = await stops.stop_when_equal(Operation(kind=Verb.REVERSE_AND_START), ["a"], validate_only=False)
     assert outcome.error.reason == "ROUTE_HAS_CLIENTS"
     mirror = engine.state.mirrors["a"]
     route_rules.check_not_turned_away(mirror.changed(direction=mirror.direction.reversed), [engine.route])
@@ -496,8 +497,8 @@ async def test_a_topic_is_not_reversed_behind_the_back_of_its_gateways(engine):
 async def test_a_topic_of_gateways_is_promoted_only_by_force(engine, is_forced, reason):
     await engine.sync()
     stops = StopCommands(parts_of(engine.state, None, SimpleNamespace(statuses=lambda _: {})), None, None)
-    wanted = OrderlyStop(Stop.PROMOTE, is_forced=is_forced)
-    (outcome,) = await stops.stop_when_equal(["a"], "", wanted, validate_only=True)
+    wanted = Operation(kind=Verb.PROMOTE, is_forced=is_forced)
+    (outcome,) = await stops.stop_when_equal(wanted, ["a"], validate_only=True)
     assert (outcome.error and outcome.error.reason) == reason
 
 

@@ -22,7 +22,7 @@ from clusterlink_engine.leader.access import LeaderAccess
 from clusterlink_engine.lifecycle.commands.attachment import Attachment
 from clusterlink_engine.lifecycle.commands.links import Links
 from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
-from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop, StopCommands
+from clusterlink_engine.lifecycle.commands.stopping import StopCommands
 from clusterlink_engine.lifecycle.steps.clearing import Clearing
 from clusterlink_engine.lifecycle.steps.creation import Creation
 from clusterlink_engine.lifecycle.steps.producer_blocks import ProducerBlocks
@@ -34,12 +34,14 @@ from clusterlink_engine.model import transitions
 from clusterlink_engine.model.acls import denial
 from clusterlink_engine.model.lag import AskedEnds, total
 from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.mirrors import DetachedMirror, Phase, Stop, TopicDisposal
+from clusterlink_engine.model.mirrors import DetachedMirror, Phase, TopicDisposal
+from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.model.synced import SavedOffsets
 from clusterlink_engine.runtime.link import LinkRuntime
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.wire.error_codes import Code, broker_error
+from clusterlink_proto.operations.table import Verb
 from tests.support.statuses import STATUS
 from tests.support.stored import LINK, mirror_topic, parts_of, state_of
 from tests.support.waiting import MAX_WAIT
@@ -172,7 +174,7 @@ async def test_a_reverse_that_waits_for_a_dead_cluster_delays_no_failover(monkey
     lags.total.return_value, lags.foreign_from.return_value = total([None], 0), {}
     stops = StopCommands(parts_of(state, None, Mock(statuses=Mock(return_value={}))), None, lags)
     reverse = asyncio.ensure_future(
-        stops.stop_when_equal(["t"], "", OrderlyStop(Stop.REVERSE_AND_START), validate_only=validate_only)
+        stops.stop_when_equal(Operation(kind=Verb.REVERSE_AND_START), ["t"], validate_only=validate_only)
     )
     async with asyncio.timeout(MAX_WAIT):
         await waits.wait()

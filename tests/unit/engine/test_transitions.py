@@ -7,7 +7,7 @@ import pytest
 from clusterlink_engine.base.errors import FailedPreconditionError
 from clusterlink_engine.model import transition_table, transitions
 from clusterlink_engine.model.common_end import Common
-from clusterlink_engine.model.continuation import Continuation, LogPair, Tails
+from clusterlink_engine.model.continuation import Continuation, Differences, LogPair
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import (
     JointStop,
@@ -16,18 +16,20 @@ from clusterlink_engine.model.mirrors import (
     Phase,
     Seed,
     SourceAtFailover,
-    Stop,
     StopOptions,
     TopicDisposal,
 )
-from clusterlink_engine.model.transition_table import TABLE, VALID_IN, Command, StepResult, Unchanged
+from clusterlink_engine.model.transition_table import TABLE, VALID_IN, Edit, StepResult, Unchanged
 from clusterlink_engine.state import records
+from clusterlink_proto.operations.table import Verb
 from tests.support.stored import mirror_topic
 
 _SOURCE = SourceAtFailover(ends={0: 12})
 _BLOCK = {"max.message.bytes": "1000"}
 _JOINT_STOP = JointStop(id="c", size=2)
-_EQUAL = Continuation({0: LogPair(0, 12, 0, 12, 12, Common(12, 11, differs=False))})
+_EQUAL = Continuation(
+    {0: LogPair(start=0, end=12, source_start=0, source_end=12, expected=12, common=Common(12, 11, differs=False))}
+)
 
 
 def _stop(stop, options=None, **more):
@@ -35,23 +37,23 @@ def _stop(stop, options=None, **more):
 
 
 _COMMANDS = {
-    Command.UPDATE: partial(transitions.update, config={}),
-    Command.PAUSE: transitions.pause,
-    Command.RESUME: transitions.resume,
-    Command.REBUILD: lambda mirror: transitions.rebuild(mirror, mirror.source_topic_id),
-    Command.PROMOTE: _stop(Stop.PROMOTE, StopOptions(blocks_producers=True)),
-    Command.REVERSE_AND_START: _stop(Stop.REVERSE_AND_START, joint_stop=_JOINT_STOP),
-    Command.REVERSE_AND_PAUSE: _stop(Stop.REVERSE_AND_PAUSE),
-    Command.CANCEL: transitions.cancel,
-    Command.FAILOVER: partial(transitions.fail_over, source=_SOURCE),
-    Command.UNBLOCK: transitions.unblock,
-    Command.ACKNOWLEDGE: lambda mirror: transitions.acknowledge(mirror, {0: 7}),
-    Command.RESTORE: partial(
+    Edit.UPDATE: partial(transitions.update, config={}),
+    Verb.PAUSE: transitions.pause,
+    Verb.RESUME: transitions.resume,
+    Verb.REBUILD: lambda mirror: transitions.rebuild(mirror, mirror.source_topic_id),
+    Verb.PROMOTE: _stop(Verb.PROMOTE, StopOptions(blocks_producers=True)),
+    Verb.REVERSE_AND_START: _stop(Verb.REVERSE_AND_START, joint_stop=_JOINT_STOP),
+    Verb.REVERSE_AND_PAUSE: _stop(Verb.REVERSE_AND_PAUSE),
+    Verb.CANCEL: transitions.cancel,
+    Verb.FAILOVER: partial(transitions.fail_over, source=_SOURCE),
+    Verb.UNBLOCK: transitions.unblock,
+    Verb.ACKNOWLEDGE: lambda mirror: transitions.acknowledge(mirror, {0: 7}),
+    Verb.RESTORE: partial(
         transitions.restore, start="earliest", replaces="s", partition_count=1, replication_factor=1, source_config={}
     ),
-    Command.UNDO: partial(transitions.undo, replaces="m", partition_count=1),
-    Command.REPAIR: partial(transitions.repair, found=_EQUAL, tails=Tails.KEEP, now=0, warnings={}),
-    **{Command[disposal.name]: partial(transitions.remove, disposal=disposal) for disposal in TopicDisposal},
+    Verb.UNDO: partial(transitions.undo, replaces="m", partition_count=1),
+    Verb.REPAIR: partial(transitions.repair, found=_EQUAL, differences=Differences.KEEP, now=0, warnings={}),
+    **{disposal: partial(transitions.remove, disposal=disposal) for disposal in TopicDisposal},
 }
 
 _CREATED = partial(transitions.created, topic_id="m", replication_factor=1, first_offsets={}, desired={})
@@ -68,7 +70,9 @@ _RESULTS = {
         transitions.adopting, found=_EQUAL, topic_id="m", replication_factor=1, desired={}, kept_retention={}
     ),
     StepResult.COMPARED: transitions.compared,
-    StepResult.KEPT: partial(transitions.in_place, found=_EQUAL, tails=Tails.KEEP, now=0, desired={}, warnings={}),
+    StepResult.KEPT: partial(
+        transitions.in_place, found=_EQUAL, differences=Differences.KEEP, now=0, desired={}, warnings={}
+    ),
     StepResult.SEEDED: transitions.seeded,
     StepResult.ABANDONED: transitions.abandoned,
     StepResult.CAUGHT_UP: partial(transitions.caught_up, ends={}, warnings={}),
@@ -139,17 +143,19 @@ def _essence(mirror):
 
 @cache
 def _reachable():
-    return _closure(mirror_topic(topic_id=""), lambda one: [*_steps(one), *(_try(command, one) for command in Command)])
+    return _closure(
+        mirror_topic(topic_id=""), lambda one: [*_steps(one), *(_try(command, one) for command in _COMMANDS)]
+    )
 
 
 def test_the_test_knows_every_trigger_and_reaches_every_phase():
-    assert [*_COMMANDS, *_RESULTS] == [*Command, *StepResult]
-    assert TABLE.keys() == {*Command, *StepResult}
+    assert [*_RESULTS] == [*StepResult]
+    assert TABLE.keys() == {*_COMMANDS, *_RESULTS}
     assert {mirror.phase for mirror in _reachable()} == set(Phase)
 
 
 @pytest.mark.parametrize("phase", Phase)
-@pytest.mark.parametrize("command", Command, ids=lambda command: command.name)
+@pytest.mark.parametrize("command", _COMMANDS, ids=lambda command: command.name)
 def test_every_command_has_a_clear_outcome_in_every_phase(command, phase):
     for mirror in (one for one in _reachable() if one.phase is phase):
         found = _try(command, mirror)
@@ -163,27 +169,27 @@ def test_every_command_has_a_clear_outcome_in_every_phase(command, phase):
             assert found.phase is transition_table.outcome(mirror, command)
 
 
-@pytest.mark.parametrize("command", Command, ids=lambda command: command.name)
+@pytest.mark.parametrize("command", _COMMANDS, ids=lambda command: command.name)
 def test_a_command_can_be_repeated_in_every_phase_that_it_has_caused(command):
     is_deletion = command.name in TopicDisposal.__members__
     caused = {}
     for mirror in _reachable():
         if isinstance(begun := _try(command, mirror), MirrorTopic) and _essence(begun) not in caused:
-            later = [begun] if command in (Command.UPDATE, Command.PAUSE, Command.RESUME) else None
+            later = [begun] if command in (Edit.UPDATE, Verb.PAUSE, Verb.RESUME) else None
             caused |= {_essence(one): one for one in later or _closure(begun, partial(_steps, leaving_out=_SETBACKS))}
-    assert caused or command is Command.UPDATE
+    assert caused or command is Edit.UPDATE
     for mirror in caused.values():
         again = _try(command, mirror)
         # After the end of a reverse or rebuild, only the direction or a failure tells a repetition from a new request.
         is_new_request = mirror.phase in (Phase.ACTIVE, Phase.SEEDING) and command.name.startswith(
             ("REVERSE", "REBUILD")
         )
-        is_new_request |= command is Command.REPAIR  # The same holds for a repair.
+        is_new_request |= command is Verb.REPAIR  # The same holds for a repair.
         assert isinstance(again, MirrorTopic if is_new_request else Unchanged), (mirror, again)
         assert not is_deletion or mirror.phase in (Phase.DETACHING, Phase.DELETING)
 
 
-@pytest.mark.parametrize("stop", [Stop.REVERSE_AND_START, Stop.REVERSE_AND_PAUSE])
+@pytest.mark.parametrize("stop", [Verb.REVERSE_AND_START, Verb.REVERSE_AND_PAUSE])
 def test_a_reverse_with_a_direction_is_never_reversed_back(stop):
     there, back = (_stop(stop, to=direction) for direction in (Direction.LOCAL_TO_REMOTE, Direction.REMOTE_TO_LOCAL))
     assert back(mirror_topic(phase="ACTIVE")) == Unchanged("it had this direction already")
@@ -227,10 +233,10 @@ def test_whatever_has_records_can_be_failed_over_without_its_source():
 
 def test_no_transition_loses_the_settings_that_release_producers():
     for mirror in (one for one in _reachable() if one.producer_block):
-        for command in Command:
+        for command in _COMMANDS:
             found = _try(command, mirror)
             # The blocked topic is deleted, or is the mirror itself and gets its own settings.
-            is_obsolete = command is Command.RESTORE or mirror.phase is Phase.REVERSING
+            is_obsolete = command is Verb.RESTORE or mirror.phase is Phase.REVERSING
             assert not isinstance(found, MirrorTopic) or found.producer_block or is_obsolete, (command, mirror)
 
 
@@ -238,15 +244,15 @@ def test_no_transition_loses_the_settings_that_release_producers():
 @pytest.mark.parametrize("end", [transitions.cancel, transitions.abandoned])
 def test_a_cancelled_promote_leaves_the_mirror_topic_as_it_was(end, paused):
     before = mirror_topic(phase="ACTIVE", paused=paused)
-    promoting = _stop(Stop.PROMOTE, StopOptions(quiet_ms=5), joint_stop=_JOINT_STOP)(before)
+    promoting = _stop(Verb.PROMOTE, StopOptions(quiet_ms=5), joint_stop=_JOINT_STOP)(before)
     assert not promoting.paused
-    assert end(_stop(Stop.PROMOTE, StopOptions(ignores_groups=True))(promoting)) == before
+    assert end(_stop(Verb.PROMOTE, StopOptions(ignores_groups=True))(promoting)) == before
 
 
 def test_a_repeated_promote_adds_its_options():
-    first = _stop(Stop.PROMOTE, StopOptions(quiet_ms=5))(mirror_topic(phase="ACTIVE"))
-    assert isinstance(_stop(Stop.PROMOTE)(first), Unchanged)
-    assert _stop(Stop.PROMOTE, StopOptions(ignores_groups=True))(first).stopping.options == StopOptions(
+    first = _stop(Verb.PROMOTE, StopOptions(quiet_ms=5))(mirror_topic(phase="ACTIVE"))
+    assert isinstance(_stop(Verb.PROMOTE)(first), Unchanged)
+    assert _stop(Verb.PROMOTE, StopOptions(ignores_groups=True))(first).stopping.options == StopOptions(
         quiet_ms=5, ignores_groups=True
     )
 
@@ -267,13 +273,13 @@ def test_a_failover_of_a_sealed_mirror_topic_does_not_look_at_it_again():
     found = transitions.fail_over(
         mirror_topic(phase="RELEASING", stop="REVERSE_AND_START", end_offsets={0: 5}), _SOURCE
     )
-    assert (found.phase, found.stop, found.end_offsets) == (Phase.RELEASING, Stop.FAILOVER, {0: 5})
+    assert (found.phase, found.stop, found.end_offsets) == (Phase.RELEASING, Verb.FAILOVER, {0: 5})
 
 
 @pytest.mark.parametrize("phase", [Phase.CREATING, Phase.SEEDING])
 def test_a_topic_with_fillers_is_not_kept_because_its_deletion_takes_long(phase):
     deleting = transitions.remove(mirror_topic(phase=phase), TopicDisposal.DELETE_TOPIC)
-    assert transition_table.outcome(deleting, Command.KEEP_TOPIC) is Phase.DELETING
+    assert transition_table.outcome(deleting, TopicDisposal.KEEP_TOPIC) is Phase.DELETING
 
 
 @pytest.mark.parametrize("direction", Direction)
@@ -281,7 +287,7 @@ def test_a_topic_with_fillers_is_not_kept_because_its_deletion_takes_long(phase)
 def test_the_previews_know_whether_a_topic_is_kept(phase, direction):
     mirror = mirror_topic(phase=phase, direction=direction, paused=True)
     assert transition_table.is_incomplete(mirror) == (
-        transition_table.outcome(mirror, Command.KEEP_TOPIC) is Phase.DELETING
+        transition_table.outcome(mirror, TopicDisposal.KEEP_TOPIC) is Phase.DELETING
     )
 
 
@@ -301,13 +307,15 @@ def test_a_rebuild_keeps_a_restore_only_for_the_same_source_topic(is_same):
 
 
 def test_a_failover_before_a_trim_leaves_the_range_visible():
-    tail = Continuation({0: LogPair(0, 20, 0, 12, 12, Common(12, 11, differs=False))})
-    undone = _COMMANDS[Command.UNDO](mirror_topic(phase="STOPPED", stop="FAILOVER"))
-    trimming = transitions.in_place(undone, tail, Tails.TRIM, 0, desired={}, warnings={})
+    tail = Continuation(
+        {0: LogPair(start=0, end=20, source_start=0, source_end=12, expected=12, common=Common(12, 11, differs=False))}
+    )
+    undone = _COMMANDS[Verb.UNDO](mirror_topic(phase="STOPPED", stop="FAILOVER"))
+    trimming = transitions.in_place(undone, tail, Differences.TRIM, 0, desired={}, warnings={})
     assert not trimming.visible_ranges
     assert [each[:2] for each in transitions.fail_over(trimming, _SOURCE).visible_ranges[0]] == [(12, 20)]
 
 
 def test_a_promote_cannot_be_undone():
     with pytest.raises(FailedPreconditionError, match="only a failover can be undone"):
-        _COMMANDS[Command.UNDO](mirror_topic(phase="STOPPED", stop="PROMOTE"))
+        _COMMANDS[Verb.UNDO](mirror_topic(phase="STOPPED", stop="PROMOTE"))

@@ -10,9 +10,10 @@ from clusterlink_engine.base.errors import BrokerRefusedError, Side
 from clusterlink_engine.lifecycle import write_guard
 from clusterlink_engine.lifecycle.write_guard import BrokerView, WriteGuard, possible_method, topics_with_acls
 from clusterlink_engine.model.acls import denial
-from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.states import WriteGuardMethod
 from clusterlink_engine.model.synced import GuardAcl
+from clusterlink_proto.operations.table import Verb
 
 CANARY = denial("canary", "DESCRIBE")
 PROVEN = BrokerView(frozenset({CANARY}), is_allowed=True, is_open=False)
@@ -70,7 +71,7 @@ async def test_a_guard_remains_until_no_process_writes_to_the_topic(monkeypatch:
     mirror = MirrorTopic(
         name="t", link="a", source_topic="t", source_topic_id="1", partition_count=1, replication_factor=1
     )
-    released = mirror.model_copy(update={"phase": Phase.RELEASING, "stop": Stop.FAILOVER})
+    released = mirror.model_copy(update={"phase": Phase.RELEASING, "stop": Verb.FAILOVER})
     delete = AsyncMock(return_value=[(0, "")])
     canary = GuardAcl(name="_state-guard", operation="DESCRIBE").acl
     for name, response in (("describe_acls", {canary, denial("t")}), ("may_describe", True), ("may_be_open", False)):

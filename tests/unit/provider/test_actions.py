@@ -162,10 +162,10 @@ TEXTS = {
     "reverse": ("Reverse of 2 mirror topics of the link dr: orders, trades: The engine blocks the producers", "2 of 2"),
     "truncate_and_restore": ("have 6 records that only the remote cluster has.", "2 of 2"),
     "failover": (
-        "They become normal topics now, with the records that they have.",
+        "The topics become normal topics now, with the records that they have.",
         "4 records of 2 partitions are missing as of 2027",
     ),
-    "promote": ("They become normal topics as soon as they have all records", "2 of 2 mirror topics promoted."),
+    "promote": ("The topics become normal topics as soon as they have all records", "2 of 2 mirror topics promoted."),
     "verify": ("The engine reads up to 14 records from each cluster.", "No difference was found."),
     "check_link": ("", "0 requirements of the link dr met"),
 }
@@ -323,7 +323,7 @@ def test_one_refusal_does_not_stop_the_others(client: Client, engine: FakeEngine
     names = ["orders", "trades"]
     assert "will fail for 1 mirror topic unless this run" in client.plan("reverse", **REVERSE[1], mirror_topics=names)
     _, errors = client.invoke("reverse", direction="LOCAL_TO_REMOTE", mirror_topics=names)
-    assert "1 mirror topic of the link dr could not be reversed: trades (trades is STOPPED)." in errors
+    assert "1 mirror topic of the link dr could not be reversed: trades (The mirroring of the topic" in errors
     assert "1 of 2 mirror topics reversed." in errors
 
 
@@ -392,7 +392,7 @@ def test_a_promote_that_waits_gets_new_options_and_its_block_can_be_lifted(clien
     assert [request.together for request in engine.changes] == [False, True]
     assert engine.topics["orders"].stop_options == v1.StopOptions(quiet_for_ms=2000, block_producers=True)
     assert "Promote is in progress" in client.plan("promote")
-    assert "orders is being stopped" in client.invoke("unblock_producers", mirror_topics=["orders"])[1]
+    assert '"orders" is being stopped' in client.invoke("unblock_producers", mirror_topics=["orders"])[1]
     engine.waits_for, engine.warnings = "", [v1.MirrorTopicWarning(code="GROUPS_STILL_ACTIVE", message="billing")]
     assert "GROUPS_STILL_ACTIVE: orders, trades: billing." in _text(
         list(client.begin("promote"))[-1].completed.diagnostics
@@ -424,7 +424,7 @@ def test_the_plan_of_a_restore_names_the_deleted_topics_and_their_cluster(client
 
 def test_a_failover_does_not_count_as_a_promote(client: Client, engine: FakeEngine) -> None:
     _fail_over(engine)
-    assert "orders is STOPPED" in client.invoke("promote", mirror_topics=["orders"])[1]
+    assert "is already stopped" in client.invoke("promote", mirror_topics=["orders"])[1]
 
 
 @pytest.mark.parametrize(("action", "config"), [REVERSE, RESTORE])

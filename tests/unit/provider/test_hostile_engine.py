@@ -13,11 +13,10 @@ from typing import Any
 import grpc
 import pytest
 
-from clusterlink_proto import v1
+from clusterlink_proto import follow, v1
 from clusterlink_proto.generated import tfplugin6_pb2 as pb
 from clusterlink_provider import engine_client
 from clusterlink_provider.framework import cty
-from clusterlink_provider.resources import failover
 from clusterlink_provider.resources.actions import running
 from clusterlink_provider.resources.mirror_topic import plan as mirror_topic_plan
 from clusterlink_provider.resources.provider import ClusterlinkProvider
@@ -144,7 +143,7 @@ def engine(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeEngine]:
             if hasattr(module, name):
                 monkeypatch.setattr(module, name, 1.0)
     monkeypatch.setattr("clusterlink_provider.resources.link.plan.READ_SECONDS", 1.0)
-    monkeypatch.setattr(failover, "_LOOK_SECONDS", 0.05)
+    monkeypatch.setattr(follow, "_LOOK_SECONDS", 0.05)
     monkeypatch.setattr(running, "_LOOK_SECONDS", 0.01)
     engine = FakeEngine().start()
     engine.create_source_topic("orders", 2)

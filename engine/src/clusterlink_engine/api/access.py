@@ -11,6 +11,9 @@ from typing import Any, NamedTuple
 from clusterlink_engine.base.errors import PermissionDeniedError, TooManyCallsError, UnauthenticatedError
 from clusterlink_engine.settings import Api, Role, Token
 from clusterlink_proto import v1
+from clusterlink_proto.operations import messages
+from clusterlink_proto.operations.options import OPTIONS
+from clusterlink_proto.operations.table import OPERATIONS
 
 _ROLES: Mapping[str, Mapping[str, Role]] = {
     "EngineService": {
@@ -43,23 +46,13 @@ _ROLES: Mapping[str, Mapping[str, Role]] = {
         "GetMirrorTopic": Role.VIEWER,
         "ListMirrorTopics": Role.VIEWER,
         "UpdateMirrorTopic": Role.ADMIN,
-        "DeleteMirrorTopic": Role.ADMIN,
-        "RebuildMirrorTopic": Role.ADMIN,
         "ClearMirrorTopicWarnings": Role.OPERATOR,
-        "PauseMirrorTopic": Role.OPERATOR,
-        "ResumeMirrorTopic": Role.OPERATOR,
-        "PromoteMirrorTopic": Role.OPERATOR,
-        "CancelPromoteMirrorTopic": Role.OPERATOR,
-        "FailoverMirrorTopic": Role.OPERATOR,
-        "ReverseMirrorTopic": Role.OPERATOR,
-        "TruncateAndRestoreMirrorTopic": Role.OPERATOR,
         "ReadDiscardedRecords": Role.ADMIN,  # Only admins get the contents of records.
         "ListRecordSets": Role.VIEWER,
         "ReadRecordSet": Role.ADMIN,
         "DropRecordSets": Role.ADMIN,
-        "UnblockProducers": Role.OPERATOR,
-        "AcknowledgeFormerSource": Role.OPERATOR,
         "ChangeMirrorTopics": Role.OPERATOR,
+        **{row.method: Role.ADMIN if row.needs_admin else Role.OPERATOR for row in OPERATIONS.values() if row.method},
         "VerifyMirrorTopics": Role.OPERATOR,  # It reads all records of both clusters.
         "GetVerification": Role.VIEWER,
         "CancelVerification": Role.OPERATOR,
@@ -90,9 +83,6 @@ _ROLES: Mapping[str, Mapping[str, Role]] = {
 METHODS: Mapping[str, Role] = {
     f"/clusterlink.v1.{service}/{name}": role for service, names in _ROLES.items() for name, role in names.items()
 }
-
-# As for the methods that create, rebuild and delete a mirror topic.
-_OF_ADMINS = (v1.MIRROR_TOPIC_ACTION_ADOPT, v1.MIRROR_TOPIC_ACTION_DELETE)
 
 HEALTH_WATCH = "/grpc.health.v1.Health/Watch"
 
@@ -217,27 +207,35 @@ def role_for(method: str, request: object = None) -> Role:
     """
     if _only_validates(request):
         return Role.VIEWER
-    change = request
-    if isinstance(request, v1.StartOperationRequest):
-        change = request.failback if request.HasField("failback") else request.change
-    if getattr(change, "discard", False):  # A caller who may not save records may not destroy them either.
-        return Role.ADMIN
-    if isinstance(change, v1.ChangeMirrorTopicsRequest) and (change.action in _OF_ADMINS or change.trim):
-        return Role.ADMIN
+    return Role.ADMIN if why_admin(request) else METHODS.get(method, Role.ADMIN)
+
+
+def why_admin(request: object) -> str:
+    """Return the part of a request for an operation that needs the role admin. Empty if there is none."""
+    verb = messages.verb_of(request)
+    if verb is None and not isinstance(request, v1.StartOperationRequest | v1.ChangeMirrorTopicsRequest):
+        return ""
+    given = messages.options_in(request)
+    reasons = [f"The option `{name}`" for name in given if OPTIONS[name].needs_admin]
+    if verb is not None:
+        row = OPERATIONS[verb]
+        reasons += [f"The action {verb}"] if row.needs_admin else []
+        reasons += [f"The choice `{each}`" for each in messages.differences_in(given) if each in row.admin_differences]
     if isinstance(request, v1.StartOperationRequest) and request.confirmation.changes_mode:
-        return _ROLES["LinkService"]["UpdateLink"]
-    return METHODS.get(method, Role.ADMIN)
+        reasons.append("The change of the link's mode")
+    return next(iter(reasons), "")
 
 
-def authorize(caller: Caller, method: str, needed: Role) -> None:
+def authorize(caller: Caller, method: str, needed: Role, request: object = None) -> None:
     """Check that the role of a caller is sufficient for a call.
 
     Raises:
         PermissionDeniedError: The role is not sufficient.
     """
     if not caller.role.includes(needed):
+        what = (METHODS.get(method) is not needed and why_admin(request)) or method.rpartition("/")[2]
         raise PermissionDeniedError(
-            f"{method.rpartition('/')[2]} needs the role {needed}; {caller.name} has the role {caller.role}.",
+            f"{what} needs the role {needed}; {caller.name} has the role {caller.role}.",
             metadata={"needed_role": needed.value, "role": caller.role.value},
         )
 

@@ -30,6 +30,9 @@ from clusterlink_engine.model.names import is_topic_name
 from clusterlink_engine.model.operations import Operation
 from clusterlink_proto import v1
 from clusterlink_proto.channel import COMMAND_LINE, PROVIDER
+from clusterlink_proto.operations import messages
+from clusterlink_proto.operations.options import OPTIONS
+from clusterlink_proto.operations.table import OPERATIONS
 from clusterlink_proto.rpc import method_for
 
 log = logging.getLogger(__name__)
@@ -64,21 +67,10 @@ _DONE: Mapping[str, str] = {
     "ResumeLink": "Resumed the link.",
     "CreateMirrorTopic": "Created the mirror topic.",
     "UpdateMirrorTopic": "Changed the mirror topic.",
-    "DeleteMirrorTopic": "Deleted the mirror topic.",
-    "PauseMirrorTopic": "Paused the mirror topic.",
-    "ResumeMirrorTopic": "Resumed the mirror topic.",
-    "RebuildMirrorTopic": "Rebuilt the mirror topic.",
     "ClearMirrorTopicWarnings": "Removed the warnings.",
-    "PromoteMirrorTopic": "Started a promote.",
-    "CancelPromoteMirrorTopic": "Cancelled the promote or reverse.",
-    "FailoverMirrorTopic": "Started a failover.",
-    "ReverseMirrorTopic": "Started to reverse the direction.",
-    "TruncateAndRestoreMirrorTopic": "Started to restore the former source as a mirror.",
     "ReadDiscardedRecords": "Read records that a restore would delete.",
     "ReadRecordSet": "Read records that were set aside.",
     "DropRecordSets": "Dropped records that were set aside.",
-    "UnblockProducers": "Let producers write to the former source again.",
-    "AcknowledgeFormerSource": "Acknowledged the records that only the former source has.",
     "VerifyMirrorTopics": "Started to compare mirror topics with their sources.",
     "CancelVerification": "Cancelled a verification of mirror topics.",
     "CreateRoute": "Created the route.",
@@ -89,50 +81,17 @@ _DONE: Mapping[str, str] = {
     "FailoverRoute": "Started the failover of the route.",
     "StartOperation": "Started the operation.",
     "CancelOperation": "Cancelled the operation.",
+    **{row.method: row.history for row in OPERATIONS.values() if row.method},
 }
 
 # Time within which the next request for a set counts as the same reading.
 _READING_SECONDS = 60.0
 
-# Method for single mirror topics, by the action for many.
-_SINGLE = {
-    v1.MIRROR_TOPIC_ACTION_PAUSE: "PauseMirrorTopic",
-    v1.MIRROR_TOPIC_ACTION_RESUME: "ResumeMirrorTopic",
-    v1.MIRROR_TOPIC_ACTION_PROMOTE: "PromoteMirrorTopic",
-    v1.MIRROR_TOPIC_ACTION_FAILOVER: "FailoverMirrorTopic",
-    v1.MIRROR_TOPIC_ACTION_REVERSE_AND_START: "ReverseMirrorTopic",
-    v1.MIRROR_TOPIC_ACTION_REVERSE_AND_PAUSE: "ReverseMirrorTopic",
-    v1.MIRROR_TOPIC_ACTION_DELETE: "DeleteMirrorTopic",
-    v1.MIRROR_TOPIC_ACTION_CANCEL: "CancelPromoteMirrorTopic",
-    v1.MIRROR_TOPIC_ACTION_UNBLOCK_PRODUCERS: "UnblockProducers",
-    v1.MIRROR_TOPIC_ACTION_ACKNOWLEDGE: "AcknowledgeFormerSource",
-    v1.MIRROR_TOPIC_ACTION_TRUNCATE_AND_RESTORE: "TruncateAndRestoreMirrorTopic",
-}
-
-# What the other actions have done.
-_CHANGED = {
-    v1.MIRROR_TOPIC_ACTION_UNDO_FAILOVER: "Started to undo the failover.",
-    v1.MIRROR_TOPIC_ACTION_REPAIR: "Repaired the mirror topic.",
-    v1.MIRROR_TOPIC_ACTION_ADOPT: "Started to adopt the topic.",
-}
-
-# Sentences about options that are set, by their fields in a request or in its `options`.
-_OPTIONS = {
-    "together": "All mirror topics stop together, or none.",
-    "quiet_for_ms": "The source has to be quiet first.",
-    "block_producers": "Producers at the source are blocked.",
-    "ignore_groups": "Consumer groups are not waited for.",
-    "ignore_transactions": "Open transactions may be invisible.",
+# Sentences about fields that are set, and that are not in the table of operations.
+_FURTHER_OPTIONS = {
     "detach_automatic_mirror_topics": "Its automatic mirror topics are detached.",
-    "accept_risks": "Risks that the checks find are accepted.",
     "accepted_codes": "Risks that the checks have shown are accepted.",
-    "dead_gateways": "Gateways that were declared dead are removed.",
-    "keep_diverged": "Records that the source lacks are kept in diverged ranges.",
-    "trim": "Partitions that differ from their source lose their records up to there.",
-    "discard": "Records that the other cluster lacks are not set aside.",
     "adopt": "An existing topic is adopted.",
-    "force": "Its gateways may still run.",
-    "unattended": "It also moves applications while no client watches.",
 }
 
 _DISPOSALS = {
@@ -326,7 +285,7 @@ def _event(method: str, request: Any, response: Any, error: BaseException | None
         missing = [result.name for result in results if result.reason in _MISSING]
         topics = [result.name for result in results if result.reason not in _MISSING] + missing[:_MAX_REFUSED_NAMES]
         text = " ".join(
-            [_CHANGED.get(request.action) or _DONE[_SINGLE[request.action]], *_details(request), *_refusals(response)]
+            [OPERATIONS[messages.ACTIONS[request.action]].history, *_details(request), *_refusals(response)]
         )
         state = _state_of(response.results[0]) if len(results) == 1 else ""
     elif error is None and getattr(request, "validate_only", False):
@@ -396,7 +355,7 @@ def _discarded(response: Any) -> int:
 def _objects(method: str, request: Any) -> tuple[str, Sequence[str]]:
     """Return the link and the mirror topics that a request names."""
     if isinstance(request, v1.StartOperationRequest):
-        wanted = getattr(request, request.WhichOneof("operation") or "change")
+        wanted = messages.subject_of(request)
         return wanted.link, list(getattr(wanted, "names", ()))
     fields = request.DESCRIPTOR.fields_by_name
     if "mirror_topic" in fields:
@@ -421,8 +380,12 @@ def _details(request: Any) -> Iterable[str]:
     disposal: Any = getattr(request, "topic_disposal", 0)
     if disposal in _DISPOSALS:
         yield _DISPOSALS[disposal]
-    options = getattr(request, "options", None)
-    yield from (text for name, text in _OPTIONS.items() if getattr(request, name, None) or getattr(options, name, None))
+    given = messages.options_in(request)
+    chosen = messages.differences_in(given)
+    yield from (
+        each.history for each in OPTIONS.values() if each.history and (each.name in given or each.short_for in chosen)
+    )
+    yield from (text for name, text in _FURTHER_OPTIONS.items() if getattr(request, name, None))
 
 
 def _refusals(response: v1.ChangeMirrorTopicsResponse) -> Iterable[str]:

@@ -8,32 +8,27 @@ from clusterlink_engine.base.aio import now_ms
 from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.checks.descriptions import MirrorDetails, MirrorNow
 from clusterlink_engine.core.events import LogState
-from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup
 from clusterlink_engine.lifecycle.status.former_sources import FormerSources
-from clusterlink_engine.model.continuation import Tails, Truncation
-from clusterlink_engine.model.failovers import check_skip_offsets
+from clusterlink_engine.model.continuation import Truncation
 from clusterlink_engine.model.lag import MAX_RECORDS, TopicLag, silence_ms
 from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop, StopOptions, TopicDisposal
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase, StopOptions
 from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.model.states import MirrorTopicState
 from clusterlink_engine.replication.status import Blocker
 from clusterlink_engine.wire.records.contents import Record
 from clusterlink_proto import v1
+from clusterlink_proto.operations.table import Verb
 
 _STOPS = {
     None: v1.MIRROR_TOPIC_STOP_UNSPECIFIED,
-    Stop.PROMOTE: v1.MIRROR_TOPIC_STOP_PROMOTE,
-    Stop.FAILOVER: v1.MIRROR_TOPIC_STOP_FAILOVER,
-    Stop.REVERSE_AND_START: v1.MIRROR_TOPIC_STOP_REVERSE,
-    Stop.REVERSE_AND_PAUSE: v1.MIRROR_TOPIC_STOP_REVERSE,
+    Verb.PROMOTE: v1.MIRROR_TOPIC_STOP_PROMOTE,
+    Verb.FAILOVER: v1.MIRROR_TOPIC_STOP_FAILOVER,
+    Verb.REVERSE_AND_START: v1.MIRROR_TOPIC_STOP_REVERSE,
+    Verb.REVERSE_AND_PAUSE: v1.MIRROR_TOPIC_STOP_REVERSE,
 }
-_DISPOSALS = {v1.TopicDisposal.Value(f"TOPIC_DISPOSAL_{disposal}"): disposal for disposal in TopicDisposal}
-_ACTIONS = {v1.MirrorTopicAction.Value(f"MIRROR_TOPIC_ACTION_{action}"): action for action in Action}
-
-_MAX_QUIET_MS = 24 * 3600 * 1000
 
 # States in which no process copies the partitions. They are shown as the state of each partition.
 _IDLE = (MirrorTopicState.STOPPED, MirrorTopicState.PAUSED, MirrorTopicState.LINK_PAUSED)
@@ -56,73 +51,6 @@ def mirror_spec(request: v1.CreateMirrorTopicRequest) -> MirrorTopicSpec:
     )
 
 
-def disposal(message: v1.TopicDisposal.ValueType) -> TopicDisposal:
-    """Convert what happens to the topic of a deleted mirror topic.
-
-    Raises:
-        InvalidArgumentError: The request does not specify it.
-    """
-    if message not in _DISPOSALS:
-        raise InvalidArgumentError(
-            f"`topic_disposal` is required; use one of {', '.join(TopicDisposal)}.", field="topic_disposal"
-        )
-    return _DISPOSALS[message]
-
-
-def change(request: v1.ChangeMirrorTopicsRequest) -> Change:
-    """Convert a request to change many mirror topics.
-
-    Raises:
-        InvalidArgumentError: The action is missing or unknown, or `topic_disposal` is unknown.
-    """
-    if request.action not in _ACTIONS:
-        raise InvalidArgumentError(f"`action` is required; use one of {', '.join(Action)}.", field="action")
-    return Change(
-        action=_ACTIONS[request.action],
-        link=request.link,
-        names=tuple(request.names),
-        is_for_all=request.all,
-        disposal=disposal(request.topic_disposal) if request.topic_disposal else None,
-        validate_only=request.validate_only,
-        direction=direction(request.direction),
-        options=stop_options(request.options, is_failover=request.action == v1.MIRROR_TOPIC_ACTION_FAILOVER),
-        is_together=request.together,
-        ignores_transactions=request.ignore_transactions,
-        start=request.start_offset,
-        tails=tails(keeps=request.keep_diverged, trims=request.trim),
-        discards=request.discard,
-        is_forced=request.force,
-    )
-
-
-def tails(*, keeps: bool, trims: bool = False) -> Tails:
-    """Convert the choice for records that only the topic has which becomes the mirror.
-
-    Raises:
-        InvalidArgumentError: Both are chosen.
-    """
-    if keeps and trims:
-        raise InvalidArgumentError("`keep_diverged` and `trim` exclude each other; choose one.", field="trim")
-    return Tails.KEEP if keeps else Tails.TRIM if trims else Tails.DELETE
-
-
-def change_request(wanted: Change) -> v1.ChangeMirrorTopicsRequest:
-    """Return the request for a change of named mirror topics that deletes no topic."""
-    return v1.ChangeMirrorTopicsRequest(
-        action=v1.MirrorTopicAction.Value(f"MIRROR_TOPIC_ACTION_{wanted.action}"),
-        link=wanted.link,
-        names=wanted.names,
-        direction=v1.MirrorDirection.Value(f"MIRROR_DIRECTION_{wanted.direction or 'UNSPECIFIED'}"),
-        options=_options(wanted.options),
-        together=wanted.is_together,
-        ignore_transactions=wanted.ignores_transactions,
-        force=wanted.is_forced,
-        keep_diverged=wanted.tails is Tails.KEEP,
-        trim=wanted.tails is Tails.TRIM,
-        discard=wanted.discards,
-    )
-
-
 def _options(chosen: StopOptions) -> v1.StopOptions | None:
     if chosen == StopOptions():
         return None
@@ -131,31 +59,6 @@ def _options(chosen: StopOptions) -> v1.StopOptions | None:
         block_producers=chosen.blocks_producers,
         ignore_groups=chosen.ignores_groups,
         skip_offsets=chosen.skip_offsets,
-    )
-
-
-def stop_options(options: v1.StopOptions, *, is_failover: bool = False) -> StopOptions:
-    """Convert the options of a promote, reverse or failover.
-
-    Raises:
-        InvalidArgumentError: One is out of range, or belongs to another operation.
-    """
-    check_skip_offsets(options.skip_offsets)
-    if any((field.name == "skip_offsets") != is_failover for field, _ in options.ListFields()):
-        raise InvalidArgumentError(
-            "`skip_offsets` is only allowed for FAILOVER, and the other options only for a promote or reverse.",
-            field="options",
-        )
-    if not 0 <= options.quiet_for_ms <= _MAX_QUIET_MS:
-        raise InvalidArgumentError(
-            f"The source cannot be required to be quiet for {options.quiet_for_ms:,} ms; use a time from 0 to one day.",
-            field="options.quiet_for_ms",
-        )
-    return StopOptions(
-        quiet_ms=options.quiet_for_ms,
-        blocks_producers=options.block_producers,
-        ignores_groups=options.ignore_groups,
-        skip_offsets=options.skip_offsets,
     )
 
 

@@ -2,22 +2,17 @@
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from itertools import islice
 from typing import Any
 
 from google.protobuf.field_mask_pb2 import FieldMask
-from google.protobuf.timestamp_pb2 import Timestamp
 
 from clusterlink_engine.api import convert_mirrors
 from clusterlink_engine.api.copies import copy_estimate
 from clusterlink_engine.api.previews import preview_response
-from clusterlink_engine.base.errors import InvalidArgumentError
+from clusterlink_engine.api.requests import request_for
 from clusterlink_engine.base.printable import counted
-from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
-from clusterlink_engine.lifecycle.commands.restore import Restore
-from clusterlink_engine.model.continuation import Tails, Truncation, Use
-from clusterlink_engine.model.mirrors import StopOptions
-from clusterlink_engine.model.operations import Confirmation, Kind, Operation
+from clusterlink_engine.model.continuation import Truncation
+from clusterlink_engine.model.operations import Confirmation, Operation
 from clusterlink_engine.operations import steps
 from clusterlink_engine.operations.last_copies import Fate
 from clusterlink_engine.operations.plan import NOT_FAILED_OVER, OperationPlan, OperationState, TopicResult, listed
@@ -28,100 +23,8 @@ from clusterlink_proto import v1
 Describe = Callable[[str], v1.MirrorTopic | None]
 """Return the mirror topic with a name, if there is one."""
 
-_NOUNS = {
-    Kind.LINK_FAILOVER: "Failover",
-    Kind.FAILBACK: "Failback",
-    Kind.PROMOTE: "Promote",
-    Kind.FAILOVER: "Failover",
-    Kind.REVERSE_AND_START: "Reverse",
-    Kind.REVERSE_AND_PAUSE: "Reverse",
-    Kind.TRUNCATE_AND_RESTORE: "Restore",
-    Kind.UNBLOCK_PRODUCERS: "Unblocking",
-    Kind.UNDO_FAILOVER: "Undo of the failover",
-    Kind.REPAIR: "Repair",
-    Kind.ADOPT: "Adoption",
-}
-
 # Names in one step of a RecoveryPlan, so that it fits into a request.
 _AT_ONCE = 500
-
-
-def operation(request: v1.StartOperationRequest) -> Operation:
-    """Convert a request. The result has no id yet.
-
-    Raises:
-        InvalidArgumentError: It names no operation, or lacks its confirmation.
-    """
-    given = v1.Confirmation() if request.validate_only else request.confirmation
-    if not (request.validate_only or given.HasField("time")):
-        text = "`confirmation` is required; ask for a preview with `validate_only`, and send its confirmation."
-        raise InvalidArgumentError(text, field="confirmation")
-    confirmation = Confirmation(
-        at=milliseconds(given.time),
-        topics=frozenset(given.mirror_topics),
-        routes=tuple(given.routes),
-        losses=dict(_losses(given.losses)),
-        deleted=frozenset(given.deleted_topics),
-        risk_codes=tuple(given.risk_codes),
-        changes_mode=given.changes_mode,
-    )
-    return Operation(
-        name="",
-        confirmation=confirmation,
-        is_unattended=request.unattended,
-        resumes=request.HasField("failback"),
-        saves_records=request.save_records and not request.validate_only,
-        discards_shown=given.cannot_set_aside,
-        waits_for_copy=request.wait_for_copy,
-        **_options(request),
-    )
-
-
-def _losses(numbers: Sequence[int]) -> Iterator[tuple[int, tuple[int, ...]]]:
-    rest = iter(numbers)
-    for topic in rest:
-        if offsets := tuple(islice(rest, max(next(rest, 0), 0))):
-            yield topic, offsets
-
-
-def _options(request: v1.StartOperationRequest) -> dict[str, Any]:
-    if request.HasField("failover"):
-        link, dead, skip = request.failover.link, request.failover.dead_gateways, request.failover.skip_offsets
-        return {
-            "kind": Kind.LINK_FAILOVER,
-            "link": link,
-            "dead_gateways": dead,
-            "options": StopOptions(skip_offsets=skip),
-        }
-    if request.HasField("failback"):
-        link, ignores, accepts = (
-            request.failback.link,
-            request.failback.ignore_transactions,
-            request.failback.accept_risks,
-        )
-        return {
-            "kind": Kind.FAILBACK,
-            "link": link,
-            "ignores_transactions": ignores,
-            "accepts_risks": accepts,
-            "tails": convert_mirrors.tails(keeps=request.failback.keep_diverged),
-            "discards": request.failback.discard,
-        }
-    change = convert_mirrors.change(request.change) if request.HasField("change") else None
-    if change is None or change.action not in Kind.__members__ or change.validate_only or change.disposal:
-        kinds = ", ".join(kind for kind in Kind if not kind.is_for_link)
-        text = f"Set `failover`, `failback`, or a `change` without `validate_only` whose action is one of {kinds}."
-        raise InvalidArgumentError(text, field="change")
-    fields = ("link", "names", "is_for_all", "direction", "options", "is_together", "is_forced", "start", "tails")
-    return {
-        "kind": Kind[change.action],
-        **{name: getattr(change, name) for name in (*fields, "ignores_transactions", "discards")},
-    }
-
-
-def milliseconds(time: Timestamp) -> int:
-    """Convert a time of a caller. `ToMilliseconds` raises for an absurd one."""
-    return time.seconds * 1000 + time.nanos // 1_000_000
 
 
 def summary(run: OperationRun) -> v1.Operation:
@@ -132,7 +35,7 @@ def summary(run: OperationRun) -> v1.Operation:
     return message
 
 
-def preview(wanted: Operation, plan: OperationPlan, *, is_seen: bool) -> v1.Operation:
+def preview(wanted: Operation, plan: OperationPlan) -> v1.Operation:
     """Describe a preview, without the details of its mirror topics. Only one that a user sees can give up records."""
     message, confirmed = _operation(wanted, plan), plan.confirmation or Confirmation()
     message.preview.extend(plan.notes)
@@ -150,7 +53,7 @@ def preview(wanted: Operation, plan: OperationPlan, *, is_seen: bool) -> v1.Oper
             deleted_topics=sorted(confirmed.deleted),
             risk_codes=confirmed.risk_codes,
             changes_mode=confirmed.changes_mode,
-            cannot_set_aside=is_seen and plan.fate is Fate.CANNOT_BE_SET_ASIDE,
+            cannot_set_aside=not wanted.is_unseen and plan.fate is Fate.CANNOT_BE_SET_ASIDE,
         )
     )
     message.confirmation.time.FromMilliseconds(confirmed.at)
@@ -159,12 +62,12 @@ def preview(wanted: Operation, plan: OperationPlan, *, is_seen: bool) -> v1.Oper
 
 def _operation(wanted: Operation, plan: OperationPlan) -> v1.Operation:
     topics = f"the mirror topic {wanted.names[0]}" if len(wanted.names) == 1 else counted(plan.total, "mirror topic")
-    subjects = ([topics] if not wanted.kind.is_for_link else []) + ([f"the link {wanted.link}"] if wanted.link else [])
+    subjects = ([topics] if not wanted.row.is_for_link else []) + ([f"the link {wanted.link}"] if wanted.link else [])
     return v1.Operation(
         id=wanted.name,
         kind=wanted.kind,
         link=wanted.link,
-        title=" of ".join([_NOUNS[wanted.kind], *subjects]),
+        title=" of ".join([wanted.row.noun, *subjects]),
         state=v1.OperationState.Value(f"OPERATION_STATE_{plan.state}"),
         reason=plan.reason,
         stage=plan.stage or "",
@@ -221,34 +124,23 @@ def recovery_plan(plan: OperationPlan, warnings: Mapping[str, None], now: int) -
 def recovery_steps(step: steps.Step, describe: Describe) -> Iterator[v1.RecoveryStep]:
     """Yield the requests with which a client takes a step itself."""
     parts: list[steps.Step] = [step]
-    if isinstance(step, Change) and not step.is_together:
-        parts = [replace(step, names=step.names[at : at + _AT_ONCE]) for at in range(0, len(step.names), _AT_ONCE)]
+    if isinstance(step, Operation) and not step.is_together:
+        parts = [step.step(step.kind, step.names[at : at + _AT_ONCE]) for at in range(0, len(step.names), _AT_ONCE)]
     for request in map(request_of, parts):
         field = next(
             candidate for candidate in v1.RecoveryStep.DESCRIPTOR.fields if candidate.message_type is request.DESCRIPTOR
         )
-        lost = discards(step.name, list(step.discards), describe) if isinstance(step, Restore) else None
+        lost = None
+        if isinstance(step, Operation) and step.row.differences:
+            lost = discards(step.names[0], step.accepted.last_copies, describe)
         yield v1.RecoveryStep(**{field.name: request}, discards=lost)
 
 
 def request_of(step: steps.Step) -> Any:
     """Return the request that does the same as a step."""
     match step:
-        case Change():
-            return convert_mirrors.change_request(step)
-        case Restore(name, link, Use.RESTORE, tails, start, ignores, consent):
-            return v1.TruncateAndRestoreMirrorTopicRequest(
-                name=name,
-                link=link,
-                start_offset=start,
-                ignore_transactions=ignores,
-                keep_diverged=tails is Tails.KEEP,
-                discard=consent.discards,
-            )
-        case Restore(name, link, use, tails):
-            return convert_mirrors.change_request(
-                Change(Action(use), link, [name], tails=tails, discards=step.consent.discards)
-            )
+        case Operation():
+            return request_for(step)
         case steps.ResumeLink(link):
             return v1.ResumeLinkRequest(name=link)
         case steps.ChangeMode(link):

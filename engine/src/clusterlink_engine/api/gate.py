@@ -96,7 +96,7 @@ class Gate:
         """
         needed = role_for(method, request)
         try:
-            authorize(caller, method, needed)
+            authorize(caller, method, needed, request)
         except PermissionDeniedError as error:
             audit.refused(self._add_event, method, request, error, in_detail=self._may_fill_history(caller))
             raise

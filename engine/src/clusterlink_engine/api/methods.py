@@ -16,25 +16,23 @@ from clusterlink_engine.api.previews import consequences, preview_response
 from clusterlink_engine.api.readiness import get_link_readiness
 from clusterlink_engine.api.record_sets import record_set_methods
 from clusterlink_engine.api.request_limits import check_link_update
+from clusterlink_engine.api.requests import operation_of
 from clusterlink_engine.api.routes import route_methods
 from clusterlink_engine.api.verifications import verification_methods
 from clusterlink_engine.checks.copy_estimates import PlannedCopy
 from clusterlink_engine.checks.facts.preview import Rebuild, RemovalRequest, Retention
 from clusterlink_engine.checks.link_check import Results
 from clusterlink_engine.leader.wiring import Leader
-from clusterlink_engine.lifecycle.commands.acknowledgement import acknowledge_former_source
 from clusterlink_engine.lifecycle.commands.discarded import read_discarded
 from clusterlink_engine.lifecycle.commands.link_removal import delete_with_automatic_topics
-from clusterlink_engine.lifecycle.commands.outcomes import Outcome, ends_of
-from clusterlink_engine.lifecycle.commands.restore import Restore
-from clusterlink_engine.lifecycle.commands.stopping import OrderlyStop
-from clusterlink_engine.lifecycle.last_copies import Consent
-from clusterlink_engine.model.continuation import Tails
+from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.model.links import EARLIEST, LATEST, Link
-from clusterlink_engine.model.mirrors import Phase, Stop
+from clusterlink_engine.model.mirrors import Phase
+from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.operations import last_copies
 from clusterlink_engine.operations.previews import Preview
 from clusterlink_proto import v1
+from clusterlink_proto.operations.table import OPERATIONS, Verb
 
 
 def methods_of(leader: Leader) -> Mapping[str, Mapping[str, Method]]:
@@ -57,8 +55,9 @@ def methods_of(leader: Leader) -> Mapping[str, Mapping[str, Method]]:
         },
         "MirrorTopicService": {
             **_mirror_methods(leader),
-            **_stop_methods(leader),
-            **_restore_methods(leader),
+            **{row.method: partial(_change_one, leader) for row in OPERATIONS.values() if row.method},
+            "ChangeMirrorTopics": partial(_change_many, leader),
+            "ReadDiscardedRecords": partial(_read_discarded, leader),
             **record_set_methods(leader.sets),
             **verification_methods(leader.commands.verifications),
         },
@@ -202,27 +201,12 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
             outcome = outcome._replace(note="")
         return done(outcome)
 
-    async def delete(request: v1.DeleteMirrorTopicRequest) -> v1.DeleteMirrorTopicResponse:
-        disposal = convert_mirrors.disposal(request.topic_disposal)
-        await topics.delete(request.name, request.link, disposal, is_forced=request.force)
-        return v1.DeleteMirrorTopicResponse()
-
-    async def pause(request: v1.PauseMirrorTopicRequest) -> v1.MirrorTopic:
-        return done(await topics.pause(request.name, request.link))
-
-    async def resume(request: v1.ResumeMirrorTopicRequest) -> v1.MirrorTopic:
-        return done(await topics.resume(request.name, request.link))
-
     return {
         "CreateMirrorTopic": create,
         "GetMirrorTopic": get,
         "ListMirrorTopics": partial(_list_mirrors, leader),
         "UpdateMirrorTopic": update,
-        "DeleteMirrorTopic": delete,
-        "RebuildMirrorTopic": partial(_rebuild, leader),
         "ClearMirrorTopicWarnings": clear_warnings,
-        "PauseMirrorTopic": pause,
-        "ResumeMirrorTopic": resume,
     }
 
 
@@ -238,119 +222,56 @@ async def _list_mirrors(leader: Leader, request: v1.ListMirrorTopicsRequest) -> 
     return convert_mirrors.listing(described)
 
 
-async def _rebuild(leader: Leader, request: v1.RebuildMirrorTopicRequest) -> v1.MirrorTopic:
-    outcome = await leader.commands.rebuilds.rebuild(
-        request.name,
-        request.link,
-        dict(request.accepted_log_ends),
-        consent=Consent(request.discard, discards_shown=bool(request.accepted_log_ends) and not request.must_set_aside),
-        validate_only=request.validate_only,
-    )
-    message = _done(leader, outcome)
-    if request.validate_only and not message.note:
-        message.idle_log_ends.update(outcome.idle_ends)
-        # The source may have been re-created after the mirror topic had failed for another reason.
-        mirror = leader.state.mirror(message.name)
-        link = leader.state.link(mirror.link)
-        flow, start = leader.local_worker.flow(mirror), mirror.start_on(link)
-        is_same = await flow.source.cluster.unchanged({message.source_topic: message.source_topic_id})
-        if start == LATEST and not mirror.origin.start and not (is_same and leader.state.started_late(mirror, link)):
-            start = EARLIEST
-        compared = [(mirror, outcome.pair)] if outcome.pair else []
-        said = await last_copies.describe(leader.last_copies, compared, Tails.DELETE, discards=request.discard)
-        described = leader.services.descriptions.look(mirror).described
-        are_lost = said.fate is not last_copies.Fate.SET_ASIDE
-        message.consequences.extend(
-            consequences(Rebuild(described, not is_same, start, " ".join(said.notes), are_lost))
-        )
-        await add_estimate(leader, message, PlannedCopy(link, [mirror.source_topic], mirror.direction, start))
+async def _change_one(leader: Leader, request: Any) -> Any:
+    """Run one of the methods for a single mirror topic. They differ only in their responses."""
+    wanted, validate_only = operation_of(request), getattr(request, "validate_only", False)
+    outcome = await leader.commands.bulk_changes.run_one(wanted, validate_only=validate_only)
+    if wanted.kind is Verb.DELETE:
+        return v1.DeleteMirrorTopicResponse()
+    message = _done(leader, outcome, partitions=wanted.kind.is_stop)
+    if wanted.kind is Verb.RESTORE:
+        return convert_mirrors.truncations(message, outcome.truncations or ())
+    if wanted.kind is Verb.REBUILD and validate_only and not message.note:
+        await _describe_rebuild(leader, wanted, outcome, message)
     return message
 
 
-def _stop_methods(leader: Leader) -> dict[str, Method]:
-    """Return the methods that stop or reverse mirroring."""
-    stops, done = leader.commands.stops, partial(_done, leader)
-
-    async def stop(request: Any, wanted: OrderlyStop) -> v1.MirrorTopic:
-        outcomes = await stops.stop_when_equal(
-            [request.name], request.link, wanted, validate_only=request.validate_only
-        )
-        return done(outcomes[0], partitions=True)
-
-    async def promote(request: v1.PromoteMirrorTopicRequest) -> v1.MirrorTopic:
-        wanted = OrderlyStop(Stop.PROMOTE, convert_mirrors.stop_options(request.options), is_forced=request.force)
-        return await stop(request, wanted)
-
-    async def reverse(request: v1.ReverseMirrorTopicRequest) -> v1.MirrorTopic:
-        wanted = OrderlyStop(
-            Stop.REVERSE_AND_PAUSE if request.paused else Stop.REVERSE_AND_START,
-            convert_mirrors.stop_options(request.options),
-            to=convert_mirrors.direction(request.direction),
-            ignores_transactions=request.ignore_transactions,
-        )
-        return await stop(request, wanted)
-
-    async def cancel_promote(request: v1.CancelPromoteMirrorTopicRequest) -> v1.MirrorTopic:
-        (outcome,) = await stops.cancel([request.name], request.link, validate_only=False)
-        return done(outcome)
-
-    async def failover(request: v1.FailoverMirrorTopicRequest) -> v1.MirrorTopic:
-        skip = convert_mirrors.stop_options(request.options, is_failover=True).skip_offsets
-        (outcome,) = await stops.failover([request.name], request.link, skip, validate_only=request.validate_only)
-        return done(outcome, partitions=True)
-
-    async def unblock(request: v1.UnblockProducersRequest) -> v1.MirrorTopic:
-        return done(await stops.unblock(request.name, request.link, validate_only=False))
-
-    async def acknowledge(request: v1.AcknowledgeFormerSourceRequest) -> v1.MirrorTopic:
-        return done(
-            await acknowledge_former_source(leader.state, leader.status.former_sources, request.name, request.link)
-        )
-
-    async def change(request: v1.ChangeMirrorTopicsRequest) -> v1.ChangeMirrorTopicsResponse:
-        wanted = convert_mirrors.change(request)
-        outcomes = await leader.commands.bulk_changes.run(wanted)
-        describe = partial(mirror_message, leader, partitions=request.include_partitions)
-        results = await in_turns(leader.turns, outcomes, partial(convert_mirrors.result, describe=describe))
-        response = preview_response(
-            await leader.services.previews.of_change(wanted, outcomes) if wanted.validate_only else Preview()
-        )
-        response.results.extend(results)
-        return response
-
-    return {
-        "PromoteMirrorTopic": promote,
-        "CancelPromoteMirrorTopic": cancel_promote,
-        "FailoverMirrorTopic": failover,
-        "ReverseMirrorTopic": reverse,
-        "UnblockProducers": unblock,
-        "AcknowledgeFormerSource": acknowledge,
-        "ChangeMirrorTopics": change,
-    }
+async def _change_many(leader: Leader, request: v1.ChangeMirrorTopicsRequest) -> v1.ChangeMirrorTopicsResponse:
+    wanted = operation_of(request)
+    outcomes = await leader.commands.bulk_changes.run(wanted, validate_only=request.validate_only)
+    describe = partial(mirror_message, leader, partitions=request.include_partitions)
+    results = await in_turns(leader.turns, outcomes, partial(convert_mirrors.result, describe=describe))
+    preview = await leader.services.previews.of_change(wanted, outcomes) if request.validate_only else Preview()
+    response = preview_response(preview)
+    response.results.extend(results)
+    return response
 
 
-def _restore_methods(leader: Leader) -> dict[str, Method]:
-    async def restore(request: v1.TruncateAndRestoreMirrorTopicRequest) -> v1.TruncateAndRestoreMirrorTopicResponse:
-        wanted = Restore(
-            request.name,
-            request.link,
-            tails=convert_mirrors.tails(keeps=request.keep_diverged),
-            start=request.start_offset,
-            ignores_transactions=request.ignore_transactions,
-            consent=Consent(request.discard, discards_shown=bool(request.accepted or request.saved)),
-            accepted=ends_of(convert_mirrors.given_truncations(request.accepted)),
-            saved=convert_mirrors.given_truncations(request.saved),
-        )
-        outcome = await leader.commands.restores.run(wanted, validate_only=request.validate_only)
-        return convert_mirrors.truncations(_done(leader, outcome), outcome.truncations or ())
+async def _describe_rebuild(leader: Leader, wanted: Operation, outcome: Outcome, message: v1.MirrorTopic) -> None:
+    """Add the consequences and the cost to the preview of a rebuild."""
+    message.idle_log_ends.update(outcome.idle_ends)
+    # The source may have been re-created after the mirror topic had failed for another reason.
+    mirror = leader.state.mirror(message.name)
+    link = leader.state.link(mirror.link)
+    flow, start = leader.local_worker.flow(mirror), mirror.start_on(link)
+    is_same = await flow.source.cluster.unchanged({message.source_topic: message.source_topic_id})
+    if start == LATEST and not mirror.origin.start and not (is_same and leader.state.started_late(mirror, link)):
+        start = EARLIEST
+    compared = [(mirror, outcome.pair)] if outcome.pair else []
+    said = await last_copies.describe(leader.last_copies, compared, wanted.differences, discards=wanted.discards)
+    described, are_lost = (
+        leader.services.descriptions.look(mirror).described,
+        said.fate is not last_copies.Fate.SET_ASIDE,
+    )
+    message.consequences.extend(consequences(Rebuild(described, not is_same, start, " ".join(said.notes), are_lost)))
+    await add_estimate(leader, message, PlannedCopy(link, [mirror.source_topic], mirror.direction, start))
 
-    async def read(request: v1.ReadDiscardedRecordsRequest) -> v1.ReadDiscardedRecordsResponse:
-        mirror = leader.state.mirror(request.name, request.link)
-        place = request.partition, request.offset, request.end_offset
-        page = await read_discarded(leader.status.continuations, mirror, *place, is_of_mirror=request.of_mirror)
-        return await asyncio.to_thread(convert_mirrors.discarded_records, *page)
 
-    return {"TruncateAndRestoreMirrorTopic": restore, "ReadDiscardedRecords": read}
+async def _read_discarded(leader: Leader, request: v1.ReadDiscardedRecordsRequest) -> v1.ReadDiscardedRecordsResponse:
+    mirror = leader.state.mirror(request.name, request.link)
+    place = request.partition, request.offset, request.end_offset
+    page = await read_discarded(leader.status.continuations, mirror, *place, is_of_mirror=request.of_mirror)
+    return await asyncio.to_thread(convert_mirrors.discarded_records, *page)
 
 
 def _done(leader: Leader, outcome: Outcome, *, partitions: bool = False) -> v1.MirrorTopic:

@@ -10,12 +10,11 @@ from clusterlink_engine.api import convert_operations as convert
 from clusterlink_engine.api.calls import Method
 from clusterlink_engine.api.lag_messages import missing_records_of
 from clusterlink_engine.api.mirror_messages import in_turns, mirror_message
+from clusterlink_engine.api.requests import operation_of, planned_operation_of
 from clusterlink_engine.base.aio import now_ms
 from clusterlink_engine.base.errors import ClusterlinkError
 from clusterlink_engine.leader.wiring import Leader
-from clusterlink_engine.lifecycle.commands.restore import Restore
-from clusterlink_engine.model.continuation import Use
-from clusterlink_engine.model.operations import Confirmation, Kind, Operation
+from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.record_sets import Cause
 from clusterlink_engine.operations import steps
 from clusterlink_engine.operations.failback import Failback
@@ -24,6 +23,7 @@ from clusterlink_engine.operations.launch import Launched
 from clusterlink_engine.operations.plan import SAVE_RECORDS, OperationPlan, OperationState
 from clusterlink_engine.operations.runner import OperationRun
 from clusterlink_proto import v1
+from clusterlink_proto.operations.table import Verb
 
 
 def operation_methods(leader: Leader) -> dict[str, Method]:
@@ -32,10 +32,10 @@ def operation_methods(leader: Leader) -> dict[str, Method]:
     operations.report = partial(_report, leader)
 
     async def start(request: v1.StartOperationRequest) -> v1.Operation:
-        wanted = convert.operation(request)
+        wanted = planned_operation_of(request)
         if request.validate_only:
             plan = await operations.preview(wanted)
-            message = convert.preview(wanted, plan, is_seen=not request.use_latest_preview)
+            message = convert.preview(wanted, plan)
             return await _with_details(leader, message, wanted, plan, {})
         wanted = wanted.model_copy(update={"caller": audit.current_caller(), "client": audit.current_client()})
         return await _described(leader, await operations.begin(wanted, only_reports=request.resume))
@@ -56,18 +56,13 @@ def operation_methods(leader: Leader) -> dict[str, Method]:
 
 async def plan_failover(leader: Leader, request: v1.PlanFailoverRequest) -> v1.RecoveryPlan:
     """Return what is left of the failover of a link."""
-    wanted = convert.operation(v1.StartOperationRequest(failover=request, validate_only=True))
+    wanted = operation_of(request)
     return await _recovery_plan(leader, await leader.operations.planner(wanted).preview(), {})
 
 
 async def plan_failback(leader: Leader, request: v1.PlanFailbackRequest) -> v1.RecoveryPlan:
     """Return what is left of the failback of a link."""
-    options = v1.Failback(
-        link=request.link, ignore_transactions=request.ignore_transactions, accept_risks=request.accept_risks
-    )
-    confirmed = Confirmation(at=convert.milliseconds(request.confirmed_at), risk_codes=tuple(request.accepted_codes))
-    wanted = convert.operation(v1.StartOperationRequest(failback=options, validate_only=True))
-    planner = Failback(leader.services, wanted.model_copy(update={"confirmation": confirmed}))
+    planner = Failback(leader.services, operation_of(request))
     plan = await (planner.next_for_client() if request.HasField("confirmed_at") else planner.preview())
     return await _recovery_plan(leader, plan, {})
 
@@ -99,13 +94,13 @@ async def _with_details(
         message.changes.lag_text = message.changes.lag_text or missing_records_of(lost)
     if plan.reason == SAVE_RECORDS:
         message.records_to_save.extend(convert.discards(*entry, describe) for entry in plan.discards.items())
-    if wanted.kind.is_for_link:
+    if wanted.row.is_for_link:
         message.plan.CopyFrom(await _recovery_plan(leader, plan, warnings))
     return message
 
 
 def _is_lost(wanted: Operation, result: v1.MirrorTopicResult) -> bool:
-    return wanted.kind is Kind.FAILOVER and result.mirror_topic.HasField("missing_at_failover")
+    return wanted.kind is Verb.FAILOVER and result.mirror_topic.HasField("missing_at_failover")
 
 
 async def _recovery_plan(leader: Leader, plan: OperationPlan, warnings: Mapping[str, None]) -> v1.RecoveryPlan:
@@ -138,7 +133,7 @@ def _report(leader: Leader, operation: Operation, step: steps.Step, taken: steps
         response = v1.ChangeMirrorTopicsResponse(
             results=[convert_mirrors.result(outcome, describe) for outcome in taken]
         )
-        if isinstance(step, Restore) and step.use is Use.RESTORE:
+        if isinstance(step, Operation) and step.kind is Verb.RESTORE:
             response = taken[0].error or convert_mirrors.truncations(
                 response.results[0].mirror_topic, taken[0].truncations or ()
             )

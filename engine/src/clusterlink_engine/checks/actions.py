@@ -7,10 +7,10 @@ from typing import NamedTuple
 from clusterlink_engine.base.printable import command_line
 from clusterlink_engine.model import transition_table
 from clusterlink_engine.model.links import Link, LinkMode
-from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase, TopicDisposal
 from clusterlink_engine.model.states import MirrorTopicState
 from clusterlink_engine.model.topic_settings import has_policy
-from clusterlink_engine.model.transition_table import Command
+from clusterlink_proto.operations.table import Verb
 
 
 class Remedy(StrEnum):
@@ -140,19 +140,19 @@ def allowed(
     has_failed, may_turn = state is MirrorTopicState.FAILED, link.mode is LinkMode.BIDIRECTIONAL
     is_stopped = mirror.phase is Phase.STOPPED
     candidates = (
-        (Remedy.PAUSE, Command.PAUSE, True),
-        (Remedy.RESUME, Command.RESUME, True),
-        (Remedy.PROMOTE, Command.PROMOTE, not has_failed),
-        (Remedy.FAILOVER, Command.FAILOVER, mirror.stop is not Stop.FAILOVER),
-        (Remedy.REVERSE, Command.REVERSE_AND_START, may_turn and not has_failed and mirror.stop is None),
-        (Remedy.CANCEL, Command.CANCEL, True),
-        (Remedy.REPAIR, Command.REPAIR, has_failed and not has_policy(mirror.desired, "compact")),
-        (Remedy.TRIM, Command.REPAIR, bool(mirror.diverged and mirror.visible_ranges)),
-        (Remedy.UNDO_FAILOVER, Command.UNDO, mirror.stop is Stop.FAILOVER),
-        (Remedy.REBUILD, Command.REBUILD, has_failed or has_warnings),
-        (Remedy.UNBLOCK_PRODUCERS, Command.UNBLOCK, True),
-        (Remedy.RESTORE, Command.RESTORE, may_turn),
-        (Remedy.DELETE, Command.KEEP_TOPIC, True),
+        (Remedy.PAUSE, Verb.PAUSE, True),
+        (Remedy.RESUME, Verb.RESUME, True),
+        (Remedy.PROMOTE, Verb.PROMOTE, not has_failed),
+        (Remedy.FAILOVER, Verb.FAILOVER, mirror.stop is not Verb.FAILOVER),
+        (Remedy.REVERSE, Verb.REVERSE_AND_START, may_turn and not has_failed and mirror.stop is None),
+        (Remedy.CANCEL, Verb.CANCEL, True),
+        (Remedy.REPAIR, Verb.REPAIR, has_failed and not has_policy(mirror.desired, "compact")),
+        (Remedy.TRIM, Verb.REPAIR, bool(mirror.diverged and mirror.visible_ranges)),
+        (Remedy.UNDO_FAILOVER, Verb.UNDO, mirror.stop is Verb.FAILOVER),
+        (Remedy.REBUILD, Verb.REBUILD, has_failed or has_warnings),
+        (Remedy.UNBLOCK_PRODUCERS, Verb.UNBLOCK, True),
+        (Remedy.RESTORE, Verb.RESTORE, may_turn),
+        (Remedy.DELETE, TopicDisposal.KEEP_TOPIC, True),
     )
     found = [action for action, command, applies in candidates if applies and transition_table.changes(mirror, command)]
     further = {

@@ -6,8 +6,9 @@ from typing import NamedTuple
 from clusterlink_engine.base.errors import Side
 from clusterlink_engine.base.printable import command_line, counted, some_of
 from clusterlink_engine.model.links import Direction, Link, LinkMode
-from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.routes import Route
+from clusterlink_proto.operations.table import Verb
 
 AFTER_A_DRILL = (
     "If it was a drill and applications have never left the remote cluster, mirror again. That only reads its topics."
@@ -40,7 +41,7 @@ def recovery(
     link: Link, mirrors: Sequence[MirrorTopic], routes: Sequence[Route], local_servers: Sequence[str]
 ) -> Recovery | None:
     """Describe a link with its mirror topics and routes. None unless it is between a failover and a failback."""
-    failed_over = [mirror for mirror in mirrors if mirror.stop is Stop.FAILOVER and mirror.phase is Phase.STOPPED]
+    failed_over = [mirror for mirror in mirrors if mirror.stop is Verb.FAILOVER and mirror.phase is Phase.STOPPED]
     restored = [mirror for mirror in mirrors if mirror.has_left_remote and mirror.origin.is_restored]
     terraform = _terraform(link, failed_over, restored, routes)
     if failed_over:

@@ -11,6 +11,7 @@ from io import TextIOWrapper
 from clusterlink_engine import __version__
 from clusterlink_engine.base.printable import describe_build
 from clusterlink_engine.cli.shared.parser import EXIT_FAILURE, Parser, add_global_options, check_global_options
+from clusterlink_proto.operations.table import OPERATIONS, Verb
 
 _EXIT_INTERRUPTED = 130  # As shells report a program that Ctrl-C has ended.
 
@@ -96,6 +97,12 @@ def _mirror(parser: Parser) -> None:
     commands.add(verbs)
     changes.add(verbs)
     restore.add(verbs)
+    parser.tasks = {
+        "look": ("list", "describe"),
+        "set up": ("create", "update", "pause", "resume", "delete"),
+        "move applications": ("promote", "failover", "reverse-and-start", "truncate-and-restore"),
+        "correct a failure": ("repair", "rebuild"),
+    }
     confluent.add_options(parser)
 
 
@@ -146,8 +153,8 @@ def _help(parser: Parser) -> None:
 # In the order in which the help lists them: what operators need first comes first.
 _COMMANDS = (
     ("status", "show what needs attention, the worst first", _of("status")),
-    ("failover", "go on without the remote cluster: all routes and topics of a link", _of("recovery", "add_failover")),
-    ("failback", "return to the remote cluster after a failover", _of("recovery", "add_failback")),
+    ("failover", OPERATIONS[Verb.LINK_FAILOVER].help, _of("recovery", "add_failover")),
+    ("failback", OPERATIONS[Verb.FAILBACK].help, _of("recovery", "add_failback")),
     ("set-aside", "list, save and drop records that had to give up their offsets", _of("set_aside")),
     ("cancel", "end an operation that `status` shows", _of("recovery", "add_cancel")),
     ("events", "show what happened to links and mirror topics, and who did it", _of("events")),

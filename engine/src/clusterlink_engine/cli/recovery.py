@@ -9,61 +9,36 @@ import grpc
 from clusterlink_engine.api.plain import to_plain
 from clusterlink_engine.base.printable import command_line, printable
 from clusterlink_engine.cli.mirror import restore
-from clusterlink_engine.cli.mirror.restore import add_tail_options, save_all
-from clusterlink_engine.cli.route.progress import add_dead_gateway
+from clusterlink_engine.cli.mirror.restore import save_all
 from clusterlink_engine.cli.shared import waiting
 from clusterlink_engine.cli.shared.common import (
     UsageError,
     add_question,
-    add_transactions_option,
     ask,
     asks_engine,
     is_confirmed,
 )
+from clusterlink_engine.cli.shared.operations import add_flags, chosen, flags_of, preview_request
 from clusterlink_engine.cli.shared.output import for_scripts, is_for_scripts, print_dry_run, print_error, print_warning
 from clusterlink_engine.cli.shared.parser import EXIT_FAILURE, Parser
 from clusterlink_proto import v1
+from clusterlink_proto.operations.table import OPERATIONS, OperationSpec, Verb
 
+_FAILOVER, _UNDO, _FAILBACK = (OPERATIONS[verb] for verb in (Verb.LINK_FAILOVER, Verb.UNDO, Verb.FAILBACK))
 _REPEAT = f"Repeat it at any time to watch it again. The exit code is {waiting.EXIT_WAITING} if it is not complete yet."
 
 
 def add_failover(parser: Parser) -> None:
     """Add the arguments of `failover`."""
-    parser.description = (
-        "Fails all routes and mirror topics of a link over to the local cluster, without the remote one. Records that the "
-        f"mirror topics lack are lost. {_REPEAT}"
-    )
-    _add_common(parser, "only show what would be lost, change nothing")
-    add_dead_gateway(parser)
-    parser.add_argument(
-        "--skip-offsets",
-        type=int,
-        default=0,
-        metavar="COUNT",
-        help="unless gateways know the loss, let each partition skip this many further offsets, so that none is used twice",
-    )
-    parser.add_argument(
-        "--undo",
-        action="store_true",
-        help="after a drill, make the topics mirrors again; what was written to them is set aside, "
-        "and the remote topics are only read",
-    )
-    add_tail_options(parser)
+    _add_common(parser, _FAILOVER, "only show what would be lost, change nothing")
+    parser.add_argument("--undo", action="store_true", help=f"{_UNDO.help}; the following options are for that")
+    add_flags(parser, _UNDO)
     asks_engine(parser, _fail_over)
 
 
 def add_failback(parser: Parser) -> None:
     """Add the arguments of `failback`."""
-    parser.description = (
-        "Makes the former sources of a link mirrors, waits until they have caught up, and moves routes and topics back to "
-        f"the remote cluster. It stops while clients without a gateway run, and names them. {_REPEAT}"
-    )
-    _add_common(parser, "only show what is left to do, and what would be set aside")
-    add_tail_options(parser, may_trim=False)
-    parser.add_argument(
-        "--unattended", action="store_true", help="let the engine move applications after this command has ended"
-    )
-    add_transactions_option(parser)
+    _add_common(parser, _FAILBACK, "only show what is left to do, and what would be set aside")
     asks_engine(parser, _fail_back)
 
 
@@ -74,38 +49,29 @@ def add_cancel(parser: Parser) -> None:
     asks_engine(parser, _cancel)
 
 
-def _add_common(parser: Parser, dry_run: str) -> None:
+def _add_common(parser: Parser, row: OperationSpec, dry_run: str) -> None:
+    parser.description = f"{row.description} {_REPEAT}"
     parser.add_argument("link", metavar="LINK")
     parser.add_argument("--dry-run", action="store_true", help=dry_run)
     parser.add_argument("--timeout", type=int, metavar="SECONDS", help="longest time to wait; the engine continues")
     parser.set_defaults(wait=True)
     add_question(parser)
+    add_flags(parser, row)
 
 
 def _fail_over(channel: grpc.Channel, options: argparse.Namespace) -> int:
     if options.undo:
-        if options.dead_gateway or options.skip_offsets:
-            raise UsageError("--dead-gateway and --skip-offsets are for a failover, not for --undo; remove them")
-        fixed = {"action": v1.MIRROR_TOPIC_ACTION_UNDO_FAILOVER, "names": [], "all": True, "start_offset": ""}
-        return restore.run(channel, argparse.Namespace(**vars(options) | fixed, ignore_transactions=False))
-    if options.keep_diverged or options.trim or options.discard or options.save_to:
-        raise UsageError("--keep-diverged, --trim, --discard and --save-to are for --undo; add it, or remove them")
-    wanted = v1.PlanFailoverRequest(
-        link=options.link, dead_gateways=options.dead_gateway, skip_offsets=options.skip_offsets
-    )
-    request = v1.StartOperationRequest(failover=wanted, validate_only=True)
+        if wrong := chosen(options, _FAILOVER):
+            raise UsageError(f"--undo does not take {flags_of(wrong)}; remove one of them")
+        return restore.run(channel, argparse.Namespace(**vars(options), row=_UNDO, names=[], all=True))
+    if wrong := chosen(options, _UNDO):
+        raise UsageError(f"only --undo takes {flags_of(wrong)}; add it, or remove that")
+    request = preview_request(options, _FAILOVER)
     return _run(channel, options, request, ask(channel, request))
 
 
 def _fail_back(channel: grpc.Channel, options: argparse.Namespace) -> int:
-    wanted = v1.Failback(
-        link=options.link,
-        ignore_transactions=options.ignore_transactions,
-        accept_risks=options.yes,
-        keep_diverged=options.keep_diverged,
-        discard=options.discard,
-    )
-    request = v1.StartOperationRequest(failback=wanted, unattended=options.unattended, validate_only=True)
+    request = preview_request(options, _FAILBACK, accept_risks=options.yes)
     preview: v1.Operation = ask(channel, request)
     if options.dry_run:
         save_all(channel, preview.plan.discards, options.save_to)

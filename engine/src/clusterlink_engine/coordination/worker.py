@@ -12,7 +12,7 @@ from clusterlink_engine.coordination.mirror_ends import OwnEnds
 from clusterlink_engine.coordination.partition_counts import PartitionCounts
 from clusterlink_engine.coordination.shared_records import decoded
 from clusterlink_engine.model.links import Direction, Link
-from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, PartitionProgress, Phase, Stop
+from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, PartitionProgress, Phase
 from clusterlink_engine.model.protection import is_synchronous
 from clusterlink_engine.model.reach import Sights
 from clusterlink_engine.model.stored import Stored
@@ -25,6 +25,7 @@ from clusterlink_engine.replication.status import PartitionStatus, status_of
 from clusterlink_engine.runtime.flow import ReplicationFlow
 from clusterlink_engine.runtime.link import LinkRuntime
 from clusterlink_engine.state.view import View
+from clusterlink_proto.operations.table import Verb
 
 # Pause before a link starts again after an unexpected error, which will probably occur again.
 _PAUSE_SECONDS = 10.0
@@ -346,7 +347,7 @@ class LocalWorker:
                 cursor.fetch.recent = RecentBatches(
                     self.view.progress(mirror.name, mirror.topic_id, cursor.index).last_batches
                 )
-            if mirror.stop is Stop.FAILOVER and not cursor.is_ending:
+            if mirror.stop is Verb.FAILOVER and not cursor.is_ending:
                 cursor.store_recent_batches()
 
     def _track_ends(self, mirror: MirrorTopic, cursors: list[Cursor]) -> None:

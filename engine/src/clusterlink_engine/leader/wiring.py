@@ -88,9 +88,6 @@ class Commands:
 
     links: Links
     mirror_topics: MirrorTopics
-    rebuilds: Rebuilds
-    stops: StopCommands
-    restores: Restores
     bulk_changes: BulkChanges
     verifications: Verifications
 
@@ -138,7 +135,7 @@ class Routing:
             self.gateways,
             leader.reconciler.waits_for,
             self.checks.newcomers,
-            leader.commands.stops.source_now,
+            leader.commands.bulk_changes.stop_commands.source_now,
             status.lags,
             status.state_tracker.losses,
         )
@@ -269,7 +266,6 @@ class Leader:
             self.state,
             commands.links,
             commands.bulk_changes,
-            commands.restores,
             launch,
             descriptions,
             Previews(context, descriptions, status.lags, self.readiness, launch, self.turns),
@@ -282,20 +278,20 @@ class Leader:
 
     def _commands(self, context: LeaderContext, mirror_topics: MirrorTopics, verifications: Verifications) -> Commands:
         settings, status, tasks = self.settings, self.status, self._tasks
-        stops, restores = (
-            StopCommands(context, self.reconciler, status.lags),
-            Restores(context, status.writers, status.continuations, self.last_copies),
-        )
-        repairs = Repairs(context, status.writers, status.continuations, self.last_copies, self.journal)
-        return Commands(
-            Links(context, self.local, settings.limits, settings.state.topic),
+        comparing = status.writers, status.continuations, self.last_copies
+        changes = BulkChanges(
+            self.state,
             mirror_topics,
-            Rebuilds(context, mirror_topics, status.writers, status.continuations, self.last_copies),
-            stops,
-            restores,
-            BulkChanges(self.state, mirror_topics, stops, restores, repairs, status.former_sources, self.turns, tasks),
-            verifications,
+            StopCommands(context, self.reconciler, status.lags),
+            Restores(context, *comparing),
+            Repairs(context, *comparing, self.journal),
+            Rebuilds(context, mirror_topics, *comparing),
+            status.former_sources,
+            self.turns,
+            tasks,
         )
+        links = Links(context, self.local, settings.limits, settings.state.topic)
+        return Commands(links, mirror_topics, changes, verifications)
 
     def start(self) -> None:
         """Continue all unfinished operations, and start the loops."""

@@ -5,7 +5,6 @@ A command asks `given_up` what its request allows. Its step calls `secure` until
 
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import NamedTuple
 
 from clusterlink_engine.admin.destruction import OtherCopies
 from clusterlink_engine.base.errors import FailedPreconditionError, KafkaError, Side
@@ -16,24 +15,12 @@ from clusterlink_engine.lifecycle.status.continuations import ClusterTopic
 from clusterlink_engine.model import spans
 from clusterlink_engine.model.continuation import Continuation
 from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.record_sets import AtFailover, Cause, RecordCount
 from clusterlink_engine.model.spans import Spans
 from clusterlink_engine.set_aside.reading import RecordCounter, TopicLog
 from clusterlink_engine.set_aside.sets import Occasion, RecordSets
 from clusterlink_engine.set_aside.topic import CANNOT_SET_ASIDE
-
-
-class Consent(NamedTuple):
-    """What a request says about records that have no other copy.
-
-    Attributes:
-        discards: Whether they are deleted without setting them aside.
-        discards_shown: Whether that is so only if they cannot be set aside. The request has the log ends of its own
-            preview, and is refused if the topic has more.
-    """
-
-    discards: bool = False
-    discards_shown: bool = False
 
 
 class LastCopies:
@@ -52,14 +39,15 @@ class LastCopies:
         return await self._tallies.of(self._log(mirror, own), offsets)
 
     async def given_up(
-        self, mirror: MirrorTopic, own: ClusterTopic, consent: Consent, *, deleted: Spans, kept: Spans | None = None
+        self, mirror: MirrorTopic, own: ClusterTopic, request: Operation, *, deleted: Spans, kept: Spans | None = None
     ) -> Spans:
         """Return those of the last copies of a topic that a request gives up. The others are set aside.
 
         Args:
             mirror: Its record before the command.
             own: The topic.
-            consent: What the request says.
+            request: It gives records up with `discards`. If they cannot be set aside, it also does so if its user has seen
+                that in a preview, or has saved them.
             deleted: Last copies that the command deletes.
             kept: Last copies that stay in a diverged range.
 
@@ -67,10 +55,10 @@ class LastCopies:
             FailedPreconditionError: Records would be deleted that can neither be set aside nor are given up.
         """
         offsets = spans.union(deleted, kept or {})
-        if consent.discards or not offsets:
+        if request.discards or not offsets:
             return offsets
         why = await self.sets.topic.obstacle()
-        if why and consent.discards_shown:
+        if why and (request.discards_shown or request.saves_records):
             return offsets
         tally = await self.tally(mirror, own, deleted)
         if why and tally.records:

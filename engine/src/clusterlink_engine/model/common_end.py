@@ -42,6 +42,11 @@ class Common(NamedTuple):
     last_equal: int | None
     differs: bool
 
+    @classmethod
+    def assumed(cls, end: int) -> "Common":
+        """Return the result for logs of which no records were compared."""
+        return cls(end=end, last_equal=None, differs=False)
+
 
 def compare(
     own: Mapping[int, object],

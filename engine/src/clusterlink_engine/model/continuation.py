@@ -5,6 +5,7 @@ lacks, the user chooses between a new copy and a stored range in which the two l
 """
 
 from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
 from enum import StrEnum
 from types import MappingProxyType
 from typing import NamedTuple
@@ -15,25 +16,20 @@ from clusterlink_engine.model.diverged import MAX_RANGES, Diverged, Ranges
 from clusterlink_engine.model.spans import Spans
 
 
-class Use(StrEnum):
-    """Command that makes an existing topic of a mirror topic its mirror. The values are those of the actions."""
+class Differences(StrEnum):
+    """What a user has chosen for a topic with records that its source lacks. The option has the names in lower case."""
 
-    RESTORE = "TRUNCATE_AND_RESTORE"
-    """The former source becomes the mirror."""
-    UNDO = "UNDO_FAILOVER"
-    """The former mirror becomes the mirror again."""
-    REPAIR = "REPAIR"
-    """The failed partitions of the mirror continue."""
-
-
-class Tails(StrEnum):
-    """What a user has chosen for records that only the topic has which becomes the mirror."""
-
-    DELETE = "DELETE"
-    """They are set aside, and the topic is deleted and copied again."""
+    REFUSE = "REFUSE"
     KEEP = "KEEP"
     TRIM = "TRIM"
     """They are set aside, and all records of the partition up to the end of the tail are deleted."""
+    RECOPY = "DELETE"
+    """They are set aside, and the topic is deleted and copied again."""
+
+    @property
+    def needs_equal_logs(self) -> bool:
+        """Whether a topic continues only if it has no such records."""
+        return self in (Differences.REFUSE, Differences.RECOPY)
 
 
 class Truncation(NamedTuple):
@@ -51,8 +47,12 @@ def offsets_of(truncations: Iterable[Truncation]) -> Spans:
     return spans.union(*({cut.partition: [(cut.offset, cut.offset + cut.size)]} for cut in truncations))
 
 
-class LogPair(NamedTuple):
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LogPair:
     """Log of a partition that is to become the mirror, beside that of its source.
+
+    Invariant: 0 <= start <= end, and common.end <= end. Records from `common.end` on are only in this log. The offsets of
+    the source are read at another moment, and `expected` is stored, so they can be anywhere.
 
     Attributes:
         start: Log start.
@@ -71,6 +71,11 @@ class LogPair(NamedTuple):
     expected: int
     common: Common
     expired: int = 0
+
+    @classmethod
+    def equal_to(cls, end: int) -> "LogPair":
+        """Return two logs that are known to be equal from 0 to their common end."""
+        return cls(start=0, end=end, source_start=0, source_end=end, expected=end, common=Common.assumed(end))
 
     @property
     def first_kept(self) -> int:
@@ -140,7 +145,7 @@ class Continuation(NamedTuple):
         """Whether no record was ever written to it."""
         return not any(self.ends.values())
 
-    def why_not(self, tails: Tails) -> str:
+    def why_not(self, differences: Differences) -> str:
         """Return why the topic cannot continue with this choice, as a clause. Empty if it can."""
         if self.obstacle:
             return self.obstacle
@@ -148,25 +153,27 @@ class Continuation(NamedTuple):
             if standing.is_contradicted:
                 return f"partition {index} has no record in common with its source, and differs at offset {standing.common.end}"
         for index, standing in self.partitions.items():
-            if standing.tail and (self.is_compacted or tails is Tails.DELETE):
-                what = "it is compacted, and " if tails is not Tails.DELETE else ""
+            if standing.tail and (self.is_compacted or differences.needs_equal_logs):
+                what = "" if differences.needs_equal_logs else "it is compacted, and "
                 return f"{what}partition {index} differs from its source from offset {standing.common.end} on"
         for index, standing in self.partitions.items():
-            if tails is Tails.DELETE and not standing.is_shown:
+            if differences.needs_equal_logs and not standing.is_shown:
                 return f"its source has deleted the records of partition {index} that could show that both are equal"
-            if tails is Tails.KEEP and standing.tail and len(self.ranges.get(index, ())) >= MAX_RANGES:
+            if differences is Differences.KEEP and standing.tail and len(self.ranges.get(index, ())) >= MAX_RANGES:
                 return f"partition {index} has {MAX_RANGES} diverged ranges already"
-        return "a transaction on it has not ended" if self.is_open and tails is Tails.DELETE else ""
+        return "a transaction on it has not ended" if self.is_open and differences.needs_equal_logs else ""
 
-    def is_copied_again(self, tails: Tails) -> bool:
+    def is_copied_again(self, differences: Differences) -> bool:
         """Return whether a restore or undo deletes the topic. If it cannot continue either, that is refused."""
-        is_allowed = tails is Tails.DELETE or self.is_empty or (self.is_compacted and self.tail > 0)
-        return is_allowed and bool(self.why_not(tails))
+        cannot_keep = self.is_compacted and self.tail > 0 and not differences.needs_equal_logs
+        is_allowed = differences is Differences.RECOPY or self.is_empty or cannot_keep
+        return is_allowed and bool(self.why_not(differences))
 
     def kept(self, ranges: Ranges, now: int) -> dict[int, tuple[Diverged, ...]]:
         """Return the ranges of the mirror topic after it has continued at the time `now`."""
         found = diverged.below(ranges, self.ends)
-        for index, (_, end, _, _, _, common, _) in self.partitions.items():
+        for index, log in self.partitions.items():
+            common, end = log.common, log.end
             if common.end < end:
                 entry = common.end if common.last_equal is None else common.last_equal + 1
                 new = Diverged(common.end, end, entry, now + self.retention_ms if self.retention_ms >= 0 else 0)
@@ -208,15 +215,15 @@ class Continuation(NamedTuple):
         followed = {index: min(log.source_start, log.end) for index, log in logs.items() if self.begins_to_follow}
         return followed | {index: max(end, followed.get(index, 0)) for index, end in trimmed.items()}
 
-    def removed(self, tails: Tails) -> dict[int, int]:
+    def removed(self, differences: Differences) -> dict[int, int]:
         """Return the offsets below which records are deleted with this choice."""
-        if self.is_copied_again(tails):
+        if self.is_copied_again(differences):
             return self.ends
-        return self.new_starts(self.trimmed() if tails is Tails.TRIM else {})
+        return self.new_starts(self.trimmed() if differences is Differences.TRIM else {})
 
-    def trim_sizes(self, tails: Tails) -> dict[int, int]:
+    def trim_sizes(self, differences: Differences) -> dict[int, int]:
         """Return how many offsets each partition loses by a trim, with those whose records its source has."""
-        logs, is_trim = self.logs, tails is Tails.TRIM and not self.is_copied_again(tails)
+        logs, is_trim = self.logs, differences is Differences.TRIM and not self.is_copied_again(differences)
         ends = self.trimmed() if is_trim else {}
         return {index: max(end - logs[index].start, 0) for index, end in ends.items() if index in logs}
 
@@ -226,12 +233,12 @@ class Continuation(NamedTuple):
         is_outside = log is not None and (first >= log.common.end or end <= log.source_start or self.begins_to_compact)
         return is_outside or any(each.first <= first and end <= each.end for each in self.ranges.get(index, ()))
 
-    def losses(self, tails: Tails) -> list[Truncation]:
+    def losses(self, differences: Differences) -> list[Truncation]:
         """Return the records that are deleted and that the source lacks.
 
         Each partition that continues has a last entry that ends at its log end, also if it is empty.
         """
-        removed, found = self.removed(tails), []
+        removed, found = self.removed(differences), []
         only_here = spans.without(spans.below(removed), self.elsewhere)
         for index, log in self.logs.items():
             tail = max(log.common.end, log.start) if removed.get(index, 0) >= log.end else log.end

@@ -9,10 +9,9 @@ from itertools import zip_longest
 from clusterlink_engine.base.errors import FailedPreconditionError, InvalidArgumentError, Side
 from clusterlink_engine.base.printable import command_line, counted, some_of
 from clusterlink_engine.model import switchovers
-from clusterlink_engine.model.continuation import Use
 from clusterlink_engine.model.gateway_reports import WitnessReport
 from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop, StopOptions
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase, StopOptions
 from clusterlink_engine.model.producer_ids import virtual_id
 from clusterlink_engine.model.routes import (
     FENCED,
@@ -28,6 +27,7 @@ from clusterlink_engine.model.routes import (
     source_side,
 )
 from clusterlink_engine.model.switchovers import Mirrors
+from clusterlink_proto.operations.table import Verb
 
 # Each skipped offset is a marker, and clients wait while they are written.
 MAX_SKIP_OFFSETS = 1_000_000
@@ -143,7 +143,7 @@ def still_abandoned(route: Route, mirrors: Mirrors) -> tuple[str, ...]:
     def is_abandoned(name: str) -> bool:
         mirror = mirrors.get(name)
         if route.active is Side.REMOTE:
-            return mirror is None or mirror.stop is Stop.FAILOVER
+            return mirror is None or mirror.stop is Verb.FAILOVER
         return (
             mirror is not None and mirror.phase is not Phase.STOPPED and mirror.direction is Direction.REMOTE_TO_LOCAL
         )
@@ -166,7 +166,7 @@ def left_behind(route: Route, mirrors: Mirrors) -> list[str]:
     stopped = [
         mirror.name
         for mirror in route.mirrors_among(mirrors.values())
-        if mirror.stop is Stop.FAILOVER and source_side(mirror.direction) is route.active
+        if mirror.stop is Verb.FAILOVER and source_side(mirror.direction) is route.active
     ]
     return [] if route.is_switching else sorted({*stopped, *route.abandoned_topics})
 
@@ -176,18 +176,18 @@ def has_open_old_cluster(route: Route) -> bool:
     return route.is_failover and not route.is_switching and not failover_of(route).has_fenced_old_cluster
 
 
-def check_not_active(mirror: MirrorTopic, routes: Iterable[Route], use: Use = Use.RESTORE) -> None:
+def check_not_active(mirror: MirrorTopic, routes: Iterable[Route], verb: Verb = Verb.RESTORE) -> None:
     """Raise FailedPreconditionError if a restore or undo would make the topic a mirror to which a route leads."""
     for route in routes:
         is_here = source_side(mirror.direction) is not route.active or route.is_switching
-        if use is Use.UNDO and route.covers(mirror) and is_here:
+        if verb is Verb.UNDO and route.covers(mirror) and is_here:
             raise FailedPreconditionError(
                 f'The route "{route.name}" has moved its clients to the topic "{mirror.name}", so the failover cannot be '
                 f"undone. Move them back with `{command_line('failback', [mirror.link])}`.",
                 field="name",
                 reason="ROUTE_HAS_CLIENTS",
             )
-        if use is Use.RESTORE and route.covers(mirror) and source_side(mirror.direction) is route.active:
+        if verb is Verb.RESTORE and route.covers(mirror) and source_side(mirror.direction) is route.active:
             move = f"Move them with `{command_line('route failover', [route.name])}` first, or take"
             raise FailedPreconditionError(
                 f'The route "{route.name}" leads its clients to the topic "{mirror.name}" of the {route.active} cluster, '

@@ -15,6 +15,7 @@ from clusterlink_engine.model.spans import Span, Spans
 from clusterlink_engine.model.states import MirrorError, MirrorWarning
 from clusterlink_engine.model.stored import Named, Since, Stored
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, FORCED, desired_settings, is_only_compacted
+from clusterlink_proto.operations.table import Verb
 
 
 class Phase(StrEnum):
@@ -65,24 +66,6 @@ class TopicDisposal(StrEnum):
     """Delete the topic, unless the mirror topic is STOPPED, because other clients may have written to it since."""
     DELETE_TOPIC_WITH_DATA = "DELETE_TOPIC_WITH_DATA"
     """Delete the topic, even if other clients have written to it."""
-
-
-class Stop(StrEnum):
-    """Operation that stopped a mirror topic."""
-
-    PROMOTE = "PROMOTE"
-    """Stop after all records of the source have arrived."""
-    FAILOVER = "FAILOVER"
-    """Stop immediately, even if records are missing."""
-    REVERSE_AND_START = "REVERSE_AND_START"
-    """Swap source and mirror as soon as both topics are equal."""
-    REVERSE_AND_PAUSE = "REVERSE_AND_PAUSE"
-    """Like REVERSE_AND_START, but the new mirror is paused."""
-
-    @property
-    def is_reverse(self) -> bool:
-        """Whether the operation reverses the direction."""
-        return self in (Stop.REVERSE_AND_START, Stop.REVERSE_AND_PAUSE)
 
 
 class PartitionFailure(Stored):
@@ -190,7 +173,8 @@ class StopOptions(Stored):
 class Stopping(Stored):
     """Operation that stops or has stopped the mirroring."""
 
-    stop: Stop | None = None
+    stop: Verb | None = None
+    """Always one for which `is_stop` is true."""
     options: Annotated[StopOptions, Since(10)] = Field(default=StopOptions(), alias="terms")  # words: stored name
     was_paused: bool = False
     """Whether the mirror topic was paused before a promote or reverse. It is paused again if that is cancelled."""
@@ -386,7 +370,7 @@ class MirrorTopic(Named):
         return self.retention_ms if self.direction is Direction.LOCAL_TO_REMOTE else 0
 
     @property
-    def stop(self) -> Stop | None:
+    def stop(self) -> Verb | None:
         """Operation that stops or has stopped the mirroring."""
         return self.stopping.stop
 
@@ -399,6 +383,11 @@ class MirrorTopic(Named):
     def is_restoring(self) -> bool:
         """Whether a restore or undo is in progress."""
         return self.replacement.restoring
+
+    @property
+    def is_copied_again(self) -> bool:
+        """Whether a restore or undo that deletes its topic is in progress."""
+        return self.is_restoring and bool(self.replacement.replaces)
 
     @property
     def has_left_remote(self) -> bool:

@@ -1,52 +1,16 @@
-"""Stored record of an operation: what a user has asked for and confirmed. How far it is follows from other records."""
+"""Request for an operation: what a user has asked for and confirmed. How far it is follows from other records."""
 
-from collections.abc import Mapping
-from enum import StrEnum
+from collections.abc import Iterable, Mapping
 from hashlib import blake2b
-from typing import Annotated
+from typing import Annotated, NamedTuple
 
 from pydantic import Field
 
-from clusterlink_engine.model.continuation import Tails, Use
+from clusterlink_engine.model.continuation import Differences, Truncation
 from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.mirrors import MirrorTopic, StopOptions
+from clusterlink_engine.model.mirrors import MirrorTopic, StopOptions, TopicDisposal
 from clusterlink_engine.model.stored import Named, Since, Stored
-
-
-class Kind(StrEnum):
-    """What an operation does. The first two are for a whole link, and the others for mirror topics."""
-
-    LINK_FAILOVER = "LINK_FAILOVER"
-    FAILBACK = "FAILBACK"
-    PROMOTE = "PROMOTE"
-    FAILOVER = "FAILOVER"
-    REVERSE_AND_START = "REVERSE_AND_START"
-    REVERSE_AND_PAUSE = "REVERSE_AND_PAUSE"
-    TRUNCATE_AND_RESTORE = "TRUNCATE_AND_RESTORE"
-    UNBLOCK_PRODUCERS = "UNBLOCK_PRODUCERS"
-    UNDO_FAILOVER = "UNDO_FAILOVER"
-    REPAIR = "REPAIR"
-    ADOPT = "ADOPT"
-
-    @property
-    def is_for_link(self) -> bool:
-        """Whether it is for a whole link."""
-        return self in (Kind.LINK_FAILOVER, Kind.FAILBACK)
-
-    @property
-    def is_reverse(self) -> bool:
-        """Whether it swaps source and mirror without a copy."""
-        return self in (Kind.REVERSE_AND_START, Kind.REVERSE_AND_PAUSE)
-
-    @property
-    def use(self) -> Use | None:
-        """How it makes existing topics of mirror topics their mirrors, if it does."""
-        return Use.RESTORE if self is Kind.FAILBACK else next((use for use in Use if use.value == self.value), None)
-
-    @property
-    def is_stored(self) -> bool:
-        """Whether it has several stages. Of the others, the phases of mirror topics and routes say everything."""
-        return self in (Kind.FAILBACK, Kind.TRUNCATE_AND_RESTORE, Kind.UNDO_FAILOVER)
+from clusterlink_proto.operations.table import OPERATIONS, OperationSpec, Verb
 
 
 def checksum(name: str, direction: Direction) -> int:
@@ -85,37 +49,80 @@ def loss_of(mirror: MirrorTopic, ends: Mapping[int, int]) -> dict[int, tuple[int
     return {checksum(mirror.name, mirror.direction.reversed): beyond} if any(beyond) else {}
 
 
-class Operation(Named):
-    """Request of a user. The .proto file describes the options. Its name is the id of the operation."""
+class Accepted(NamedTuple):
+    """What a caller has accepted for the one topic that becomes the mirror.
 
-    kind: Kind
+    Attributes:
+        ends: Its log ends in the caller's own preview. The command is refused if it has received records since.
+        may_delete: Whether it may be deleted and copied again.
+        saved: Records of which the caller has a copy. If it is given, the topic may lose no others.
+        last_copies: What it would lose now, if that was looked up.
+    """
+
+    ends: dict[int, int] | None = None
+    may_delete: bool = True
+    saved: tuple[Truncation, ...] = ()
+    last_copies: tuple[Truncation, ...] = ()
+
+
+class Operation(Named):
+    """Request of a user, from the API to the commands. `clusterlink_proto.operations.options` describes its options.
+
+    If a planner runs it, its name is the id of the operation, and each step for mirror topics is such a request too.
+    """
+
+    name: str = ""
+    kind: Verb
     link: str = ""
+    """Link of all its mirror topics. If it is empty, any link is accepted."""
     names: tuple[str, ...] = Field(default=(), exclude=True)
     """Mirror topics that the user has named. They are not stored, because `confirmation` has those that change."""
     is_for_all: bool = False
+
     direction: Direction | None = None
     options: StopOptions = StopOptions()
     is_together: bool = False
     is_forced: bool = False
     start: str = ""
-    tails: Tails = Tails.DELETE
+    differences: Differences = Field(default=Differences.RECOPY, validation_alias="tails", serialization_alias="tails")
     dead_gateways: tuple[str, ...] = ()
     ignores_transactions: bool = False
     accepts_risks: bool = False
     waits_for_copy: bool = False
-    saves_records: bool = False
+    is_unattended: bool = False
     discards: Annotated[bool, Since(14)] = False
+    disposal: TopicDisposal | None = Field(default=None, exclude=True)
+
+    saves_records: bool = False
     discards_shown: Annotated[bool, Since(14)] = False
     """Whether its user has seen a preview which said that records cannot be set aside, and so are discarded."""
-    is_unattended: bool = False
     resumes: bool = False
     """Whether a failback still has to resume what is paused. It does not undo a later pause."""
+    is_automatic: bool = Field(default=False, exclude=True)
+    """Whether adopted topics count as automatic mirror topics, because the link selects them."""
+    is_unseen: bool = Field(default=False, exclude=True)
+    """Whether no user sees its preview."""
     confirmation: Confirmation = Confirmation()
+    accepted: Accepted = Field(default=Accepted(), exclude=True)
     caller: str = ""
     client: str = ""
     """As in an event. The history names both for each step."""
     started_at: int = 0
 
+    @property
+    def row(self) -> OperationSpec:
+        """Its row in the table of operations."""
+        return OPERATIONS[self.kind]
+
+    @property
+    def topic_verb(self) -> Verb:
+        """What it first does with each of its mirror topics."""
+        return {Verb.FAILBACK: Verb.RESTORE, Verb.LINK_FAILOVER: Verb.FAILOVER}.get(self.kind, self.kind)
+
+    def step(self, verb: Verb, names: Iterable[str], **changes: object) -> "Operation":
+        """Return the request for some mirror topics that has its options."""
+        return self.model_copy(update={"kind": verb, "names": tuple(names), "is_for_all": False, **changes})
+
     def oldest_format(self) -> int:
         """See `Stored`."""
-        return 13
+        return 14 if self.differences is Differences.REFUSE else 13

@@ -14,9 +14,10 @@ from clusterlink_engine.base.printable import command_line, some_of
 from clusterlink_engine.model import failovers
 from clusterlink_engine.model.gateway_reports import MAX_UNMIRRORED_TOPICS, GatewayReport
 from clusterlink_engine.model.links import Direction, Link
-from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.properties import MAX_BYTES_PER_SECOND, value_of
 from clusterlink_engine.model.routes import Route, RouteSpec
+from clusterlink_proto.operations.table import Verb
 
 WAITING_MS = 1000
 """A route is WAITING if a response has been held for this time."""
@@ -57,7 +58,7 @@ def wanted_topics(route: Route, mirrors: Iterable[MirrorTopic], caught_up: Colle
         for mirror in route.mirrors_among(mirrors)
         if mirror.direction is Direction.REMOTE_TO_LOCAL
         and mirror.name in route.topic_ids
-        and not (mirror.stop is Stop.PROMOTE and mirror.phase is not Phase.PROMOTING)
+        and not (mirror.stop is Verb.PROMOTE and mirror.phase is not Phase.PROMOTING)
         and (route.protects(mirror) or mirror.name in caught_up)
     }
 

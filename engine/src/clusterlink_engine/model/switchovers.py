@@ -10,7 +10,7 @@ from typing import TypedDict, Unpack
 from clusterlink_engine.base.errors import FailedPreconditionError, Side
 from clusterlink_engine.base.printable import duration, some_of
 from clusterlink_engine.model import route_rules, transition_table, transitions
-from clusterlink_engine.model.mirrors import JointStop, MirrorTopic, Phase, Stop, StopOptions
+from clusterlink_engine.model.mirrors import JointStop, MirrorTopic, Phase, StopOptions
 from clusterlink_engine.model.routes import (
     HOLDING_WRITES,
     IRREVERSIBLE,
@@ -25,6 +25,7 @@ from clusterlink_engine.model.routes import (
     SwitchoverResult,
     source_side,
 )
+from clusterlink_proto.operations.table import Verb
 
 PREPARATION_MS = 60_000
 """Time limit for the phase PREPARING, in which clients work."""
@@ -126,7 +127,7 @@ def started(route: Route, to: Side, max_pause_ms: int, mirrors: Mirrors, now: in
     if problem := _unfit(preparing, mirrors):
         raise FailedPreconditionError(problem, field="name", reason="MIRROR_TOPIC_NOT_READY")
     for mirror in moving(preparing, mirrors):
-        transition_table.outcome(mirror, transition_table.Command.REVERSE_AND_START)
+        transition_table.outcome(mirror, Verb.REVERSE_AND_START)
     return preparing
 
 
@@ -168,7 +169,7 @@ def reversing(route: Route, mirrors: Mirrors, joint_stop_id: str) -> tuple[Route
         raise FailedPreconditionError(problem)
     joint_stop = JointStop(id=joint_stop_id, size=len(switchover_of(route).topics))
     found = [
-        transitions.stop_when_equal(mirror, Stop.REVERSE_AND_START, _HELD, joint_stop=joint_stop)
+        transitions.stop_when_equal(mirror, Verb.REVERSE_AND_START, _HELD, joint_stop=joint_stop)
         for mirror in moving(route, mirrors)
     ]
     return updated(route, joint_stop_id=joint_stop_id), [mirror for mirror in found if isinstance(mirror, MirrorTopic)]
@@ -277,7 +278,7 @@ def unwritable(route: Route, mirrors: Mirrors) -> list[str]:
 
 def is_failed_over(route: Route, mirrors: Mirrors) -> bool:
     """Return whether a user has given the old cluster up."""
-    return any(mirror.stop is Stop.FAILOVER for mirror in moving(route, mirrors))
+    return any(mirror.stop is Verb.FAILOVER for mirror in moving(route, mirrors))
 
 
 def switched(

@@ -7,33 +7,14 @@ from typing import NamedTuple
 
 from clusterlink_engine.base.errors import FailedPreconditionError
 from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.mirrors import (
-    MirrorTopic,
-    Phase,
-    Stop,
-)
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase, TopicDisposal
+from clusterlink_proto.operations.table import Verb
 
 
-class Command(Enum):
-    """What a user asks for."""
+class Edit(Enum):
+    """Command of a user that is not an operation."""
 
     UPDATE = auto()
-    PAUSE = auto()
-    RESUME = auto()
-    REBUILD = auto()
-    PROMOTE = auto()
-    REVERSE_AND_START = auto()
-    REVERSE_AND_PAUSE = auto()
-    CANCEL = auto()
-    FAILOVER = auto()
-    UNBLOCK = auto()
-    ACKNOWLEDGE = auto()
-    RESTORE = auto()
-    UNDO = auto()
-    REPAIR = auto()
-    KEEP_TOPIC = auto()
-    DELETE_TOPIC = auto()
-    DELETE_TOPIC_WITH_DATA = auto()
 
 
 class StepResult(Enum):
@@ -227,7 +208,7 @@ def _failback(row: Mapping[Phase, Cell]) -> dict[Phase, Cell]:
     return {phase: If(has_other_name, _RENAMED, cell) for phase, cell in row.items()}
 
 
-def _orderly_stop(stop: Stop) -> dict[Phase, Cell]:
+def _orderly_stop(stop: Verb) -> dict[Phase, Cell]:
     """Return the row of a promote or reverse."""
 
     def is_same(mirror: MirrorTopic) -> bool:
@@ -263,17 +244,19 @@ def _removal(cell: Cell, *, stopped: Cell, stopping: Cell = _STOPPING) -> dict[P
     )
 
 
-TABLE: Mapping[Command | StepResult, Mapping[Phase, Cell]] = {
-    Command.UPDATE: _while_mirrored(Special.SAME),
-    Command.PAUSE: _while_mirrored(If(lambda mirror: mirror.paused, Unchanged("it was paused already"), Special.SAME)),
-    Command.RESUME: _while_mirrored(If(lambda mirror: mirror.paused, Special.SAME, Unchanged("it was not paused"))),
-    Command.REBUILD: _while_mirrored(
+Trigger = Verb | TopicDisposal | Edit | StepResult
+
+TABLE: Mapping[Trigger, Mapping[Phase, Cell]] = {
+    Edit.UPDATE: _while_mirrored(Special.SAME),
+    Verb.PAUSE: _while_mirrored(If(lambda mirror: mirror.paused, Unchanged("it was paused already"), Special.SAME)),
+    Verb.RESUME: _while_mirrored(If(lambda mirror: mirror.paused, Special.SAME, Unchanged("it was not paused"))),
+    Verb.REBUILD: _while_mirrored(
         Unchanged("it is not being mirrored"), {(SEEDING, ACTIVE): CLEARING, (CLEARING, CREATING): IN_PROGRESS}
     ),
-    Command.PROMOTE: _orderly_stop(Stop.PROMOTE),
-    Command.REVERSE_AND_START: _failback(_orderly_stop(Stop.REVERSE_AND_START)),
-    Command.REVERSE_AND_PAUSE: _failback(_orderly_stop(Stop.REVERSE_AND_PAUSE)),
-    Command.CANCEL: _row(
+    Verb.PROMOTE: _orderly_stop(Verb.PROMOTE),
+    Verb.REVERSE_AND_START: _failback(_orderly_stop(Verb.REVERSE_AND_START)),
+    Verb.REVERSE_AND_PAUSE: _failback(_orderly_stop(Verb.REVERSE_AND_PAUSE)),
+    Verb.CANCEL: _row(
         _NOT_PROMOTING,
         {
             PROMOTING: ACTIVE,
@@ -281,7 +264,7 @@ TABLE: Mapping[Command | StepResult, Mapping[Phase, Cell]] = {
             (SEALING, RELEASING): _TOO_LATE,
         },
     ),
-    Command.FAILOVER: _row(
+    Verb.FAILOVER: _row(
         SEALING,
         {
             CLEARING: _BEING_CLEARED,
@@ -289,14 +272,14 @@ TABLE: Mapping[Command | StepResult, Mapping[Phase, Cell]] = {
             COMPARING: _NOT_ADOPTED,
             (SEALING, RELEASING): If(lambda mirror: mirror.is_being_reversed, Special.SAME, IN_PROGRESS),
             STOPPED: If(
-                lambda mirror: mirror.stop is Stop.FAILOVER, Unchanged("it was a normal topic already"), _STOPPED
+                lambda mirror: mirror.stop is Verb.FAILOVER, Unchanged("it was a normal topic already"), _STOPPED
             ),
             DETACHING: If(can_take_back, Special.AS_BEFORE, _LEAVING),
             DELETING: _LEAVING,
         },
     ),
-    Command.ACKNOWLEDGE: _row(_NOT_STOPPED, {STOPPED: Special.SAME}),
-    Command.UNBLOCK: _row(
+    Verb.ACKNOWLEDGE: _row(_NOT_STOPPED, {STOPPED: Special.SAME}),
+    Verb.UNBLOCK: _row(
         Unchanged("its producers were not blocked"),
         {
             (PROMOTING, SEALING, RELEASING, REVERSING): _STOPPING,
@@ -305,7 +288,7 @@ TABLE: Mapping[Command | StepResult, Mapping[Phase, Cell]] = {
             ),
         },
     ),
-    Command.RESTORE: _failback(
+    Verb.RESTORE: _failback(
         _row(
             _NOT_STOPPED,
             {
@@ -322,23 +305,25 @@ TABLE: Mapping[Command | StepResult, Mapping[Phase, Cell]] = {
             },
         )
     ),
-    Command.UNDO: _row(
+    Verb.UNDO: _row(
         If(lambda mirror: mirror.is_restoring, IN_PROGRESS, Unchanged("it was not failed over")),
         {
-            STOPPED: If(lambda mirror: mirror.stop is Stop.FAILOVER, CLEARING, _PROMOTED),
+            STOPPED: If(lambda mirror: mirror.stop is Verb.FAILOVER, CLEARING, _PROMOTED),
             (SEALING, RELEASING): _STOPPING,
             (DETACHING, DELETING): _LEAVING,
         },
     ),
-    Command.REPAIR: _row(_NOT_REPAIRABLE, {ACTIVE: Special.SAME, STOPPED: _WAS_STOPPED}),
+    Verb.REPAIR: _row(_NOT_REPAIRABLE, {ACTIVE: Special.SAME, STOPPED: _WAS_STOPPED}),
     # A mirror on the remote cluster can always be kept, because that cluster may be gone permanently.
-    Command.KEEP_TOPIC: _removal(
+    TopicDisposal.KEEP_TOPIC: _removal(
         If(is_remote, DETACHING, If(_has_fillers, DELETING, DETACHING)),
         stopped=DETACHING,
         stopping=If(is_remote, DETACHING, _STOPPING),
     ),
-    Command.DELETE_TOPIC: _removal(If(_replaces_normal_topic, _HAS_OTHER_DATA, DELETING), stopped=_HAS_OTHER_DATA),
-    Command.DELETE_TOPIC_WITH_DATA: _removal(DELETING, stopped=DELETING),
+    TopicDisposal.DELETE_TOPIC: _removal(
+        If(_replaces_normal_topic, _HAS_OTHER_DATA, DELETING), stopped=_HAS_OTHER_DATA
+    ),
+    TopicDisposal.DELETE_TOPIC_WITH_DATA: _removal(DELETING, stopped=DELETING),
     StepResult.CLEARED: {CLEARING: CREATING},
     StepResult.SOURCE_REPLACED: {CREATING: CLEARING},
     StepResult.CREATED: {CREATING: ACTIVE},
@@ -360,7 +345,7 @@ TABLE: Mapping[Command | StepResult, Mapping[Phase, Cell]] = {
 """The next phase. Commands have a cell for every phase. A step is stored only in the phase in which it ran."""
 
 
-def outcome(mirror: MirrorTopic, trigger: Command | StepResult) -> Phase | Unchanged:
+def outcome(mirror: MirrorTopic, trigger: Trigger) -> Phase | Unchanged:
     """Return the phase in which a mirror topic is after a command or a step, or why a command has nothing to do.
 
     Raises:
@@ -378,12 +363,12 @@ def outcome(mirror: MirrorTopic, trigger: Command | StepResult) -> Phase | Uncha
     return cell
 
 
-def changes(mirror: MirrorTopic, command: Command) -> bool:
+def changes(mirror: MirrorTopic, command: Trigger) -> bool:
     """Return whether a command is possible now, and has something to do."""
     return not isinstance(_cell(mirror, command), (Refusal, Unchanged))
 
 
-def _cell(mirror: MirrorTopic, trigger: Command | StepResult) -> Phase | Unchanged | Refusal | Special:
+def _cell(mirror: MirrorTopic, trigger: Trigger) -> Phase | Unchanged | Refusal | Special:
     cell = TABLE[trigger][mirror.phase]
     while isinstance(cell, If):
         cell = cell.then if cell.condition(mirror) else cell.otherwise

@@ -7,8 +7,9 @@ transaction of the state, so a command and a step never overwrite each other.
 from collections.abc import Collection, Mapping, Sequence
 from typing import Unpack
 
+from clusterlink_engine.base.errors import FailedPreconditionError
 from clusterlink_engine.model import diverged, spans
-from clusterlink_engine.model.continuation import Continuation, Tails
+from clusterlink_engine.model.continuation import Continuation, Differences
 from clusterlink_engine.model.diverged import Ranges
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import (
@@ -22,7 +23,6 @@ from clusterlink_engine.model.mirrors import (
     Replacement,
     Seed,
     SourceAtFailover,
-    Stop,
     StopOptions,
     Stopping,
     TopicDisposal,
@@ -38,14 +38,16 @@ from clusterlink_engine.model.transition_table import (
     OTHER_STOP,
     TURNING,
     VALID_IN,
-    Command,
+    Edit,
     StepResult,
+    Trigger,
     Unchanged,
     can_take_back,
     error_of,
     is_remote,
     outcome,
 )
+from clusterlink_proto.operations.table import Verb
 
 
 class _Changes(MirrorTopicChanges, total=False):
@@ -65,7 +67,7 @@ class _Changes(MirrorTopicChanges, total=False):
     before: MirrorTopic | None
 
 
-def _next(mirror: MirrorTopic, trigger: Command | StepResult, **changes: Unpack[_Changes]) -> MirrorTopic | Unchanged:
+def _next(mirror: MirrorTopic, trigger: Trigger, **changes: Unpack[_Changes]) -> MirrorTopic | Unchanged:
     """Return the record after a command or a step, without the fields that are not valid in its phase."""
     phase = outcome(mirror, trigger)
     if isinstance(phase, Unchanged):
@@ -116,7 +118,7 @@ def update(
         origin = origin.model_copy(update={"kept_retention": {}, "kept_settings": _without(kept, RETENTION)})
     found = _next(
         mirror,
-        Command.UPDATE,
+        Edit.UPDATE,
         config=dict(sorted(config.items())),
         retention_ms=retention_ms,
         repairs_itself=repairs_itself,
@@ -127,12 +129,12 @@ def update(
 
 def pause(mirror: MirrorTopic) -> MirrorTopic | Unchanged:
     """Pause the copying."""
-    return _next(mirror, Command.PAUSE, paused=True)
+    return _next(mirror, Verb.PAUSE, paused=True)
 
 
 def resume(mirror: MirrorTopic) -> MirrorTopic | Unchanged:
     """Continue the copying."""
-    return _next(mirror, Command.RESUME, paused=False)
+    return _next(mirror, Verb.RESUME, paused=False)
 
 
 def rebuild(mirror: MirrorTopic, source_topic_id: str, given_up: Spans | None = None) -> MirrorTopic | Unchanged:
@@ -141,7 +143,7 @@ def rebuild(mirror: MirrorTopic, source_topic_id: str, given_up: Spans | None = 
     restoring = mirror.is_restoring and source_topic_id == mirror.source_topic_id
     return _next(
         _without_records(mirror),
-        Command.REBUILD,
+        Verb.REBUILD,
         topic_id="",
         replacement=Replacement(replaces=mirror.topic_id, restoring=restoring, given_up=spans.union(given_up or {})),
         end_offsets=mirror.end_offsets if restoring else {},
@@ -152,7 +154,7 @@ def rebuild(mirror: MirrorTopic, source_topic_id: str, given_up: Spans | None = 
 
 def stop_when_equal(
     mirror: MirrorTopic,
-    stop: Stop,
+    stop: Verb,
     options: StopOptions,
     *,
     joint_stop: JointStop | None = None,
@@ -175,9 +177,7 @@ def stop_when_equal(
         raise error_of(mirror, TURNING)
     earlier = mirror.stopping if mirror.phase is Phase.PROMOTING else Stopping(stop=stop, was_paused=mirror.paused)
     stopping = earlier.model_copy(update={"options": earlier.options.plus(options)})
-    found = _next(
-        mirror, Command[stop.name], stopping=stopping, paused=False, joint_stop=mirror.joint_stop or joint_stop
-    )
+    found = _next(mirror, stop, stopping=stopping, paused=False, joint_stop=mirror.joint_stop or joint_stop)
     return IN_PROGRESS if found == mirror else found
 
 
@@ -189,7 +189,7 @@ def require_complete(mirror: MirrorTopic, *, is_seeding: bool, has_failed: bool)
 
 def cancel(mirror: MirrorTopic) -> MirrorTopic | Unchanged:
     """Cancel a promote or reverse. The mirror topic continues as before, or is paused again."""
-    return _next(mirror, Command.CANCEL, paused=mirror.stopping.was_paused)
+    return _next(mirror, Verb.CANCEL, paused=mirror.stopping.was_paused)
 
 
 def fail_over(
@@ -209,9 +209,9 @@ def fail_over(
     options = mirror.stopping.options.plus(options or StopOptions())
     return _next(
         mirror,
-        Command.FAILOVER,
+        Verb.FAILOVER,
         stopping=mirror.stopping.model_copy(
-            update={"stop": Stop.FAILOVER, "source_at_failover": source, "options": options}
+            update={"stop": Verb.FAILOVER, "source_at_failover": source, "options": options}
         ),
         joint_stop=None,
         end_offsets=mirror.end_offsets if mirror.phase in (Phase.SEALING, Phase.RELEASING) else dict(cuts or {}),
@@ -223,15 +223,22 @@ def fail_over(
 def unblock(mirror: MirrorTopic) -> MirrorTopic | Unchanged:
     """Let producers write to the former source again."""
     options = mirror.stopping.options.model_copy(update={"blocks_producers": False})
-    found = _next(mirror, Command.UNBLOCK, stopping=mirror.stopping.model_copy(update={"options": options}))
+    found = _next(mirror, Verb.UNBLOCK, stopping=mirror.stopping.model_copy(update={"options": options}))
     return IN_PROGRESS if found == mirror else found
 
 
 def acknowledge(mirror: MirrorTopic, ends: Mapping[int, int]) -> MirrorTopic | Unchanged:
     """Remember the log ends of the former source up to which a user knows of its records."""
     known = {**mirror.stopping.acknowledged_ends, **ends}
-    found = _next(mirror, Command.ACKNOWLEDGE, stopping=mirror.stopping.model_copy(update={"acknowledged_ends": known}))
+    found = _next(mirror, Verb.ACKNOWLEDGE, stopping=mirror.stopping.model_copy(update={"acknowledged_ends": known}))
     return Unchanged("the engine has seen no unacknowledged records at its former source") if found == mirror else found
+
+
+def require_turn_to(mirror: MirrorTopic, direction: Direction | None) -> None:
+    """Raise FailedPreconditionError if the restore of a STOPPED mirror topic would not lead to a direction, if one is given."""
+    if mirror.direction is direction:
+        text = f"its direction is {direction}, and a restore would reverse it"
+        raise FailedPreconditionError(text, field="direction", reason="WRONG_DIRECTION")
 
 
 def restore(
@@ -247,7 +254,7 @@ def restore(
     """Delete the former source, whose id is `replaces`, and re-create it as the mirror."""
     return _next(
         _without_records(mirror),
-        Command.RESTORE,
+        Verb.RESTORE,
         direction=mirror.direction.reversed,
         source_topic_id=mirror.topic_id,
         topic_id="",
@@ -271,7 +278,7 @@ def undo(mirror: MirrorTopic, *, replaces: str, partition_count: int) -> MirrorT
     """Delete the topic of a stopped mirror topic, whose id is `replaces`, and re-create it as the mirror."""
     return _next(
         _without_records(mirror),
-        Command.UNDO,
+        Verb.UNDO,
         topic_id="",
         paused=False,
         partition_count=partition_count,
@@ -294,7 +301,7 @@ def restoring(mirror: MirrorTopic, found: Continuation, given_up: Spans, now: in
 def in_place(
     mirror: MirrorTopic,
     found: Continuation,
-    tails: Tails,
+    differences: Differences,
     now: int,
     *,
     desired: dict[str, str],
@@ -316,14 +323,14 @@ def in_place(
         desired=desired,
         warnings=warnings,
     )
-    continued = _at_ends(kept, found, before.diverged if is_undo else before.visible_ranges, tails, now)
+    continued = _at_ends(kept, found, before.diverged if is_undo else before.visible_ranges, differences, now)
     return continued.with_secured({kept.topic_id: kept.replacement.given_up})
 
 
 def repair(
     mirror: MirrorTopic,
     found: Continuation,
-    tails: Tails,
+    differences: Differences,
     now: int,
     warnings: Mapping[MirrorWarning, str],
     given_up: Spans | None = None,
@@ -332,21 +339,23 @@ def repair(
 
     The records at the offsets `given_up` are not set aside.
     """
-    after = _at_ends(mirror, found, mirror.diverged, tails, now).with_secured({mirror.topic_id: given_up or {}})
+    after = _at_ends(mirror, found, mirror.diverged, differences, now).with_secured({mirror.topic_id: given_up or {}})
     firsts = after.origin.first_offsets.items() - mirror.origin.first_offsets.items()
     counts = {index: mirror.origin.repairs.get(index, 0) + 1 for index in {*found.partitions, *dict(firsts)}}
     return _next(
         after,
-        Command.REPAIR,
+        Verb.REPAIR,
         origin=after.origin.model_copy(update={"repairs": mirror.origin.repairs | counts}),
         failures={index: why for index, why in mirror.failures.items() if index not in found.partitions},
         warnings={**mirror.warnings, **warnings},
     )
 
 
-def _at_ends(mirror: MirrorTopic, found: Continuation, ranges: Ranges, tails: Tails, now: int) -> MirrorTopic:
+def _at_ends(
+    mirror: MirrorTopic, found: Continuation, ranges: Ranges, differences: Differences, now: int
+) -> MirrorTopic:
     """Return the record of a mirror whose partitions continue at their log ends."""
-    firsts = mirror.origin.first_offsets | (found.trimmed() if tails is Tails.TRIM else {})
+    firsts = mirror.origin.first_offsets | (found.trimmed() if differences is Differences.TRIM else {})
     offsets = {"start_offsets": mirror.origin.start_offsets | found.ends, "first_offsets": firsts}
     # A log that was cut can have new records at offsets that were secured before.
     secured = {topic_id: spans.without(some, found.tails) for topic_id, some in mirror.secured.items()}
@@ -367,7 +376,7 @@ def remove(mirror: MirrorTopic, disposal: TopicDisposal, *, with_link: bool = Fa
     if before.phase is Phase.SEEDING:  # KEEP_TOPIC deletes such a topic too, but gives up no record.
         given_up = {} if disposal is TopicDisposal.KEEP_TOPIC else everything(mirror)
         replacement = replacement.model_copy(update={"given_up": given_up})
-    found = _next(mirror, Command[disposal.name], before=before, with_link=with_link, replacement=replacement)
+    found = _next(mirror, disposal, before=before, with_link=with_link, replacement=replacement)
     return IN_PROGRESS if found == mirror else found
 
 
@@ -439,7 +448,7 @@ def attached(
         desired=desired,
         knows_groups=False,
     )
-    return _at_ends(continued, found, found.ranges, Tails.KEEP, 0)
+    return _at_ends(continued, found, found.ranges, Differences.KEEP, 0)
 
 
 def adopting(
@@ -464,7 +473,7 @@ def adopting(
         desired=desired,
         knows_groups=False,
     )
-    return _at_ends(continued, found, found.ranges, Tails.KEEP, 0)
+    return _at_ends(continued, found, found.ranges, Differences.KEEP, 0)
 
 
 def compared(mirror: MirrorTopic) -> MirrorTopic:
@@ -540,7 +549,7 @@ def turned(
         direction=mirror.direction.reversed,
         source_topic_id=mirror.topic_id,
         topic_id=mirror.source_topic_id,
-        paused=mirror.stop is Stop.REVERSE_AND_PAUSE,
+        paused=mirror.stop is Verb.REVERSE_AND_PAUSE,
         replication_factor=replication_factor,
         remote_config=mirror.remote_config if is_remote(mirror) else source_config,
         origin=Origin(

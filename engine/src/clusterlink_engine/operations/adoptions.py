@@ -1,12 +1,10 @@
 """Plan the adoption of existing local topics as mirror topics of a link."""
 
 from collections.abc import Sequence
-from dataclasses import replace
 
 from clusterlink_engine.base.aio import now_ms
 from clusterlink_engine.base.printable import byte_size, counted, duration, some_of
 from clusterlink_engine.checks.copy_estimates import PlannedCopy
-from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.model.links import EARLIEST, Direction
 from clusterlink_engine.model.mirrors import STARTING, Phase, TopicDisposal
@@ -15,6 +13,7 @@ from clusterlink_engine.operations.plan import UNFINISHED, OperationPlan, Operat
 from clusterlink_engine.operations.progress import CHANGED_SINCE, plan_of
 from clusterlink_engine.operations.services import LeaderServices
 from clusterlink_engine.operations.steps import Step
+from clusterlink_proto.operations.table import Verb
 
 # What `verify` reads in a second from each cluster, if the network allows it.
 _BYTES_PER_SECOND = 20_000_000
@@ -33,7 +32,7 @@ class Adoptions:
     async def preview(self) -> OperationPlan:
         """Compare the ends of the topics, and return what the rest costs."""
         services, at, names = self._services, now_ms(), await self._names()
-        outcomes = await services.changes.run(replace(self._change(names), validate_only=True)) if names else []
+        outcomes = await services.changes.run(self._change(names), validate_only=True) if names else []
         results = {outcome.name: TopicResult.of(outcome) for outcome in outcomes}
         running = [
             name for name in names if name in services.state.mirrors and services.state.mirrors[name].phase in STARTING
@@ -100,15 +99,15 @@ class Adoptions:
         """Return the deletion of the mirror topics that are still being compared, which leaves their topics as they are."""
         mirrors = self._services.state.mirrors
         names = [name for name in self._results or () if name in mirrors and mirrors[name].phase is Phase.COMPARING]
-        return [Change(Action.DELETE, self._operation.link, names, disposal=TopicDisposal.KEEP_TOPIC)] if names else []
+        return [self._operation.step(Verb.DELETE, names, disposal=TopicDisposal.KEEP_TOPIC)] if names else []
 
-    def _change(self, names: Sequence[str]) -> Change:
-        return Change(Action.ADOPT, self._operation.link, tuple(names), is_automatic=self._operation.is_for_all)
+    def _change(self, names: Sequence[str]) -> Operation:
+        return self._operation.step(Verb.ADOPT, names, is_automatic=self._operation.is_for_all)
 
     async def _names(self, *more: str) -> list[str]:
         """Return the named topics, or all that the link's filters select and that exist without a mirror topic."""
         services, operation = self._services, self._operation
-        names = services.changes.names(Change(Action.ADOPT, operation.link, operation.names, operation.is_for_all))
+        names = services.changes.names(operation)
         if not operation.is_for_all:
             return names
         link = services.state.link(operation.link)

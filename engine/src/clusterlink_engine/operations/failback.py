@@ -9,12 +9,11 @@ from clusterlink_engine.base.errors import ClusterlinkError, FailedPreconditionE
 from clusterlink_engine.base.printable import command_line, counted, printable
 from clusterlink_engine.checks.finding import MAX_TEXT, Finding, Severity
 from clusterlink_engine.checks.selection import refuses
-from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.lifecycle.diverged_ranges import all_before_ranges
 from clusterlink_engine.model import failovers, switchovers
 from clusterlink_engine.model.links import EARLIEST, Direction, LinkMode
-from clusterlink_engine.model.mirrors import Phase, Stop
+from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.operations import Confirmation, Operation, checksum
 from clusterlink_engine.model.routes import Route, SwitchoverResult
 from clusterlink_engine.model.states import MirrorTopicState
@@ -31,6 +30,7 @@ from clusterlink_engine.operations.plan import (
 from clusterlink_engine.operations.scope import LinkScope, names_of, route_text, waiting_text, without_route
 from clusterlink_engine.operations.services import LeaderServices
 from clusterlink_engine.operations.steps import CancelSwitchover, ChangeMode, ResumeLink, Step, SwitchOver, change_mode
+from clusterlink_proto.operations.table import Verb
 
 # Producers without a gateway count as stopped after this time without a write.
 _QUIET_MS = 5000
@@ -52,7 +52,7 @@ _PASSING_FINDINGS = (
 class Failback:
     """Planner of the failback of a link. See `Planner`."""
 
-    def __init__(self, services: LeaderServices, operation: Operation) -> None:
+    def __init__(self, services: LeaderServices, operation: Operation, *, has_started: bool = False) -> None:  # noqa: ARG002
         self._services, self._operation = services, operation
         self._restored: set[str] = set()
 
@@ -95,7 +95,7 @@ class Failback:
         if any(switchovers.has_passed(route, state.mirrors) for route in moving):
             return None
         names = scope.reversing_back()
-        cancel = [Change(Action.CANCEL, scope.link.name, names)] if names else []
+        cancel = [self._operation.step(Verb.CANCEL, names)] if names else []
         return [*(CancelSwitchover(route.name) for route in moving), *cancel]
 
 
@@ -113,7 +113,7 @@ class _LinkNow:
             for mirror in self._mirrors
             if mirror.direction is Direction.REMOTE_TO_LOCAL and mirror.phase not in (Phase.DETACHING, Phase.DELETING)
         ]
-        failed_over = [mirror for mirror in inbound if mirror.stop is Stop.FAILOVER and not mirror.renamed]
+        failed_over = [mirror for mirror in inbound if mirror.stop is Verb.FAILOVER and not mirror.renamed]
         self._away = [mirror for mirror in self._mirrors if mirror.has_left_remote]
         self._moving = [
             route
@@ -121,7 +121,7 @@ class _LinkNow:
             if route.active is Side.LOCAL and any(map(route.covers, chain(failed_over, self._away)))
         ]
         # A promote was meant to last, but a route cannot move without all its topics.
-        promoted = [mirror for mirror in inbound if mirror.stop is Stop.PROMOTE and mirror.phase is Phase.STOPPED]
+        promoted = [mirror for mirror in inbound if mirror.stop is Verb.PROMOTE and mirror.phase is Phase.STOPPED]
         self._stopped = failed_over + [mirror for mirror in promoted if not without_route([mirror], self._moving)]
         self._risks: list[Finding] = []
         self._require_possible()
@@ -142,7 +142,7 @@ class _LinkNow:
         ] + [
             f'the mirror topic "{mirror.name}"'
             for mirror in self._inbound
-            if mirror.is_being_reversed or (mirror.stop is Stop.FAILOVER and mirror.phase is not Phase.STOPPED)
+            if mirror.is_being_reversed or (mirror.stop is Verb.FAILOVER and mirror.phase is not Phase.STOPPED)
         ]
         later = [
             mirror.name
@@ -237,7 +237,7 @@ class _LinkNow:
         for start in range(0, len(self._stopped), restores.AT_ONCE):
             try:
                 found += await all_of(
-                    self._services.restores.preview(mirror, restores.wanted(self._operation, mirror))
+                    self._services.changes.restores.preview(mirror, self._operation.step(Verb.RESTORE, [mirror.name]))
                     for mirror in self._stopped[start : start + restores.AT_ONCE]
                 )
             except KafkaError as error:
@@ -270,7 +270,7 @@ class _LinkNow:
             await change_mode(self._services, name, validate_only=True)
             steps.append(ChangeMode(name))
         if paused:
-            steps.append(Change(Action.RESUME, name, paused))
+            steps.append(self._operation.step(Verb.RESUME, paused))
         if steps and not self._operation.resumes:
             text = f"Paused after the failback began: {listed(paused) if paused else 'the link'}. It goes on after a resume."
             return OperationPlan.waiting(OperationStage.PREPARING, "PAUSED", text)
@@ -361,15 +361,10 @@ class _LinkNow:
         services, operation, stage = self._services, self._operation, OperationStage.REVERSING
         if not (self._away and is_attended):
             return OperationPlan.unattended(stage) if self._away else None
-        wanted = Change(
-            Action.REVERSE_AND_START,
-            self._link.name,
-            names_of(self._away),
-            direction=Direction.REMOTE_TO_LOCAL,
-            is_together=True,
-            ignores_transactions=operation.ignores_transactions,
+        wanted = operation.step(
+            Verb.REVERSE_AND_START, names_of(self._away), direction=Direction.REMOTE_TO_LOCAL, is_together=True
         )
-        outcomes = await services.changes.run(replace(wanted, validate_only=True))
+        outcomes = await services.changes.run(wanted, validate_only=True)
         preview = await services.previews.of_change(wanted, outcomes)
         topics, now = (await services.descriptions.of(wanted.names)).values(), now_ms()
         since = max(self._began_at, now - _UNATTENDED_QUIET_MS) if operation.is_unattended else self._began_at

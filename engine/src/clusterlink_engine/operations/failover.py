@@ -6,15 +6,14 @@ from clusterlink_engine.base.aio import now_ms
 from clusterlink_engine.base.errors import Side
 from clusterlink_engine.base.printable import counted, some_of
 from clusterlink_engine.checks.recovery import recovery
-from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.model import failovers
 from clusterlink_engine.model.gateway_workers import named
 from clusterlink_engine.model.lag import combined
 from clusterlink_engine.model.lag_text import missing_records
 from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Stop
-from clusterlink_engine.model.operations import Confirmation, Kind, Operation, checksum
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.model.operations import Confirmation, Operation, checksum
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.operations.plan import (
     NOT_CONFIRMED,
@@ -29,6 +28,7 @@ from clusterlink_engine.operations.scope import LinkScope, names_of, route_text,
 from clusterlink_engine.operations.services import LeaderServices
 from clusterlink_engine.operations.steps import FailRouteOver, Step
 from clusterlink_engine.operations.topics import TopicChanges
+from clusterlink_proto.operations.table import Verb
 
 _NOT_COPIED = "MIRROR_TOPIC_NOT_READY"
 
@@ -54,14 +54,14 @@ class LinkFailover:
                     f'The route "{step.route}" moves its running clients to the local cluster, and fails over {topics}. {loss}'
                 )
         live, plan = _direct(scope), OperationPlan()
-        if due := [mirror for mirror in live if mirror.stop is not Stop.FAILOVER]:
+        if due := [mirror for mirror in live if mirror.stop is not Verb.FAILOVER]:
             plan = await self._changes(due).preview()
         refused = {name for name, result in plan.results.items() if result.has_failed}
         possible = [mirror.name for mirror in due if mirror.name not in refused]
-        change = Change(Action.FAILOVER, scope.link.name, possible, options=self._operation.options)
+        change = self._operation.step(Verb.FAILOVER, possible)
         plan.steps = [*steps, *([change] if possible else []), *(cancellations := _cancellations(scope))]
         if steps and not (plan.topics and plan.topics.source_text):
-            notes.insert(0, await services.previews.source_text([*filter(_is_live, scope.mirrors)]))
+            notes.insert(0, await services.previews.source_text([*filter(is_live, scope.mirrors)]))
         notes += [f"The reverse of {some_of(step.names)} to the remote cluster is cancelled." for step in cancellations]
         if steps and not possible:  # Otherwise a consequence says so.
             notes.append("This cannot be undone.")
@@ -71,7 +71,7 @@ class LinkFailover:
             topics=frozenset(checksum(mirror.name, mirror.direction) for mirror in live if mirror.name not in refused),
             routes=tuple(step.route for step in steps),
         )
-        running = [mirror for mirror in live if mirror.stop is Stop.FAILOVER]
+        running = [mirror for mirror in live if mirror.stop is Verb.FAILOVER]
         plan.text = await waiting_text(services, running, "failing over") if running else ""
         return await self._concluded(scope, plan, is_running=bool(running))
 
@@ -105,8 +105,8 @@ class LinkFailover:
         return None
 
     def _changes(self, mirrors: Sequence[MirrorTopic]) -> TopicChanges:
-        fields = {"kind": Kind.FAILOVER, "names": tuple(names_of(mirrors))}
-        return TopicChanges(self._services, self._operation.model_copy(update=fields), has_started=self._has_started)
+        change = self._operation.step(Verb.FAILOVER, names_of(mirrors))
+        return TopicChanges(self._services, change, has_started=self._has_started)
 
     def _is_confirmed(self, route: Route) -> bool:
         confirmed, last = self._operation.confirmation, route.switchover
@@ -137,7 +137,7 @@ class LinkFailover:
             plan.text = route_text(moving[0])
         elif is_running:
             return plan
-        elif left := names_of([*filter(_is_live, scope.mirrors)]):
+        elif left := names_of([*filter(is_live, scope.mirrors)]):
             reasons = {result.reason for result in plan.results.values() if result.has_failed}
             plan.state, plan.reason = (
                 OperationState.FAILED,
@@ -158,7 +158,7 @@ class LinkFailover:
             )
             plan.warnings += route.switchover.warnings if route.switchover else ()
         inbound = [mirror for mirror in scope.mirrors if mirror.direction is Direction.REMOTE_TO_LOCAL]
-        if direct := without_route([mirror for mirror in inbound if mirror.stop is Stop.FAILOVER], routes):
+        if direct := without_route([mirror for mirror in inbound if mirror.stop is Verb.FAILOVER], routes):
             topics = (await services.descriptions.of(names_of(direct))).values()
             lag = combined(filter(None, map(services.lags.at_failover, direct)))
             at = max((topic.failed_over_at for topic in topics), default=0)
@@ -170,7 +170,8 @@ class LinkFailover:
         plan.state, plan.stage, plan.text = OperationState.DONE, None, "\n".join(lines) or nothing
 
 
-def _is_live(mirror: MirrorTopic) -> bool:
+def is_live(mirror: MirrorTopic) -> bool:
+    """Return whether the failover of its link has to stop a mirror topic."""
     return mirror.direction is Direction.REMOTE_TO_LOCAL and mirror.phase is not Phase.STOPPED
 
 
@@ -184,10 +185,10 @@ def _direct(scope: LinkScope) -> list[MirrorTopic]:
     moving = [
         route for route in scope.served if failovers.is_needed(route) or (route.is_failover and route.is_switching)
     ]
-    return without_route([*filter(_is_live, scope.mirrors)], moving)
+    return without_route([*filter(is_live, scope.mirrors)], moving)
 
 
-def _cancellations(scope: LinkScope) -> list[Change]:
+def _cancellations(scope: LinkScope) -> list[Operation]:
     """End the reverses of a failback whose remote cluster is lost again, because they block the local producers."""
     names = scope.reversing_back()
-    return [Change(Action.CANCEL, scope.link.name, names)] if names else []
+    return [Operation(kind=Verb.CANCEL, link=scope.link.name, names=tuple(names))] if names else []

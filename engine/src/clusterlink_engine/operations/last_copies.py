@@ -13,7 +13,7 @@ from clusterlink_engine.base.printable import byte_size, command_line, counted, 
 from clusterlink_engine.lifecycle.last_copies import LastCopies
 from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, TopicPair
 from clusterlink_engine.model import spans
-from clusterlink_engine.model.continuation import Tails, offsets_of
+from clusterlink_engine.model.continuation import Differences, offsets_of
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic
@@ -50,7 +50,9 @@ class LastCopyNotes(NamedTuple):
     warnings: Sequence[str] = ()
 
 
-async def describe(last_copies: LastCopies, compared: Compared, tails: Tails, *, discards: bool) -> LastCopyNotes:
+async def describe(
+    last_copies: LastCopies, compared: Compared, differences: Differences, *, discards: bool
+) -> LastCopyNotes:
     """Say how many last copies give up their offsets or lie in new ranges, and where they go.
 
     Raises:
@@ -61,7 +63,7 @@ async def describe(last_copies: LastCopies, compared: Compared, tails: Tails, *,
     async def count(mirror: MirrorTopic, pair: TopicPair) -> tuple[RecordCount, RecordCount]:
         if pair.own is None:
             return RecordCount(), RecordCount()
-        own, deleted = ClusterTopic(pair.site, pair.own), offsets_of(pair.found.losses(tails))
+        own, deleted = ClusterTopic(pair.site, pair.own), offsets_of(pair.found.losses(differences))
         kept = spans.without(pair.found.tails, deleted)
         return await both(last_copies.tally(mirror, own, deleted), last_copies.tally(mirror, own, kept))
 

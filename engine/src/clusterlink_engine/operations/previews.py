@@ -23,7 +23,6 @@ from clusterlink_engine.checks.facts.preview import (
 from clusterlink_engine.checks.finding import MAX_TEXT, Finding, Severity
 from clusterlink_engine.checks.readiness import Readiness
 from clusterlink_engine.checks.selection import judge
-from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup, copied_groups, groups_with_members
@@ -31,9 +30,11 @@ from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.model import failovers
 from clusterlink_engine.model.lag import combined
 from clusterlink_engine.model.lag_text import beyond_gateways, missing_records
-from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Stop, TopicDisposal
+from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, TopicDisposal
+from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.operations.launch import Launch, Launched
+from clusterlink_proto.operations.table import Verb
 
 WAIT_SECONDS = 4.0
 """Time for which a check of the readiness waits for the clusters."""
@@ -71,18 +72,18 @@ class Preview(NamedTuple):
 
 
 def with_texts(
-    preview: Preview, change: Change, possible: Sequence[Described], unchanged: Collection[str], links: Links
+    preview: Preview, change: Operation, possible: Sequence[Described], unchanged: Collection[str], links: Links
 ) -> Preview:
     """Add the sentences to a preview that has its groups. `unchanged` are the possible topics with nothing to do. Pure."""
     changed = [mirror for mirror in possible if mirror.name not in unchanged and mirror.link in links]
-    if change.action is Action.DELETE:
+    if change.kind is Verb.DELETE:
         destroys = change.disposal is not TopicDisposal.KEEP_TOPIC
         destroyed = [mirror for mirror in changed if destroys or mirror.is_incomplete]
         return preview._replace(consequences=severe_first(RemovalRequest(changed, destroyed, links)))
-    if change.action not in Stop.__members__:
+    if not change.kind.is_stop:
         return preview
     if changed:
-        preview = preview._replace(consequences=severe_first(CutoverRequest(change.action, changed, links)))
+        preview = preview._replace(consequences=severe_first(CutoverRequest(change.kind, changed, links)))
     if live := [mirror for mirror in possible if not mirror.is_stopped]:
         facts = Applications(change, live, preview.groups, preview.groups_error, now_ms())
         text = missing_records(combined(mirror.lag for mirror in live), facts.at)
@@ -106,23 +107,23 @@ class Previews:
     launch: Launch
     turns: CallerTurns
 
-    async def of_change(self, change: Change, outcomes: Sequence[Outcome]) -> Preview:
+    async def of_change(self, change: Operation, outcomes: Sequence[Outcome]) -> Preview:
         """Return what a change would cause, from the outcomes of its validation."""
         mirrors, preview = [outcome.mirror for outcome in outcomes if outcome.mirror and not outcome.error], Preview()
-        if change.action not in Stop.__members__ and change.action is not Action.DELETE:
+        if not change.kind.is_stop and change.kind is not Verb.DELETE:
             return preview
-        if change.action is not Action.DELETE:
-            is_orderly = change.action is not Action.FAILOVER
+        if change.kind is not Verb.DELETE:
+            is_orderly = change.kind is not Verb.FAILOVER
             source, (groups, error), findings = await asyncio.gather(
                 self.source_text(() if is_orderly else mirrors),
-                self._groups(mirrors, change.action),
+                self._groups(mirrors, change.kind),
                 self._readiness(mirrors, is_orderly=is_orderly),
             )
             preview = Preview(groups, error, findings, source)
         possible = await self.descriptions.of(mirror.name for mirror in mirrors)
         unchanged = {outcome.name for outcome in outcomes if outcome.note}
         preview = with_texts(preview, change, list(possible.values()), unchanged, self.context.state.links)
-        if change.action is Action.FAILOVER:
+        if change.kind is Verb.FAILOVER:
             preview = preview._replace(consequences=[*preview.consequences, *self._routes(possible.keys() - unchanged)])
         return preview
 
@@ -154,7 +155,7 @@ class Previews:
         rate = await self.lags.write_rate(mirrors)
         return "" if rate is None else " ".join(finding.text for finding in judge(LiveSource(rate)))
 
-    async def _groups(self, mirrors: Sequence[MirrorTopic], action: Action) -> tuple[list[AffectedGroup], str]:
+    async def _groups(self, mirrors: Sequence[MirrorTopic], action: Verb) -> tuple[list[AffectedGroup], str]:
         state, local_worker, coordinator = self.context
         live, lags, error = [mirror for mirror in mirrors if mirror.phase in MIRRORED], {}, ""
         async with self.turns as turns:
@@ -162,7 +163,7 @@ class Previews:
                 await turns.share()
                 lags[mirror.name] = self.lags.of(mirror, coordinator.statuses(mirror.name))
         live = [mirror for mirror in live if mirror.name in state.mirrors]
-        if action is Action.FAILOVER:
+        if action is Verb.FAILOVER:
             groups = await copied_groups(state, local_worker, live, lags)
         else:
             groups, error = await groups_with_members(state, local_worker, live, lags)

@@ -5,11 +5,9 @@ from enum import Enum, auto
 
 from clusterlink_engine.base.printable import counted
 from clusterlink_engine.checks.facts.described import Described
-from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
-from clusterlink_engine.model.continuation import Tails
+from clusterlink_engine.model.continuation import Differences
 from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.mirrors import Stop
-from clusterlink_engine.model.operations import Kind, Operation, checksum
+from clusterlink_engine.model.operations import Operation, checksum
 from clusterlink_engine.model.states import MirrorTopicState as Is
 from clusterlink_engine.operations.plan import (
     NOT_CONFIRMED,
@@ -19,9 +17,9 @@ from clusterlink_engine.operations.plan import (
     OperationState,
     TopicResult,
 )
+from clusterlink_proto.operations.table import Verb
 
-_RESTORE = Kind.TRUNCATE_AND_RESTORE
-_RESTORES = (_RESTORE, Kind.UNDO_FAILOVER)
+_RESTORES = (Verb.RESTORE, Verb.UNDO)
 
 _STARTING = (Is.CREATING, Is.SEEDING)
 _RESTORING = (Is.PENDING_SETUP_FOR_RESTORE, Is.PENDING_RESTORE)
@@ -30,12 +28,12 @@ _FAILED = (Is.FAILED, Is.LINK_FAILED)
 _RESTORED = (Is.ACTIVE, Is.DEGRADED, Is.PAUSED, *_FAILED)
 
 _STAGES = {
-    Kind.PROMOTE: OperationStage.PROMOTING,
-    Kind.FAILOVER: OperationStage.FAILING_OVER,
-    Kind.REVERSE_AND_START: OperationStage.REVERSING,
-    Kind.REVERSE_AND_PAUSE: OperationStage.REVERSING,
-    Kind.UNBLOCK_PRODUCERS: OperationStage.UNBLOCKING,
-    Kind.REPAIR: OperationStage.REPAIRING,
+    Verb.PROMOTE: OperationStage.PROMOTING,
+    Verb.FAILOVER: OperationStage.FAILING_OVER,
+    Verb.REVERSE_AND_START: OperationStage.REVERSING,
+    Verb.REVERSE_AND_PAUSE: OperationStage.REVERSING,
+    Verb.UNBLOCK: OperationStage.UNBLOCKING,
+    Verb.REPAIR: OperationStage.REPAIRING,
     **dict.fromkeys(_RESTORES, OperationStage.RESTORING),
 }
 
@@ -50,26 +48,9 @@ class TopicProgress(Enum):
     DONE = auto()
 
 
-def change_of(operation: Operation, names: Iterable[str] = (), direction: Direction | None = None) -> Change:
-    """Return the command of an operation for some mirror topics. Only a reverse gets the direction."""
-    return Change(
-        Action[operation.kind],
-        operation.link,
-        tuple(names),
-        direction=None if operation.kind is _RESTORE else direction,
-        options=operation.options,
-        is_together=operation.is_together,
-        ignores_transactions=operation.ignores_transactions,
-        start=operation.start,
-        tails=operation.tails,
-        discards=operation.discards,
-        is_forced=operation.is_forced,
-    )
-
-
 def target_of(operation: Operation, topic: Described) -> Direction:
     """Return the direction that a mirror topic is to have. A change in progress may have given it that already."""
-    turns = topic.is_stopped if operation.kind is _RESTORE else operation.kind.is_reverse
+    turns = topic.is_stopped if operation.kind is Verb.RESTORE else operation.kind.is_reverse
     turns &= topic.state is not Is.PENDING_MIRROR
     return operation.direction or (topic.direction.reversed if turns else topic.direction)
 
@@ -84,26 +65,28 @@ def awaits_copy(operation: Operation, topic: Described) -> bool:
     return operation.waits_for_copy and topic.state in _STARTING
 
 
-def progress(kind: Kind, topic: Described, target: Direction, tails: Tails = Tails.DELETE) -> TopicProgress:
+def progress(
+    kind: Verb, topic: Described, target: Direction, differences: Differences = Differences.RECOPY
+) -> TopicProgress:
     """Return how far a mirror topic is. One that is being changed in another way is still to do."""
     has_turned = topic.direction is target and not topic.is_stopped
     if kind in _RESTORES:
         is_running = topic.state in _RESTORING or (has_turned and topic.state not in _RESTORED)
         is_done = has_turned
-    elif kind is Kind.REPAIR:
-        is_done = topic.state is not Is.FAILED and not (tails is Tails.TRIM and topic.range_warning)
-        is_running = is_done and tails is Tails.TRIM and topic.state is Is.SEEDING
+    elif kind is Verb.REPAIR:
+        is_done = topic.state is not Is.FAILED and not (differences is Differences.TRIM and topic.range_warning)
+        is_running = is_done and differences is Differences.TRIM and topic.state is Is.SEEDING
     elif kind.is_reverse:
         is_reversed = topic.stop is not None and topic.stop.is_reverse
         is_running = topic.state is Is.PENDING_MIRROR or (is_reversed and not has_turned)
         is_done = has_turned and not is_reversed
-    elif kind is Kind.UNBLOCK_PRODUCERS:
+    elif kind is Verb.UNBLOCK:
         is_running = topic.is_stopped and topic.producers_blocked and not topic.wants_block
         is_done = not (topic.producers_blocked or (topic.wants_block and not topic.is_stopped))
     else:
-        is_running = topic.stop is Stop[kind] and not topic.is_stopped
+        is_running = topic.stop is kind and not topic.is_stopped
         # After a failover, records may be missing. So it does not count as a promote.
-        is_done = topic.is_stopped and (kind is Kind.FAILOVER or topic.stop is Stop.PROMOTE)
+        is_done = topic.is_stopped and (kind is Verb.FAILOVER or topic.stop is Verb.PROMOTE)
     return TopicProgress.RUNNING if is_running else TopicProgress.DONE if is_done else TopicProgress.TO_DO
 
 
@@ -112,15 +95,12 @@ def foreseen(operation: Operation, topic: Described | None, found: TopicResult) 
     if topic is None:
         return found
     kind, wanted = operation.kind, operation.direction
-    now = progress(kind, topic, target_of(operation, topic), operation.tails)
-    if now is TopicProgress.DONE and (kind is Kind.FAILOVER or wanted or not found.reason):
+    now = progress(kind, topic, target_of(operation, topic), operation.differences)
+    if now is TopicProgress.DONE and (kind is Verb.FAILOVER or wanted or not found.reason):
         otherwise = f"its direction is {wanted} already" if wanted else "it was a normal topic already"
         return TopicResult(note=found.note or otherwise)
-    if now is TopicProgress.TO_DO and kind is _RESTORE and wanted:
-        if not topic.is_stopped:
-            return TopicResult("MIRROR_TOPIC_NOT_STOPPED", f"it is {topic.state}; promote it or fail over first")
-        if topic.direction is wanted:
-            return TopicResult("WRONG_DIRECTION", f"its direction is {wanted}, and a restore would reverse it")
+    if now is TopicProgress.TO_DO and kind is Verb.RESTORE and wanted and not topic.is_stopped:
+        return TopicResult("MIRROR_TOPIC_NOT_STOPPED", f"it is {topic.state}; promote it or fail over first")
     if found.reason == UNFINISHED:  # Only the validation is.
         return found._replace(reason="TIMEOUT_ERROR")
     if now is TopicProgress.RUNNING and not found.reason:
@@ -190,12 +170,12 @@ class Tracker:
         if topic is None:
             return TopicResult("MIRROR_TOPIC_NOT_FOUND", "it was deleted in the meantime")
         operation, target = self._operation, self.targets[name]
-        now = progress(operation.kind, topic, target, operation.tails)
+        now = progress(operation.kind, topic, target, operation.differences)
         if now is TopicProgress.DONE:
             return TopicResult(topic.error, topic.error_message) if topic.state in _FAILED else TopicResult()
         if now is TopicProgress.TO_DO and name in self._unstarted and not self._is_as_confirmed(topic, target):
             return CHANGED_SINCE
-        if now is TopicProgress.RUNNING and operation.kind.use:
+        if now is TopicProgress.RUNNING and operation.row.differences:
             self._unstarted.discard(name)  # Other commands are sent again, because they may add options.
         if now is TopicProgress.RUNNING or name in self._unstarted:
             return TopicResult(UNFINISHED, topic.state_detail)
@@ -205,7 +185,7 @@ class Tracker:
         operation = self._operation
         if operation.kind in _RESTORES:
             return (topic.direction is target) != (
-                operation.kind is _RESTORE
+                operation.kind is Verb.RESTORE
             ) and topic.failed_over_at <= operation.confirmation.at
         return operation.kind.is_reverse or topic.direction is target
 

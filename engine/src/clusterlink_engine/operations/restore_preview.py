@@ -8,7 +8,7 @@ from clusterlink_engine.base.printable import byte_size, counted, duration, some
 from clusterlink_engine.checks.copy_estimates import Estimated, PlannedCopy
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.model import diverged, spans
-from clusterlink_engine.model.continuation import Continuation, Tails, Use
+from clusterlink_engine.model.continuation import Continuation, Differences
 from clusterlink_engine.model.links import EARLIEST
 from clusterlink_engine.model.mirrors import MirrorTopic, by_flow
 from clusterlink_engine.model.operations import Operation
@@ -16,6 +16,7 @@ from clusterlink_engine.model.routes import other_side, source_side
 from clusterlink_engine.operations import last_copies
 from clusterlink_engine.operations.plan import OperationPlan
 from clusterlink_engine.operations.services import LeaderServices
+from clusterlink_proto.operations.table import Verb
 
 _Topics = Sequence[tuple[MirrorTopic, Continuation]]
 
@@ -30,14 +31,16 @@ async def describe(
     compared = [(each.mirror, each.pair) for each in outcomes if each.mirror and each.pair]
     if not compared:
         return
-    said = await last_copies.describe(services.last_copies, compared, operation.tails, discards=operation.discards)
+    said = await last_copies.describe(
+        services.last_copies, compared, operation.differences, discards=operation.discards
+    )
     notes, plan.estimate = await _copies(
         services, operation, [(mirror, pair.found) for mirror, pair in compared], said.fate
     )
     plan.fate = said.fate
     plan.notes += [*said.notes, *notes]
     plan.warnings += said.warnings
-    if operation.kind.use is Use.RESTORE:
+    if operation.topic_verb is Verb.RESTORE:
         for link in sorted({mirror.link for mirror, _ in compared}):
             some = [each for each in compared if each[0].link == link]
             plan.notes += await last_copies.describe_return(services.last_copies, services.state.link(link), some)
@@ -46,17 +49,17 @@ async def describe(
 async def _copies(
     services: LeaderServices, operation: Operation, topics: _Topics, fate: last_copies.Fate | None
 ) -> tuple[list[str], Estimated | None]:
-    tails, use = operation.tails, operation.kind.use
+    differences, verb = operation.differences, operation.topic_verb
     is_alike = len(by_flow(mirror for mirror, _ in topics)) == 1
-    way = topics[0][0].direction.reversed if use is Use.RESTORE else topics[0][0].direction
+    way = topics[0][0].direction.reversed if verb is Verb.RESTORE else topics[0][0].direction
     source, own = (
         f"the {side} cluster" if is_alike else "the other cluster"
         for side in (source_side(way), other_side(source_side(way)))
     )
 
-    async def cost(some: _Topics, chosen: Tails) -> Estimated | None:
+    async def cost(some: _Topics, chosen: Differences) -> Estimated | None:
         copied = {
-            mirror.topic_id if use is Use.RESTORE else mirror.source_topic_id: _continued_at(mirror, found)
+            mirror.topic_id if verb is Verb.RESTORE else mirror.source_topic_id: _continued_at(mirror, found)
             for mirror, found in some
             if not found.is_copied_again(chosen)
         }
@@ -64,20 +67,20 @@ async def _copies(
         planned = PlannedCopy(link, names, way, operation.start or EARLIEST, copied=copied)
         return await services.estimates.of(planned) if is_alike else None
 
-    kept = [each for each in topics if not each[1].why_not(tails)]
-    deleted = [each for each in topics if each[1].is_copied_again(tails)]
-    may_keep = tails is Tails.DELETE and any(not found.why_not(Tails.KEEP) for _, found in deleted)
+    kept = [each for each in topics if not each[1].why_not(differences)]
+    deleted = [each for each in topics if each[1].is_copied_again(differences)]
+    may_keep = differences is Differences.RECOPY and any(not found.why_not(Differences.KEEP) for _, found in deleted)
     of_kept, of_deleted, of_all, of_keeping = await asyncio.gather(
-        cost(kept, tails),
-        cost(deleted, tails),
-        cost(topics if kept and deleted else (), tails),
-        cost(topics if may_keep else (), Tails.KEEP),
+        cost(kept, differences),
+        cost(deleted, differences),
+        cost(topics if kept and deleted else (), differences),
+        cost(topics if may_keep else (), Differences.KEEP),
     )
     notes, too = [], " The source's records there are set aside too." if fate is last_copies.Fate.SET_ASIDE else ""
     if kept:
         where = "continues where it is" if len(kept) == 1 else "continue where they are"
         notes.append(f"{_named(kept)} {where}: {_cost(of_kept, 'to copy')}.")
-        if tails is Tails.TRIM and any(found.trimmed() for _, found in kept):
+        if differences is Differences.TRIM and any(found.trimmed() for _, found in kept):
             notes.append(_trimmed(kept))
         elif any(found.tail for _, found in kept):
             notes.append(_differing(kept) + too)
@@ -86,17 +89,17 @@ async def _copies(
         has_tail = any(found.tail for _, found in deleted)
         why = (
             f"{differs} from {source}"
-            if has_tail and tails is Tails.DELETE
-            else f"cannot continue, because {deleted[0][1].why_not(tails)}"
+            if has_tail and differences is Differences.RECOPY
+            else f"cannot continue, because {deleted[0][1].why_not(differences)}"
         )
         notes.append(
             f"{_named(deleted)} {why}. {they} deleted on {own} and copied again: "
             f"{_cost(of_deleted, 'with only one copy', is_late=True)}."
         )
     if may_keep:
-        still = [each for each in deleted if each[1].is_copied_again(Tails.KEEP)]
+        still = [each for each in deleted if each[1].is_copied_again(Differences.KEEP)]
         size = f", and copy {byte_size(of_keeping.cost.size)}" if of_keeping and of_keeping.cost else ""
-        differing = [each for each in deleted if not each[1].why_not(Tails.KEEP) and each[1].tail]
+        differing = [each for each in deleted if not each[1].why_not(Differences.KEEP) and each[1].tail]
         then = f" {_differing(differing)}{too}" if differing else ""
         notes.append(
             f"--keep-diverged would delete {f'only the compacted {_named(still)}' if still else 'nothing'}{size}.{then}"
@@ -135,7 +138,7 @@ def _trimmed(topics: _Topics) -> str:
         for mirror, found in topics
         for index, end in found.trimmed().items()
     ]
-    removed = sum(sum(found.trim_sizes(Tails.TRIM).values()) for _, found in topics)
+    removed = sum(sum(found.trim_sizes(Differences.TRIM).values()) for _, found in topics)
     shared = sum(spans.size(spans.common(found.equal, spans.below(found.trimmed()))) for _, found in topics)
     return (
         f"The mirror loses all records of {some_of(places, 3)}: {counted(removed, 'offset')}. Its source then has the only "

@@ -7,28 +7,14 @@ from contextlib import suppress
 from clusterlink_engine.base.aio import all_of
 from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, unsaved
-from clusterlink_engine.lifecycle.commands.restore import Restore
-from clusterlink_engine.lifecycle.last_copies import Consent
-from clusterlink_engine.model.continuation import Use
+from clusterlink_engine.lifecycle.steps.clearing import MAX_NEW_COPIES
 from clusterlink_engine.model.mirrors import MirrorTopic
-from clusterlink_engine.model.operations import Confirmation, Operation, checksum, loss_of
+from clusterlink_engine.model.operations import Accepted, Confirmation, Operation, checksum, loss_of
 from clusterlink_engine.operations.plan import SAVE_RECORDS, OperationPlan, OperationStage, Saved, listed
 from clusterlink_engine.operations.services import LeaderServices
-from clusterlink_engine.operations.steps import restore
 
 AT_ONCE = 20
 """Restores in one plan. Each is checked on both clusters, and a plan should be quick."""
-
-# Topics that are copied again at the same time. Until a copy is complete, its old records exist only once.
-_SINGLE_COPIES = 5
-
-
-def wanted(operation: Operation, mirror: MirrorTopic) -> Restore:
-    """Return the command of an operation for a mirror topic, without its confirmation."""
-    use = operation.kind.use or Use.RESTORE
-    consent = Consent(operation.discards, operation.discards_shown or operation.saves_records)
-    options = operation.tails, operation.start, operation.ignores_transactions
-    return Restore(mirror.name, mirror.link, use, *options, consent)
 
 
 def confirming(confirmation: Confirmation, operation: Operation, outcomes: Iterable[Outcome]) -> Confirmation:
@@ -39,7 +25,7 @@ def confirming(confirmation: Confirmation, operation: Operation, outcomes: Itera
         if outcome.pair is not None and (mirror := outcome.mirror) is not None:
             found = outcome.pair.found
             losses |= loss_of(mirror, found.trimmed() | found.ends)
-            if found.is_copied_again(operation.tails):
+            if found.is_copied_again(operation.differences):
                 deleted.add(checksum(mirror.name, mirror.direction))
     return confirmation.model_copy(update={"losses": losses, "deleted": frozenset(deleted)})
 
@@ -54,8 +40,8 @@ async def require_unused(
     """
     with suppress(KafkaError):  # Each restore checks its own topic again.
         await all_of(
-            services.restores.require_stopped(
-                mirror, wanted(operation, mirror).use, confirmed.accepted_ends(mirror) if confirmed else {}
+            services.changes.restores.require_stopped(
+                mirror, operation.topic_verb, confirmed.accepted_ends(mirror) if confirmed else {}
             )
             for mirror in mirrors
         )
@@ -74,20 +60,21 @@ async def plan_restores(
     Without `is_confirmed`, the confirmation does not say which topics are deleted, so all may be.
     """
     confirmed = operation.confirmation
-    copying = sum(
-        mirror.is_restoring and bool(mirror.replacement.replaces)
-        for mirror in services.state.mirrors_of(mirrors[0].link)
-    )
+    # The engine would let the others wait anyway. Until they have started, the user can still cancel them.
+    turns = MAX_NEW_COPIES - sum(mirror.is_copied_again for mirror in services.state.mirrors_of(mirrors[0].link))
     kept, deleted = ([mirror for mirror in mirrors if confirmed.deletes(mirror) is kind] for kind in (False, True))
-    steps = {
-        mirror.name: wanted(operation, mirror)._replace(
-            accepted=confirmed.accepted_ends(mirror), may_delete=confirmed.deletes(mirror) or not is_confirmed
-        )
-        for mirror in [*kept[:AT_ONCE], *deleted[: max(_SINGLE_COPIES - copying, 0)]]
+    accepted = {
+        mirror.name: Accepted(confirmed.accepted_ends(mirror), confirmed.deletes(mirror) or not is_confirmed)
+        for mirror in [*kept[:AT_ONCE], *deleted[: max(turns, 0)]]
     }
-    outcomes = await asyncio.gather(*(restore(services, step, validate_only=True) for step in steps.values()))
+
+    def step(name: str, known: Accepted) -> Operation:
+        return operation.step(operation.topic_verb, [name], accepted=known)
+
+    checks = (services.changes.run(step(*entry), validate_only=True) for entry in accepted.items())
+    outcomes = [outcome for (outcome,) in await asyncio.gather(*checks)]
     refused = [outcome for outcome in outcomes if outcome.error]
-    discards = {outcome.name: outcome.truncations or () for outcome in outcomes if not outcome.error}
+    discards = {outcome.name: tuple(outcome.truncations or ()) for outcome in outcomes if not outcome.error}
     missing = {name: cuts for name, cuts in discards.items() if unsaved(cuts, saved.get(name, ()))}
     if operation.saves_records and missing:
         text = f"Waiting for the client to save the records of {listed([*missing])} (--save-to)."
@@ -95,7 +82,7 @@ async def plan_restores(
         plan.discards = missing
         return plan, refused
     due = [
-        steps[name]._replace(discards=cuts, saved=cuts if operation.saves_records else ())
+        step(name, accepted[name]._replace(last_copies=cuts, saved=cuts if operation.saves_records else ()))
         for name, cuts in discards.items()
     ]
     return OperationPlan(stage=OperationStage.RESTORING, steps=due), refused

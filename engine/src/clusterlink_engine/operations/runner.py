@@ -1,12 +1,11 @@
 """Run operations: let the reconciler ask their planners, take the steps, and tell clients where they stand.
 
-Only a failback, and a restore or undo that has topics left to start, are stored. A new engine leader continues them.
-Of the other
-operations, the phases of mirror topics and routes say everything, and their clients ask the new leader to look again.
+An operation with `is_stored` in its row is stored while it has topics left to start. A new engine leader continues it.
+Of the others, the phases of mirror topics and routes say everything, and their clients ask the new leader to look again.
 """
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from math import inf
 from secrets import token_hex
@@ -19,7 +18,7 @@ from clusterlink_engine.lifecycle.step import alone
 from clusterlink_engine.model.continuation import Truncation
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import Phase
-from clusterlink_engine.model.operations import Kind, Operation, checksum
+from clusterlink_engine.model.operations import Operation, checksum
 from clusterlink_engine.model.record_sets import RecordSet
 from clusterlink_engine.operations.adoptions import Adoptions
 from clusterlink_engine.operations.failback import Failback
@@ -38,6 +37,7 @@ from clusterlink_engine.operations.services import LeaderServices
 from clusterlink_engine.operations.steps import Step, Taken, moves_applications, take
 from clusterlink_engine.operations.topics import TopicChanges
 from clusterlink_engine.state.records import key_of
+from clusterlink_proto.operations.table import Planning, Verb
 
 # A client counts as watching for this time after a call.
 _WATCHED_SECONDS = 5.0
@@ -51,6 +51,13 @@ _START_SECONDS, _WATCH_SECONDS = 20.0, 0.3
 
 # An operation is known for this time after its end. One that is not stored also waits no longer for its user.
 _KEPT_SECONDS, _MAX_KEPT = 600.0, 1000
+
+_PLANNERS: Mapping[Planning, Callable[..., Planner]] = {
+    Planning.TOPICS: TopicChanges,
+    Planning.ADOPTION: Adoptions,
+    Planning.LINK_FAILOVER: LinkFailover,
+    Planning.FAILBACK: Failback,
+}
 
 Report = Callable[[Operation, Step, Taken | ClusterlinkError], None]
 
@@ -121,12 +128,7 @@ class Operations:
 
     def planner(self, operation: Operation, *, has_started: bool = False) -> Planner:
         """Return the rules of an operation."""
-        if operation.kind is Kind.FAILBACK:
-            return Failback(self._services, operation)
-        if operation.kind is Kind.ADOPT:
-            return Adoptions(self._services, operation, has_started=has_started)
-        planner = LinkFailover if operation.kind is Kind.LINK_FAILOVER else TopicChanges
-        return planner(self._services, operation, has_started=has_started)
+        return _PLANNERS[operation.row.planning](self._services, operation, has_started=has_started)
 
     async def preview(self, wanted: Operation) -> OperationPlan:
         """Return what an operation would do. See `Planner.preview`."""
@@ -161,7 +163,7 @@ class Operations:
                 kept = {"started_at": same.operation.started_at, "saves_records": saves}
                 operation = operation.model_copy(update=kept)
             planner = self.planner(operation, has_started=only_reports)
-            if operation.kind.is_stored and not only_reports:
+            if operation.row.is_stored and not only_reports:
                 await self._state.write(operation)
             run = self._runs.setdefault(name, OperationRun(operation, planner))
             run.operation, run.planner, run.only_reports = operation, planner, only_reports
@@ -195,7 +197,7 @@ class Operations:
             return is_past and is_named and found.is_complete
 
         recent = (found for found in self._services.last_copies.sets.list(operation.link) if found.updated_at >= since)
-        return list(filter(is_own, recent)) if operation.kind.use else []
+        return list(filter(is_own, recent)) if operation.row.differences else []
 
     def unfinished(self) -> list[OperationRun]:
         """Return the operations that have not ended, the oldest first."""
@@ -223,13 +225,13 @@ class Operations:
 
     def _same(self, wanted: Operation) -> list[OperationRun]:
         def key(operation: Operation) -> object:
-            return operation.kind, operation.link, operation.kind.is_for_link or operation.confirmation.topics
+            return operation.kind, operation.link, operation.row.is_for_link or operation.confirmation.topics
 
         return [run for run in self.unfinished() if key(run.operation) == key(wanted)]
 
     def _replaced_by(self, wanted: Operation) -> list[OperationRun]:
-        is_failover = wanted.kind is Kind.LINK_FAILOVER
-        return self._same(wanted.model_copy(update={"kind": Kind.FAILBACK})) if is_failover else []
+        is_failover = wanted.kind is Verb.LINK_FAILOVER
+        return self._same(wanted.model_copy(update={"kind": Verb.FAILBACK})) if is_failover else []
 
     def _forget_old(self) -> None:
         ended = [run for run in self._runs.values() if not self._is_due(run)]
@@ -306,7 +308,7 @@ class Operations:
         operation, before = run.operation, run.plan
         is_attended = operation.is_unattended or run.is_watched
         plan = await run.planner.next(run.saved, is_attended=is_attended)
-        if run.only_reports and operation.kind is Kind.FAILBACK and not plan.state.is_final:
+        if run.only_reports and operation.kind is Verb.FAILBACK and not plan.state.is_final:
             return OperationPlan(
                 OperationState.CANCELLED, "CANCELLED", text="It has failed or was cancelled; see `clusterlink events`."
             )
@@ -325,7 +327,7 @@ class Operations:
         if plan.reason == UNATTENDED and before.state is OperationState.WAITING and before.stage is plan.stage:
             plan = before  # The user still has to know what it was waiting for.
         is_abandoned = plan.state is OperationState.WAITING and now_ms() - operation.started_at > _KEPT_SECONDS * 1000
-        if is_abandoned and not (operation.kind.is_stored or run.is_watched):
+        if is_abandoned and not (operation.row.is_stored or run.is_watched):
             return replace(
                 plan, state=OperationState.CANCELLED, text="It was given up, because no client watches any more."
             )
@@ -343,7 +345,7 @@ class Operations:
         if run.planner is planner and not run.phase.is_final:
             run.plan = plan
             run.warnings |= dict.fromkeys(plan.warnings)
-            if not plan.steps or run.operation.kind is Kind.FAILBACK:
+            if not plan.steps or run.operation.kind is Verb.FAILBACK:
                 run.looked.set()
 
     async def _take(self, run: OperationRun, step: Step) -> Taken:

@@ -7,7 +7,6 @@ from clusterlink_engine.checks.copy_estimates import CopyEstimates
 from clusterlink_engine.checks.descriptions import Descriptions
 from clusterlink_engine.lifecycle.commands.bulk_changes import BulkChanges
 from clusterlink_engine.lifecycle.commands.links import Links
-from clusterlink_engine.lifecycle.commands.restore import Restores
 from clusterlink_engine.lifecycle.last_copies import LastCopies
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.overview import Overview
@@ -23,7 +22,6 @@ class LeaderServices:
     state: StateStore
     links: Links
     changes: BulkChanges
-    restores: Restores
     launch: Launch
     descriptions: Descriptions
     previews: Previews

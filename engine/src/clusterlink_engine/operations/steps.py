@@ -3,14 +3,12 @@
 from collections.abc import Collection
 from typing import NamedTuple
 
-from clusterlink_engine.base.errors import ClusterlinkError
-from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
-from clusterlink_engine.lifecycle.commands.restore import Restore
 from clusterlink_engine.model.links import LinkMode
-from clusterlink_engine.model.mirrors import Stop
+from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.operations.launch import Launched, SwitchoverOptions
 from clusterlink_engine.operations.services import LeaderServices
+from clusterlink_proto.operations.table import Verb
 
 
 class ResumeLink(NamedTuple):
@@ -46,15 +44,15 @@ class FailRouteOver(NamedTuple):
     skip_offsets: int
 
 
-Step = Change | Restore | ResumeLink | ChangeMode | SwitchOver | CancelSwitchover | FailRouteOver
+Step = Operation | ResumeLink | ChangeMode | SwitchOver | CancelSwitchover | FailRouteOver
 
 Taken = list[Outcome] | Launched
 
 
 def moves_applications(step: Step) -> bool:
     """Return whether a step blocks applications, or lets them write to another cluster."""
-    if isinstance(step, Change):
-        return step.action in Stop.__members__ or step.action is Action.UNBLOCK_PRODUCERS
+    if isinstance(step, Operation):
+        return step.kind.is_stop or step.kind is Verb.UNBLOCK
     return isinstance(step, SwitchOver | FailRouteOver)
 
 
@@ -65,10 +63,8 @@ async def take(services: LeaderServices, step: Step) -> Taken:
         ClusterlinkError: The step of a link or route has failed. Errors of mirror topics are in their outcomes.
     """
     match step:
-        case Change():
+        case Operation():
             return await services.changes.run(step)
-        case Restore():
-            return [await restore(services, step, validate_only=False)]
         case SwitchOver(route, options):
             return await services.launch.run(route, options, validate_only=False)
         case FailRouteOver(route, dead, skip_offsets):
@@ -86,11 +82,3 @@ async def change_mode(services: LeaderServices, link: str, *, validate_only: boo
     """Make a link BIDIRECTIONAL. It raises the errors of `Links.update`."""
     spec = services.state.link(link).model_copy(update={"mode": LinkMode.BIDIRECTIONAL})
     await services.links.update(spec, ["mode"], validate_only=validate_only)
-
-
-async def restore(services: LeaderServices, step: Restore, *, validate_only: bool) -> Outcome:
-    """Start or check a restore, an undo or a repair."""
-    try:
-        return await services.changes.continue_in_place(step, validate_only=validate_only)
-    except ClusterlinkError as error:
-        return Outcome(step.name, services.state.mirrors.get(step.name), error)

@@ -1,27 +1,26 @@
 """Plan the promote, failover, reverse, restore, undo or repair of mirror topics, or the release of their producers."""
 
 from collections.abc import Sequence
-from dataclasses import replace
 
 from clusterlink_engine.base.aio import now_ms
 from clusterlink_engine.base.errors import FailedPreconditionError, NotFoundError
-from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
-from clusterlink_engine.model.operations import Confirmation, Kind, Operation, checksum
+from clusterlink_engine.model.operations import Confirmation, Operation, checksum
 from clusterlink_engine.operations import restore_preview, restores
 from clusterlink_engine.operations.plan import OperationPlan, Saved, TopicResult
+from clusterlink_engine.operations.previews import Preview
 from clusterlink_engine.operations.progress import (
     CHANGED_SINCE,
     Tracker,
     awaits_copy,
-    change_of,
     confirmed,
     foreseen,
     target_of,
 )
 from clusterlink_engine.operations.services import LeaderServices
 from clusterlink_engine.operations.steps import Step
+from clusterlink_proto.operations.table import Verb
 
 
 class TopicChanges:
@@ -29,15 +28,20 @@ class TopicChanges:
 
     def __init__(self, services: LeaderServices, operation: Operation, *, has_started: bool = False) -> None:
         self._services, self._operation, self._has_started = services, operation, has_started
-        self._is_restore = operation.kind.use is not None
+        self._is_restore = bool(operation.row.differences)
         self._tracker: Tracker | None = None
         self._are_unused = False
 
     async def preview(self) -> OperationPlan:
         """Return the result that each mirror topic would have."""
-        services, operation, at, names = self._services, self._operation, now_ms(), self._names()
+        services, operation, at, names = (
+            self._services,
+            self._operation,
+            now_ms(),
+            self._services.changes.names(self._operation),
+        )
         outcomes, results = await self._validate(names)
-        topics = await services.previews.of_change(change_of(operation, direction=operation.direction), outcomes)
+        topics = Preview() if operation.is_unseen else await services.previews.of_change(operation, outcomes)
         changing = await services.descriptions.of(
             name for name, result in results.items() if result.is_unfinished or not (result.reason or result.note)
         )
@@ -58,7 +62,7 @@ class TopicChanges:
         # With the direction, a reverse that has ended since the preview is not reversed again.
         ways = {name: tracker.targets[name] if self._operation.kind.is_reverse else None for name in names}
         plan.steps = [
-            change_of(self._operation, (name for name in names if ways[name] is way), way)
+            self._operation.step(self._operation.kind, (name for name in names if ways[name] is way), direction=way)
             for way in dict.fromkeys(ways.values())
         ]
         return plan
@@ -74,22 +78,15 @@ class TopicChanges:
         operation, tracker = self._operation, self._tracker
         if self._is_restore:
             return None if tracker is not None and tracker.has_started else []
-        if operation.kind in (Kind.FAILOVER, Kind.UNBLOCK_PRODUCERS):
+        if operation.kind in (Verb.FAILOVER, Verb.UNBLOCK):
             return None
         unfinished = self._stored(tracker.unfinished() if tracker else [])
         waiting = [
-            mirror.name
-            for mirror in unfinished
-            if mirror.phase is Phase.PROMOTING and mirror.stop == operation.kind.value
+            mirror.name for mirror in unfinished if mirror.phase is Phase.PROMOTING and mirror.stop is operation.kind
         ]
         if waiting:
-            return [Change(Action.CANCEL, operation.link, waiting)]
+            return [operation.step(Verb.CANCEL, waiting)]
         return None if tracker is not None and tracker.has_started else []
-
-    def _names(self) -> list[str]:
-        operation = self._operation
-        change = change_of(operation, operation.names, operation.direction)
-        return self._services.changes.names(replace(change, is_for_all=operation.is_for_all))
 
     def _stored(self, names: Sequence[str]) -> list[MirrorTopic]:
         mirrors = self._services.state.mirrors
@@ -99,8 +96,8 @@ class TopicChanges:
         operation, describe = self._operation, self._services.descriptions.of
         topics = await describe(names) if operation.waits_for_copy else {}
         due = [name for name in names if name not in topics or not awaits_copy(operation, topics[name])]
-        change = replace(change_of(operation, due, operation.direction), validate_only=True)
-        outcomes = await self._services.changes.run(change) if due else []
+        change = operation.step(operation.kind, due)
+        outcomes = await self._services.changes.run(change, validate_only=True) if due else []
         topics = await describe(outcome.name for outcome in outcomes if outcome.mirror and not _is_missing(outcome))
         found = {
             outcome.name: foreseen(operation, topics.get(outcome.name), TopicResult.of(outcome)) for outcome in outcomes
@@ -112,7 +109,7 @@ class TopicChanges:
         operation = self._operation
         targets = confirmed(operation, operation.names or sorted(self._services.state.mirrors))
         # A stored operation has no names.
-        names = self._names() if operation.names or operation.is_for_all else []
+        names = self._services.changes.names(operation) if operation.names or operation.is_for_all else []
         _, others = await self._validate([name for name in names if name not in targets])
         results = {name: TopicResult() for name in names if name in targets or operation.names}
         for name, result in others.items():
@@ -124,7 +121,7 @@ class TopicChanges:
 
     async def _restore(self, tracker: Tracker, mirrors: Sequence[MirrorTopic], saved: Saved) -> OperationPlan:
         services, operation = self._services, self._operation
-        if not self._are_unused and operation.kind is not Kind.REPAIR:
+        if not self._are_unused and operation.kind is not Verb.REPAIR:
             try:
                 await restores.require_unused(services, operation, operation.confirmation, mirrors)
             except FailedPreconditionError as error:

@@ -13,7 +13,7 @@ from clusterlink_engine.base.aio import Tasks
 from clusterlink_engine.base.errors import KafkaError, Side, WrongClusterError
 from clusterlink_engine.model.acls import Acl
 from clusterlink_engine.model.links import Direction, Link, LinkMode, RemoteCluster
-from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Phase, Stop
+from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Phase
 from clusterlink_engine.model.properties import (
     CLIENT_BUDGET_MS,
     CLIENTS_FIRST,
@@ -45,6 +45,7 @@ from clusterlink_engine.sync.task import SyncTask
 from clusterlink_engine.sync.topic_configs import TopicConfigSyncTask
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.records.splitting import Splitter
+from clusterlink_proto.operations.table import Verb
 
 
 @dataclass(frozen=True, slots=True)
@@ -439,7 +440,7 @@ class LinkRuntime:
         """Return the partitions of a mirror topic that are expected to catch up, or None if it was failed over."""
         view = self._view()
         mirror = view.mirrors.get(topic)
-        if mirror is not None and mirror.stop is Stop.FAILOVER:
+        if mirror is not None and mirror.stop is Verb.FAILOVER:
             return None
         if mirror is None or not self._is_synced(direction, topic):
             return ()

@@ -9,7 +9,7 @@ from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import Response
 
-from clusterlink_engine.web import link_fields
+from clusterlink_engine.web import link_fields, operation_table
 
 # Not taken from the system, because browsers refuse scripts with a wrong type.
 _TYPES = {".css": "text/css", ".html": "text/html", ".js": "text/javascript", ".svg": "image/svg+xml"}
@@ -35,7 +35,8 @@ class Files:
             for path in folder.rglob("*")
             if path.suffix in _TYPES
         }
-        self._files[link_fields.PATH] = _file(link_fields.module().encode(), ".js")
+        for made in (link_fields, operation_table):
+            self._files[made.PATH] = _file(made.module().encode(), ".js")
         self._files[""] = self._files["index.html"]
 
     async def get(self, request: Request) -> Response:

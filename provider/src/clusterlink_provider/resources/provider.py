@@ -8,6 +8,7 @@ from typing import Final
 
 from clusterlink_proto.channel import CredentialsError, Tls, addresses
 from clusterlink_proto.link.addresses import quoted
+from clusterlink_proto.operations.table import OPERATIONS
 from clusterlink_provider import __version__
 from clusterlink_provider.engine_client import EngineClient
 from clusterlink_provider.framework import cty
@@ -21,11 +22,9 @@ from clusterlink_provider.resources import validators
 from clusterlink_provider.resources.actions.check_link import CheckLinkAction
 from clusterlink_provider.resources.actions.failback import FailbackAction
 from clusterlink_provider.resources.actions.failover import FailoverAction
-from clusterlink_provider.resources.actions.in_place import AdoptAction, RepairAction, UndoFailoverAction
-from clusterlink_provider.resources.actions.promote import PromoteAction
+from clusterlink_provider.resources.actions.mirror_changes import MirrorTopicAction
 from clusterlink_provider.resources.actions.reverse import ReverseAction
 from clusterlink_provider.resources.actions.truncate_and_restore import TruncateAndRestoreAction
-from clusterlink_provider.resources.actions.unblock_producers import UnblockProducersAction
 from clusterlink_provider.resources.actions.verify import VerifyAction
 from clusterlink_provider.resources.data_sources.consumer_groups import ConsumerGroupsDataSource
 from clusterlink_provider.resources.data_sources.engine import EngineDataSource
@@ -124,24 +123,20 @@ class ClusterlinkProvider:
         )
         searches: tuple[ListResource[Session], ...] = (LinkSearch(), MirrorTopicSearch(), RouteSearch())
         actions: tuple[Action[Session], ...] = (
-            AdoptAction(),
+            *(MirrorTopicAction(row) for row in OPERATIONS.values() if row.action),  # Those below replace some of them.
             CheckLinkAction(),
             FailbackAction(),
             FailoverAction(),
-            PromoteAction(),
-            RepairAction(),
             ReverseAction(),
             RouteFailoverAction(),
             SwitchoverAction(),
             TruncateAndRestoreAction(),
-            UnblockProducersAction(),
-            UndoFailoverAction(),
             VerifyAction(),
         )
         self.resources: Mapping[str, Resource[Session]] = {item.type_name: item for item in resources}
         self.data_sources: Mapping[str, DataSource[Session]] = {item.type_name: item for item in sources}
         self.list_resources: Mapping[str, ListResource[Session]] = {item.type_name: item for item in searches}
-        self.actions: Mapping[str, Action[Session]] = {item.type_name: item for item in actions}
+        self.actions: Mapping[str, Action[Session]] = dict(sorted({item.type_name: item for item in actions}.items()))
 
     def configure(self, config: Object, diagnostics: Diagnostics) -> Session | None:
         """Connect to the engine and check its version."""

@@ -1,21 +1,23 @@
-"""The options of a promote or reverse, which the resource and the actions share."""
+"""The options of a promote or reverse, as the resource has them in `promote`."""
 
 import math
 from typing import Final
 
 from clusterlink_proto import v1
+from clusterlink_proto.operations.options import BLOCK_PRODUCERS, IGNORE_GROUPS, QUIET_FOR
 from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.cty import Value
 from clusterlink_provider.framework.diagnostics import Diagnostics
 from clusterlink_provider.framework.paths import Path
 from clusterlink_provider.framework.planning import is_known
-from clusterlink_provider.framework.schema import Attribute, optional
+from clusterlink_provider.framework.schema import optional
 from clusterlink_provider.resources import durations
 
 _MAX_QUIET_SECONDS: Final = 24 * 3600
 
 
-def _valid_quiet_time(value: Value, path: Path, diagnostics: Diagnostics) -> None:
+def valid_quiet_time(value: Value, path: Path, diagnostics: Diagnostics) -> None:
+    """Refuse a time that the engine does not wait for."""
     try:
         is_too_long = durations.seconds(value) > _MAX_QUIET_SECONDS
     except ValueError:
@@ -26,27 +28,19 @@ def _valid_quiet_time(value: Value, path: Path, diagnostics: Diagnostics) -> Non
         )
 
 
-QUIET_FOR: Final = optional(
-    "Time for which nothing may be written to the source topic, such as `30s` or `2m`. Choose more than the "
-    "longest pause of its producers. Default: none.",
-    cty.STRING,
-    durations.valid_duration,
-    _valid_quiet_time,
-)
-IGNORE_GROUPS: Final = optional(
-    "Whether to go on while consumer groups with members have not processed all records at the source. They "
-    "process records again when they move. Default `false`.",
-    cty.BOOL,
-)
+_CHANGE: Final = "A change applies to a promote that still waits."
 
-
-def block_producers_attribute(how_to_lift: str) -> Attribute:
-    """Return the attribute `block_producers`."""
-    return optional(
-        "Whether the source topic rejects producers from the end of the promote on, so that no record stays "
-        f"behind. This needs ALTER_CONFIGS and WRITE on the source topic. {how_to_lift} Default `false`.",
+ATTRIBUTES: Final = {
+    "quiet_for": optional(
+        f"{QUIET_FOR.text} {_CHANGE} Default: none.", cty.STRING, durations.valid_duration, valid_quiet_time
+    ),
+    "block_producers": optional(
+        f"{BLOCK_PRODUCERS.text} If an application writes to this topic while it works off another one, also set "
+        "`quiet_for`, so that it can finish. To lift the block, remove this or change it to `false`. Default `false`.",
         cty.BOOL,
-    )
+    ),
+    "ignore_groups": optional(f"{IGNORE_GROUPS.text} {_CHANGE} Default `false`.", cty.BOOL),
+}
 
 
 def to_message(values: Value) -> v1.StopOptions:

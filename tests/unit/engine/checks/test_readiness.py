@@ -9,7 +9,8 @@ from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup
 from clusterlink_engine.model.acls import denial
 from clusterlink_engine.model.filters import Filter
 from clusterlink_engine.model.links import AutoCreateMirrorTopics, ConsumerOffsetSync, Direction
-from clusterlink_engine.model.mirrors import Phase, Stop, Stopping
+from clusterlink_engine.model.mirrors import Phase, Stopping
+from clusterlink_proto.operations.table import Verb
 from tests.unit.engine.checks.moves import CLUSTER, LAG, LINK, acl, cluster, groups, readiness, source_topics, topic
 
 
@@ -44,9 +45,9 @@ def _reader(*topics):
         ({"topics": [topic()._replace(has_failed=True)]}, {"FAILED_TOPICS": "ERROR"}),
         ({"topics": [topic(direction=Direction.LOCAL_TO_REMOTE)]}, {"REVERSED_TOPICS": "WARNING"}),
         ({"link": LINK.model_copy(update={"paused": True})}, {"PAUSED_TOPICS": "ERROR"}),
-        ({"stopped": [_stopped(Stop.FAILOVER)]}, {"STOPPED_TOPICS": "WARNING"}),
-        ({"stopped": [_stopped(Stop.PROMOTE)], "link": _selecting([Filter(name="*")])}, {"STOPPED_TOPICS": "WARNING"}),
-        ({"stopped": [_stopped(Stop.FAILOVER)], "link": _selecting([Filter(name="*")])}, {"STOPPED_TOPICS": "ERROR"}),
+        ({"stopped": [_stopped(Verb.FAILOVER)]}, {"STOPPED_TOPICS": "WARNING"}),
+        ({"stopped": [_stopped(Verb.PROMOTE)], "link": _selecting([Filter(name="*")])}, {"STOPPED_TOPICS": "WARNING"}),
+        ({"stopped": [_stopped(Verb.FAILOVER)], "link": _selecting([Filter(name="*")])}, {"STOPPED_TOPICS": "ERROR"}),
         ({"copied_groups": [AffectedGroup("g", False, 0)]}, {"GROUP_OFFSETS": "WARNING"}),
         (
             {"link": _selecting(groups=[Filter(name="g")]), "groups": groups(_reader("orders"))},

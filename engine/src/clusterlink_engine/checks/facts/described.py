@@ -5,8 +5,8 @@ from typing import NamedTuple
 
 from clusterlink_engine.model.lag import TopicLag, total
 from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.mirrors import Stop
 from clusterlink_engine.model.states import MirrorTopicState
+from clusterlink_proto.operations.table import Verb
 
 
 class Described(NamedTuple):
@@ -26,7 +26,7 @@ class Described(NamedTuple):
     direction: Direction = Direction.REMOTE_TO_LOCAL
     state: MirrorTopicState | None = None
     state_detail: str = ""
-    stop: Stop | None = None
+    stop: Verb | None = None
     error: str = ""
     error_message: str = ""
     warnings: Sequence[str] = ()

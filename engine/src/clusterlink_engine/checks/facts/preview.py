@@ -5,10 +5,11 @@ from types import MappingProxyType
 from typing import NamedTuple
 
 from clusterlink_engine.checks.facts.described import Described
-from clusterlink_engine.lifecycle.commands.bulk_changes import Action, Change
 from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup
 from clusterlink_engine.model.links import EARLIEST, Link
 from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.model.operations import Operation
+from clusterlink_proto.operations.table import Verb
 
 Mirrors = Sequence[Described]
 Links = Mapping[str, Link]
@@ -17,7 +18,7 @@ Links = Mapping[str, Link]
 class CutoverRequest(NamedTuple):
     """Promote, reverse or failover of at least one mirror topic."""
 
-    action: Action
+    action: Verb
     mirrors: Mirrors
     links: Links
 
@@ -45,7 +46,7 @@ class RoutedFailover(NamedTuple):
 class Applications(NamedTuple):
     """Producers and consumer groups of at least one mirror topic in a cutover. `at` is in milliseconds since 1970."""
 
-    change: Change
+    change: Operation
     mirrors: Mirrors
     groups: Sequence[AffectedGroup]
     groups_error: str

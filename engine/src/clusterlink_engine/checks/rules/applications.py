@@ -9,10 +9,10 @@ from clusterlink_engine.base.printable import counted, duration, printable, show
 from clusterlink_engine.checks.facts.preview import Applications, LiveSource, Mirrors
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
-from clusterlink_engine.lifecycle.commands.bulk_changes import Action
 from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup
 from clusterlink_engine.model.lag_text import SOURCE_IS_MIRROR
 from clusterlink_engine.model.states import MirrorError
+from clusterlink_proto.operations.table import Verb
 
 _MAX_GROUPS = 10
 
@@ -38,11 +38,11 @@ def source_is_lost(facts: LiveSource) -> Iterator[Finding]:
 @rule(Applications, "LAST_WRITE", "PRODUCERS_MAY_RUN")
 def producers_have_stopped(facts: Applications) -> Iterator[Finding]:
     """Check that the sources of a promote were not written recently, unless it blocks producers or waits for silence."""
-    action, options = facts.change.action, facts.change.options
-    if action is not Action.FAILOVER:
+    action, options = facts.change.kind, facts.change.options
+    if action is not Verb.FAILOVER:
         yield Finding("LAST_WRITE", Severity.OK, _last_write(facts.mirrors, facts.at))
     is_recent = any(facts.at - mirror.last_write_at <= _RECENT_MS for mirror in facts.mirrors)
-    if action is Action.PROMOTE and is_recent and not (options.quiet_ms or options.blocks_producers):
+    if action is Verb.PROMOTE and is_recent and not (options.quiet_ms or options.blocks_producers):
         text = (
             "If a producer still runs, its later records stay behind. `--quiet-for` or `--block-producers` prevents that "
             "(in Terraform, `quiet_for` or `block_producers`)."
@@ -54,7 +54,7 @@ def producers_have_stopped(facts: Applications) -> Iterator[Finding]:
 def source_is_original(facts: Applications) -> Iterator[Finding]:
     """Check that the source of a promote or reverse is not itself a mirror topic, whose lag it cannot wait for."""
     names = [mirror.name for mirror in facts.mirrors if mirror.lag.source_is_mirror]
-    if names and facts.change.action is not Action.FAILOVER:
+    if names and facts.change.kind is not Verb.FAILOVER:
         text = f"{some_of(names)}: {SOURCE_IS_MIRROR} To get all records, promote the source first."
         yield Finding("SOURCE_IS_MIRROR", Severity.UNKNOWN, text)
 
@@ -74,7 +74,7 @@ def source_is_the_same(facts: Applications) -> Iterator[Finding]:
 def groups_continue_exactly(facts: Applications) -> Iterator[Finding]:
     """Check that no consumer group still works at the source, or repeats or skips records after a failover."""
     groups, shown = facts.groups, facts.groups[:_MAX_GROUPS]
-    if groups and facts.change.action is Action.FAILOVER:
+    if groups and facts.change.kind is Verb.FAILOVER:
         text = _listing("Consumer groups continue at their copied offsets:", list(map(_repeated, shown)), len(groups))
         severity = Severity.WARNING if any(group.records for group in groups) else Severity.OK
         yield Finding("GROUPS_CONTINUE", Severity.ERROR if any(group.may_skip for group in groups) else severity, text)

@@ -15,27 +15,27 @@ from clusterlink_engine.checks.facts.preview import (
 )
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
-from clusterlink_engine.lifecycle.commands.bulk_changes import Action
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.links import EARLIEST
 from clusterlink_engine.model.states import ONLY_COPY, MirrorTopicState
 from clusterlink_engine.model.topic_settings import shortens_retention
 from clusterlink_engine.model.transition_table import Unchanged
+from clusterlink_proto.operations.table import Verb
 
-_STOPS = (Action.PROMOTE, Action.FAILOVER)
+_STOPS = (Verb.PROMOTE, Verb.FAILOVER)
 
 
 @rule(CutoverRequest, "IRREVERSIBLE", "PRODUCERS_REJECTED")
 def cutover_is_harmless(facts: CutoverRequest) -> Iterator[Finding]:
     """Check that a cutover neither cuts topics off from their sources nor rejects producers."""
-    if facts.action is Action.FAILOVER:
+    if facts.action is Verb.FAILOVER:
         text = (
             "This cannot be undone once applications have moved: the topics get no more records from their source, "
             "also if it comes back."
         )
         yield Finding("IRREVERSIBLE", Severity.ERROR, text)
-    elif facts.action is not Action.PROMOTE:
+    elif facts.action is not Verb.PROMOTE:
         text = (
             "Producers of the source are blocked. One that still writes gets a final error, and loses that record unless "
             "its application keeps it. Stop them first."
@@ -49,7 +49,7 @@ def no_range_is_diverged(facts: CutoverRequest) -> Iterator[Finding]:
     if mirrors := [mirror for mirror in facts.mirrors if mirror.range_warning]:
         groups = (
             "Groups that have not passed a range skip the source's records in it."
-            if facts.action is Action.FAILOVER
+            if facts.action is Verb.FAILOVER
             else "It waits until all copied groups have passed the ranges, unless it ignores groups."
         )
         text = (

@@ -10,16 +10,16 @@ from clusterlink_engine.checks.facts.move import Failover
 from clusterlink_engine.checks.facts.preview import CutoverRequest
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
-from clusterlink_engine.lifecycle.commands.bulk_changes import Action
 from clusterlink_engine.model.links import Direction, Link, LinkMode
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.protection import Protection, ProtectionState
+from clusterlink_proto.operations.table import Verb
 
 
 @rule(CutoverRequest, "NO_FAILBACK", "FAILBACK_NEEDS_MODE")
 def failback_is_possible(facts: CutoverRequest) -> Iterator[Finding]:
     """Check that the mode and prefix of the link, and the names of its topics, allow a failback."""
-    if facts.action in (Action.PROMOTE, Action.FAILOVER):
+    if facts.action in (Verb.PROMOTE, Verb.FAILOVER):
         inbound = [mirror for mirror in facts.mirrors if not mirror.is_remote]
         for link in sorted({mirror.link for mirror in inbound}):
             yield from _obstacles(facts.links[link], [mirror for mirror in inbound if mirror.link == link])

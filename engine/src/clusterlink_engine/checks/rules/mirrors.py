@@ -11,7 +11,8 @@ from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.lag import combined
 from clusterlink_engine.model.lag_text import SOURCE_IS_MIRROR, counted_apart
 from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.mirrors import MIRRORED, Phase, Stop
+from clusterlink_engine.model.mirrors import MIRRORED, Phase
+from clusterlink_proto.operations.table import Verb
 
 
 @rule(Failover, "MIRROR_TOPICS")
@@ -59,7 +60,7 @@ def unusual_topics(facts: Failover) -> Iterator[Finding]:
 def stopped_topics(facts: Failover) -> Iterator[Finding]:
     """Check that no topic that the filters select was failed over, as in a drill. Warn of other stopped mirror topics."""
     automatic = facts.link.auto_create_mirror_topics
-    failed_over = {mirror.source_topic: mirror.name for mirror in facts.stopped if mirror.stop is Stop.FAILOVER}
+    failed_over = {mirror.source_topic: mirror.name for mirror in facts.stopped if mirror.stop is Verb.FAILOVER}
     names = [failed_over[topic] for topic in select(automatic.filters, failed_over)] if automatic.enable else []
     text = "Failed over, so they get no new records although the filters select them"
     yield from _named("STOPPED_TOPICS", Severity.ERROR, text, names, _listing(facts))

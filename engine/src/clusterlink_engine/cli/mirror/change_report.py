@@ -5,7 +5,6 @@ changed.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import NamedTuple
 
 from clusterlink_engine.api.lag_messages import missing_records_of
 from clusterlink_engine.base.printable import command_line, counted
@@ -14,6 +13,7 @@ from clusterlink_engine.cli.shared.lag import short_lag
 from clusterlink_engine.cli.shared.output import name_of
 from clusterlink_engine.model.seals import describe_seals
 from clusterlink_proto import v1
+from clusterlink_proto.operations.table import OperationSpec, Verb
 
 NOT_FOUND = "MIRROR_TOPIC_NOT_FOUND"
 UNFINISHED = "UNFINISHED"
@@ -21,58 +21,7 @@ UNFINISHED = "UNFINISHED"
 HEADER = ("NAME", "RESULT", "STATE", "LAG", "WHY")
 
 
-class Verb(NamedTuple):
-    """A command that changes mirror topics.
-
-    Attributes:
-        action: Its action in the API.
-        noun: Name of the command in a sentence.
-        done: Past participle, for the summary.
-        effect: What it does, for the preview.
-        stop: How the mirror topic is stopped while the command is in progress. UNSPECIFIED if it is complete at once.
-        is_final: Whether the command is hard to undo. Then `--all` asks for confirmation.
-    """
-
-    action: v1.MirrorTopicAction.ValueType
-    noun: str
-    done: str
-    effect: str = ""
-    stop: v1.MirrorTopicStop.ValueType = v1.MIRROR_TOPIC_STOP_UNSPECIFIED
-    is_final: bool = False
-
-
-PAUSE = Verb(v1.MIRROR_TOPIC_ACTION_PAUSE, "Pause", "paused")
-RESUME = Verb(v1.MIRROR_TOPIC_ACTION_RESUME, "Resume", "resumed")
-CANCEL = Verb(v1.MIRROR_TOPIC_ACTION_CANCEL, "Cancellation", "mirrored as before")
-DELETE = Verb(v1.MIRROR_TOPIC_ACTION_DELETE, "Deletion", "deleted", is_final=True)
-UNBLOCK = Verb(v1.MIRROR_TOPIC_ACTION_UNBLOCK_PRODUCERS, "Release of the producers", "unblocked")
-ACKNOWLEDGE = Verb(v1.MIRROR_TOPIC_ACTION_ACKNOWLEDGE, "Acknowledgement", "acknowledged")
-PROMOTE = Verb(
-    v1.MIRROR_TOPIC_ACTION_PROMOTE,
-    "Promote",
-    "promoted",
-    "Mirroring ends as soon as everything has arrived and is processed. Producers can write afterwards.",
-    v1.MIRROR_TOPIC_STOP_PROMOTE,
-    is_final=True,
-)
-FAILOVER = Verb(
-    v1.MIRROR_TOPIC_ACTION_FAILOVER,
-    "Failover",
-    "failed over",
-    "Mirroring stops now. Records that are not copied yet will be missing here. Producers can write afterwards.",
-    v1.MIRROR_TOPIC_STOP_FAILOVER,
-    is_final=True,
-)
-_TURN = "Source and mirror are swapped as soon as both are equal."
-REVERSE_AND_START = Verb(
-    *(v1.MIRROR_TOPIC_ACTION_REVERSE_AND_START, "Reverse", "reversed", _TURN),
-    v1.MIRROR_TOPIC_STOP_REVERSE,
-    is_final=True,
-)
-REVERSE_AND_PAUSE = REVERSE_AND_START._replace(action=v1.MIRROR_TOPIC_ACTION_REVERSE_AND_PAUSE)
-
-
-def explain_preview(verb: Verb, results: Iterable[v1.MirrorTopicResult]) -> list[str]:
+def explain_preview(row: OperationSpec, results: Iterable[v1.MirrorTopicResult]) -> list[str]:
     """Give a message to the results of mirror topics with nothing to do, and return those that are being changed already.
 
     So a command that failed for some topics can be repeated as it is. One that is in progress is waited for.
@@ -80,8 +29,8 @@ def explain_preview(verb: Verb, results: Iterable[v1.MirrorTopicResult]) -> list
     running = []
     for result in results:
         mirror = result.mirror_topic
-        is_unblocking = verb is UNBLOCK and not result.reason and mirror.producers_blocked
-        if (result.reason == UNFINISHED and verb.stop) or is_unblocking:
+        is_unblocking = row.verb is Verb.UNBLOCK and not result.reason and mirror.producers_blocked
+        if (result.reason == UNFINISHED and row.verb.is_stop) or is_unblocking:
             result.reason = result.message = ""
             if mirror.note:
                 running.append(result.name)
@@ -90,10 +39,10 @@ def explain_preview(verb: Verb, results: Iterable[v1.MirrorTopicResult]) -> list
     return running
 
 
-def explained(verb: Verb, result: v1.MirrorTopicResult) -> v1.MirrorTopicResult:
+def explained(row: OperationSpec, result: v1.MirrorTopicResult) -> v1.MirrorTopicResult:
     """Return the result of a change with a message if it had no effect. A resume has none if the mirror topic has FAILED."""
     mirror = result.mirror_topic
-    if verb is RESUME and not result.reason and mirror.state == v1.MIRROR_TOPIC_STATE_FAILED:
+    if row.verb is Verb.RESUME and not result.reason and mirror.state == v1.MIRROR_TOPIC_STATE_FAILED:
         result.reason, result.message = (
             mirror.error,
             f"{mirror.error_message} To continue: {advice.ways_out(mirror.problem)}.",
@@ -119,21 +68,21 @@ def is_ready(result: v1.MirrorTopicResult) -> bool:
     return not result.reason and not result.message
 
 
-def preview(verb: Verb, link: str, ready: Sequence[v1.MirrorTopic]) -> str:
+def preview(row: OperationSpec, link: str, ready: Sequence[v1.MirrorTopic]) -> str:
     """Return what a command will do.
 
     Args:
-        verb: Command.
+        row: Command.
         link: Link whose mirror topics are all changed. Empty if they were named.
         ready: Mirror topics for which the command is possible.
     """
     whose = f" of the link {link}" if link else ""
     what = f"the mirror topic {ready[0].name}" if len(ready) == 1 else counted(len(ready), "mirror topic")
-    lines = [f"{verb.noun} of {what}{whose}."]
-    if verb in (PROMOTE, FAILOVER):
+    lines = [f"{row.noun} of {what}{whose}."]
+    if row.verb in (Verb.PROMOTE, Verb.FAILOVER):
         lines.append(missing_records_of(mirror.lag for mirror in ready))
-    if verb.effect:
-        lines.append(verb.effect)
+    if row.effect:
+        lines.append(row.effect)
     return "\n".join(lines)
 
 
@@ -161,11 +110,11 @@ def _cut(mirror: v1.MirrorTopic) -> str:
     return f"cut at partition:offset {' '.join(places)}" if places else ""
 
 
-def summary(verb: Verb, results: Sequence[v1.MirrorTopicResult], before: Mapping[str, v1.MirrorTopic]) -> str:
+def summary(row: OperationSpec, results: Sequence[v1.MirrorTopicResult], before: Mapping[str, v1.MirrorTopic]) -> str:
     """Return how many mirror topics a command has changed, and after a failover how many records are missing.
 
     Args:
-        verb: Command.
+        row: Command.
         results: Results for all mirror topics.
         before: Mirror topics as the preview showed them, by name.
     """
@@ -173,11 +122,11 @@ def summary(verb: Verb, results: Sequence[v1.MirrorTopicResult], before: Mapping
     waiting = sum(result.reason == UNFINISHED for result in results)
     unchanged = sum(not result.reason for result in results) - len(done)
     failed = len(results) - len(done) - unchanged - waiting
-    parts = [f"{counted(len(done), 'mirror topic')} {verb.done}"]
+    parts = [f"{counted(len(done), 'mirror topic')} {row.done}"]
     parts += [f"{count:,} {text}" for count, text in ((unchanged, "unchanged"), (waiting, "waiting")) if count]
     text = ", ".join([*parts, f"{failed:,} failed"] if failed else parts) + "."
     lost = [result.mirror_topic for result in done if result.mirror_topic.HasField("missing_at_failover")]
-    if verb is FAILOVER and lost:
+    if row.verb is Verb.FAILOVER and lost:
         lags = [mirror.missing_at_failover for mirror in lost]
         more = sum(lag.records for lag in lags) - sum(
             before[mirror.name].lag.records for mirror in lost if mirror.name in before
@@ -187,7 +136,9 @@ def summary(verb: Verb, results: Sequence[v1.MirrorTopicResult], before: Mapping
             was_known = not any(mirror.lag.unknown_partitions for mirror in before.values())
             why = "the source has received records since then" if was_known else "it could not count all partitions"
             text += f" These are {more:,} more than in the preview, because {why}."
-    if verb.stop and (seals := describe_seals({result.name: result.mirror_topic.sealed_partitions for result in done})):
+    if row.verb.is_stop and (
+        seals := describe_seals({result.name: result.mirror_topic.sealed_partitions for result in done})
+    ):
         text += f" {seals}"
     if blocked := [result.mirror_topic for result in done if result.mirror_topic.stop_options.block_producers]:
         command = command_line("mirror unblock-producers", link=blocked[0].link, all=True)

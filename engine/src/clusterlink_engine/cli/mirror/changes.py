@@ -14,23 +14,26 @@ import grpc
 from clusterlink_engine.base.printable import counted, some_of
 from clusterlink_engine.cli.link import readiness
 from clusterlink_engine.cli.mirror import change_report
-from clusterlink_engine.cli.mirror.change_report import UNFINISHED, Verb, is_ready
+from clusterlink_engine.cli.mirror.change_report import UNFINISHED, is_ready
 from clusterlink_engine.cli.shared import advice, waiting
 from clusterlink_engine.cli.shared.common import (
-    add_direction_option,
     add_question,
-    add_transactions_option,
     ask,
     has_terminal,
     is_confirmed,
-    milliseconds,
     require_names_or_all,
     suggestion,
-    verb,
 )
+from clusterlink_engine.cli.shared.operations import add_mirror_command, preview_request
 from clusterlink_engine.cli.shared.output import print_error, show
 from clusterlink_engine.cli.shared.parser import EXIT_FAILURE
 from clusterlink_proto import v1
+from clusterlink_proto.operations.table import OPERATIONS, OperationSpec, Verb
+
+_VERBS = (
+    *(verb for verb in Verb if verb.is_stop),
+    *(Verb.PAUSE, Verb.RESUME, Verb.UNBLOCK, Verb.ACKNOWLEDGE, Verb.DELETE),
+)
 
 # Maximum number of names in a request. By default the engine accepts 512 KiB, and a name has up to 249 characters.
 _AT_ONCE = 2_000
@@ -40,113 +43,27 @@ _MAX_REFUSALS = 10  # Maximum number of refusals in the preview. The summary has
 
 def add(mirror: Any) -> None:
     """Add the commands."""
-    turn = "swap source and mirror as soon as both are equal"
-    for name, what, text in (
-        ("pause", change_report.PAUSE, "pause mirror topics"),
-        ("resume", change_report.RESUME, "resume paused mirror topics"),
-        (
-            "promote",
-            change_report.PROMOTE,
-            "stop mirroring after everything has arrived, and consumer groups have processed it at the source; the topics "
-            "become normal topics",
-        ),
-        (
-            "failover",
-            change_report.FAILOVER,
-            "stop mirroring now, even if records are missing; the topics become normal topics; asks for confirmation "
-            "at a terminal, and always with --all",
-        ),
-        ("reverse-and-start", change_report.REVERSE_AND_START, turn),
-        ("reverse-and-pause", change_report.REVERSE_AND_PAUSE, f"{turn}, and start the new mirrors paused"),
-        (
-            "unblock-producers",
-            change_report.UNBLOCK,
-            "let producers write to the source again after promote --block-producers",
-        ),
-        (
-            "acknowledge",
-            change_report.ACKNOWLEDGE,
-            "accept that the former sources of STOPPED mirror topics have records that are not here; changes no topic",
-        ),
-        (
-            "delete",
-            change_report.DELETE,
-            "stop managing mirror topics; the topics keep their data if the copies were complete",
-        ),
-    ):
-        parser = verb(mirror, name, text, _change)
-        parser.set_defaults(
-            what=what, cancel=False, delete_topic=False, wait=True, timeout=None, force=False, direction=None
-        )
-        parser.set_defaults(
-            quiet_for=0, block_producers=False, ignore_groups=False, together=False, ignore_transactions=False
-        )
-        parser.set_defaults(skip_offsets=0, wait_for_copy=False)
-        parser.add_names("names", "MIRROR_TOPIC")
-        parser.add_argument("--link", default="", metavar="LINK", help="name of the link")
-        parser.add_argument("--all", action="store_true", help="change all mirror topics of the link")
-        parser.add_argument("--dry-run", action="store_true", help="only show what would happen, change nothing")
-        if what.stop:
+    for verb in _VERBS:
+        parser = add_mirror_command(mirror, OPERATIONS[verb], _change)
+        parser.set_defaults(cancel=False, delete_topic=False, wait=True, timeout=None, force=False)
+        if verb.is_stop:
             waiting.add_options(parser, started="the operations have started")
-        if what.stop and what is not change_report.FAILOVER:
-            parser.add_argument("--cancel", action="store_true", help="cancel operations that are still waiting")
-            _add_conditions(parser, what)
-        if what is change_report.FAILOVER:
-            parser.add_argument(
-                "--skip-offsets",
-                type=int,
-                metavar="COUNT",
-                help="let each partition go on this many offsets after the last one known of its source, so that "
-                "applications that store offsets skip no new record",
-            )
-        if what is change_report.DELETE:
-            parser.add_argument(
-                "--delete-topic",
-                action="store_true",
-                help="also delete the topics and their data; asks for confirmation",
-            )
-        if what in (change_report.PROMOTE, change_report.DELETE):
-            parser.add_argument(
-                "--force", action="store_true", help="go on although gateways of a route use the topics; implies --yes"
-            )
+        if verb.is_stop and verb is not Verb.FAILOVER:
+            parser.add_argument("--cancel", action="store_true", help=OPERATIONS[Verb.CANCEL].help)
+        if verb is Verb.DELETE:
+            text = "also delete the topics and their data; asks for confirmation"
+            parser.add_argument("--delete-topic", action="store_true", help=text)
         add_question(parser)
-
-
-def _add_conditions(parser: argparse.ArgumentParser, what: Verb) -> None:
-    """Add the options that say what a promote or reverse waits for."""
-    parser.add_argument("--together", action="store_true", help="change all these mirror topics at one moment, or none")
-    parser.add_argument(
-        "--quiet-for",
-        type=milliseconds,
-        metavar="DURATION",
-        help="wait until nothing has been written to the source for this time, such as 30s or 2m",
-    )
-    parser.add_argument(
-        "--ignore-groups",
-        action="store_true",
-        help="do not wait for consumer groups that still work at the source; they process records again when they move",
-    )
-    parser.add_argument(
-        "--wait-for-copy", action="store_true", help="wait for a first copy that is not complete, instead of refusing"
-    )
-    if what is change_report.PROMOTE:
-        parser.add_argument(
-            "--block-producers",
-            action="store_true",
-            help="block the producers of the source, and leave them blocked until `mirror unblock-producers`",
-        )
-    else:
-        add_transactions_option(parser)
-        add_direction_option(parser, "direction afterwards; mirror topics that have it already stay as they are")
 
 
 def _change(channel: grpc.Channel, options: argparse.Namespace) -> int:
     require_names_or_all(options)
     options.yes |= options.force
-    what: Verb = change_report.CANCEL if options.cancel else options.what
-    request = _request(options, what)
-    start = v1.StartOperationRequest(change=request, wait_for_copy=options.wait_for_copy, validate_only=True)
-    operation: v1.Operation | None = ask(channel, start) if what.stop else None
+    what: OperationSpec = OPERATIONS[Verb.CANCEL] if options.cancel else options.row
+    disposal = "DELETE_TOPIC" if options.delete_topic else "KEEP_TOPIC"
+    start = preview_request(options, what, topic_disposal=disposal if what.verb is Verb.DELETE else "")
+    request = start.change
+    operation: v1.Operation | None = ask(channel, start) if what.verb.is_stop else None
     preview = (
         _call(channel, options, request, options.names, validate_only=True) if operation is None else operation.changes
     )
@@ -175,27 +92,10 @@ def _change(channel: grpc.Channel, options: argparse.Namespace) -> int:
     code = _finish(channel, options, v1.ChangeMirrorTopicsResponse(results=results.values()))
     if found:
         print(change_report.summary(what, list(results.values()), before), file=sys.stderr)
-    if what is change_report.DELETE and not _asks(options, what, preview) and not code:
+    if what.verb is Verb.DELETE and not _asks(options, what, preview) and not code:
         for text in advice.texts(preview.consequences):
             print(text, file=sys.stderr)
     return code
-
-
-def _request(options: argparse.Namespace, what: Verb) -> v1.ChangeMirrorTopicsRequest:
-    request = v1.ChangeMirrorTopicsRequest(action=what.action, link=options.link, names=options.names, all=options.all)
-    if what is change_report.CANCEL:
-        return request
-    request.force = options.force
-    if what is change_report.DELETE:
-        request.topic_disposal = (
-            v1.TOPIC_DISPOSAL_DELETE_TOPIC if options.delete_topic else v1.TOPIC_DISPOSAL_KEEP_TOPIC
-        )
-    else:
-        request.direction = v1.MirrorDirection.Value(f"MIRROR_DIRECTION_{options.direction or 'UNSPECIFIED'}")
-        request.together, request.ignore_transactions = options.together, options.ignore_transactions
-        request.options.quiet_for_ms, request.options.skip_offsets = options.quiet_for, options.skip_offsets
-        request.options.block_producers, request.options.ignore_groups = options.block_producers, options.ignore_groups
-    return request
 
 
 def _call(
@@ -225,12 +125,12 @@ def _refuse(channel: grpc.Channel, options: argparse.Namespace, results: Sequenc
     return EXIT_FAILURE
 
 
-def _may_begin(options: argparse.Namespace, what: Verb, preview: v1.ChangeMirrorTopicsResponse) -> bool:
+def _may_begin(options: argparse.Namespace, what: OperationSpec, preview: v1.ChangeMirrorTopicsResponse) -> bool:
     """Return whether the user agrees, or is not asked."""
     refused = [result.message for result in preview.results if result.reason]
     is_needed = _asks(options, what, preview)
     if not is_needed and not _ends_mirroring(options, what, preview):
-        if what is not change_report.FAILOVER and any(said.code != "LAST_WRITE" for said in preview.applications):
+        if what.verb is not Verb.FAILOVER and any(said.code != "LAST_WRITE" for said in preview.applications):
             print(*advice.texts(preview.applications), sep="\n", file=sys.stderr)
         return True
     lines = [_preview(options, what, preview)]
@@ -239,32 +139,34 @@ def _may_begin(options: argparse.Namespace, what: Verb, preview: v1.ChangeMirror
             f"Not possible for {counted(len(refused), 'other mirror topic')}: {some_of(refused, _MAX_REFUSALS)}"
         )
     # A disaster script that names its topics must not stop at a question that it cannot see.
-    is_optional = not is_needed or (what is change_report.FAILOVER and not options.all)
+    is_optional = not is_needed or (what.verb is Verb.FAILOVER and not options.all)
     return is_confirmed(options, "\n".join(lines), only_at_terminal=is_optional)
 
 
-def _ends_mirroring(options: argparse.Namespace, what: Verb, preview: v1.ChangeMirrorTopicsResponse) -> bool:
+def _ends_mirroring(options: argparse.Namespace, what: OperationSpec, preview: v1.ChangeMirrorTopicsResponse) -> bool:
     """Return whether a user at a terminal deletes a live mirror topic. Scripts were never asked, and must keep working."""
     states = {result.mirror_topic.state for result in preview.results if is_ready(result)}
     is_live = bool(states - {v1.MIRROR_TOPIC_STATE_STOPPED})
-    return what is change_report.DELETE and is_live and has_terminal() and not options.yes
+    return what.verb is Verb.DELETE and is_live and has_terminal() and not options.yes
 
 
-def _preview(options: argparse.Namespace, what: Verb, preview: v1.ChangeMirrorTopicsResponse) -> str:
+def _preview(options: argparse.Namespace, what: OperationSpec, preview: v1.ChangeMirrorTopicsResponse) -> str:
     ready = [result.mirror_topic for result in preview.results if is_ready(result)]
     lines = [preview.source_text, change_report.preview(what, options.link if options.all else "", ready)]
     lines += [*advice.texts(preview.applications), readiness.in_preview(preview), *advice.texts(preview.consequences)]
     return "\n".join(filter(None, lines))
 
 
-def _asks(options: argparse.Namespace, what: Verb, preview: v1.ChangeMirrorTopicsResponse) -> bool:
+def _asks(options: argparse.Namespace, what: OperationSpec, preview: v1.ChangeMirrorTopicsResponse) -> bool:
     """Return whether a command needs a confirmation, because it loses something or is hard to undo."""
-    if what is change_report.DELETE:
+    if what.verb is Verb.DELETE:
         return bool(
             options.all or options.delete_topic or any(consequence.severe for consequence in preview.consequences)
         )
-    if what is change_report.FAILOVER:  # Unless all have begun already.
-        return any(is_ready(result) and result.mirror_topic.stop != what.stop for result in preview.results)
+    if what.verb is Verb.FAILOVER:  # Unless all have begun already.
+        return any(
+            is_ready(result) and result.mirror_topic.stop != v1.MIRROR_TOPIC_STOP_FAILOVER for result in preview.results
+        )
     return bool(what.is_final and options.all)
 
 
@@ -291,7 +193,7 @@ def _show_as_v1(channel: grpc.Channel, options: argparse.Namespace, result: v1.M
     """Print the mirror topic itself, because commands took only one name in version 1 of the output."""
     if result.reason not in ("", UNFINISHED):
         print_error(result.message)
-    elif options.what is change_report.DELETE:
+    elif options.row.verb is Verb.DELETE:
         show(options, v1.DeleteMirrorTopicResponse(), None, ())
     else:
         request = v1.GetMirrorTopicRequest(name=result.name, link=options.link)  # Only this call has the partitions.

@@ -14,7 +14,6 @@ from clusterlink_engine.cli.shared.call import explain, reason_of
 from clusterlink_engine.cli.shared.common import (
     UsageError,
     add_direction_option,
-    add_discard_option,
     add_properties,
     add_question,
     ask,
@@ -27,6 +26,7 @@ from clusterlink_engine.cli.shared.common import (
 )
 from clusterlink_engine.cli.shared.estimates import print_estimate, show_with_estimate, try_estimate
 from clusterlink_engine.cli.shared.lag import behind, short_lag, time_of
+from clusterlink_engine.cli.shared.operations import add_mirror_command
 from clusterlink_engine.cli.shared.output import (
     for_scripts,
     is_for_scripts,
@@ -40,6 +40,7 @@ from clusterlink_engine.cli.shared.output import (
 from clusterlink_engine.cli.shared.parser import EXIT_FAILURE
 from clusterlink_engine.cli.shared.waiting import Wait
 from clusterlink_proto import v1
+from clusterlink_proto.operations.table import OPERATIONS, Verb
 from clusterlink_proto.suggestions import similar
 
 _RETENTIONS = {"forever": -1, "source": 0}
@@ -85,11 +86,8 @@ def add(mirror: Any) -> None:
     _add_name(update)
     _add_retention(update, required=True)
     add_question(update)
-    rebuild = verb(
-        mirror, "rebuild", "delete a FAILED or DEGRADED mirror topic and copy it again; asks for confirmation", _rebuild
-    )
+    rebuild = add_mirror_command(mirror, OPERATIONS[Verb.REBUILD], _rebuild)
     _add_name(rebuild)
-    add_discard_option(rebuild)
     add_question(rebuild)
     text = "remove the warnings of a mirror topic after `clusterlink verify` found no differences"
     _add_name(verb(mirror, "clear-warnings", text, _clear_warnings))

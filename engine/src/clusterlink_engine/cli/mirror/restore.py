@@ -12,98 +12,31 @@ from clusterlink_engine.base.printable import command_line, printable
 from clusterlink_engine.cli.mirror.commands import show_mirror
 from clusterlink_engine.cli.shared import waiting
 from clusterlink_engine.cli.shared.common import (
-    UsageError,
-    add_discard_option,
     add_question,
-    add_transactions_option,
     ask,
     is_confirmed,
     require_names_or_all,
     suggestion,
-    verb,
 )
 from clusterlink_engine.cli.shared.estimates import show_with_estimate
+from clusterlink_engine.cli.shared.operations import add_mirror_command, preview_request
 from clusterlink_engine.cli.shared.output import is_for_scripts, name_of, print_error, print_warning, table
-from clusterlink_engine.cli.shared.parser import EXIT_FAILURE, Parser
+from clusterlink_engine.cli.shared.parser import EXIT_FAILURE
 from clusterlink_proto import v1
+from clusterlink_proto.operations.table import OPERATIONS, Verb
 
 _Restore = v1.TruncateAndRestoreMirrorTopicResponse
 
 
-_RESTORE, _UNDO = v1.MIRROR_TOPIC_ACTION_TRUNCATE_AND_RESTORE, v1.MIRROR_TOPIC_ACTION_UNDO_FAILOVER
-_REPAIR, _ADOPT = v1.MIRROR_TOPIC_ACTION_REPAIR, v1.MIRROR_TOPIC_ACTION_ADOPT
-
-_NONE = {
-    _RESTORE: "stopped mirror topics",
-    _UNDO: "mirror topics that were failed over",
-    _REPAIR: "mirror topics to repair",
-    _ADOPT: "local topics that its filters select, and that are not mirror topics",
-}
-
-
 def add(mirror: Any) -> None:
     """Add the commands."""
-    text = (
-        "turn the former sources of stopped mirror topics into their mirrors; records that only a former source has "
-        "are set aside"
-    )
-    restore = _command(mirror, "truncate-and-restore", text, _RESTORE, "restore all stopped mirror topics of the link")
-    add_tail_options(restore, may_trim=False)
-    restore.add_argument(
-        "--start-offset",
-        default="earliest",
-        metavar="OFFSET",
-        help="start offset of the mirror: earliest (default), or latest or an RFC 3339 time, which re-create the topic",
-    )
-    add_transactions_option(restore)
-    text = "continue the failed partitions of mirror topics where they end; the others go on"
-    add_tail_options(_command(mirror, "repair", text, _REPAIR, "repair all failed mirror topics of the link"))
-    text = "make existing local topics mirror topics, if they have the records of their sources at the same offsets"
-    _command(mirror, "adopt", text, _ADOPT, "adopt all local topics that the filters of the link select")
-
-
-def _command(mirror: Any, name: str, text: str, action: int, of_all: str) -> Parser:
-    parser = verb(mirror, name, text, _change)
-    parser.set_defaults(
-        action=action,
-        start_offset="",
-        ignore_transactions=False,
-        save_to=None,
-        keep_diverged=False,
-        trim=False,
-        discard=False,
-    )
-    parser.add_names("names", "MIRROR_TOPIC")
-    parser.add_argument("--link", default="", required=action == _ADOPT, metavar="LINK", help="name of the link")
-    parser.add_argument("--all", action="store_true", help=of_all)
-    parser.add_argument(
-        "--dry-run", action="store_true", help="only validate, and show what would be copied or set aside"
-    )
-    waiting.add_options(parser, started="the operation has started")
-    add_question(parser)
-    return parser
-
-
-def add_tail_options(parser: argparse.ArgumentParser, *, may_trim: bool = True) -> None:
-    """Add the options that say what happens to records which only the topic has that becomes the mirror."""
-    parser.add_argument(
-        "--save-to",
-        type=Path,
-        metavar="DIR",
-        help="also save the records that the topics lose, in one file of JSON lines for each topic; also with --dry-run",
-    )
-    text = (
-        "keep records that the source lacks, and continue behind them; the clusters differ there until retention "
-        "deletes them; a compacted topic cannot keep them"
-    )
-    parser.add_argument("--keep-diverged", action="store_true", help=text)
-    add_discard_option(parser)
-    if may_trim:
-        text = (
-            "delete all records of a partition that differs from its source, so that it is exact at once; needs the "
-            "role admin"
-        )
-        parser.add_argument("--trim", action="store_true", help=text)
+    for verb in (Verb.RESTORE, Verb.REPAIR, Verb.ADOPT):
+        parser = add_mirror_command(mirror, OPERATIONS[verb], _change)
+        parser.set_defaults(save_to=None)
+        if verb is Verb.ADOPT and (link := parser.option("--link")):
+            link.required = True
+        waiting.add_options(parser, started="the operation has started")
+        add_question(parser)
 
 
 def _change(channel: grpc.Channel, options: argparse.Namespace) -> int:
@@ -113,30 +46,17 @@ def _change(channel: grpc.Channel, options: argparse.Namespace) -> int:
 
 def run(channel: grpc.Channel, options: argparse.Namespace) -> int:
     """Show the preview of a restore, undo, repair or adoption, ask once, and watch the operation."""
-    if options.keep_diverged and options.trim:
-        raise UsageError("--keep-diverged and --trim exclude each other; choose one")
-    change = v1.ChangeMirrorTopicsRequest(
-        action=options.action,
-        link=options.link,
-        names=options.names,
-        all=options.all,
-        start_offset=options.start_offset,
-        ignore_transactions=options.ignore_transactions,
-        keep_diverged=options.keep_diverged,
-        trim=options.trim,
-        discard=options.discard,
-    )
-    request = v1.StartOperationRequest(change=change, validate_only=True)
+    request = preview_request(options, options.row)
     preview: v1.Operation = ask(channel, request)
     results = {result.name: result for result in preview.changes.results}
     stopped = [_restore_of(result) for result in results.values() if not (result.mirror_topic.note or result.reason)]
     # Topics are failed over together, so they return together. Repairs and adoptions are independent of each other.
     is_refused = _has_failures(channel, options, results.values())
-    if is_refused and not (options.all and options.action in (_REPAIR, _ADOPT) and stopped):
+    if is_refused and not (options.all and options.row.verb in (Verb.REPAIR, Verb.ADOPT) and stopped):
         return EXIT_FAILURE
     results = {name: result for name, result in results.items() if result.reason in ("", "UNFINISHED")}
     if not results:
-        print(f"The link {options.link} has no {_NONE[options.action]}.", file=sys.stderr)
+        print(f"The link {options.link} has no {options.row.of_all}.", file=sys.stderr)
     for mirror in (result.mirror_topic for result in results.values() if result.mirror_topic.note):
         print(f"Nothing to do for {mirror.name}: {mirror.note}.", file=sys.stderr)
     if options.dry_run:
@@ -227,13 +147,13 @@ def _show(
 
 
 def _by_partition(options: argparse.Namespace) -> bool:
-    return _is_single(options) and options.action != _ADOPT
+    return _is_single(options) and options.row.verb is not Verb.ADOPT
 
 
 def _table(options: argparse.Namespace, results: Sequence[v1.MirrorTopicResult]) -> list[tuple[str, ...]]:
     """Return the table with its header. That of a trim also has the offsets whose records the source has."""
     rows = [_header(options), *_rows(options, [*map(_restore_of, results)])]
-    if not options.trim:
+    if not any(result.trimmed_offsets for result in results):
         return rows
     if _by_partition(options):
         left = dict(results[0].trimmed_offsets)  # A partition can have several rows.

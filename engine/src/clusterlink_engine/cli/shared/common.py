@@ -94,23 +94,6 @@ def add_direction_option(parser: argparse.ArgumentParser, text: str) -> None:
     parser.add_argument("--direction", type=lambda name: name.upper().replace("-", "_"), choices=choices, help=text)
 
 
-def add_discard_option(parser: argparse.ArgumentParser) -> None:
-    """Add `--discard`."""
-    text = (
-        "delete the records that the other cluster lacks for good, instead of setting them aside; needs the role admin"
-    )
-    parser.add_argument("--discard", action="store_true", help=text)
-
-
-def add_transactions_option(parser: argparse.ArgumentParser) -> None:
-    """Add the option of a reverse or restore for an engine that cannot see transactions."""
-    parser.add_argument(
-        "--ignore-transactions",
-        action="store_true",
-        help="go on although the engine may not describe all transactional ids, so that it cannot wait for open transactions",
-    )
-
-
 def properties(texts: Iterable[str]) -> Properties:
     """Return the properties of `--config`: each text is a file, or has the form `name=value`, separated by commas.
 

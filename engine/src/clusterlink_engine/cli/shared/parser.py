@@ -38,6 +38,7 @@ class Parser(argparse.ArgumentParser):
         self._commands: Any = None
         self._names = ""  # Argument that takes any number of names.
         self.optional_word = ""  # Word that may stand before the command, and means nothing.
+        self.tasks: dict[str, Sequence[str]] = {}  # Headings in the help for the commands below. Others come last.
         self.accepted: set[str] = set()  # Global options that this command can use.
 
     def fill(self) -> None:
@@ -122,7 +123,20 @@ class Parser(argparse.ArgumentParser):
             self.usage = formatter.format_help().removeprefix("usage: ").strip().replace("%", "%%")
         examples = EXAMPLES.get(self.prog.removeprefix("clusterlink").strip(), ())
         lines = ["", "examples:", *(f"  {example}" for example in examples), ""] if examples else [""]
-        return super().format_help().rstrip("\n") + "\n".join(["", *lines]).rstrip("\n") + "\n"
+        text = self._help_by_task() if self.tasks else super().format_help()
+        return text.rstrip("\n") + "\n".join(["", *lines]).rstrip("\n") + "\n"
+
+    def _help_by_task(self) -> str:
+        formatter = self._get_formatter()
+        formatter.add_usage(self.usage, [], [])
+        formatter.add_text(self.description)
+        left = {entry.dest: entry for entry in self._commands._get_subactions()}  # noqa: SLF001 - as argparse does it
+        sections = {task: [left.pop(name) for name in names] for task, names in self.tasks.items()}
+        for title, entries in (sections | {"rarely needed": [*left.values()]}).items():
+            formatter.start_section(title)
+            formatter.add_arguments(entries)
+            formatter.end_section()
+        return formatter.format_help()
 
     def error(self, message: str) -> NoReturn:
         """Print what is wrong with the arguments, and where to find help."""

@@ -10,8 +10,7 @@ from clusterlink_engine.lifecycle.steps.adoption import Adoption, not_adopted
 from clusterlink_engine.lifecycle.steps.creation import SOURCE_FIELD
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.applications import is_purged_by_streams
-from clusterlink_engine.model.common_end import Common
-from clusterlink_engine.model.continuation import Continuation, LogPair, Tails
+from clusterlink_engine.model.continuation import Continuation, Differences, LogPair
 from clusterlink_engine.model.mirrors import DetachedMirror, MirrorTopic
 from clusterlink_engine.model.properties import ADOPT, value_of
 from clusterlink_engine.model.specs import MirrorTopicSpec
@@ -83,17 +82,14 @@ class Attachment:
                 mirror, "its log ends have changed since it was detached (partition " + "; ".join(moved[:3]) + ")"
             )
         # The stored leader epochs let the partitions notice a source that has changed. Only unknown ends have to be shown.
-        known = {
-            index: LogPair(0, end, 0, end, end, Common(end, None, differs=False))
-            for index, end in detached.log_ends.items()
-        }
+        known = {index: LogPair.equal_to(end) for index, end in detached.log_ends.items()}
         found = Continuation({}, detached.diverged)
         if detached.unread:
             attached = mirror.model_copy(update={"topic_id": topic_id})
             found = await self._continuations.between(
                 attached, own, source, dict.fromkeys(detached.unread), detached.diverged
             )
-        if why := found.why_not(Tails.DELETE if found.tail else Tails.KEEP):
+        if why := found.why_not(Differences.RECOPY if found.tail else Differences.KEEP):
             raise _changed(mirror, why)
         # Terraform may grant a missing permission in the same run, so an error is left to the topic config sync.
         settings, _ = await source.site.admin.settings_of_each([source.topic.name])
@@ -112,7 +108,7 @@ class Attachment:
     async def _adopt(self, mirror: MirrorTopic, own: ClusterTopic, source: ClusterTopic) -> MirrorTopic:
         """Compare the ends, which refuses most other copies at once. The phase COMPARING reads the rest."""
         found = await self._continuations.between(mirror, own, source, dict.fromkeys(own.topic.partitions), {})
-        if why := found.why_not(Tails.DELETE):
+        if why := found.why_not(Differences.RECOPY):
             raise not_adopted(mirror.name, why)
         present, explicit = await own.site.admin.settings_and_own(mirror.name)
         other, _ = await source.site.admin.settings_and_own(source.topic.name)

@@ -8,11 +8,11 @@ from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.topics import read_offsets
 from clusterlink_engine.base.errors import FailedPreconditionError, InvalidArgumentError
 from clusterlink_engine.lifecycle.status.continuations import Continuations
-from clusterlink_engine.model.continuation import Use
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.set_aside.reading import TopicLog, portions, torn
 from clusterlink_engine.wire.records.batch import Batch, TornBatchError
 from clusterlink_engine.wire.records.contents import Page, Record, records_of
+from clusterlink_proto.operations.table import Verb
 
 
 async def read_discarded(
@@ -26,7 +26,7 @@ async def read_discarded(
         RequestError: These records would not be discarded, or a transaction is open.
         KafkaError: A cluster does not respond.
     """
-    use = Use.RESTORE if not is_of_mirror else Use.UNDO if mirror.phase is Phase.STOPPED else Use.REPAIR
+    use = Verb.RESTORE if not is_of_mirror else Verb.UNDO if mirror.phase is Phase.STOPPED else Verb.REPAIR
     pair = await continuations.of(mirror, use) if mirror.phase is Phase.STOPPED or is_of_mirror else None
     if pair is None or pair.own is None or pair.own.topic_id not in (mirror.source_topic_id, mirror.topic_id):
         raise FailedPreconditionError(

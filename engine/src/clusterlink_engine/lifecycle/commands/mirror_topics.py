@@ -47,7 +47,7 @@ from clusterlink_engine.model.topic_settings import (
     retention_while_mirrored,
     shortens_retention,
 )
-from clusterlink_engine.model.transition_table import Command, Unchanged
+from clusterlink_engine.model.transition_table import Edit, Unchanged
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.wire.metadata import TopicInfo
 
@@ -211,7 +211,7 @@ class MirrorTopics:
                 )
         async with self._state.locked("mirror", name, validate_only=validate_only):
             mirror = self._state.mirror(name, link)
-            transition_table.outcome(mirror, Command.UPDATE)
+            transition_table.outcome(mirror, Edit.UPDATE)
             owner = link_of(self._state, mirror.link)
             wanted = dict(config) if "config" in fields else mirror.config
             spec = MirrorTopicSpec(
@@ -294,7 +294,7 @@ class MirrorTopics:
         """
         async with self._state.locked("mirror", name, validate_only=validate_only):
             mirror = self._state.mirror(name, link)
-            phase = transition_table.outcome(mirror, Command[disposal.name])
+            phase = transition_table.outcome(mirror, disposal)
             if not is_forced:
                 check_not_in_use(mirror, self._state.routes.values())
             if validate_only:

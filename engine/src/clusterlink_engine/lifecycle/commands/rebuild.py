@@ -1,7 +1,6 @@
 """Rebuild: delete the topic of a mirror, and copy it again."""
 
 import logging
-from collections.abc import Mapping
 from functools import partial
 
 from clusterlink_engine.base.errors import FailedPreconditionError
@@ -9,20 +8,23 @@ from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.lifecycle.commands.foreign_writes import ForeignWrites
 from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
+from clusterlink_engine.lifecycle.commands.restore import losses
 from clusterlink_engine.lifecycle.context import LeaderContext
-from clusterlink_engine.lifecycle.last_copies import Consent, LastCopies
+from clusterlink_engine.lifecycle.last_copies import LastCopies
 from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, Continuations, TopicPair
 from clusterlink_engine.lifecycle.status.writers import Writers
 from clusterlink_engine.lifecycle.steps.creation import require_creation, source_of
 from clusterlink_engine.model import transition_table, transitions
-from clusterlink_engine.model.continuation import Tails, offsets_of
+from clusterlink_engine.model.continuation import offsets_of
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.protection import check_not_awaited
 from clusterlink_engine.model.spans import Spans
 from clusterlink_engine.model.stored import Stored
-from clusterlink_engine.model.transition_table import Command, Unchanged
+from clusterlink_engine.model.transition_table import Unchanged
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.wire.metadata import TopicInfo
+from clusterlink_proto.operations.table import Verb
 
 log = logging.getLogger(__name__)
 
@@ -42,21 +44,12 @@ class Rebuilds:
         self._state, self._local_worker = context.state, context.local_worker
         self._mirror_topics, self._foreign = mirror_topics, ForeignWrites(context, writers)
 
-    async def rebuild(
-        self,
-        name: str,
-        link: str,
-        accepted: Mapping[int, int] | None = None,
-        *,
-        consent: Consent,
-        validate_only: bool = False,
-    ) -> Outcome:
+    async def run(self, wanted: Operation, name: str, *, validate_only: bool) -> Outcome:
         """Delete the topic of a FAILED or DEGRADED mirror, and mirror the source topic again from the start.
 
         This has no effect on a healthy mirror topic. If a rebuild is already in progress, wait for
         it. So a caller that got no response can repeat the request. With `validate_only`, only check it.
-        `accepted` has the `idle_ends` of the preview that a user has accepted. Records that the source lacks are set
-        aside, unless `consent` gives them up.
+        The accepted ends are the `idle_ends` of a preview.
 
         Raises:
             NotFoundError: The mirror topic does not exist.
@@ -67,8 +60,8 @@ class Rebuilds:
                 continues it.
         """
         async with self._state.locked("mirror", name, validate_only=validate_only):
-            mirror = self._state.mirror(name, link)
-            found = transition_table.outcome(mirror, Command.REBUILD)
+            mirror = self._state.mirror(name, wanted.link)
+            found = transition_table.outcome(mirror, Verb.REBUILD)
             is_wrong = isinstance(found, Phase) and await self._needs_rebuild(mirror)
             note = (
                 found.note if isinstance(found, Unchanged) else "" if is_wrong else "it is neither FAILED nor DEGRADED"
@@ -78,19 +71,21 @@ class Rebuilds:
                 source, present = await self._check_rebuild(mirror)
                 pair = (
                     await self._compare(mirror, source, present)
-                    if present and not (consent.discards and _offline(present))
+                    if present and not (wanted.discards and _offline(present))
                     else None
                 )
                 if validate_only:
                     ends = await self._foreign.preview(mirror, present) if present else {}
-                    return Outcome(name, mirror, idle_ends=ends, pair=pair)
-                given_up: Spans = transitions.everything(mirror) if consent.discards else {}
+                    return Outcome(
+                        name, mirror, truncations=losses(wanted, pair.found) if pair else (), idle_ends=ends, pair=pair
+                    )
+                given_up: Spans = transitions.everything(mirror) if wanted.discards else {}
                 if present:
-                    await self._foreign.require_none(mirror, present, accepted or {})
-                if present and pair and not consent.discards:
-                    lacking = offsets_of(pair.found.losses(Tails.DELETE))
+                    await self._foreign.require_none(mirror, present, wanted.accepted.ends or {})
+                if present and pair and not wanted.discards:
+                    lacking = offsets_of(losses(wanted, pair.found))
                     given_up = await self._last_copies.given_up(
-                        mirror, ClusterTopic(pair.site, present), consent, deleted=lacking
+                        mirror, ClusterTopic(pair.site, present), wanted, deleted=lacking
                     )
                 await self._state.transact(partial(self._rebuild_changes, name, source.topic_id, given_up))
                 log.info("mirror topic %s is deleted and mirrored again from the start", name)

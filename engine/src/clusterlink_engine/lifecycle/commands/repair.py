@@ -11,26 +11,30 @@ from clusterlink_engine.base.errors import ClusterlinkError, FailedPreconditionE
 from clusterlink_engine.base.printable import command_line, counted, some_of
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
-from clusterlink_engine.lifecycle.commands.restore import Restore
+from clusterlink_engine.lifecycle.commands.restore import given_up_by, losses, require_saved
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.last_copies import LastCopies
 from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, Continuations, TopicPair
 from clusterlink_engine.lifecycle.status.writers import Ends, Writers
 from clusterlink_engine.model import transition_table, transitions
-from clusterlink_engine.model.continuation import Continuation, Tails, Use
+from clusterlink_engine.model.continuation import Continuation, Differences
 from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.properties import AUTO_REPAIR, value_of
 from clusterlink_engine.model.protection import check_not_awaited
 from clusterlink_engine.model.record_sets import Cause
 from clusterlink_engine.model.spans import Spans
 from clusterlink_engine.model.states import MirrorError
 from clusterlink_engine.model.stored import Stored
-from clusterlink_engine.model.transition_table import Command, Unchanged
+from clusterlink_engine.model.transition_table import Unchanged
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.wire.metadata import TopicInfo
+from clusterlink_proto.operations.table import Verb
 
 log = logging.getLogger(__name__)
+
+TOPIC_DIFFERS = "TOPIC_DIFFERS"
 
 _LOOK_SECONDS = 5.0
 
@@ -52,48 +56,52 @@ class Repairs:
         self._last_copies = last_copies
         self._state, self._writers, self._continuations, self._journal = context.state, writers, continuations, journal
 
-    async def run(self, wanted: Restore, *, validate_only: bool) -> Outcome:
+    async def run(self, wanted: Operation, name: str, *, validate_only: bool) -> Outcome:
         """Repair a mirror topic. It has the arguments and errors of `Restores.run`."""
-        name, state, tails = wanted.name, self._state, wanted.tails
+        state, differences = self._state, wanted.differences
         async with state.locked("mirror", name, validate_only=validate_only):
             mirror = state.mirror(name, wanted.link)
-            transition_table.outcome(mirror, Command.REPAIR)
-            if not state.failures(mirror) and not (tails is Tails.TRIM and mirror.visible_ranges):
+            transition_table.outcome(mirror, Verb.REPAIR)
+            if not state.failures(mirror) and not (differences is Differences.TRIM and mirror.visible_ranges):
                 return Outcome(name, mirror, note="no partition has failed", truncations=())
-            pair = await self._continuations.of(mirror, Use.REPAIR)
+            pair = await self._continuations.of(mirror, Verb.REPAIR)
             found = pair.found
             assert pair.own is not None  # noqa: S101 - a repair is refused without its topic
-            _require_possible(mirror, found, tails)
+            _require_possible(mirror, found, differences)
             if found.tail:  # Waiting clients would get acknowledgements for records in the range.
                 check_not_awaited(mirror, state.routes.values(), "A repair")
-            truncations = wanted.losses(found)
-            wanted.require_saved(truncations)
+            truncations = losses(wanted, found)
+            require_saved(wanted, name, truncations)
             if validate_only:
-                return Outcome(name, mirror, truncations=truncations, trimmed=found.trim_sizes(wanted.tails), pair=pair)
+                return Outcome(
+                    name, mirror, truncations=truncations, trimmed=found.trim_sizes(wanted.differences), pair=pair
+                )
             await self._require_final(pair, pair.own, wanted)
-            given_up = await wanted.given_up(self._last_copies, mirror, pair)
-            await self._secure(mirror, ClusterTopic(pair.site, pair.own), found, tails, given_up)
-            if tails is Tails.TRIM:
+            given_up = await given_up_by(wanted, self._last_copies, mirror, pair)
+            await self._secure(mirror, ClusterTopic(pair.site, pair.own), found, differences, given_up)
+            if differences is Differences.TRIM:
                 starts = some_of([f"{end} in partition {index}" for index, end in found.trimmed().items()], 25)
                 self._report(
                     mirror, "TRIMMING", f"The records of the mirror are being deleted below the offsets {starts}."
                 )
-            await state.transact(lambda: self._records(mirror, found, tails, given_up))
+            await state.transact(lambda: self._records(mirror, found, differences, given_up))
             log.info("mirror topic %s continues in the partitions %s", name, some_of(sorted(found.partitions)))
-            return Outcome(name, state.mirror(name), truncations=truncations, trimmed=found.trim_sizes(wanted.tails))
+            return Outcome(
+                name, state.mirror(name), truncations=truncations, trimmed=found.trim_sizes(wanted.differences)
+            )
 
     async def _secure(
-        self, mirror: MirrorTopic, own: ClusterTopic, found: Continuation, tails: Tails, given_up: Spans
+        self, mirror: MirrorTopic, own: ClusterTopic, found: Continuation, differences: Differences, given_up: Spans
     ) -> None:
         """Set aside the last copies that a trim deletes, and those that the source has deleted since the failure."""
-        cause = Cause.TRIM if tails is Tails.TRIM else Cause.OLDER
-        secure = partial(self._last_copies.secure, mirror, own, cause, found, found.removed(tails), given_up)
+        cause = Cause.TRIM if differences is Differences.TRIM else Cause.OLDER
+        secure = partial(self._last_copies.secure, mirror, own, cause, found, found.removed(differences), given_up)
         evidence, before = await secure(), None
         while evidence.last_copies and evidence != before:
             evidence, before = await secure(), evidence
         require_copies(own.site.cluster, mirror.name, evidence)
 
-    async def _require_final(self, pair: TopicPair, topic: TopicInfo, wanted: Restore) -> None:
+    async def _require_final(self, pair: TopicPair, topic: TopicInfo, wanted: Operation) -> None:
         """Wait until no other client writes to the failed partitions. Only a trim is bound to the ends of its preview."""
 
         async def read(_: TopicInfo) -> Ends:
@@ -103,7 +111,7 @@ class Repairs:
                 if index in pair.found.ends
             }
 
-        accepted = wanted.accepted if wanted.tails is Tails.TRIM else None
+        accepted = wanted.accepted.ends if wanted.differences is Differences.TRIM else None
         if accepted and (
             more := [index for index, end in pair.found.trimmed().items() if end > accepted.get(index, 0)]
         ):
@@ -121,13 +129,15 @@ class Repairs:
             raise FailedPreconditionError(text, field="name", reason="MIRROR_TOPIC_NOT_READY")
 
     def _records(
-        self, mirror: MirrorTopic, found: Continuation, tails: Tails, given_up: Spans
+        self, mirror: MirrorTopic, found: Continuation, differences: Differences, given_up: Spans
     ) -> dict[str, Stored | None]:
         stored = self._state.mirror(mirror.name)
         if stored.origin != mirror.origin:
             text = f'The mirror topic "{mirror.name}" has changed during the repair; repeat the command.'
             raise FailedPreconditionError(text, field="name", reason="MIRROR_TOPIC_NOT_READY")
-        changed = transitions.repair(stored, found, tails, now_ms(), self._state.record_warnings(stored), given_up)
+        changed = transitions.repair(
+            stored, found, differences, now_ms(), self._state.record_warnings(stored), given_up
+        )
         gone = [key_of("partition", f"{mirror.name}/{index}") for index in found.partitions]
         return {} if isinstance(changed, Unchanged) else {**dict.fromkeys(gone), key_of("mirror", mirror.name): changed}
 
@@ -141,7 +151,9 @@ class Repairs:
             for mirror in due:
                 partitions = counted(len(self._state.failures(mirror)), "failed partition")
                 try:
-                    await self.run(Restore(mirror.name, use=Use.REPAIR, tails=Tails.KEEP), validate_only=False)
+                    await self.run(
+                        Operation(kind=Verb.REPAIR, differences=Differences.KEEP), mirror.name, validate_only=False
+                    )
                 except ClusterlinkError as error:
                     if refusals[mirror.name] != error.reason:
                         self._report(mirror, "NOT_REPAIRED", f"The automatic repair is not possible now: {error}")
@@ -168,16 +180,16 @@ class Repairs:
         self._journal.add(event)
 
 
-def _require_possible(mirror: MirrorTopic, found: Continuation, tails: Tails) -> None:
-    if not (why := found.why_not(tails)):
+def _require_possible(mirror: MirrorTopic, found: Continuation, differences: Differences) -> None:
+    if not (why := found.why_not(differences)):
         return
     advice = f"`{command_line('mirror rebuild', [mirror.name])}` deletes the topic, and copies it again."
-    if tails is Tails.DELETE and not found.why_not(Tails.TRIM):
+    if differences.needs_equal_logs and not found.why_not(Differences.TRIM):
         advice = (
             f"With --keep-diverged, it continues, and {counted(found.tail, 'offset')} differ between the clusters. With "
             f"--trim, the failed partitions lose all their present records, and are exact. {advice}"
         )
-    elif not found.why_not(Tails.TRIM):
+    elif not found.why_not(Differences.TRIM):
         advice = f"--trim deletes the partition's records up to the last range. {advice}"
     text = f'The mirror topic "{mirror.name}" was not repaired, because {why}. {advice}'
-    raise FailedPreconditionError(text, field="name", reason="TOPIC_DIFFERS")
+    raise FailedPreconditionError(text, field="name", reason=TOPIC_DIFFERS)

@@ -8,7 +8,6 @@ are lowered.
 
 import logging
 from collections.abc import Callable, Collection, Mapping
-from typing import NamedTuple
 
 from clusterlink_engine.admin.consumer_groups import groups_with_members
 from clusterlink_engine.admin.group_offsets import UNDECIDED, Committed
@@ -19,7 +18,7 @@ from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.lifecycle.commands.failback import prepare_failback
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome, unsaved
 from clusterlink_engine.lifecycle.context import LeaderContext
-from clusterlink_engine.lifecycle.last_copies import Consent, LastCopies
+from clusterlink_engine.lifecycle.last_copies import LastCopies
 from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, Continuations, TopicPair
 from clusterlink_engine.lifecycle.status.writers import Ends, Writers, require_unwritten
 from clusterlink_engine.lifecycle.steps.creation import require_creation
@@ -27,72 +26,47 @@ from clusterlink_engine.lifecycle.steps.group_restore import clamped
 from clusterlink_engine.lifecycle.steps.late_seals import describe_unsealed
 from clusterlink_engine.model import failovers, transition_table, transitions
 from clusterlink_engine.model.active_side import has_moved
-from clusterlink_engine.model.continuation import Continuation, Tails, Truncation, Use, offsets_of
+from clusterlink_engine.model.continuation import Continuation, Differences, Truncation, offsets_of
 from clusterlink_engine.model.links import EARLIEST, Direction
-from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.protection import check_not_awaited
 from clusterlink_engine.model.spans import Spans
 from clusterlink_engine.model.specs import check_start_offset
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.synced import SavedOffsets
 from clusterlink_engine.model.topic_settings import desired_settings, kept_retention, own_config
-from clusterlink_engine.model.transition_table import Command, Unchanged
+from clusterlink_engine.model.transition_table import Unchanged
 from clusterlink_engine.runtime.flow import ClusterHandle
 from clusterlink_engine.state.records import key_of
+from clusterlink_proto.operations.table import Verb
 
 log = logging.getLogger(__name__)
 
 
-class Restore(NamedTuple):
-    """Request for a restore, an undo or a repair of a mirror topic.
+def losses(wanted: Operation, found: Continuation) -> list[Truncation]:
+    """Return the records that a request deletes, and that the other topic lacks."""
+    return [cut._replace(is_of_mirror=wanted.kind is not Verb.RESTORE) for cut in found.losses(wanted.differences)]
 
-    Attributes:
-        name: Name of the mirror topic.
-        link: Name of its link. If it is empty, any link is accepted.
-        use: Which of the three it is.
-        tails: What happens to records that only the topic has which becomes the mirror.
-        start: Where a restored topic starts, in the format of `Link.mirror_start_offset`. Empty for the earliest offset.
-        ignores_transactions: Whether to go on although open transactions may be invisible.
-        consent: Whether records without another copy may be deleted.
-        accepted: Log ends in the caller's own preview. The command is refused if the topic has received records since.
-        may_delete: Whether that preview has said that the topic is deleted.
-        saved: Records of which the caller has a copy. If it is given, no others are discarded.
-        discards: What it would discard now, if that was looked up.
-    """
 
-    name: str
-    link: str = ""
-    use: Use = Use.RESTORE
-    tails: Tails = Tails.DELETE
-    start: str = ""
-    ignores_transactions: bool = False
-    consent: Consent = Consent()
-    accepted: Ends | None = None
-    may_delete: bool = True
-    saved: Collection[Truncation] = ()
-    discards: Collection[Truncation] = ()
+def require_saved(wanted: Operation, name: str, deleted: Collection[Truncation]) -> None:
+    """Raise FailedPreconditionError if the caller wants a copy of all records that a topic loses, and lacks some."""
+    if wanted.accepted.saved and (partitions := unsaved(deleted, wanted.accepted.saved)):
+        topic = "former source of" if wanted.kind is Verb.RESTORE else "topic"
+        raise FailedPreconditionError(
+            f'The {topic} "{name}" has received more records since they were saved (partition {some_of(partitions)}), '
+            "so it was not changed. Stop its producers, and try again.",
+            field="saved",
+            reason="RECORDS_NOT_SAVED",
+        )
 
-    def losses(self, found: Continuation) -> list[Truncation]:
-        """Return the records that it deletes, and that the other topic lacks."""
-        return [cut._replace(is_of_mirror=self.use is not Use.RESTORE) for cut in found.losses(self.tails)]
 
-    def require_saved(self, discarded: Collection[Truncation]) -> None:
-        """Raise FailedPreconditionError if the caller wants a copy of all discarded records, and lacks some."""
-        if self.saved and (partitions := unsaved(discarded, self.saved)):
-            topic = "former source of" if self.use is Use.RESTORE else "topic"
-            raise FailedPreconditionError(
-                f'The {topic} "{self.name}" has received more records since they were saved (partition {some_of(partitions)}), '
-                "so it was not changed. Stop its producers, and try again.",
-                field="saved",
-                reason="RECORDS_NOT_SAVED",
-            )
-
-    async def given_up(self, last_copies: LastCopies, mirror: MirrorTopic, pair: TopicPair) -> Spans:
-        """Return the last copies that it gives up. It raises the errors of `LastCopies.given_up`."""
-        if pair.own is None:
-            return {}
-        deleted, own = offsets_of(self.losses(pair.found)), ClusterTopic(pair.site, pair.own)
-        return await last_copies.given_up(mirror, own, self.consent, deleted=deleted, kept=pair.found.tails)
+async def given_up_by(wanted: Operation, last_copies: LastCopies, mirror: MirrorTopic, pair: TopicPair) -> Spans:
+    """Return the last copies that a request gives up. It raises the errors of `LastCopies.given_up`."""
+    if pair.own is None:
+        return {}
+    deleted, own = offsets_of(losses(wanted, pair.found)), ClusterTopic(pair.site, pair.own)
+    return await last_copies.given_up(mirror, own, wanted, deleted=deleted, kept=pair.found.tails)
 
 
 class Restores:
@@ -104,7 +78,7 @@ class Restores:
         self._writers, self._continuations, self._last_copies = writers, continuations, last_copies
         self._context, self._state, self._local_worker = context, context.state, context.local_worker
 
-    async def run(self, wanted: Restore, *, validate_only: bool) -> Outcome:
+    async def run(self, wanted: Operation, name: str, *, validate_only: bool) -> Outcome:
         """Start a restore or undo. With `validate_only`, only check it.
 
         Raises:
@@ -114,40 +88,48 @@ class Restores:
                 consumer group does not allow this, or a permission is missing.
             KafkaError: A cluster does not respond.
         """
-        name, state = wanted.name, self._state
+        state = self._state
         _check_options(wanted)
         async with state.locked("mirror", name, validate_only=validate_only):
             mirror = state.mirror(name, wanted.link)
-            if isinstance(phase := transition_table.outcome(mirror, Command[wanted.use.name]), Unchanged):
+            if wanted.kind is Verb.RESTORE and mirror.phase is Phase.STOPPED:
+                transitions.require_turn_to(mirror, wanted.direction)
+            if isinstance(phase := transition_table.outcome(mirror, wanted.kind), Unchanged):
                 return Outcome(name, mirror, note=phase.note, truncations=())
             await self._check(mirror, wanted, validate_only=validate_only)
             pair = await self._compare(mirror, wanted)
             site, own, _, found = pair
-            truncations, is_deleted = wanted.losses(found), found.is_copied_again(wanted.tails)
+            truncations, is_deleted = losses(wanted, found), found.is_copied_again(wanted.differences)
             if is_deleted:
                 await require_creation(site, name)
-            if is_deleted and not wanted.may_delete and own is not None:
+            if is_deleted and not wanted.accepted.may_delete and own is not None:
                 # New records are the usual reason for a deletion that the preview did not have.
-                await require_unwritten(site.cluster, own, wanted.accepted, found.ends)
-            _require_possible(wanted, found, site)
+                await require_unwritten(site.cluster, own, wanted.accepted.ends, found.ends)
+            _require_possible(wanted, name, found, site)
             saved = await _saved_offsets(pair, name, is_deleted=is_deleted)
-            wanted.require_saved(truncations)
+            require_saved(wanted, name, truncations)
             if validate_only:
-                return Outcome(name, mirror, truncations=truncations, trimmed=found.trim_sizes(wanted.tails), pair=pair)
+                return Outcome(
+                    name, mirror, truncations=truncations, trimmed=found.trim_sizes(wanted.differences), pair=pair
+                )
             if own is not None:
                 ends = await self._writers.require_stopped(
-                    site.cluster, own, site.topics.log_ends, wanted.accepted or found.ends
+                    site.cluster, own, site.topics.log_ends, wanted.accepted.ends or found.ends
                 )
                 if ends != found.ends and not is_deleted:
                     raise _in_transaction(name, site)
-            change = await self._change(mirror, pair, wanted, await wanted.given_up(self._last_copies, mirror, pair))
+            change = await self._change(
+                mirror, pair, wanted, await given_up_by(wanted, self._last_copies, mirror, pair)
+            )
             await state.transact(lambda: self._records(change(state.mirror(name)), saved))
             log.info(
-                "%s of mirror topic %s: the topic %s", wanted.use, name, "is re-created" if is_deleted else "continues"
+                "%s of mirror topic %s: the topic %s", wanted.kind, name, "is re-created" if is_deleted else "continues"
             )
-            return Outcome(name, state.mirror(name), truncations=truncations, trimmed=found.trim_sizes(wanted.tails))
+            return Outcome(
+                name, state.mirror(name), truncations=truncations, trimmed=found.trim_sizes(wanted.differences)
+            )
 
-    async def preview(self, mirror: MirrorTopic, wanted: Restore) -> Outcome:
+    async def preview(self, mirror: MirrorTopic, wanted: Operation) -> Outcome:
         """Compare both topics for a user who is asked, without the checks that depend on earlier steps of a failback.
 
         Raises:
@@ -155,17 +137,17 @@ class Restores:
             KafkaError: A cluster does not respond.
         """
         pair = await self._compare(mirror, wanted)
-        return Outcome(mirror.name, mirror, truncations=wanted.losses(pair.found), pair=pair)
+        return Outcome(mirror.name, mirror, truncations=losses(wanted, pair.found), pair=pair)
 
-    async def require_stopped(self, mirror: MirrorTopic, use: Use, accepted: Ends) -> None:
+    async def require_stopped(self, mirror: MirrorTopic, verb: Verb, accepted: Ends) -> None:
         """Check that no client writes to the topic that becomes the mirror. See `Writers.require_stopped`."""
         flow = self._local_worker.flow(mirror)
-        site = flow.source if use is Use.RESTORE else flow.destination
+        site = flow.source if verb is Verb.RESTORE else flow.destination
         if (topic := await site.topics.find(mirror.name)) is not None:
             await self._writers.require_stopped(site.cluster, topic, site.topics.log_ends, accepted)
 
-    async def _check(self, mirror: MirrorTopic, wanted: Restore, *, validate_only: bool) -> None:
-        failovers.check_not_active(mirror, self._state.routes.values(), wanted.use)
+    async def _check(self, mirror: MirrorTopic, wanted: Operation, *, validate_only: bool) -> None:
+        failovers.check_not_active(mirror, self._state.routes.values(), wanted.kind)
         if mirror.stopping.unsealed:
             # Their end offsets are unknown or may still change, and limit the offsets that groups get back.
             why = describe_unsealed(mirror.stopping.unsealed)
@@ -175,14 +157,14 @@ class Restores:
                 field="name",
                 reason="MIRROR_TOPIC_NOT_READY",
             )
-        if wanted.use is Use.UNDO:
+        if wanted.kind is Verb.UNDO:
             check_not_awaited(mirror, self._state.routes.values(), "An undo")
         else:
             ignores = wanted.ignores_transactions
             await prepare_failback(self._context, mirror, ignores_transactions=ignores, validate_only=validate_only)
 
-    async def _compare(self, mirror: MirrorTopic, wanted: Restore) -> TopicPair:
-        pair = await self._continuations.of(mirror, wanted.use)
+    async def _compare(self, mirror: MirrorTopic, wanted: Operation) -> TopicPair:
+        pair = await self._continuations.of(mirror, wanted.kind)
         if pair.own is not None:
             self._writers.seen(pair.own.name, pair.own.topic_id, pair.found.ends)
         if wanted.start not in ("", EARLIEST):
@@ -190,12 +172,12 @@ class Restores:
         return pair
 
     async def _change(
-        self, mirror: MirrorTopic, pair: TopicPair, wanted: Restore, given_up: Spans
+        self, mirror: MirrorTopic, pair: TopicPair, wanted: Operation, given_up: Spans
     ) -> Callable[[MirrorTopic], MirrorTopic | Unchanged]:
         """Return the transition of the stored record."""
         site, own, (source_site, source), found = pair
-        is_deleted = found.is_copied_again(wanted.tails)
-        is_remote, is_undo = mirror.direction is Direction.REMOTE_TO_LOCAL, wanted.use is Use.UNDO
+        is_deleted = found.is_copied_again(wanted.differences)
+        is_remote, is_undo = mirror.direction is Direction.REMOTE_TO_LOCAL, wanted.kind is Verb.UNDO
         present: Mapping[str, str] = {}
         explicit: Mapping[str, str] = {}
         if own is None:
@@ -240,7 +222,9 @@ class Restores:
             return (
                 changed
                 if is_deleted
-                else transitions.in_place(changed, found, wanted.tails, now_ms(), desired=desired, warnings=warnings)
+                else transitions.in_place(
+                    changed, found, wanted.differences, now_ms(), desired=desired, warnings=warnings
+                )
             )
 
         return change
@@ -256,34 +240,35 @@ class Restores:
         return {**dict.fromkeys(gone), key_of("mirror", name): changed, key_of("offsets", name): saved}
 
 
-def _check_options(wanted: Restore) -> None:
+def _check_options(wanted: Operation) -> None:
     if wanted.start:
         check_start_offset(wanted.start, "start_offset")
-    if wanted.tails is not Tails.DELETE and wanted.start not in ("", EARLIEST):
+    if not wanted.differences.needs_equal_logs and wanted.start not in ("", EARLIEST):
         text = (
             f'The start offset "{wanted.start}" needs a new copy, so no topic can be kept; remove one of both options.'
         )
         raise InvalidArgumentError(text, field="start_offset")
 
 
-def _require_possible(wanted: Restore, found: Continuation, site: ClusterHandle) -> None:
+def _require_possible(wanted: Operation, name: str, found: Continuation, site: ClusterHandle) -> None:
     """Raise FailedPreconditionError if the topic can neither continue nor be deleted."""
-    why, topic = found.why_not(wanted.tails), f'The topic "{wanted.name}" of the {site.cluster.side} cluster'
-    if found.is_copied_again(wanted.tails):
-        if not wanted.may_delete and not found.is_empty:
+    why, topic = found.why_not(wanted.differences), f'The topic "{name}" of the {site.cluster.side} cluster'
+    if found.is_copied_again(wanted.differences):
+        if not wanted.accepted.may_delete and not found.is_empty:
             text = (
                 f"{topic} cannot continue, because {why}, and no confirmed preview says that it is deleted. Repeat the "
                 "command to see what it does now."
             )
             raise FailedPreconditionError(text, field="name", reason="NOT_CONFIRMED")
     elif why:
+        choices = (each.name.lower() for each in (Differences.KEEP, Differences.TRIM) if not found.why_not(each))
         text = (
-            f"{topic} cannot continue, because {why}. Only a new copy is possible: repeat the command for this topic "
-            "without keeping or trimming."
+            f"{topic} cannot continue, because {why}. Repeat the command for this topic with the differences "
+            f"{' or '.join([*choices, 'recopy'])}."
         )
         raise FailedPreconditionError(text, field="name", reason="TOPIC_DIFFERS")
     elif found.is_open:
-        raise _in_transaction(wanted.name, site)
+        raise _in_transaction(name, site)
 
 
 def _in_transaction(topic: str, site: ClusterHandle) -> FailedPreconditionError:

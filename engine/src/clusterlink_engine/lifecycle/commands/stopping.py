@@ -5,7 +5,6 @@ Each one stores the new phase of all its mirror topics in one transaction, so th
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from functools import partial
 from uuid import uuid4
 
@@ -18,32 +17,13 @@ from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.model import failovers, transitions
 from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.mirrors import JointStop, MirrorTopic, Phase, SourceAtFailover, Stop, StopOptions
+from clusterlink_engine.model.mirrors import JointStop, MirrorTopic, Phase, SourceAtFailover, StopOptions
+from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.route_rules import check_not_in_use, check_not_switching, check_not_turned_away
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.transition_table import Unchanged
 from clusterlink_engine.state.records import key_of
-
-
-@dataclass(frozen=True, slots=True)
-class OrderlyStop:
-    """Request for a promote or reverse.
-
-    Attributes:
-        stop: The operation.
-        options: What it waits for.
-        is_together: Whether all mirror topics stop or none.
-        to: Direction after a reverse. A mirror topic that has it is not changed. None to reverse it in any case.
-        ignores_transactions: Whether a reverse goes on although open transactions may be invisible.
-        is_forced: Whether a promote goes on although gateways use the topic.
-    """
-
-    stop: Stop
-    options: StopOptions = StopOptions()  # noqa: RUF009 - it is immutable
-    is_together: bool = False
-    to: Direction | None = None
-    ignores_transactions: bool = False
-    is_forced: bool = False
+from clusterlink_proto.operations.table import Verb
 
 
 class StopCommands:
@@ -58,10 +38,9 @@ class StopCommands:
         self._reconciler = reconciler
         self._lags = lags
 
-    async def stop_when_equal(
-        self, names: Sequence[str], link: str, wanted: OrderlyStop, *, validate_only: bool
-    ) -> list[Outcome]:
+    async def stop_when_equal(self, wanted: Operation, names: Sequence[str], *, validate_only: bool) -> list[Outcome]:
         """Start to promote or reverse mirror topics, which happens as soon as they have all records of their sources."""
+        link = wanted.link
         refusals = await self._check_failback(names, link, wanted, validate_only=validate_only)
 
         def decide_all(joint_stop: JointStop | None = None) -> dict[str, Decision]:
@@ -87,25 +66,27 @@ class StopCommands:
         )
 
     def _begin(
-        self, mirror: MirrorTopic, wanted: OrderlyStop, joint_stop: JointStop | None = None
+        self, mirror: MirrorTopic, wanted: Operation, joint_stop: JointStop | None = None
     ) -> MirrorTopic | Unchanged:
         check_not_switching(mirror, self._state.routes.values())
-        found = transitions.stop_when_equal(mirror, wanted.stop, wanted.options, joint_stop=joint_stop, to=wanted.to)
-        if isinstance(found, MirrorTopic) and wanted.stop.is_reverse:
+        found = transitions.stop_when_equal(
+            mirror, wanted.kind, wanted.options, joint_stop=joint_stop, to=wanted.direction
+        )
+        if isinstance(found, MirrorTopic) and wanted.kind.is_reverse:
             check_not_turned_away(mirror, self._state.routes.values())
         if isinstance(found, MirrorTopic) and mirror.phase is Phase.ACTIVE:
-            if wanted.stop is Stop.PROMOTE and not wanted.is_forced:
+            if wanted.kind is Verb.PROMOTE and not wanted.is_forced:
                 check_not_in_use(mirror, self._state.routes.values())
             is_seeding = any(status.is_seeding for status in self._coordinator.statuses(mirror.name).values())
             transitions.require_complete(mirror, is_seeding=is_seeding, has_failed=bool(self._state.failures(mirror)))
         return found
 
     async def _check_failback(
-        self, names: Sequence[str], link: str, wanted: OrderlyStop, *, validate_only: bool
+        self, names: Sequence[str], link: str, wanted: Operation, *, validate_only: bool
     ) -> dict[str, ClusterlinkError]:
         """Return why mirror topics cannot be reversed, as far as that depends on their links and clusters."""
         flows: dict[tuple[str, Direction], list[MirrorTopic]] = {}
-        for name in names if wanted.stop.is_reverse else ():
+        for name in names if wanted.kind.is_reverse else ():
             found = decide(self._state, name, link, partial(self._begin, wanted=wanted))
             if isinstance(found, MirrorTopic) and self._state.mirrors[name].phase is Phase.ACTIVE:
                 flows.setdefault((found.link, found.direction), []).append(found)

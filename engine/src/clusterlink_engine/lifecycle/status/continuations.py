@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Hashable, Mapping
+from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
@@ -14,7 +15,7 @@ from clusterlink_engine.base.errors import FailedPreconditionError
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.status.log_ends import copied_ends
 from clusterlink_engine.model.common_end import Common
-from clusterlink_engine.model.continuation import Continuation, LogPair, Use
+from clusterlink_engine.model.continuation import Continuation, LogPair
 from clusterlink_engine.model.diverged import Ranges
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.numbers import whole_number
@@ -22,6 +23,7 @@ from clusterlink_engine.model.states import MirrorError, MirrorWarning
 from clusterlink_engine.model.topic_settings import has_policy, is_only_compacted, retention_of
 from clusterlink_engine.runtime.flow import ClusterHandle
 from clusterlink_engine.wire.metadata import TopicInfo
+from clusterlink_proto.operations.table import Verb
 
 # Partitions that are compared at the same time. Each holds one response of both clusters.
 _AT_ONCE = 32
@@ -65,7 +67,7 @@ class Continuations:
         self._slots = asyncio.Semaphore(_AT_ONCE)
         self._known: dict[Hashable, Common] = {}
 
-    async def of(self, mirror: MirrorTopic, use: Use) -> TopicPair:
+    async def of(self, mirror: MirrorTopic, verb: Verb) -> TopicPair:
         """Compare both topics of a STOPPED mirror topic, or for a repair its failed partitions.
 
         Raises:
@@ -75,36 +77,36 @@ class Continuations:
         former = (flow.source, mirror.source_topic, mirror.source_topic_id)
         latter = (flow.destination, mirror.name, mirror.topic_id)
         (end, name, own_id), (source_end, source_name, source_id) = (
-            (former, latter) if use is Use.RESTORE else (latter, former)
+            (former, latter) if verb is Verb.RESTORE else (latter, former)
         )
         own, source_topic = await both(end.topics.find(name), source_end.topics.find(source_name))
         if source_topic is None or source_topic.topic_id != source_id:
-            raise _replaced(source_name, source_end, use)
+            raise _replaced(source_name, source_end, verb)
         source = ClusterTopic(source_end, source_topic)
         if own is None or own.topic_id != own_id:
             # Tools create empty topics on a cluster that is built again.
             ends = await end.topics.log_ends(own) if own is not None else {}
-            if use is Use.REPAIR or any(ends.values()):
-                raise _replaced(name, end, use) if use is Use.REPAIR else _has_other_records(name, end)
-            empty = {index: LogPair(0, 0, 0, 0, 0, Common(0, None, differs=False)) for index in ends}
+            if verb is Verb.REPAIR or any(ends.values()):
+                raise _replaced(name, end, verb) if verb is Verb.REPAIR else _has_other_records(name, end)
+            empty = dict.fromkeys(ends, LogPair.equal_to(0))
             return TopicPair(end, own, source, Continuation(empty, obstacle="the topic was deleted"))
-        if use is Use.REPAIR:
+        if verb is Verb.REPAIR:
             expected = await self._exact_ends(mirror, ClusterTopic(end, own))
         else:
             expected = {index: mirror.end_offsets.get(index, 0) for index in own.partitions}
         found = await self.between(mirror, ClusterTopic(end, own), source, expected, mirror.visible_ranges)
-        if use is not Use.RESTORE and self._has_fillers(mirror, found):
+        if verb is not Verb.RESTORE and self._has_fillers(mirror, found):
             found = self._behind_fillers(mirror, found)._replace(
                 obstacle="its first copy is not complete, or has fillers"
             )
         found = found._replace(
-            begins_to_follow=use is not Use.RESTORE and not mirror.own_retention,
-            begins_to_compact=found.begins_to_compact and use is not Use.REPAIR,
+            begins_to_follow=verb is not Verb.RESTORE and not mirror.own_retention,
+            begins_to_compact=found.begins_to_compact and verb is not Verb.REPAIR,
         )
         # The engine's own empty transactions may be open on a working mirror.
-        if use is not Use.REPAIR and await end.topics.has_open_transaction(name):
+        if verb is not Verb.REPAIR and await end.topics.has_open_transaction(name):
             found = found._replace(is_open=True)
-        elif use is not Use.REPAIR and found.is_open and await _has_hanging_transaction(ClusterTopic(end, own)):
+        elif verb is not Verb.REPAIR and found.is_open and await _has_hanging_transaction(ClusterTopic(end, own)):
             found = found._replace(obstacle=found.obstacle or _HANGING)
         return TopicPair(end, own, source, found)
 
@@ -130,7 +132,14 @@ class Continuations:
                 found = found._replace(begins_to_compact=False)
         else:
             alone = {
-                index: LogPair(start, ends[index], 0, 0, expected[index], Common(start, None, differs=False))
+                index: LogPair(
+                    start=start,
+                    end=ends[index],
+                    source_start=0,
+                    source_end=0,
+                    expected=expected[index],
+                    common=Common.assumed(start),
+                )
                 for index, start in starts.items()
             }
             found = Continuation(alone)
@@ -154,30 +163,39 @@ class Continuations:
         is_compacted = has_policy(ours.settings, "compact") or has_policy(theirs.settings, "compact")
         expired = await _expired(own, ours, theirs)
 
-        def working(index: int) -> LogPair:
-            end, common = ours.ends[index], Common(ours.ends[index], None, differs=False)
-            source_offsets = theirs.starts.get(index, 0), theirs.stable.get(index, 0)
-            return LogPair(ours.starts[index], end, *source_offsets, end, common, expired.get(index, 0))
+        def pair(index: int, expected_end: int, common: Common) -> LogPair:
+            return LogPair(
+                start=ours.starts[index],
+                end=ours.ends[index],
+                source_start=theirs.starts.get(index, 0),
+                source_end=theirs.stable.get(index, 0),
+                expected=expected_end,
+                common=common,
+                expired=expired.get(index, 0),
+            )
 
-        async def standing(index: int) -> LogPair:
+        def working(index: int) -> LogPair:
+            return pair(index, ours.ends[index], Common.assumed(ours.ends[index]))
+
+        async def compared(index: int) -> LogPair:
             start, end, hint = ours.starts[index], ours.ends[index], expected[index]
             source_start, source_end = theirs.starts.get(index, 0), theirs.stable.get(index, 0)
             hint = end if hint is None else hint
             # Beyond the copied records of a compacted topic, a record that only one log has would go unnoticed.
             high = min(ours.stable[index], source_end, hint if is_compacted else end)
             low = max(start, source_start)
-            common = Common(max(min(hint, high), min(start, high)), None, differs=False)
+            common = Common.assumed(max(min(hint, high), min(start, high)))
             if low < high:
                 common = await self._common(
                     mirror, own, source, index, (low, hint, high), ranges, is_compacted=is_compacted
                 )
                 if common.last_equal is None and start < source_start:  # Its own records before that prove nothing.
                     common = common._replace(end=min(common.end, max(hint, start)))
-            return LogPair(start, end, source_start, source_end, hint, common, expired.get(index, 0))
+            return pair(index, hint, common)
 
         indexes = sorted(expected.keys() & ours.ends.keys())
         return Continuation(
-            dict(zip(indexes, await all_of(map(standing, indexes)), strict=True)),
+            dict(zip(indexes, await all_of(map(compared, indexes)), strict=True)),
             ranges,
             is_compacted,
             obstacle="" if theirs.ends.keys() >= set(indexes) else "it has more partitions than its source",
@@ -252,7 +270,7 @@ class Continuations:
     def _behind_fillers(self, mirror: MirrorTopic, found: Continuation) -> Continuation:
         """Let the logs start behind their fillers, which may be billions. Clients may have written where others were due."""
         logs = {
-            index: log._replace(start=max(log.start, min(self._fillers_end(mirror, index), log.expected, log.end)))
+            index: replace(log, start=max(log.start, min(self._fillers_end(mirror, index), log.expected, log.end)))
             for index, log in found.partitions.items()
         }
         return found._replace(partitions=logs)
@@ -293,15 +311,15 @@ async def _has_hanging_transaction(side: ClusterTopic) -> bool:
     return any(stable < written[index] for index, stable in (await end.topics.stable_ends(topic)).items())
 
 
-def _replaced(topic: str, site: ClusterHandle, use: Use) -> FailedPreconditionError:
+def _replaced(topic: str, site: ClusterHandle, verb: Verb) -> FailedPreconditionError:
     advice = {
-        Use.RESTORE: "Delete the mirror topic with KEEP_TOPIC, then create a new one.",
-        Use.UNDO: "The failed-over topic may be the only copy of its records, so fail back instead.",
-        Use.REPAIR: "Only a rebuild or a failover helps.",
+        Verb.RESTORE: "Delete the mirror topic with KEEP_TOPIC, then create a new one.",
+        Verb.UNDO: "The failed-over topic may be the only copy of its records, so fail back instead.",
+        Verb.REPAIR: "Only a rebuild or a failover helps.",
     }
     return FailedPreconditionError(
         f'The topic "{topic}" of the {site.cluster.side} cluster was deleted or re-created after it was mirrored, so it was '
-        f"not changed. {advice[use]}",
+        f"not changed. {advice[verb]}",
         field="name",
         reason="TOPIC_REPLACED",
     )

@@ -17,12 +17,13 @@ from clusterlink_engine.lifecycle.status.recent_losses import RecentLosses
 from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.lag_text import missing_records
 from clusterlink_engine.model.links import Direction, Link
-from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, PartitionProgress, Phase, Stop
+from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, PartitionProgress, Phase
 from clusterlink_engine.model.seals import describe_seals
 from clusterlink_engine.model.states import ABOUT_RECORDS, Entered, LinkState, MirrorTopicState, MirrorWarning
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.runtime.link import LinkRuntime
 from clusterlink_engine.state.view import View
+from clusterlink_proto.operations.table import Verb
 
 log = logging.getLogger(__name__)
 
@@ -87,7 +88,7 @@ class EventRecorder:
                 links[event.link] = event.state
         for mirror in self._stopped_before:
             source = mirror.stopping.source_at_failover
-            if source is None or mirror.stop is not Stop.FAILOVER:
+            if source is None or mirror.stop is not Verb.FAILOVER:
                 continue
             began = datetime.fromtimestamp(source.failed_over_at / 1000, UTC)
             if began >= events[0].time and stopped.get(mirror.name, events[0].time) <= began:
@@ -144,7 +145,7 @@ class EventRecorder:
     def _stopped(self, mirror: MirrorTopic) -> None:
         """Report the end of a promote or failover, with the records that were lost."""
         source = mirror.stopping.source_at_failover
-        if mirror.stop is not Stop.FAILOVER or source is None:
+        if mirror.stop is not Verb.FAILOVER or source is None:
             self._tell(
                 mirror,
                 EventKind.STATE,

@@ -4,6 +4,7 @@ The order keeps the time short for which producers are blocked: set aside what o
 again at its final end, and delete it. Until the deletion, everything can be taken back.
 """
 
+import asyncio
 import logging
 from functools import partial
 from typing import NoReturn
@@ -26,11 +27,12 @@ from clusterlink_engine.lifecycle.steps.producer_blocks import is_applied
 from clusterlink_engine.lifecycle.steps.storing import store_step, undo_step
 from clusterlink_engine.lifecycle.steps.wait_timers import WaitTimers
 from clusterlink_engine.model import transitions
-from clusterlink_engine.model.continuation import Continuation, Use
+from clusterlink_engine.model.continuation import Continuation
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.record_sets import Cause
 from clusterlink_engine.model.topic_settings import BLOCK
 from clusterlink_engine.runtime.flow import ClusterHandle
+from clusterlink_proto.operations.table import Verb
 
 log = logging.getLogger(__name__)
 
@@ -39,6 +41,12 @@ _SOURCE_SECONDS = 10.0
 
 # Time after which a cluster that has accepted the block, and does not apply it, counts as allowing none.
 _BLOCK_SECONDS = 5.0
+
+MAX_NEW_COPIES = 5
+"""Topics of a link that restores and undos copy again at the same time. Until then, the old records exist only once."""
+
+_VERBS = {Cause.RESTORE: Verb.RESTORE, Cause.UNDO: Verb.UNDO}
+_WAITS_FOR_TURN = f"it waits for its turn, because {MAX_NEW_COPIES} topics of its link are being copied again"
 
 
 class Clearing:
@@ -49,7 +57,7 @@ class Clearing:
     ) -> None:
         self._state, self._local_worker, self._coordinator = context
         self._continuations, self._last_copies, self._history = continuations, last_copies, history
-        self._timers = WaitTimers()
+        self._timers, self._turns = WaitTimers(), asyncio.Lock()
 
     async def clear(self, mirror: MirrorTopic) -> str | None:
         """Delete the topic that the mirror replaces. A rebuilt mirror starts with the source topic as it is after that.
@@ -60,6 +68,10 @@ class Clearing:
         """
         await self._coordinator.wait_until_stopped(mirror.name)
         flow = self._local_worker.flow(mirror)
+        if not self._has_turn(mirror):
+            if _cause(mirror) is Cause.UNDO:
+                await self._watch_source(mirror)
+            return _WAITS_FOR_TURN
         # A transaction coordinator knows topics by name. So the marker that ends an open transaction would be written to the
         # new topic.
         if unfinished := (await open_transactions(flow.destination.cluster)).get(mirror.name):
@@ -120,13 +132,25 @@ class Clearing:
         await topics.delete_by_id(topic_id, reason)
         return None
 
+    def _has_turn(self, mirror: MirrorTopic) -> bool:
+        if not mirror.is_copied_again or mirror.replacement.own_block:
+            return True
+        others = (each for each in self._state.mirrors_of(mirror.link) if each.is_copied_again)
+        return (
+            sum(each.phase is not Phase.CLEARING or bool(each.replacement.own_block) for each in others)
+            < MAX_NEW_COPIES
+        )
+
     async def _evidence(self, mirror: MirrorTopic, own: ClusterTopic) -> OtherCopies | str:
         """Return the evidence for the final end of a topic, or what that waits for."""
         if not mirror.replacement.own_block:
             if (evidence := await self._secure(mirror, own)).last_copies:
                 return progress_of(evidence)
-            if not await self._announce_block(mirror, own):
-                return "another command has come"
+            async with self._turns:  # The stored block takes the turn.
+                if not self._has_turn(mirror):
+                    return _WAITS_FOR_TURN
+                if not await self._announce_block(mirror, own):
+                    return "another command has come"
         if not await self._is_blocked(own):
             return "the brokers are applying the producer block"
         if await own.site.topics.has_open_transaction(mirror.name):
@@ -160,8 +184,8 @@ class Clearing:
 
     async def _compare(self, mirror: MirrorTopic, own: ClusterTopic) -> Continuation:
         before, cause = mirror.before or mirror, _cause(mirror)
-        if cause in (Cause.RESTORE, Cause.UNDO):
-            return (await self._continuations.of(before, Use[cause])).found
+        if cause in _VERBS:
+            return (await self._continuations.of(before, _VERBS[cause])).found
         if cause is Cause.REBUILD:
             await source_of(self._local_worker.flow(mirror).source, mirror.source_topic)
         return await self._continuations.of_whole(before, own)

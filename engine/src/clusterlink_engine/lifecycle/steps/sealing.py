@@ -27,10 +27,11 @@ from clusterlink_engine.lifecycle.steps.wait_timers import WaitTimers
 from clusterlink_engine.lifecycle.write_guard import WriteGuard
 from clusterlink_engine.model import failovers, transitions
 from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.mirrors import MirrorTopic, Stop
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.setting_limits import is_harmless
 from clusterlink_engine.model.states import MirrorError, MirrorWarning
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, FORCED, RETENTION, longer_than_default, own_settings
+from clusterlink_proto.operations.table import Verb
 
 log = logging.getLogger(__name__)
 
@@ -170,7 +171,7 @@ class Sealing:
 
     async def _retention_of_source(self, mirror: MirrorTopic, unchosen: Collection[str]) -> dict[str, str]:
         """Return the retention settings that a failed-over topic gets in place of shorter defaults of the local cluster."""
-        if not unchosen or mirror.stop is not Stop.FAILOVER or mirror.direction is Direction.LOCAL_TO_REMOTE:
+        if not unchosen or mirror.stop is not Verb.FAILOVER or mirror.direction is Direction.LOCAL_TO_REMOTE:
             return {}
         defaults = await self._local_worker.flow(mirror).destination.topics.default_settings()
         return longer_than_default(unchosen, mirror.remote_config, defaults)

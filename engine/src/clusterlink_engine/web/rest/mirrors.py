@@ -79,6 +79,7 @@ async def change(call: Call, action: Action) -> Listing | ErrorResponse:
     view, selection = call.view, await call.body(bodies.Selection)
     in_detail = call.flag("include_partition_level_truncation_data")
     request = v1.ChangeMirrorTopicsRequest(action=action, validate_only=call.validate_only, include_partitions=True)
+    request.differences = call.query.get("differences", "")
     link = await call.link()
     names = list(dict.fromkeys(selection.mirror_topic_names or ()))
     mirrors = await _list(call, v1.ListMirrorTopicsRequest(link=link.name, names=names))

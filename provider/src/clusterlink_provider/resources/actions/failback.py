@@ -4,59 +4,38 @@ from collections.abc import Iterator
 from typing import Final
 
 from clusterlink_proto import v1
+from clusterlink_proto.operations.table import OPERATIONS, Verb
 from clusterlink_provider.engine_errors import EngineError
 from clusterlink_provider.framework import cty
-from clusterlink_provider.framework.diagnostics import DiagnosticError, sentence
+from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics, sentence
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ActionContext, Context
-from clusterlink_provider.framework.schema import Schema, optional
-from clusterlink_provider.resources.actions.mirror_changes import (
-    DISCARD,
-    IGNORE_TRANSACTIONS,
-    KEEP_DIVERGED,
-    SAVE_TO,
-    later_records,
-)
-from clusterlink_provider.resources.actions.running import LINK, ActionRun, WithoutRules, timeout_attribute
+from clusterlink_provider.resources.actions.attributes import preview_request, schema_of, validate
+from clusterlink_provider.resources.actions.mirror_changes import later_records
+from clusterlink_provider.resources.actions.running import ActionRun
 from clusterlink_provider.resources.actions.saving import saving
 from clusterlink_provider.resources.session import Session
 
-_DEFAULT_TIMEOUT: Final = "1h"
+_ROW: Final = OPERATIONS[Verb.FAILBACK]
 _REPEAT: Final = "Invoke the action again to go on."
 
 
-class FailbackAction(WithoutRules):
+class FailbackAction:
     """Return of all routes and mirror topics of a link to the remote cluster."""
 
-    type_name = "clusterlink_failback"
-    schema = Schema(
-        description="Returns a link to its remote cluster after a failover, as `clusterlink failback` does. Records that only "
-        "that cluster has are set aside. While clients without a gateway run, it fails and names them; "
-        "invoke it again when they are stopped.",
-        attributes={
-            "link": LINK,
-            "save_to": SAVE_TO,
-            "keep_diverged": KEEP_DIVERGED,
-            "discard": DISCARD,
-            "accept_risks": optional(
-                "Whether routes move although their checks find risks. Default `false`.", cty.BOOL
-            ),
-            "unattended": optional(
-                "Whether the engine also moves applications after the action has ended or was interrupted. Default `false`: "
-                "it goes on until then, and waits for the next invocation.",
-                cty.BOOL,
-            ),
-            "ignore_transactions": IGNORE_TRANSACTIONS,
-            "timeout": timeout_attribute(_DEFAULT_TIMEOUT, "Longest time to wait."),
-        },
-    )
+    type_name = _ROW.action
+    schema = schema_of(_ROW, "The action then fails; invoke it again when they are stopped.")
+
+    def validate(self, config: Object, diagnostics: Diagnostics) -> None:
+        """Check the rules between attributes."""
+        validate(_ROW, config, diagnostics)
 
     def plan(self, context: Context[Session], config: Object) -> None:
         """Show what is left to do. A refusal is only a warning, because its cause may be gone at the apply."""
         if context.session is None or not cty.is_wholly_known(config):
             return
         try:
-            preview = context.session.client.preview_operation(_request(config))
+            preview = context.session.client.preview_operation(preview_request(_ROW, config))
         except EngineError as error:
             context.diagnostics.warning("Failback would fail", sentence(error.message))
             return
@@ -69,7 +48,7 @@ class FailbackAction(WithoutRules):
 
     def invoke(self, context: ActionContext[Session], config: Object) -> Iterator[str]:
         """Start the failback, and wait until it has ended or needs help."""
-        run, request = ActionRun(context, config, _DEFAULT_TIMEOUT), _request(config)
+        run, request = ActionRun(context, config, _ROW.timeout), preview_request(_ROW, config)
         request.use_latest_preview = True
         preview = run.session.client.preview_operation(request)
         del preview.confirmation.risk_codes[:]  # Only `accept_risks` accepts risks: the user has seen an earlier plan.
@@ -89,14 +68,3 @@ class FailbackAction(WithoutRules):
                 "Failback has completed with warnings", "\n".join(f"- {text}" for text in found.warnings)
             )
         yield from found.text.splitlines()
-
-
-def _request(config: Object) -> v1.StartOperationRequest:
-    wanted = v1.Failback(
-        link=config["link"],
-        ignore_transactions=config["ignore_transactions"],
-        accept_risks=config["accept_risks"],
-        keep_diverged=config["keep_diverged"],
-        discard=config["discard"],
-    )
-    return v1.StartOperationRequest(failback=wanted, unattended=config["unattended"], validate_only=True)

@@ -3,60 +3,30 @@
 An action can be repeated after any interruption: the engine continues what is in progress, and leaves alone what is done.
 """
 
-from abc import ABC, abstractmethod
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from clusterlink_proto import v1
+from clusterlink_proto.operations.options import QUIET_FOR
+from clusterlink_proto.operations.table import OperationSpec, Verb
 from clusterlink_provider.engine_errors import EngineError
 from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics, sentence
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ActionContext, Context
-from clusterlink_provider.framework.schema import Schema, optional, required
-from clusterlink_provider.resources import cutover_texts, validators
-from clusterlink_provider.resources.actions.running import ActionRun, WithoutRules, names_in
+from clusterlink_provider.framework.schema import Attribute
+from clusterlink_provider.resources import cutover_texts
+from clusterlink_provider.resources.actions.attributes import preview_request, schema_of, validate
+from clusterlink_provider.resources.actions.running import ActionRun
 from clusterlink_provider.resources.actions.saving import saving
-from clusterlink_provider.resources.mirror_topic.convert import FORWARD, REVERSED
+from clusterlink_provider.resources.following import UNFINISHED
 from clusterlink_provider.resources.session import Session
 from clusterlink_provider.resources.texts import counted, some_of
 
-_UNFINISHED: Final = "UNFINISHED"
 _AGAIN: Final = "Invoke the action again to continue: it does not repeat what is done."
 
-TOGETHER: Final = optional(
-    "Whether all mirror topics change at one moment, or none does. They must have the same direction. Default "
-    "`false`: each one changes as soon as it can.",
-    cty.BOOL,
-)
-DIRECTION: Final = required(
-    f"Direction of mirroring after the action: `{REVERSED}` (the topic on the remote cluster is the mirror) or "
-    f"`{FORWARD}` (the topic on the local cluster is the mirror). Mirror topics that have this direction already are not "
-    "changed, so it is safe to invoke the action again.",
-    cty.STRING,
-    validators.one_of(FORWARD, REVERSED),
-)
-KEEP_DIVERGED: Final = optional(
-    "Whether a topic keeps records that its source lacks, and continues behind them. The clusters then differ at these "
-    "offsets until retention deletes them. A compacted topic cannot keep them. Default `false`.",
-    cty.BOOL,
-)
-DISCARD: Final = optional(
-    "Whether records that the other cluster lacks are deleted for good, instead of being set aside. This needs the role "
-    "`admin`. Default `false`.",
-    cty.BOOL,
-)
-SAVE_TO: Final = optional(
-    "Folder on the machine that runs Terraform, in which the records that the topics lose are saved too: one file of JSON "
-    "lines for each topic. This needs the role `admin`. Default: they are only set aside.",
-    cty.STRING,
-    validators.not_blank,
-)
-IGNORE_TRANSACTIONS: Final = optional(
-    "Whether to go on although the link may not describe all transactional ids, so that the engine cannot wait for "
-    "open transactions. If such a transaction ends later, the new mirror fails. Default `false`.",
-    cty.BOOL,
-)
+_ADVICE: Final = "To cancel what still waits, or to take an option back, use `clusterlink {command} --cancel`."
+_STATUS: Final = {Verb.PROMOTE: "PROMOTED", Verb.FAILOVER: "FAILED_OVER"}
 
 
 def later_records(preview: v1.Operation, config: Object) -> str:
@@ -66,38 +36,45 @@ def later_records(preview: v1.Operation, config: Object) -> str:
         if not config.get("save_to"):
             return "So the apply fails, and deletes nothing. Correct that, or set `save_to` or `discard`."
         fate = "only saved"
-    if config.get("keep_diverged") or config.get("trim"):
+    if config.get("differences") == "refuse":
+        return "If records arrive before the apply, it fails."
+    if config.get("keep_diverged") or config.get("trim") or config.get("differences") in ("keep", "trim"):
         return f"Records that arrive before the apply count too, and those that a topic loses are {fate}."
     return f"If records arrive before the apply, their topic is deleted and copied again, and they are {fate}."
 
 
-class MirrorTopicAction(WithoutRules, ABC):
-    """An action that changes mirror topics of one link.
+class MirrorTopicAction:
+    """Action for a row of the table of operations that changes mirror topics of one link."""
 
-    Attributes:
-        noun: Name of the operation at the start of a sentence.
-        done: Past participle of the operation.
-        effect: What the operation does, for the plan.
-        advice: How to end an operation that still waits.
-        default_timeout: Time limit if the configuration has none, in addition to `quiet_for`.
-        shows_warnings: Whether the operation can leave warnings on a mirror topic, which the action then shows.
-    """
+    def __init__(self, row: OperationSpec, **attributes: Attribute) -> None:
+        """Make its schema. `attributes` are those that only Terraform has."""
+        note = ""
+        if row.verb in _STATUS:
+            note = (
+                f"For mirror topics that Terraform manages, also set `status` of `clusterlink_mirror_topic` to "
+                f"`{_STATUS[row.verb]}`, unless operators own the failover. Otherwise their next plan wants to undo it."
+            )
+        self.row, self.type_name, self.schema = row, row.action, schema_of(row, note, **attributes)
+        self.noun, self.done = row.noun, row.done
 
-    type_name: str
-    schema: Schema
-    noun: str
-    done: str
-    effect: str
-    advice: str = ""
-    default_timeout: str
-    shows_warnings: bool = True
+    def validate(self, config: Object, diagnostics: Diagnostics) -> None:
+        """Check the rules between attributes."""
+        validate(self.row, config, diagnostics)
 
-    @abstractmethod
     def request(self, config: Object) -> v1.StartOperationRequest:
         """Return the request for the preview."""
+        return preview_request(self.row, config)
 
-    def caution(self, session: Session, preview: v1.Operation, config: Object) -> str:  # noqa: ARG002 - for subclasses
+    def caution(self, session: Session, preview: v1.Operation, config: Object) -> str:
         """Return what else to consider before the operation, as sentences."""
+        if self.row.differences == "recopy":
+            return later_records(preview, config)
+        managed = [name for name in possible(preview) if session.mirror_names.contains(name)]
+        if managed and self.row.verb in _STATUS:
+            return (
+                f"Terraform manages {some_of(managed)}: set `status` of these resources to {_STATUS[self.row.verb]} "
+                "instead, or their next plan wants to make them mirror topics again."
+            )
         return ""
 
     def outcome(self, preview: v1.Operation, found: v1.Operation) -> str:  # noqa: ARG002 - for subclasses
@@ -119,15 +96,23 @@ class MirrorTopicAction(WithoutRules, ABC):
 
     def _show(self, diagnostics: Diagnostics, session: Session, preview: v1.Operation, config: Object) -> None:
         link, changes, names = config["link"], preview.changes, possible(preview)
-        running = [result.name for result in changes.results if result.reason == _UNFINISHED]
+        running = [result.name for result in changes.results if result.reason == UNFINISHED]
         refused = _failed(preview)
         notes = "\n".join(preview.preview)
         if notes and not (names and self.noun in preview.title):
             diagnostics.warning(preview.title, notes)
             notes = ""
         if names:
+            final = "Terraform cannot undo this." if self.row.is_final and not self.row.verb.is_reverse else ""
             failback = cutover_texts.failback(changes, session.links.with_known_mode(link))
-            texts = (changes.source_text, self.effect, notes, self.caution(session, preview, config), failback)
+            texts = (
+                changes.source_text,
+                self.row.effect,
+                final,
+                notes,
+                self.caution(session, preview, config),
+                failback,
+            )
             diagnostics.warning(
                 f"{self.noun} of {counted(len(names), 'mirror topic')} of the link {link}",
                 f"{some_of(names)}: {' '.join(filter(None, texts))}\n\n{cutover_texts.applications(changes)}".strip(),
@@ -152,7 +137,7 @@ class MirrorTopicAction(WithoutRules, ABC):
         self.validate(config, context.diagnostics)  # Terraform may have validated unknown values only.
         if context.diagnostics.has_errors:
             return
-        run, request = ActionRun(context, config, self.default_timeout), self.request(config)
+        run, request = ActionRun(context, config, self.row.timeout), self.request(config)
         request.use_latest_preview = True
         preview = run.session.client.preview_operation(request)
         if missing := [result for result in preview.changes.results if result.reason == "MIRROR_TOPIC_NOT_FOUND"]:
@@ -165,7 +150,11 @@ class MirrorTopicAction(WithoutRules, ABC):
                 follower, lambda: self._known(follower.operation), lambda: self._count(follower.operation)
             )
         found = follower.operation
-        done = [result.mirror_topic for result in found.changes.results if not result.reason and self.shows_warnings]
+        done = [
+            result.mirror_topic
+            for result in found.changes.results
+            if not result.reason and self.row.verb not in (Verb.RESTORE, Verb.UNBLOCK)
+        ]
         cutover_texts.report_warnings(context.diagnostics, done)
         if sealed := [topic for topic in done if topic.sealed_partitions]:
             yield cutover_texts.seals(sealed)
@@ -195,23 +184,13 @@ class MirrorTopicAction(WithoutRules, ABC):
     def _known(self, found: v1.Operation) -> str:
         """Return what is known about the state, and what to do next, as sentences."""
         texts = [self._count(found) or sentence(found.text)] if found.id else ["It may not have started."]
-        if found.id and (running := [result for result in found.changes.results if result.reason == _UNFINISHED]):
+        if found.id and (running := [result for result in found.changes.results if result.reason == UNFINISHED]):
             headline = "Started, and continued by the engine" if found.has_started else "Not complete, or not started"
-            texts.append(f"{headline}: {_reasons(running)} {self.advice}".strip())
+            advice = _ADVICE.format(command=self.row.command) if QUIET_FOR in self.row.options else ""
+            texts.append(f"{headline}: {_reasons(running)} {advice}".strip())
         if failed := _failed(found):
             texts.append(f"Not possible: {_reasons(failed)}")
         return " ".join([*texts, _AGAIN])
-
-
-def change(
-    config: Object, request: v1.ChangeMirrorTopicsRequest, *, wait_for_copy: bool = False
-) -> v1.StartOperationRequest:
-    """Return the request for the preview of a change of the mirror topics that a configuration selects."""
-    request.names.extend(names_in(config, "mirror_topics"))
-    request.link, request.all = config["link"], not request.names
-    if config.get("direction"):
-        request.direction = v1.MirrorDirection.Value(f"MIRROR_DIRECTION_{config['direction']}")
-    return v1.StartOperationRequest(change=request, wait_for_copy=wait_for_copy, validate_only=True)
 
 
 def possible(preview: v1.Operation) -> list[str]:
@@ -219,18 +198,8 @@ def possible(preview: v1.Operation) -> list[str]:
     return [result.name for result in preview.changes.results if not (result.reason or result.mirror_topic.note)]
 
 
-def caution_of_stop(session: Session, names: Sequence[str], status: str) -> str:
-    """Name the resources whose next plan would want to undo a promote or failover. Empty if there are none."""
-    if managed := [name for name in names if session.mirror_names.contains(name)]:
-        return (
-            f"Terraform manages {some_of(managed)}: set `status` of these resources to {status} instead, or their next plan "
-            "wants to make them mirror topics again."
-        )
-    return ""
-
-
 def _failed(found: v1.Operation) -> list[v1.MirrorTopicResult]:
-    return [result for result in found.changes.results if result.reason not in ("", _UNFINISHED)]
+    return [result for result in found.changes.results if result.reason not in ("", UNFINISHED)]
 
 
 def _reasons(results: Iterable[v1.MirrorTopicResult]) -> str:

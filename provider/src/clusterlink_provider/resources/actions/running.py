@@ -4,8 +4,6 @@ import time
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final
 
-import grpc
-
 from clusterlink_proto import follow, v1
 from clusterlink_provider.engine_errors import EngineError
 from clusterlink_provider.framework import cty
@@ -14,6 +12,7 @@ from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ActionContext
 from clusterlink_provider.framework.schema import Attribute, optional, required
 from clusterlink_provider.resources import durations, stop_options, validators
+from clusterlink_provider.resources.following import code_of
 from clusterlink_provider.resources.session import Session, require
 
 if TYPE_CHECKING:
@@ -97,7 +96,7 @@ class ActionRun:
         self, request: v1.StartOperationRequest, preview: v1.Operation, saver: "Saver | None"
     ) -> follow.Follower:
         """Return the client of an operation that has not started yet."""
-        return follow.Follower(request, preview, self.session.client.call_operation, _code_of, saver)
+        return follow.Follower(request, preview, self.session.client.call_operation, code_of, saver)
 
     def follow(
         self, follower: follow.Follower, known: Callable[[], str], count: Callable[[], str] = str
@@ -147,9 +146,3 @@ class ActionRun:
             "Lost the connection to the engine",
             f"The engine at {endpoint} has not responded for {away:.0f} s: {sentence(error.message)} {known}",
         )
-
-
-def _code_of(error: Exception) -> grpc.StatusCode | None:
-    if not isinstance(error, EngineError):
-        return None
-    return grpc.StatusCode.UNAVAILABLE if error.is_engine_away else None if error.is_unreachable else error.code

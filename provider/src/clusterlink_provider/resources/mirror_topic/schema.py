@@ -1,7 +1,6 @@
 """The schema of `clusterlink_mirror_topic`."""
 
-from dataclasses import replace
-
+from clusterlink_proto.operations.table import OPERATIONS, Verb
 from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.schema import Attribute, Schema, computed, optional, required
 from clusterlink_provider.resources import state_upgrades, stop_options, validators
@@ -11,11 +10,7 @@ from clusterlink_provider.resources.mirror_topic import retention
 STATUSES = ("ACTIVE", "PAUSED", "PROMOTED", "FAILED_OVER", "FAILED")
 
 # Default time limit of a promote, which waits for consumer groups to work off their backlog.
-PROMOTE_TIMEOUT = "10m"
-
-
-def _changeable(option: Attribute) -> Attribute:
-    return replace(option, description=f"{option.description} A change applies to a promote that still waits.")
+_PROMOTE_TIMEOUT = OPERATIONS[Verb.PROMOTE].timeout
 
 
 SCHEMA = Schema(
@@ -74,14 +69,7 @@ SCHEMA = Schema(
             optional=True,
             computed=True,
             default=None,
-            nested={
-                "quiet_for": _changeable(stop_options.QUIET_FOR),
-                "block_producers": stop_options.block_producers_attribute(
-                    "If an application writes to this topic while it works off another one, also set `quiet_for`, so that it "
-                    "can finish. To lift the block after the promote, remove this or change it to `false`."
-                ),
-                "ignore_groups": _changeable(stop_options.IGNORE_GROUPS),
-            },
+            nested=stop_options.ATTRIBUTES,
         ),
         "replication_factor": Attribute(
             description="Number of replicas of each partition on the local cluster. After the creation, only a partition "
@@ -136,7 +124,9 @@ SCHEMA = Schema(
             validators.one_of("REFUSE", "REPAIR", "REBUILD", "REBUILD_EVEN_IF_ONLY_COPY"),
             default="REFUSE",
         ),
-        "timeouts": timeouts_attribute({"update": f", and for a promote `{PROMOTE_TIMEOUT}` plus `promote.quiet_for`"}),
+        "timeouts": timeouts_attribute(
+            {"update": f", and for a promote `{_PROMOTE_TIMEOUT}` plus `promote.quiet_for`"}
+        ),
         "partitions": computed("Number of partitions, the same as in the source topic.", cty.NUMBER, keep_prior=True),
         "source_topic_id": computed("Id of the source topic on the remote cluster.", cty.STRING, keep_prior=True),
         "observed_status": computed(

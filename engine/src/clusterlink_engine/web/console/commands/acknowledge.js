@@ -3,7 +3,7 @@
 import { call } from "../api.js";
 import { openDialog } from "../dialog.js";
 import { h } from "../dom.js";
-import { milliseconds } from "./stop_options.js";
+import { milliseconds } from "./options.js";
 
 const isSync = (values) => values.acknowledge === "SYNC";
 

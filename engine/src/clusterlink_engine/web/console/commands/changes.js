@@ -11,7 +11,8 @@ import { applications, consequences, readinessFindings } from "../findings.js";
 import { counted, number, shortLag, totalLag } from "../format.js";
 import { caution, problem, someOf } from "../parts.js";
 import { openOperation } from "./operation.js";
-import { OPTIONS, stopRequest } from "./stop_options.js";
+import { OPERATIONS } from "./operation_table.js"; // Made by web/operation_table.py.
+import { requestFields } from "./options.js";
 
 // Names in one call. By default the engine accepts 512 KiB, and a name has up to 249 characters.
 const AT_ONCE = 2_000;
@@ -19,39 +20,16 @@ const AT_ONCE = 2_000;
 // Mirror topics that a preview names without a click.
 const NAMED = 12;
 
-const REVERSE = {
-  done: "being reversed",
-  fields: ["together", "quiet_for", "ignore_groups", "wait_for_copy", "ignore_transactions"].map(
-    (name) => OPTIONS[name],
-  ),
-  isOperation: true,
-  details: orderlyStop,
-};
+const REVERSE = { done: "being reversed", details: orderlyStop };
 
-/**
- * Commands by the name of their action in the API.
- *
- * `purpose` says what the command is for. What it costs comes from the engine, as consequences. `lead` and
- * `details` describe the numbers of a preview before and after the consequences.
- */
-export const CHANGES = {
-  PAUSE: { label: "Pause", done: "paused", purpose: "Copying stops until you resume it." },
-  RESUME: { label: "Resume", done: "resumed", purpose: "Copying continues where it stopped." },
-  PROMOTE: {
-    label: "Promote",
-    done: "being promoted",
-    purpose: "The topics become normal topics as soon as everything has arrived. The source must respond.",
-    fields: ["together", "block_producers", "quiet_for", "ignore_groups", "wait_for_copy", "force"].map(
-      (name) => OPTIONS[name],
-    ),
-    isOperation: true,
-    details: orderlyStop,
-  },
+// `lead` and `details` describe the numbers of a preview before and after the consequences, which the engine words.
+const LAYOUTS = {
+  PAUSE: {},
+  RESUME: {},
+  PROMOTE: { done: "being promoted", details: orderlyStop },
   FAILOVER: {
-    label: "Fail over",
     done: "being failed over",
-    fields: [OPTIONS.skip_offsets],
-    isOperation: true,
+    purpose: "",
     lead: loss,
     details: ({ topics, response }) => [
       h("h3", null, "Topics that become normal topics"),
@@ -61,43 +39,19 @@ export const CHANGES = {
       readiness(response),
     ],
   },
-  REVERSE_AND_START: { ...REVERSE, label: "Reverse", purpose: "The source and the mirror swap their roles." },
-  REVERSE_AND_PAUSE: {
-    ...REVERSE,
-    label: "Reverse and pause",
-    purpose: "The source and the mirror swap their roles, and the new mirror starts paused.",
-  },
-  UNBLOCK_PRODUCERS: {
-    label: "Unblock producers",
-    confirm: "Unblock the producers of",
-    done: "unblocked",
-    purpose: "Producers can write to the former source again. The link does not copy these records.",
-  },
+  REVERSE_AND_START: REVERSE,
+  REVERSE_AND_PAUSE: REVERSE,
+  UNBLOCK_PRODUCERS: { confirm: "Unblock the producers of", isOperation: false },
   ACKNOWLEDGE: {
-    label: "Acknowledge",
-    done: "acknowledged",
-    purpose: "You accept that these records stay at the former source. No topic changes.",
     details: ({ topics }) => named(topics, (topic) => counted(topic.former_source?.records ?? 0, "record")),
   },
-  DELETE: {
-    label: "Delete",
-    done: "deleted",
-    purpose: "The engine does not copy these topics any more and forgets them.",
-    fields: [
-      {
-        name: "topic_disposal",
-        label: "What happens to the topics on the local cluster?",
-        kind: "choice",
-        options: [
-          ["KEEP_TOPIC", "Keep them with their data"],
-          ["DELETE_TOPIC", "Delete them with their data, unless they are stopped"],
-          ["DELETE_TOPIC_WITH_DATA", "Delete them, also with records that other clients have written"],
-        ],
-      },
-    ],
-    values: { topic_disposal: "KEEP_TOPIC" },
-  },
+  DELETE: {},
 };
+
+/** Commands by the name of their action in the API. */
+export const CHANGES = Object.fromEntries(
+  Object.entries(LAYOUTS).map(([action, layout]) => [action, { ...OPERATIONS[action], ...layout }]),
+);
 
 /** Return whether the engine allows an action for a mirror topic now, and it has something to do. */
 export function allows({ allowed_actions: allowed, former_source: former }, action) {
@@ -118,14 +72,14 @@ export function change(action, { link, names = [], all = false }, done) {
   const command = CHANGES[action];
   const dialog = {
     title: `${command.label} ${all ? `all mirror topics of ${link}` : of(names)}`,
-    fields: command.fields?.filter((entry) => entry !== OPTIONS.together || all || names.length > 1),
+    fields: command.fields.filter(({ name }) => name !== "together" || all || names.length > 1),
     values: command.values,
   };
   if (command.isOperation) {
-    const request = ({ wait_for_copy, ...values }) => ({
-      change: { action, link, names, all, ...stopRequest(values) },
-      wait_for_copy,
-    });
+    const request = (values) => {
+      const { wait_for_copy, ...fields } = requestFields(command.fields, values);
+      return { change: { action, link, names, all, ...fields }, wait_for_copy };
+    };
     const describe = ({ changes }) => describeChange(command, changes);
     const started = ({ changes }) => summary(changes?.results ?? [], command.done);
     openOperation({ ...dialog, request, describe, started }, done);

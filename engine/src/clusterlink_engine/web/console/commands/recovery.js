@@ -2,13 +2,13 @@
 
 import { CHANGES, describeChange, summary } from "./changes.js";
 import { discardsRecords, openOperation, sentences } from "./operation.js";
-import { OPTIONS, count } from "./stop_options.js";
+import { OPERATIONS } from "./operation_table.js"; // Made by web/operation_table.py.
+import { requestFields } from "./options.js";
 
 /** Ask whether to fail all routes and mirror topics of a link over to the local cluster. */
 export function failOver(link, done) {
-  const request = ({ dead_gateways: dead = "", skip_offsets: skip }) => ({
-    failover: { link, dead_gateways: dead.split(/[\s,]+/).filter(Boolean), skip_offsets: count(skip) },
-  });
+  const { fields } = OPERATIONS.LINK_FAILOVER;
+  const request = (values) => ({ failover: { link, ...requestFields(fields, values) } });
   const describe = ({ preview, changes, plan }) => {
     const topics = changes.results.length > 0 && describeChange(CHANGES.FAILOVER, changes);
     return {
@@ -19,7 +19,6 @@ export function failOver(link, done) {
   };
   const started = ({ changes }) =>
     changes?.results.length ? summary(changes.results, CHANGES.FAILOVER.done) : `${link} is being failed over.`;
-  const fields = [OPTIONS.dead_gateways, OPTIONS.skip_offsets];
   openOperation({ title: `Fail over the link ${link}`, fields, request, describe, started }, done);
 }
 
@@ -30,10 +29,15 @@ export function failBack(link, role, done) {
     confirm: !found.plan.is_done && (discardsRecords(found) ? "Discard them and fail back" : "Fail back"),
     isDangerous: found.confirmation.deleted_topics.length > 0,
   });
+  const { fields, values } = OPERATIONS.FAILBACK;
   const command = {
     title: `Fail back ${link}`,
-    fields: ["keep_diverged", "discard", "unattended", "accept_risks", "ignore_transactions"].map((n) => OPTIONS[n]),
-    request: ({ unattended, ...values }) => ({ failback: { link, ...values }, unattended }),
+    fields,
+    values,
+    request: (chosen) => {
+      const { unattended, ...others } = requestFields(fields, chosen);
+      return { failback: { link, ...others }, unattended };
+    },
     describe,
     saving: { link, file: link, role },
   };

@@ -5,48 +5,15 @@ import { counted, number } from "../format.js";
 import { someOf } from "../parts.js";
 import { leftOut, outcomes, summary } from "./changes.js";
 import { discardsRecords, losses, openOperation, sentences } from "./operation.js";
-import { OPTIONS } from "./stop_options.js";
-
-const START_OFFSET = {
-  name: "start_offset",
-  label: "Start offset of the mirror",
-  help: "earliest, latest or an RFC 3339 time. Only earliest can keep the topic.",
-  path: "start_offset",
-};
+import { OPERATIONS } from "./operation_table.js"; // Made by web/operation_table.py.
+import { requestFields } from "./options.js";
 
 const COMMANDS = {
-  TRUNCATE_AND_RESTORE: {
-    title: "Truncate and restore",
-    all: "stopped mirror topics",
-    verb: "Restore",
-    done: "being restored",
-    fields: [START_OFFSET, OPTIONS.keep_diverged, OPTIONS.discard, OPTIONS.ignore_transactions],
-    values: { start_offset: "earliest" },
-  },
-  UNDO_FAILOVER: {
-    title: "Undo the failover of",
-    all: "mirror topics",
-    verb: "Undo the failover of",
-    done: "mirrored again",
-    fields: [OPTIONS.keep_diverged, OPTIONS.trim, OPTIONS.discard],
-  },
-  REPAIR: {
-    title: "Repair",
-    all: "failed mirror topics",
-    verb: "Repair",
-    done: "repaired",
-    fields: [OPTIONS.keep_diverged, OPTIONS.trim, OPTIONS.discard],
-    values: { keep_diverged: true },
-  },
-  TRIM: {
-    action: "REPAIR",
-    title: "Trim",
-    verb: "Trim",
-    done: "trimmed",
-    fields: [OPTIONS.discard],
-    values: { trim: true },
-  },
-  ADOPT: { title: "Adopt", all: "existing topics", verb: "Adopt", done: "being compared", fields: [] },
+  TRUNCATE_AND_RESTORE: { title: "Truncate and restore", done: "being restored", preset: { start_offset: "earliest" } },
+  UNDO_FAILOVER: { title: "Undo the failover of", verb: "Undo the failover of" },
+  REPAIR: { title: "Repair", preset: { differences: "keep" } },
+  TRIM: { action: "REPAIR", title: "Trim", verb: "Trim", done: "trimmed", preset: { differences: "trim" } },
+  ADOPT: { title: "Adopt", all: "existing topics", verb: "Adopt", done: "being compared" },
 };
 
 /**
@@ -58,7 +25,8 @@ const COMMANDS = {
  * @param {string} code Code of the action.
  */
 export function restore({ link, name }, role, done, code = "TRUNCATE_AND_RESTORE") {
-  const { action = code, title, all, verb, done: result, fields, values = {} } = COMMANDS[code];
+  const { action = code, ...own } = COMMANDS[code];
+  const { title, all, label, verb = label, done: result, fields, values, preset } = { ...OPERATIONS[action], ...own };
   const target = name ? { names: [name] } : { all: true };
   const describe = (found) => {
     const { results } = found.changes;
@@ -76,8 +44,8 @@ export function restore({ link, name }, role, done, code = "TRUNCATE_AND_RESTORE
     title: `${title} ${name ?? `all ${all} of ${link}`}`,
     isForm: action === "TRUNCATE_AND_RESTORE",
     fields,
-    values,
-    request: (chosen) => ({ change: { action, link, ...target, ...values, ...chosen } }),
+    values: { ...values, ...preset },
+    request: (chosen) => ({ change: { action, link, ...target, ...requestFields(fields, chosen) } }),
     describe,
     started: ({ changes }) => summary(changes.results, result),
     saving: { link, file: name ?? link, role },

@@ -7,7 +7,7 @@ import { h } from "../dom.js";
 import { consequences } from "../findings.js";
 import { shortDuration } from "../format.js";
 import { caution, state } from "../parts.js";
-import { milliseconds } from "./stop_options.js";
+import { milliseconds } from "./options.js";
 
 const SERVICE = "RouteService";
 

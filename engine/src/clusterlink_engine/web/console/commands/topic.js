@@ -7,7 +7,7 @@ import { consequences, copyEstimate } from "../findings.js";
 import { counted } from "../format.js";
 import { icon } from "../parts.js";
 import { fromLines, toLines } from "./properties.js";
-import { OPTIONS } from "./stop_options.js";
+import { OPERATIONS } from "./operation_table.js"; // Made by web/operation_table.py.
 
 const SERVICE = "MirrorTopicService";
 
@@ -66,7 +66,7 @@ export function rebuildTopic(topic, done) {
   let isLost = false;
   openDialog({
     title: `Rebuild ${topic.name}`,
-    fields: [OPTIONS.discard],
+    fields: OPERATIONS.REBUILD.fields,
     preview: async (values, signal) => {
       const request = { ...target, ...values, validate_only: true };
       const planned = await call(`${SERVICE}/RebuildMirrorTopic`, request, signal);

@@ -83,10 +83,10 @@ function commands(found, { role, refresh }) {
     open(["links", found.link]);
   };
   const target = { link: found.link, names: [found.name] };
-  const changes = Object.entries(CHANGES).map(([action, { label }]) => [
+  const changes = Object.entries(CHANGES).map(([action, { label, role: needed }]) => [
     action,
     label,
-    "operator",
+    needed,
     () => change(action, target, action === "DELETE" ? left : refresh),
   ]);
   const advised = found.problem?.actions.map(({ code }) => code) ?? [];

@@ -3045,6 +3045,7 @@ class TruncateAndRestoreMirrorTopicRequest(google.protobuf.message.Message):
     ACCEPTED_FIELD_NUMBER: builtins.int
     KEEP_DIVERGED_FIELD_NUMBER: builtins.int
     DISCARD_FIELD_NUMBER: builtins.int
+    DIFFERENCES_FIELD_NUMBER: builtins.int
     name: builtins.str
     link: builtins.str
     start_offset: builtins.str
@@ -3059,6 +3060,10 @@ class TruncateAndRestoreMirrorTopicRequest(google.protobuf.message.Message):
     """
     discard: builtins.bool
     """Whether records that the other cluster lacks are deleted without setting them aside. It needs the role admin."""
+    differences: builtins.str
+    """What happens to a topic with records that its source lacks: "refuse", "keep", "trim" or "recopy" (the default).
+    "keep" is the same as `keep_diverged`, and "trim" needs the role admin.
+    """
     @property
     def saved(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___PartitionTruncation]:
         """`partitions` of an earlier response, whose records the caller has saved. If any are given, the call
@@ -3084,8 +3089,9 @@ class TruncateAndRestoreMirrorTopicRequest(google.protobuf.message.Message):
         accepted: collections.abc.Iterable[global___PartitionTruncation] | None = ...,
         keep_diverged: builtins.bool = ...,
         discard: builtins.bool = ...,
+        differences: builtins.str = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["accepted", b"accepted", "discard", b"discard", "ignore_transactions", b"ignore_transactions", "keep_diverged", b"keep_diverged", "link", b"link", "name", b"name", "saved", b"saved", "start_offset", b"start_offset", "validate_only", b"validate_only"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["accepted", b"accepted", "differences", b"differences", "discard", b"discard", "ignore_transactions", b"ignore_transactions", "keep_diverged", b"keep_diverged", "link", b"link", "name", b"name", "saved", b"saved", "start_offset", b"start_offset", "validate_only", b"validate_only"]) -> None: ...
 
 global___TruncateAndRestoreMirrorTopicRequest = TruncateAndRestoreMirrorTopicRequest
 
@@ -3462,6 +3468,7 @@ class ChangeMirrorTopicsRequest(google.protobuf.message.Message):
     KEEP_DIVERGED_FIELD_NUMBER: builtins.int
     TRIM_FIELD_NUMBER: builtins.int
     DISCARD_FIELD_NUMBER: builtins.int
+    DIFFERENCES_FIELD_NUMBER: builtins.int
     INCLUDE_PARTITIONS_FIELD_NUMBER: builtins.int
     action: global___MirrorTopicAction.ValueType
     link: builtins.str
@@ -3478,7 +3485,7 @@ class ChangeMirrorTopicsRequest(google.protobuf.message.Message):
     that a failover would lose.
     """
     direction: global___MirrorDirection.ValueType
-    """As in ReverseMirrorTopicRequest. Not allowed for other actions."""
+    """As in ReverseMirrorTopicRequest. A restore is refused if it would not lead to it. Not allowed for other actions."""
     together: builtins.bool
     """Whether all mirror topics are promoted or reversed, or none. They must have the same link and
     direction, and pass their point of no return in one step. If one is refused, the others get the
@@ -3498,6 +3505,10 @@ class ChangeMirrorTopicsRequest(google.protobuf.message.Message):
     """
     discard: builtins.bool
     """As in TruncateAndRestoreMirrorTopicRequest. Only allowed for a restore, undo or repair."""
+    differences: builtins.str
+    """As in TruncateAndRestoreMirrorTopicRequest. Only allowed for a restore, undo or repair. The default of a repair is
+    "refuse", and its "recopy" needs the role admin. Outside an operation, an undo deletes a topic only if this says so.
+    """
     include_partitions: builtins.bool
     """As in ListMirrorTopicsRequest."""
     @property
@@ -3526,10 +3537,11 @@ class ChangeMirrorTopicsRequest(google.protobuf.message.Message):
         keep_diverged: builtins.bool = ...,
         trim: builtins.bool = ...,
         discard: builtins.bool = ...,
+        differences: builtins.str = ...,
         include_partitions: builtins.bool = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["options", b"options"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["action", b"action", "all", b"all", "direction", b"direction", "discard", b"discard", "force", b"force", "ignore_transactions", b"ignore_transactions", "include_partitions", b"include_partitions", "keep_diverged", b"keep_diverged", "link", b"link", "names", b"names", "options", b"options", "start_offset", b"start_offset", "together", b"together", "topic_disposal", b"topic_disposal", "trim", b"trim", "validate_only", b"validate_only"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["action", b"action", "all", b"all", "differences", b"differences", "direction", b"direction", "discard", b"discard", "force", b"force", "ignore_transactions", b"ignore_transactions", "include_partitions", b"include_partitions", "keep_diverged", b"keep_diverged", "link", b"link", "names", b"names", "options", b"options", "start_offset", b"start_offset", "together", b"together", "topic_disposal", b"topic_disposal", "trim", b"trim", "validate_only", b"validate_only"]) -> None: ...
 
 global___ChangeMirrorTopicsRequest = ChangeMirrorTopicsRequest
 
@@ -6446,7 +6458,7 @@ class StartOperationRequest(google.protobuf.message.Message):
     """Whether a promote or reverse waits for the first copy of a mirror topic. Otherwise it refuses that topic."""
     use_latest_preview: builtins.bool
     """With `validate_only`: whether no user sees this preview, as in an apply of Terraform. Then its confirmation gives up
-    no record that cannot be set aside.
+    no record that cannot be set aside, and the preview lacks groups, readiness and consequences.
     """
     resume: builtins.bool
     """Whether the caller repeats the request because a new engine leader does not know the operation. Then it only reports
@@ -6499,6 +6511,7 @@ class Failback(google.protobuf.message.Message):
     ACCEPT_RISKS_FIELD_NUMBER: builtins.int
     KEEP_DIVERGED_FIELD_NUMBER: builtins.int
     DISCARD_FIELD_NUMBER: builtins.int
+    DIFFERENCES_FIELD_NUMBER: builtins.int
     link: builtins.str
     ignore_transactions: builtins.bool
     """As in ReverseMirrorTopicRequest."""
@@ -6507,6 +6520,7 @@ class Failback(google.protobuf.message.Message):
     keep_diverged: builtins.bool
     """As in TruncateAndRestoreMirrorTopicRequest."""
     discard: builtins.bool
+    differences: builtins.str
     def __init__(
         self,
         *,
@@ -6515,8 +6529,9 @@ class Failback(google.protobuf.message.Message):
         accept_risks: builtins.bool = ...,
         keep_diverged: builtins.bool = ...,
         discard: builtins.bool = ...,
+        differences: builtins.str = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["accept_risks", b"accept_risks", "discard", b"discard", "ignore_transactions", b"ignore_transactions", "keep_diverged", b"keep_diverged", "link", b"link"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["accept_risks", b"accept_risks", "differences", b"differences", "discard", b"discard", "ignore_transactions", b"ignore_transactions", "keep_diverged", b"keep_diverged", "link", b"link"]) -> None: ...
 
 global___Failback = Failback
 
