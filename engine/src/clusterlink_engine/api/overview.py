@@ -90,7 +90,7 @@ class OverviewMethods:
         response.operations.extend(
             map(convert_operations.summary, self._leader.operations.unfinished()[:_MAX_OPERATIONS])
         )
-        sets = self._leader.sets.list()
+        sets = [each for each in self._leader.sets.list() if not each.is_replayed]
         response.record_sets.extend(record_sets.messages(self._leader.sets, sets[::-1][:_MAX_RECORD_SETS]))
         response.record_set_count = len(sets)
         return response

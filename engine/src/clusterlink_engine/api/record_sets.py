@@ -53,6 +53,8 @@ def _message(found: RecordSet, expires_at: int) -> v1.RecordSet:
         bytes=found.tally.size,
         newer_records=found.tally.newer,
         is_complete=found.is_complete,
+        has_lost_records=bool(found.to_replay),
+        replayed_records=found.loss.records,
     )
     message.created_at.FromMilliseconds(found.created_at)
     if expires_at:

@@ -63,6 +63,8 @@ def status_lines(status: v1.Status) -> Iterator[str]:
             yield f"  and {counted(more, 'more set')}: {command_line('set-aside list')}"
         for link in dict.fromkeys(each.link for each in sets):
             yield f"  Save them: {command_line('set-aside save', [link, 'saved/'])}"
+            if lost := [each.mirror_topic for each in sets if each.link == link and each.has_lost_records]:
+                yield f"  Give them back to the applications: {command_line('replay', [link], topic=lost[0])}"
 
 
 def _selected(channel: grpc.Channel, options: argparse.Namespace) -> list[v1.RecordSet]:
@@ -124,6 +126,8 @@ def _show(options: argparse.Namespace, sets: Sequence[v1.RecordSet]) -> int:
 
 def _row(each: v1.RecordSet) -> tuple[str, ...]:
     cause = each.cause if each.is_complete else f"{each.cause} (incomplete)"
+    if each.replayed_records:
+        cause += f" ({each.replayed_records:,} replayed)"
     amounts = f"{each.records:,}", byte_size(each.bytes)
     return each.id, each.link, each.mirror_topic, each.cluster, cause, *amounts, _last_day(each)
 

@@ -90,7 +90,8 @@ class LastCopies:
         evidence = OtherCopies(own.topic.topic_id, ends, found.elsewhere, given_up=given_up)
         # A topic is deleted only once. It continues or is trimmed each time at other log ends.
         key = str(sum(log.end for log in found.logs.values())) if cause in (Cause.TRIM, Cause.OLDER) else ""
-        aside = await self.sets.fill(Occasion(mirror, self._log(mirror, own), cause, key), evidence.last_copies)
+        lost = found.tails if cause is Cause.RESTORE else _kept_tails(mirror, own.topic.topic_id)
+        aside = await self.sets.fill(Occasion(mirror, self._log(mirror, own), cause, key, lost), evidence.last_copies)
         return OtherCopies(own.topic.topic_id, ends, found.elsewhere, aside, given_up)
 
     async def secure_ranges(self, mirror: MirrorTopic) -> None:
@@ -116,7 +117,8 @@ class LastCopies:
                     continue
                 due = spans.common(wanted, spans.below(await end.topics.stable_ends(topic)))
                 key = str(sum(each.end for some in mirror.diverged.values() for each in some))
-                aside = await self.sets.fill(Occasion(mirror, TopicLog(end, topic), Cause.DIVERGED, key), due)
+                occasion = Occasion(mirror, TopicLog(end, topic), Cause.DIVERGED, key, _kept_tails(mirror, topic_id))
+                aside = await self.sets.fill(occasion, due)
             except KafkaError as error:
                 if error.side is Side.LOCAL:
                     raise
@@ -149,6 +151,18 @@ class LastCopies:
             for index in own.topic.partitions
         }
         return TopicLog(*own, known)
+
+
+def _kept_tails(mirror: MirrorTopic, topic_id: str) -> Spans:
+    """Return the tails of a former source that a restore has kept or trimmed, unless they are secured already."""
+    if topic_id != mirror.topic_id or not mirror.origin.is_restored:
+        return {}
+    ends = mirror.origin.own_until
+    tails = {
+        index: [(each.first, each.end) for each in ranges if each.end == ends.get(index)]
+        for index, ranges in mirror.diverged.items()
+    }
+    return spans.without(tails, mirror.secured.get(topic_id, {}))
 
 
 def progress_of(evidence: OtherCopies) -> str:

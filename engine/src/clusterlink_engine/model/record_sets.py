@@ -8,8 +8,9 @@ from typing import NamedTuple
 from pydantic import Field
 
 from clusterlink_engine.base.errors import Side
-from clusterlink_engine.model.spans import Span
-from clusterlink_engine.model.stored import Named
+from clusterlink_engine.model import spans
+from clusterlink_engine.model.spans import Span, Spans
+from clusterlink_engine.model.stored import Named, Stored
 
 # A failover asks a living source for its log ends right before it begins.
 _JUST_BEFORE_MS = 1_000
@@ -77,6 +78,32 @@ class AtFailover(NamedTuple):
         return offset >= self.end and (was_heard or timestamp > self.at or 0 <= self.leader_epoch < leader_epoch)
 
 
+class PageAttempt(Stored):
+    """Writes of the page at `Loss.position`. It is stored before the first, and removed when all are acknowledged."""
+
+    topic_id: str
+    producer_id: int
+    log_ends: dict[int, int]
+    """No record of the page lies below these offsets."""
+
+
+class Loss(Stored):
+    """Records of a former source that applications lack since they have left it, and how far their replay is.
+
+    Invariant: `replayed` lies within `offsets`. Each record there was appended, unless it was undecided or gone.
+    """
+
+    offsets: dict[int, tuple[Span, ...]] = Field(default_factory=dict)
+    at: int = 0
+    """Time of the failover in milliseconds since 1970, or 0."""
+    replayed: dict[int, tuple[Span, ...]] = Field(default_factory=dict)
+    records: int = 0
+    """Number of the records that were appended."""
+    position: int = 0
+    """Offset in the topic of the sets at which the next page begins."""
+    attempt: PageAttempt | None = None
+
+
 class RecordSet(Named):
     """Records of one topic that one command has set aside. Its name is its id."""
 
@@ -102,6 +129,17 @@ class RecordSet(Named):
     """Id of the topic of the sets."""
     extents: tuple[Span, ...] = ()
     """Offsets in that topic that have its records, between those of other sets. Interrupted writes lie outside."""
+    loss: Loss = Loss()
+
+    @property
+    def to_replay(self) -> Spans:
+        """Offsets of its lost records that were not replayed yet."""
+        return spans.without(spans.common(self.spans, self.loss.offsets), self.loss.replayed)
+
+    @property
+    def is_replayed(self) -> bool:
+        """Whether all its records are in the topic of the applications again."""
+        return self.loss.records >= self.tally.records > 0
 
     def oldest_format(self) -> int:
         """See `Stored`."""

@@ -142,7 +142,11 @@ def describe_sets(sets: RecordSets, found: Sequence[RecordSet]) -> str:
     until = _until(sets.expires_at(min(each.created_at for each in found)))
     was, them = ("was", "it") if tally.records == 1 else ("were", "them")
     command = command_line("set-aside save", [links[0], "saved/"])
-    return f"{_records(tally)} of {topics} {was} set aside {until}. Save {them}: {command}"
+    text = f"{_records(tally)} of {topics} {was} set aside {until}. Save {them}: {command}"
+    if lost := next((each for each in found if each.to_replay), None):
+        replay = command_line("replay", [lost.link], topic=lost.mirror_topic)
+        text += f"\nGive {them} back to the applications: {replay}"
+    return text
 
 
 def named(names: Sequence[str]) -> str:

@@ -15,7 +15,8 @@ from clusterlink_engine.wire.records.record import FILLER_KEY, Run
 # The engine's headers come after those of the record, and begin with this one.
 _SET: Final = "clusterlink.set"
 _PARTITION, _OFFSET, _TIMESTAMP = "clusterlink.partition", "clusterlink.offset", "clusterlink.timestamp"
-_UNDECIDED: Final = "clusterlink.undecided"
+UNDECIDED: Final = "clusterlink.undecided"
+"""Header of a record that may not be committed."""
 
 # Uncompressed size of a batch, unless one record is larger. It stays below Kafka's default limit.
 _BATCH_BYTES: Final = 900 * 1024
@@ -56,7 +57,7 @@ class Packer:
         """
         fixed = [*self._place, _header(_PARTITION, partition)]
         if not is_stable and batch.header.attributes & TRANSACTIONAL_BIT:
-            fixed.append(_header(_UNDECIDED, "true"))
+            fixed.append(_header(UNDECIDED, "true"))
         place, timestamp = b"".join([*fixed, _text(_OFFSET)]), _text(_TIMESTAMP)
         for body in bodies_of(batch):
             if wanted[0] <= body.offset < wanted[1] and not body.payload.startswith(_FILLER):
@@ -89,5 +90,5 @@ def unpacked(batches: Iterable[Batch], set_id: str, wanted: Span) -> Iterator[tu
                 break  # A batch has the records of one set.
             if wanted[0] <= offset < wanted[1]:
                 partition, *times = (int(place[name] or 0) for name in (_PARTITION, _OFFSET, _TIMESTAMP))
-                kept = [*headers[:own], *((name, text) for name, text in place.items() if name == _UNDECIDED)]
+                kept = [*headers[:own], *((name, text) for name, text in place.items() if name == UNDECIDED)]
                 yield offset, partition, Record(times[0], times[1], key, value, kept)

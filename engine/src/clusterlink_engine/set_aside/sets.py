@@ -25,7 +25,7 @@ from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.model import spans
 from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.mirrors import MirrorTopic
-from clusterlink_engine.model.record_sets import Cause, RecordSet
+from clusterlink_engine.model.record_sets import Cause, Loss, RecordSet
 from clusterlink_engine.model.spans import Spans
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.set_aside.encoding import unpacked
@@ -60,12 +60,17 @@ _MAX_SKIPPED = 1_000_000
 
 
 class Occasion(NamedTuple):
-    """Why the records of a topic are set aside. Attempts with the same values fill the same set."""
+    """Why the records of a topic are set aside. Attempts with the same values fill the same set.
+
+    Attributes:
+        lost: Offsets whose records applications lack, because they have left this topic.
+    """
 
     mirror: MirrorTopic
     log: TopicLog
     cause: Cause
-    key: str = ""
+    key: str
+    lost: Spans
 
 
 class RecordSets:
@@ -107,6 +112,7 @@ class RecordSets:
             self._filling[before.name] += 1
             try:
                 after = await self._filled(before, occasion.log, wanted)
+                after = _with_loss(after, occasion)
                 if after.extents and after != before:
                     await self._state.write(after)
             finally:
@@ -124,11 +130,12 @@ class RecordSets:
 
     async def _open(self, occasion: Occasion) -> RecordSet:
         """Return the set that an earlier attempt has begun, or a new one."""
-        mirror, (end, topic, _), cause, key = occasion
+        mirror, (end, topic, _), cause, key, _ = occasion
         since = now_ms() - self.topic.retention_ms // _RESUME_SHARE if self.topic.retention_ms >= 0 else 0
         for found in reversed([*self._state.sets.values()]):
             is_same = (found.topic_id, found.cause, found.occasion) == (topic.topic_id, cause, key)
-            if is_same and found.updated_at > since and _is_whole(found, await self.topic.contents()):
+            is_open = found.updated_at > since and not (found.loss.replayed or found.loss.attempt)
+            if is_same and is_open and _is_whole(found, await self.topic.contents()):
                 return found
         return RecordSet(
             name=token_hex(6),
@@ -282,6 +289,10 @@ class RecordSets:
             changes[key_of("mirror", name)] = mirror.changed(secured=secured).with_secured({})
         return changes
 
+    def report(self, event: Event, together: str) -> None:
+        """Add an event about sets to the history. For `together`, see `Journal.add`."""
+        self._journal.add(event, together)
+
     def report_kept(self, mirror: MirrorTopic, error: Exception) -> None:
         """Report that a topic which continues is neither trimmed nor follows the log start of its source."""
         text = f"The mirror keeps its older records until its retention ends, and is not trimmed. {error}"
@@ -307,6 +318,13 @@ class RecordSets:
             records_lost=record_set.tally.records if is_loss else 0,
         )
         self._journal.add(event, together)
+
+
+def _with_loss(record_set: RecordSet, occasion: Occasion) -> RecordSet:
+    source = occasion.mirror.stopping.source_at_failover
+    offsets = spans.union(record_set.loss.offsets, occasion.lost)
+    loss = Loss(offsets=offsets, at=source.failed_over_at if source and offsets else 0)
+    return record_set.model_copy(update={"loss": loss})
 
 
 def _described(record_set: RecordSet) -> str:

@@ -117,7 +117,7 @@ def carry_out(
                 wait.show(text, stage)
     found = follower.operation
     if found.record_sets_text and not folder:
-        print(printable(found.record_sets_text), file=sys.stderr)
+        print(*map(printable, found.record_sets_text.splitlines()), sep="\n", file=sys.stderr)
     elif folder and options.wait and preview.sets_aside and found.state == v1.OPERATION_STATE_RUNNING:
         print(f"More records may be set aside. `{command_line('set-aside save')}` saves them later.", file=sys.stderr)
     return found

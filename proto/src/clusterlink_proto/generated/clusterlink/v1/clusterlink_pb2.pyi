@@ -3208,6 +3208,8 @@ class RecordSet(google.protobuf.message.Message):
     CREATED_AT_FIELD_NUMBER: builtins.int
     EXPIRES_AT_FIELD_NUMBER: builtins.int
     IS_COMPLETE_FIELD_NUMBER: builtins.int
+    HAS_LOST_RECORDS_FIELD_NUMBER: builtins.int
+    REPLAYED_RECORDS_FIELD_NUMBER: builtins.int
     id: builtins.str
     link: builtins.str
     """The link and its mirror topic may not exist any more."""
@@ -3228,6 +3230,10 @@ class RecordSet(google.protobuf.message.Message):
     """Number of those that were written to a former source after its failover."""
     is_complete: builtins.bool
     """False while it is being written, or if its command was interrupted and has deleted nothing."""
+    has_lost_records: builtins.bool
+    """Whether it has records that a failover has lost, and that were not replayed yet."""
+    replayed_records: builtins.int
+    """Number of its records that were appended to the topic of the applications."""
     @property
     def created_at(self) -> google.protobuf.timestamp_pb2.Timestamp: ...
     @property
@@ -3251,9 +3257,11 @@ class RecordSet(google.protobuf.message.Message):
         created_at: google.protobuf.timestamp_pb2.Timestamp | None = ...,
         expires_at: google.protobuf.timestamp_pb2.Timestamp | None = ...,
         is_complete: builtins.bool = ...,
+        has_lost_records: builtins.bool = ...,
+        replayed_records: builtins.int = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["created_at", b"created_at", "expires_at", b"expires_at"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["bytes", b"bytes", "cause", b"cause", "cluster", b"cluster", "created_at", b"created_at", "expires_at", b"expires_at", "id", b"id", "is_complete", b"is_complete", "link", b"link", "mirror_topic", b"mirror_topic", "newer_records", b"newer_records", "records", b"records", "source_topic", b"source_topic", "topic", b"topic", "topic_id", b"topic_id"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["bytes", b"bytes", "cause", b"cause", "cluster", b"cluster", "created_at", b"created_at", "expires_at", b"expires_at", "has_lost_records", b"has_lost_records", "id", b"id", "is_complete", b"is_complete", "link", b"link", "mirror_topic", b"mirror_topic", "newer_records", b"newer_records", "records", b"records", "replayed_records", b"replayed_records", "source_topic", b"source_topic", "topic", b"topic", "topic_id", b"topic_id"]) -> None: ...
 
 global___RecordSet = RecordSet
 
