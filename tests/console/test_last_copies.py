@@ -125,6 +125,11 @@ class _Terraform(_Entry):
     def trim(self):
         self._invoke("repair", trim=True)
 
+    def replay(self):
+        for folder in (self.folder / "first", self.folder / "again"):
+            self.folder = folder
+            self._invoke("replay", mirror_topics=[self.name])
+
     def rebuild(self):
         self._apply(f"""
             import {{
@@ -166,6 +171,13 @@ class _Console(_Entry):
 
     def rebuild(self):
         self._confirm(f"/topics/{self.name}", "Rebuild", "Delete the topic and rebuild it")
+
+    def replay(self):
+        self.browser.open(self.engine.http_address)
+        self.browser.click("Replay …")
+        self.browser.wait_for("3 records that the failover of")
+        self.browser.click("Replay the records")
+        self.browser.wait_for("Replayed: 3 records of 1 topic.")
 
 
 _CASES = {
@@ -229,3 +241,18 @@ def test_the_console_shows_downloads_and_drops_a_set(
     browser.click("Drop …")
     browser.click("Drop them for good")
     wait_until(lambda: not engine.status().record_sets, "the set to be dropped")
+
+
+@pytest.mark.terraform
+@pytest.mark.slow
+@pytest.mark.parametrize("entry", [_Terraform, _Console])
+def test_a_replay(source_cluster, destination_cluster, start_engine, topic_name, browser, tmp_path, entry):
+    old, new, name = source_cluster, destination_cluster, topic_name
+    engine = linked(old, start_engine(), name, [name], mode=v1.LINK_MODE_BIDIRECTIONAL)
+    engine.run("failover", "link", "--yes")
+    produce.write(old.bootstrap_servers, name, produce.random_bytes(3, 100))
+    lost = sorted(in_topic(old, name) - in_topic(new, name))
+    engine.run("failback", "link", "--yes")
+    with ExitStack() as stack:
+        entry(engine, name, lambda: None, stack=stack, folder=tmp_path, browser=browser).replay()
+    assert set_aside.replayed(old, name) == lost

@@ -51,4 +51,4 @@ def test_applications_survive_a_disaster() -> None:
     assert demo.returncode == 0, demo.stdout + demo.stderr
     assert 'The route "apps" leads to the local cluster.' in demo.stdout
     assert 'The route "apps" leads to the remote cluster.' in demo.stdout
-    assert "no record was doubled" in demo.stdout
+    assert re.search(r"no acknowledged record was lost: the replay has given back [1-9]", demo.stdout)

@@ -14,6 +14,7 @@ from tests.support import groups, produce, rights, set_aside, sources, topics, w
 from tests.support.cutover import RECORDS, as_json, linked, wait_for_state
 from tests.support.mirrored import refused
 from tests.support.produce import Record
+from tests.support.rest import Rest
 from tests.support.set_aside import Found, in_topic
 from tests.support.waiting import wait_until
 
@@ -287,3 +288,59 @@ def test_a_range_is_set_aside_again_if_another_client_deletes_from_its_set(old, 
     assert "4 records could not be saved" in engine.run(*saving, code=1).stderr
     wait_until(lambda: set_aside.aside(engine, new, name) == before, "a new set")
     wait_until(lambda: "was partly deleted" in engine.run("events").stdout, "the event")
+
+
+@pytest.mark.slow_except("failback-refuse", "repair-recopy")
+@pytest.mark.parametrize(
+    "case",
+    [f"{verb}-{choice}" for verb in ("failback", "undo", "repair") for choice in ("refuse", "keep", "trim", "recopy")],
+)
+def test_each_choice_for_a_topic_that_differs(old, new, engine, topic_name, case):
+    (verb, choice), name = case.split("-"), topic_name
+    own, other = (old, new) if verb == "failback" else (new, old)
+    command = {"failback": ("failback", "link"), "undo": ("failover", "link", "--undo")}.get(
+        verb, ("mirror", "repair", name)
+    )
+    if verb != "repair":
+        engine.run("failover", "link", "--yes")
+    write(own, name, 3, seed=1)
+    if verb == "repair":
+        wait_for_state(engine, [name], "FAILED")
+    write(other, name, 10, seed=2)
+    before, theirs = in_topic(own, name), in_topic(other, name)
+    topic_id = topics.topic_id(own.bootstrap_servers, name)
+
+    engine.run(*command, "--yes", "--differences", choice, code=int(choice == "refuse"))
+    tail = before - theirs
+    behind = {record for record in theirs if record.offset >= RECORDS + 3}
+    expected = {"refuse": before, "keep": before | behind, "trim": behind, "recopy": theirs}[choice]
+    wait_until(lambda: in_topic(own, name) == expected, "the records")
+    assert (topics.topic_id(own.bootstrap_servers, name) != topic_id) == (choice == "recopy")
+    assert (tail <= set_aside.aside(engine, new, name)) == (choice != "refuse")
+
+
+@pytest.mark.slow
+def test_kafka_rest_deletes_only_five_topics_at_once_and_survives_its_leader(old, new, start_engine, topic_name):
+    names = [f"{topic_name}-{number}" for number in range(8)]
+    engine = linked(old, start_engine(), topic_name, names, mode=BOTH_WAYS)
+    engine.run("failover", "link", "--yes")
+    for name in names:
+        write(old, name, 1, seed=1)
+        produce.write(new.bootstrap_servers, name, produce.random_bytes(2000))
+    ids = {name: topics.topic_id(old.bootstrap_servers, name) for name in names}
+    engine.run("link", "update", "link", "--config", "cluster.link.io.max.bytes.per.second=100000")
+
+    def deleted():
+        return [name for name in names if topics.topic_id(old.bootstrap_servers, name) != ids[name]]
+
+    route = "POST /links/link/mirrors:truncate-and-restore"
+    results = Rest(engine.http_address, old.cluster_id).ok(route, {"mirror_topic_names": names})["data"]
+    assert not any(result["error_code"] for result in results)
+    wait_until(lambda: len(deleted()) >= 5, "five deletions")
+    engine.kill()
+    engine.start()
+    wait_until(lambda: sum("turn" in engine.mirror(name).state_detail for name in names) == 3, "three that wait")
+    assert len(deleted()) == 5
+    engine.run("link", "update", "link", "--config", "cluster.link.io.max.bytes.per.second=0")
+    wait_for_state(engine, names, "ACTIVE")
+    assert all(in_topic(old, name) == in_topic(new, name) for name in names)

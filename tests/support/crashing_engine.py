@@ -1,7 +1,8 @@
 """The engine, with a place at which it kills itself: `python crashing_engine.py POINT serve ...`.
 
-A point is `step:number:when`: before or after the step is taken for that time, counted from the first request on. With the
-point `wrong_retention` it does not die, but wants to give each mirror topic a retention that no owner chose.
+A point is `step:number:when`: before or after the step is taken for that time, counted from the first request on. With
+`frozen` it stops before the step, and goes on at SIGCONT. With the point `wrong_retention` it does not die,
+but wants to give each mirror topic a retention that no owner chose.
 """
 
 import os
@@ -11,6 +12,7 @@ from collections.abc import Callable
 from typing import Any
 
 from clusterlink_engine.admin import destruction, own_producer, topic_creation
+from clusterlink_engine.admin.log_writer import LogWriter
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.cli.main import main
 from clusterlink_engine.lifecycle import write_guard
@@ -27,6 +29,7 @@ STEPS: dict[str, tuple[Any, str]] = {
     "delete_topic": (destruction, "delete_topic"),
     "set_aside": (SetTopic, "append"),
     "write_set": (StateTopic, "write"),
+    "replay": (LogWriter, "append"),
     "write_block": (StateTopic, "write"),
     "producer_id": (own_producer, "init_producer_id"),
     "log_ends": (Topics, "log_ends"),
@@ -65,11 +68,13 @@ def arm(point: str) -> None:
             return await function(*arguments, **options)  # a check, as a plan asks for it
         if sys._getframe(1).f_globals["__name__"].endswith(".log_writer"):
             return await function(*arguments, **options)  # of the events topic, at a time of its own
+        if step == "replay" and not sys._getframe(1).f_globals["__name__"].endswith(".replay"):
+            return await function(*arguments, **options)
         if step in _WRITES and not _WRITES[step](arguments[1]):
             return await function(*arguments, **options)
         calls += 1
-        if calls == int(number) and when == "before":
-            os.kill(os.getpid(), signal.SIGKILL)
+        if calls == int(number) and when in ("before", "frozen"):
+            os.kill(os.getpid(), signal.SIGKILL if when == "before" else signal.SIGSTOP)
         result = await function(*arguments, **options)
         if calls == int(number) and when == "after":
             os.kill(os.getpid(), signal.SIGKILL)

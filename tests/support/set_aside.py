@@ -5,6 +5,7 @@ from typing import NamedTuple
 from tests.support import reading, topics
 
 _OWN = ("set", "cluster", "topic", "topic.id", "partition", "offset", "timestamp")
+_OLD_OFFSET = "clusterlink.original.offset"
 
 
 class Found(NamedTuple):
@@ -53,3 +54,9 @@ def with_places(cluster, topic):
 def aside(engine, cluster, name):
     """Return the records of a topic that an engine on this cluster has set aside."""
     return {record for place, record in with_places(cluster, topic_of(engine)) if place["topic"] == name}
+
+
+def replayed(cluster, name):
+    """Return the replayed records of a topic in the order of its log, each as it was at its old offset."""
+    found = (each for each in sorted(in_topic(cluster, name)) if each.headers and each.headers[-1][0] == _OLD_OFFSET)
+    return [each._replace(offset=int(each.headers[-1][1]), headers=each.headers[:-1]) for each in found]

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping
 
-from confluent_kafka import KafkaError, KafkaException, TopicPartition
+from confluent_kafka import KafkaError, KafkaException, TopicCollection, TopicPartition
 from confluent_kafka.admin import (
     AdminClient,
     AlterConfigOpType,
@@ -136,6 +136,15 @@ def grow(bootstrap: str, topic: str, partitions: int) -> None:
 def exists(bootstrap: str, topic: str) -> bool:
     """Return whether there is a topic of that name."""
     return topic in admin(bootstrap).list_topics(timeout=_TIMEOUT).topics
+
+
+def topic_id(bootstrap: str, topic: str) -> str:
+    """Return the id of a topic, or an empty text if it does not exist."""
+    client = admin(bootstrap)
+    try:
+        return str(client.describe_topics(TopicCollection([topic]))[topic].result(_TIMEOUT).topic_id)
+    except KafkaException:
+        return ""
 
 
 def delete(bootstrap: str, topic: str) -> None:

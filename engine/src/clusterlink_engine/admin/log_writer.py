@@ -1,4 +1,4 @@
-"""Append records to a topic with one partition, independently of the data path."""
+"""Append records to one partition, independently of the data path."""
 
 import asyncio
 
@@ -19,19 +19,18 @@ _SEQUENCES = 2**31
 
 
 class LogWriter:
-    """Idempotent producer for partition 0 of a topic.
+    """Idempotent producer for one partition.
 
     If the result of a write is unknown, repeat it with the same records. The broker recognizes
     records that it already has by their sequence numbers.
     """
 
-    def __init__(self, cluster: Cluster) -> None:
-        """Set the cluster. Nothing is contacted yet."""
-        self._cluster = cluster
+    def __init__(self, cluster: Cluster, partition: int = 0, producer_id: int = -1, sequence: int = 0) -> None:
+        """Set the cluster, and the producer to continue, if any. Nothing is contacted yet."""
+        self._cluster, self._partition = cluster, partition
         self._connection: Connection | None = None
         self._node = -1
-        self._producer_id = -1
-        self._sequence = 0
+        self._producer_id, self._sequence = producer_id, sequence
 
     async def append(self, topic: TopicInfo, records: batch.Batch) -> int:
         """Append a batch, and return its first offset when all in-sync replicas have it. That is -1 if it is unknown.
@@ -65,7 +64,7 @@ class LogWriter:
 
     async def _connected(self, topic: TopicInfo) -> Connection:
         """Return the connection to the leader. Other requests do not wait behind writes on it."""
-        leader = topic.partitions[0].leader if 0 in topic.partitions else -1
+        leader = topic.partitions[self._partition].leader if self._partition in topic.partitions else -1
         if leader < 0:
             raise broker_error(Code.LEADER_NOT_AVAILABLE, f"Writing to {topic.name}", self._cluster.side)
         if self._connection is None or not self._connection.is_open or self._node != leader:
@@ -81,7 +80,9 @@ class LogWriter:
         batch.patch(view, self._producer_id, 0, self._sequence)
         version = choose_version(connection, produce.API_KEY, produce.LOWEST, produce.HIGHEST)
         body = produce.encode(
-            version, [produce.ProducePartition(topic.name, topic.topic_id, 0, view)], timeout_ms=_TIMEOUT_MS
+            version,
+            [produce.ProducePartition(topic.name, topic.topic_id, self._partition, view)],
+            timeout_ms=_TIMEOUT_MS,
         )
         await connection.drain()
         response = await connection.send(

@@ -155,6 +155,7 @@ _COMMANDS = (
     ("status", "show what needs attention, the worst first", _of("status")),
     ("failover", OPERATIONS[Verb.LINK_FAILOVER].help, _of("recovery", "add_failover")),
     ("failback", OPERATIONS[Verb.FAILBACK].help, _of("recovery", "add_failback")),
+    ("replay", OPERATIONS[Verb.REPLAY].help, _of("replay")),
     ("set-aside", "list, save and drop records that had to give up their offsets", _of("set_aside")),
     ("cancel", "end an operation that `status` shows", _of("recovery", "add_cancel")),
     ("events", "show what happened to links and mirror topics, and who did it", _of("events")),

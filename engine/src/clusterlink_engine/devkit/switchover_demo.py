@@ -2,7 +2,7 @@
 
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Set
 from dataclasses import astuple, fields
 
 from clusterlink_engine.devkit import applications, journal, ports
@@ -47,7 +47,6 @@ class SwitchoverDemo:
         self._address = f"127.0.0.1:{ports.free_ports(_PORTS).start}"
         self._switch = stage.directory / "writing"
         self._applications: dict[str, Background] = {}
-        self._max_lost = 0
 
     def play(self, keep: bool) -> None:
         """Run all steps."""
@@ -131,11 +130,20 @@ class SwitchoverDemo:
         self._console.table(["application", "process", self._first_move, "failback", "errors"], rows)
         self._console.say("\n".join([*dict.fromkeys(errors), "no application was restarted or reconfigured"]))
 
-    def _compare(self) -> None:
-        self._switch.unlink()
+    def _stop_producers(self) -> None:
+        self._switch.unlink(missing_ok=True)
         _wait(lambda: self._are_idle(_PRODUCERS), "the producers did not finish their writes")
+
+    def _written(self) -> list[str]:
+        return self._values(_PRODUCERS)
+
+    def _wait_until_read(self, texts: Set[str]) -> None:
+        _wait(lambda: texts <= set(self._texts(_CONSUMERS)), "the group did not read all records")
+
+    def _compare(self) -> None:
+        self._stop_producers()
         # If records are missing at the end of the time, the table shows them as lost.
-        _becomes_true(lambda: Tally.of(self._values(_PRODUCERS), self._values(_CONSUMERS)).lost <= self._max_lost)
+        _becomes_true(lambda: not Tally.of(self._written(), self._values(_CONSUMERS)).lost)
         time.sleep(_AFTERMATH_SECONDS)
         texts = self._counted(self._texts(_CONSUMERS))
         read = [journal.value_of(text) for text in texts]

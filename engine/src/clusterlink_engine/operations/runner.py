@@ -33,6 +33,7 @@ from clusterlink_engine.operations.plan import (
     Saved,
     TopicResult,
 )
+from clusterlink_engine.operations.replay import Replay
 from clusterlink_engine.operations.services import LeaderServices
 from clusterlink_engine.operations.steps import Step, Taken, moves_applications, take
 from clusterlink_engine.operations.topics import TopicChanges
@@ -57,6 +58,7 @@ _PLANNERS: Mapping[Planning, Callable[..., Planner]] = {
     Planning.ADOPTION: Adoptions,
     Planning.LINK_FAILOVER: LinkFailover,
     Planning.FAILBACK: Failback,
+    Planning.REPLAY: Replay,
 }
 
 Report = Callable[[Operation, Step, Taken | ClusterlinkError], None]

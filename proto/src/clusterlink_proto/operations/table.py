@@ -28,6 +28,7 @@ class Verb(StrEnum):
     REPAIR = "REPAIR"
     REBUILD = "REBUILD"
     ADOPT = "ADOPT"
+    REPLAY = "REPLAY"
 
     @property
     def is_reverse(self) -> bool:
@@ -49,6 +50,7 @@ class Planning(StrEnum):
     ADOPTION = auto()
     LINK_FAILOVER = auto()
     FAILBACK = auto()
+    REPLAY = auto()
 
 
 class OperationSpec(NamedTuple):
@@ -192,6 +194,21 @@ _ROWS = (
         differences="recopy",
         destroys="topics that were failed over and differ",
         needs_preview=True,
+        is_stored=True,
+    ),
+    OperationSpec(
+        Verb.REPLAY,
+        "replay",
+        "Replay",
+        "replayed",
+        "Give applications the records that a failover has lost.",
+        "Replayed the records that a failover had lost.",
+        action="clusterlink_replay",
+        details="After a failback has set them aside, it appends them to the topics that applications use now. Each is "
+        "written once, also if you repeat it.",
+        of_all="",
+        is_final=True,
+        planning=Planning.REPLAY,
         is_stored=True,
     ),
     OperationSpec(

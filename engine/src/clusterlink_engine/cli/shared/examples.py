@@ -98,6 +98,10 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
         "clusterlink failback dr --save-to saved",
         "clusterlink failback dr --keep-diverged",
     ),
+    "replay": (
+        "clusterlink replay dr --topic orders --dry-run",
+        "clusterlink replay dr --topic orders --topic payments",
+    ),
     "cancel": ("clusterlink cancel failback-3fa2c1",),
     "switchover": (
         "clusterlink switchover apps --to local --dry-run",

@@ -24,13 +24,15 @@ _TYPES: Mapping[OptionType, tuple[Any, ...]] = {
     OptionType.FOLDER: (cty.STRING, validators.not_blank),
 }
 
+_NAMED_TOPICS = required("Names of mirror topics of the link.", cty.set_of(cty.STRING), validators.not_empty)
+
 
 def schema_of(row: OperationSpec, note: str = "", **more: Attribute) -> Schema:
     """Return the schema of an operation's action. `note` and `more` have what only Terraform needs."""
     attributes = {"link": LINK}
     if not row.is_for_link:
         text = f"Names of mirror topics of the link. Default: all its {row.of_all}."
-        attributes["mirror_topics"] = topics_attribute(text)
+        attributes["mirror_topics"] = topics_attribute(text) if row.of_all else _NAMED_TOPICS
     attributes |= {option.name: _attribute(row, option) for option in row.offered(Clients.TERRAFORM)} | more
     text = "Longest time to wait. The engine continues afterwards."
     attributes["timeout"] = timeout_attribute(row.timeout, text, has_quiet_time=QUIET_FOR in row.options)

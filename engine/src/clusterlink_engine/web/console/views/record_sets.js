@@ -1,6 +1,7 @@
 /** Records that were set aside. */
 
 import { downloadSet, dropSet } from "../commands/record_sets.js";
+import { replay } from "../commands/replay.js";
 import { may } from "../commands/roles.js";
 import { h } from "../dom.js";
 import { byteSize, counted, number } from "../format.js";
@@ -24,9 +25,8 @@ export function recordSetSection({ status, role, refresh, query }, link = undefi
   if (!rows.length) return null;
   const button = (label, onclick) => h("button", { type: "button", onclick }, `${label}\u00a0…`);
   const commands = (one) => [
-    button("Download", () => downloadSet(one)),
-    " ",
-    button("Drop", () => dropSet(one, refresh)),
+    one.has_lost_records && [button("Replay", () => replay(one, refresh)), " "],
+    may(role, "admin") && [button("Download", () => downloadSet(one)), " ", button("Drop", () => dropSet(one, refresh))],
   ];
   const columns = [
     { title: "Mirror topic", cell: (one) => one.mirror_topic },
@@ -36,7 +36,7 @@ export function recordSetSection({ status, role, refresh, query }, link = undefi
     { title: "Records", numeric: true, cell: (one) => number(one.records) },
     { title: "Size", numeric: true, cell: (one) => byteSize(one.bytes) },
     { title: "Last day", cell: (one) => (one.expires_at ? h("time", null, one.expires_at.slice(0, 10)) : "none") },
-    may(role, "admin") && { title: "Commands", cell: commands },
+    may(role, "operator") && { title: "Commands", cell: commands },
   ].filter(Boolean);
   const more = status.value.record_set_count - all.length;
   return section(

@@ -406,6 +406,10 @@ class _MirrorTopicActionEnumTypeWrapper(google.protobuf.internal.enum_type_wrapp
     """Creates mirror topics of `link` for existing local topics, as CreateMirrorTopic with `adopt` does. In an operation,
     `all` includes each such topic that the filters of the link select. It needs the role admin.
     """
+    MIRROR_TOPIC_ACTION_REPLAY: _MirrorTopicAction.ValueType  # 15
+    """Appends the records that a failover has lost, and that are set aside, to the topic that applications use now. It is
+    only for StartOperation, and needs `names`.
+    """
 
 class MirrorTopicAction(_MirrorTopicAction, metaclass=_MirrorTopicActionEnumTypeWrapper): ...
 
@@ -432,6 +436,10 @@ MIRROR_TOPIC_ACTION_REPAIR: MirrorTopicAction.ValueType  # 13
 MIRROR_TOPIC_ACTION_ADOPT: MirrorTopicAction.ValueType  # 14
 """Creates mirror topics of `link` for existing local topics, as CreateMirrorTopic with `adopt` does. In an operation,
 `all` includes each such topic that the filters of the link select. It needs the role admin.
+"""
+MIRROR_TOPIC_ACTION_REPLAY: MirrorTopicAction.ValueType  # 15
+"""Appends the records that a failover has lost, and that are set aside, to the topic that applications use now. It is
+only for StartOperation, and needs `names`.
 """
 global___MirrorTopicAction = MirrorTopicAction
 

@@ -1,0 +1,6 @@
+action "clusterlink_replay" "example" {
+  config {
+    link          = "from-primary"
+    mirror_topics = ["orders"]
+  }
+}
