@@ -344,3 +344,16 @@ def test_kafka_rest_deletes_only_five_topics_at_once_and_survives_its_leader(old
     engine.run("link", "update", "link", "--config", "cluster.link.io.max.bytes.per.second=0")
     wait_for_state(engine, names, "ACTIVE")
     assert all(in_topic(old, name) == in_topic(new, name) for name in names)
+
+
+@pytest.mark.slow
+def test_a_refused_failback_does_not_change_the_link(old, start_engine, topic_name):
+    engine = linked(old, start_engine(), topic_name, [topic_name])
+    engine.run("failover", "link", "--yes")
+    write(old, topic_name, 3, seed=1)
+    for option in ("--dry-run", "--yes"):
+        assert (
+            "differs from its source"
+            in engine.run("failback", "link", "--differences", "refuse", option, code=1).stderr
+        )
+    assert as_json(engine, "link", "describe", "link")["mode"].endswith("DESTINATION")

@@ -9,7 +9,7 @@ from confluent_kafka import Producer
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
-from tests.support import aging, groups, produce, topics
+from tests.support import aging, groups, produce, set_aside, topics
 from tests.support.certificates import Authority
 from tests.support.engine import EngineProcess
 from tests.support.runbooks import FOLDER, Runbook
@@ -166,6 +166,7 @@ def test_go_back_after_a_disaster(
     _follow_all(Runbook("failback-after-a-disaster", shop, tmp_path, names))
     _follow_all(Runbook("../../how-to/failback", shop, tmp_path, names))
     assert len((tmp_path / "saved" / f"{topic_name}.jsonl").read_text().splitlines()) == 40
+    assert len(set_aside.replayed(source_cluster, topic_name)) == 40
 
 
 @pytest.mark.slow

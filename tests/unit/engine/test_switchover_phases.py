@@ -13,7 +13,7 @@ import pytest
 from clusterlink_engine.base.aio import Tasks, now_ms
 from clusterlink_engine.base.errors import ClusterUnavailableError, FailedPreconditionError, Side
 from clusterlink_engine.checks import newcomers
-from clusterlink_engine.checks.facts.route import Accepted, Compatibility, GatewayClients
+from clusterlink_engine.checks.facts.route import ClientSupport, Compatibility, GatewayClients
 from clusterlink_engine.checks.selection import judge
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.gateway_reports import GatewayReport, RouteClient
@@ -71,7 +71,7 @@ class _Scene:
             (producers, "served_ids", {}),
             (departure, "is_applied", True),
             (newcomers, "read_access", None),
-            (newcomers, "read_accepted", Accepted({8: (2, 9)})),
+            (newcomers, "read_accepted", ClientSupport({8: (2, 9)})),
             (switchover, "prepare_failback", None),
         ):
             self.kafka.attach_mock(AsyncMock(return_value=result), name)
@@ -320,7 +320,7 @@ async def test_a_client_that_has_begun_to_write_another_topic_is_named(scene) ->
 )
 async def test_a_client_that_has_begun_to_send_what_the_target_lacks_is_named(scene, uses, words) -> None:
     scene.others = (_client("late", groups=("app",), **uses),)
-    scene.kafka.read_accepted.return_value = Accepted({8: (2, 9)}, has_consumer_protocol=False)
+    scene.kafka.read_accepted.return_value = ClientSupport({8: (2, 9)}, has_consumer_protocol=False)
     await scene.start()
     message = (await scene.end()).message
     assert '"late"' in message
@@ -332,7 +332,7 @@ async def test_a_client_that_has_begun_to_send_what_the_target_lacks_is_named(sc
 async def test_only_a_risk_that_has_appeared_after_the_checks_is_a_warning(scene, phase) -> None:
     scene.others = (_client("known", lacks_idempotence=True),)
     found = judge(GatewayClients(("a",), scene.others))
-    scene.newcomers.begin(scene.route, [Compatibility(Side.LOCAL, (), Accepted({}), Accepted({}), {})], found)
+    scene.newcomers.begin(scene.route, [Compatibility(Side.LOCAL, (), ClientSupport({}), ClientSupport({}), {})], found)
     scene.unconfirmed = {phase}
     await scene.start()
     await scene.reach(phase)

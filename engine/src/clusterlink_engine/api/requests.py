@@ -15,10 +15,8 @@ from clusterlink_engine.model.failovers import check_skip_offsets
 from clusterlink_engine.model.operations import Accepted, Confirmation, Operation
 from clusterlink_proto import v1
 from clusterlink_proto.operations import messages
-from clusterlink_proto.operations.options import DIFFERENCES, OPTIONS, TOPIC_DISPOSAL, Option
+from clusterlink_proto.operations.options import DIFFERENCES, MAX_QUIET_MS, OPTIONS, TOPIC_DISPOSAL, Option
 from clusterlink_proto.operations.table import OPERATIONS, OperationSpec, Planning, Verb
-
-_MAX_QUIET_MS = 24 * 3600 * 1000
 
 
 def operation_of(request: Any) -> Operation:
@@ -68,7 +66,7 @@ def _check(row: OperationSpec, given: Mapping[str, Any]) -> None:
         names = [name for name in given if name == DIFFERENCES.name or OPTIONS[name].short_for]
         raise InvalidArgumentError(f"`{'` and `'.join(names)}` exclude each other; choose one.", field=names[-1])
     check_skip_offsets(given.get("skip_offsets", 0))
-    if not 0 <= (quiet_ms := given.get("quiet_for", 0)) <= _MAX_QUIET_MS:
+    if not 0 <= (quiet_ms := given.get("quiet_for", 0)) <= MAX_QUIET_MS:
         text = f"The source cannot be required to be quiet for {quiet_ms:,} ms; use a time from 0 to one day."
         raise InvalidArgumentError(text, field="options.quiet_for_ms")
 

@@ -48,18 +48,22 @@ def some_of(texts: Sequence[object], most: int = 5) -> str:
     return ", ".join(map(str, texts[:most])) + (f" and {more} more" if more > 0 else "")
 
 
-def command_line(words: str, names: Sequence[str] = (), **options: str | bool) -> str:
+def command_line(words: str, names: Sequence[str] = (), **options: str | bool | list[str]) -> str:
     """Return a command of the command line that a user can paste into a shell, also if a name begins with a dash.
 
     Args:
         words: Name of the command, such as "mirror failover".
         names: Positional arguments.
-        options: Options, with underscores for dashes. True stands for one without a value.
+        options: Options, with underscores for dashes. True stands for one without a value, and a list for a repeated one.
     """
     flags = []
-    for name, value in options.items():
+    for name, given in options.items():
         flag = f"--{name.replace('_', '-')}"
-        flags += [flag] if value is True else [f"{flag}={value}"] if str(value).startswith("-") else [flag, str(value)]
+        for value in given if isinstance(given, list) else [given]:
+            if value is True:
+                flags.append(flag)
+            else:
+                flags += [f"{flag}={value}"] if str(value).startswith("-") else [flag, str(value)]
     arguments = [*flags, "--", *names] if any(name.startswith("-") for name in names) else [*names, *flags]
     return join(["clusterlink", *words.split(), *arguments])
 

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from clusterlink_engine.base.aio import both
 from clusterlink_engine.checks.facts.compatibility import consumer_groups, read_accepted, with_consumer_protocol
-from clusterlink_engine.checks.facts.route import Accepted, Compatibility, GatewayClients, RouteSetup
+from clusterlink_engine.checks.facts.route import ClientSupport, Compatibility, GatewayClients, RouteSetup
 from clusterlink_engine.checks.facts.survey import read_access
 from clusterlink_engine.checks.finding import Finding
 from clusterlink_engine.checks.rules import route_setup
@@ -24,8 +24,8 @@ class _Checked(NamedTuple):
     """What the checks of a switchover have found. `risks` has the code and subject of each finding."""
 
     attempt: int
-    active: Accepted
-    target: Accepted
+    active: ClientSupport
+    target: ClientSupport
     risks: set[tuple[str, str]]
 
 
@@ -83,7 +83,7 @@ class Newcomers:
         )
 
 
-async def _accepted(cluster: Cluster) -> Accepted:
+async def _accepted(cluster: Cluster) -> ClientSupport:
     return await read_accepted(cluster, await read_access(cluster))
 
 

@@ -20,10 +20,15 @@ _ROW = OPERATIONS[Verb.REPLAY]
 
 def add(parser: Parser) -> None:
     """Add the arguments."""
-    parser.description = _ROW.description
+    parser.description = f"{_ROW.description} The exit code is {waiting.EXIT_WAITING} if it is not complete yet."
     parser.add_argument("link", metavar="LINK")
     parser.add_argument(
-        "--topic", dest="names", action="append", required=True, metavar="MIRROR_TOPIC", help="its records; repeatable"
+        "--topic",
+        dest="names",
+        action="append",
+        required=True,
+        metavar="MIRROR_TOPIC",
+        help="mirror topic whose lost records are appended; repeatable",
     )
     parser.add_argument("--dry-run", action="store_true", help="only show what would be appended, change nothing")
     parser.add_argument("--timeout", type=int, metavar="SECONDS", help="longest time to wait; the engine continues")

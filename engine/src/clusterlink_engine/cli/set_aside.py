@@ -63,8 +63,8 @@ def status_lines(status: v1.Status) -> Iterator[str]:
             yield f"  and {counted(more, 'more set')}: {command_line('set-aside list')}"
         for link in dict.fromkeys(each.link for each in sets):
             yield f"  Save them: {command_line('set-aside save', [link, 'saved/'])}"
-            if lost := [each.mirror_topic for each in sets if each.link == link and each.has_lost_records]:
-                yield f"  Give them back to the applications: {command_line('replay', [link], topic=lost[0])}"
+            if lost := sorted({each.mirror_topic for each in sets if each.link == link and each.has_lost_records}):
+                yield f"  Give these back to the applications: {command_line('replay', [link], topic=lost)}"
 
 
 def _selected(channel: grpc.Channel, options: argparse.Namespace) -> list[v1.RecordSet]:

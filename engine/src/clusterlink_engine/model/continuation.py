@@ -133,12 +133,12 @@ class Continuation(NamedTuple):
     @property
     def ends(self) -> dict[int, int]:
         """Log ends, at which copying continues."""
-        return {index: standing.end for index, standing in self.partitions.items()}
+        return {index: log.end for index, log in self.partitions.items()}
 
     @property
     def tail(self) -> int:
         """Number of offsets in the tails of all partitions."""
-        return sum(standing.tail for standing in self.partitions.values())
+        return sum(log.tail for log in self.partitions.values())
 
     @property
     def is_empty(self) -> bool:
@@ -149,17 +149,19 @@ class Continuation(NamedTuple):
         """Return why the topic cannot continue with this choice, as a clause. Empty if it can."""
         if self.obstacle:
             return self.obstacle
-        for index, standing in self.partitions.items():
-            if standing.is_contradicted:
-                return f"partition {index} has no record in common with its source, and differs at offset {standing.common.end}"
-        for index, standing in self.partitions.items():
-            if standing.tail and (self.is_compacted or differences.needs_equal_logs):
+        for index, log in self.partitions.items():
+            if log.is_contradicted:
+                return (
+                    f"partition {index} has no record in common with its source, and differs at offset {log.common.end}"
+                )
+        for index, log in self.partitions.items():
+            if log.tail and (self.is_compacted or differences.needs_equal_logs):
                 what = "" if differences.needs_equal_logs else "it is compacted, and "
-                return f"{what}partition {index} differs from its source from offset {standing.common.end} on"
-        for index, standing in self.partitions.items():
-            if differences.needs_equal_logs and not standing.is_shown:
+                return f"{what}partition {index} differs from its source from offset {log.common.end} on"
+        for index, log in self.partitions.items():
+            if differences.needs_equal_logs and not log.is_shown:
                 return f"its source has deleted the records of partition {index} that could show that both are equal"
-            if differences is Differences.KEEP and standing.tail and len(self.ranges.get(index, ())) >= MAX_RANGES:
+            if differences is Differences.KEEP and log.tail and len(self.ranges.get(index, ())) >= MAX_RANGES:
                 return f"partition {index} has {MAX_RANGES} diverged ranges already"
         return "a transaction on it has not ended" if self.is_open and differences.needs_equal_logs else ""
 

@@ -125,4 +125,5 @@ class Operation(Named):
 
     def oldest_format(self) -> int:
         """See `Stored`."""
-        return 14 if self.differences is Differences.REFUSE else 13
+        is_new = self.differences is Differences.REFUSE or self.kind in (Verb.REPAIR, Verb.REPLAY)
+        return 14 if is_new else 13

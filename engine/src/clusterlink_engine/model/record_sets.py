@@ -79,7 +79,7 @@ class AtFailover(NamedTuple):
 
 
 class PageAttempt(Stored):
-    """Writes of the page at `Loss.position`. It is stored before the first, and removed when all are acknowledged."""
+    """Writes of the page at `LostRecords.position`. It is stored before the first, and removed when all are acknowledged."""
 
     topic_id: str
     producer_id: int
@@ -87,7 +87,7 @@ class PageAttempt(Stored):
     """No record of the page lies below these offsets."""
 
 
-class Loss(Stored):
+class LostRecords(Stored):
     """Records of a former source that applications lack since they have left it, and how far their replay is.
 
     Invariant: `replayed` lies within `offsets`. Each record there was appended, unless it was undecided or gone.
@@ -129,7 +129,7 @@ class RecordSet(Named):
     """Id of the topic of the sets."""
     extents: tuple[Span, ...] = ()
     """Offsets in that topic that have its records, between those of other sets. Interrupted writes lie outside."""
-    loss: Loss = Loss()
+    loss: LostRecords = LostRecords()
 
     @property
     def to_replay(self) -> Spans:

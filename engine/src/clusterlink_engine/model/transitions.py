@@ -291,7 +291,7 @@ def undo(mirror: MirrorTopic, *, replaces: str, partition_count: int) -> MirrorT
 def restoring(mirror: MirrorTopic, found: Continuation, given_up: Spans, now: int) -> MirrorTopic:
     """Complete the result of `restore` or `undo` with what the comparison of both topics has shown."""
     changes = {
-        "end_offsets": {index: standing.read_until for index, standing in found.partitions.items()},
+        "end_offsets": {index: log.read_until for index, log in found.partitions.items()},
         "restored_at": now if mirror.is_managed_by_terraform else 0,
         "replacement": mirror.replacement.model_copy(update={"given_up": spans.union(given_up)}),
     }
@@ -319,7 +319,7 @@ def in_place(
         origin=origin.model_copy(update={"has_stale_groups": True}),
         replacement=Replacement(restoring=True, fills_source=not is_undo, given_up=mirror.replacement.given_up),
         secured=before.secured,
-        end_offsets={index: standing.source_end for index, standing in found.partitions.items()},
+        end_offsets={index: log.source_end for index, log in found.partitions.items()},
         desired=desired,
         warnings=warnings,
     )

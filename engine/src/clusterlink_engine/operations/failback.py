@@ -247,6 +247,11 @@ class _LinkNow:
                     field="link",
                     reason="CLUSTER_UNAVAILABLE",
                 ) from error
+        # A refusal after the first step would leave half a failback.
+        differences = self._operation.differences
+        for name, logs in ((outcome.name, outcome.pair.found) for outcome in found if outcome.pair):
+            if (why := logs.why_not(differences)) and not logs.is_copied_again(differences):
+                raise self._refusal(f'"{name}" cannot continue: {why}. Choose other differences', "TOPIC_DIFFERS")
         return found
 
     async def next(self, saved: Saved, *, is_attended: bool) -> OperationPlan:

@@ -26,6 +26,9 @@ _BYTES_PER_SECOND, _RECORDS_PER_SECOND = 30e6, 80_000
 # A timestamp that is further ahead says nothing about the time of the write.
 _MAX_SKEW_MS = 3_600_000
 
+# Topics in a command that users paste.
+_MAX_REPLAYED = 12
+
 _LATE_PRODUCER = (
     "A producer has written to the old cluster since the failover. Stop it or move it first, because these topics become "
     "mirrors. If the applications have never left that cluster, undo the failover instead."
@@ -143,9 +146,10 @@ def describe_sets(sets: RecordSets, found: Sequence[RecordSet]) -> str:
     was, them = ("was", "it") if tally.records == 1 else ("were", "them")
     command = command_line("set-aside save", [links[0], "saved/"])
     text = f"{_records(tally)} of {topics} {was} set aside {until}. Save {them}: {command}"
-    if lost := next((each for each in found if each.to_replay), None):
-        replay = command_line("replay", [lost.link], topic=lost.mirror_topic)
-        text += f"\nGive {them} back to the applications: {replay}"
+    if lost := sorted({each.mirror_topic for each in found if each.to_replay and each.link == links[0]}):
+        replay = command_line("replay", [links[0]], topic=lost[:_MAX_REPLAYED])
+        which = f"those of the first {_MAX_REPLAYED} of {len(lost):,} topics" if len(lost) > _MAX_REPLAYED else them
+        text += f"\nGive {which} back to the applications: {replay}"
     return text
 
 

@@ -13,7 +13,7 @@ from clusterlink_engine.admin.log_writer import LogWriter
 from clusterlink_engine.admin.own_producer import init_producer_id
 from clusterlink_engine.base.aio import both
 from clusterlink_engine.model import spans
-from clusterlink_engine.model.record_sets import Loss, PageAttempt, RecordSet
+from clusterlink_engine.model.record_sets import LostRecords, PageAttempt, RecordSet
 from clusterlink_engine.model.spans import Spans
 from clusterlink_engine.set_aside.encoding import UNDECIDED
 from clusterlink_engine.set_aside.reading import TopicLog, portions
@@ -73,7 +73,7 @@ class PageWriter:
         others = (each.loss.replayed for each in self._sets.list() if each.topic_id == record_set.topic_id)
         return spans.without(record_set.to_replay, *others)
 
-    async def _append_all(self, loss: Loss, due: Mapping[int, Sequence[Record]]) -> None:
+    async def _append_all(self, loss: LostRecords, due: Mapping[int, Sequence[Record]]) -> None:
         site, topic, _ = self._target
         stable, ends = await both(site.topics.stable_ends(topic), site.topics.log_ends(topic))
         earlier = attempt = loss.attempt

@@ -25,7 +25,7 @@ from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.model import spans
 from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.mirrors import MirrorTopic
-from clusterlink_engine.model.record_sets import Cause, Loss, RecordSet
+from clusterlink_engine.model.record_sets import Cause, LostRecords, RecordSet
 from clusterlink_engine.model.spans import Spans
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.set_aside.encoding import unpacked
@@ -323,7 +323,7 @@ class RecordSets:
 def _with_loss(record_set: RecordSet, occasion: Occasion) -> RecordSet:
     source = occasion.mirror.stopping.source_at_failover
     offsets = spans.union(record_set.loss.offsets, occasion.lost)
-    loss = Loss(offsets=offsets, at=source.failed_over_at if source and offsets else 0)
+    loss = LostRecords(offsets=offsets, at=source.failed_over_at if source and offsets else 0)
     return record_set.model_copy(update={"loss": loss})
 
 

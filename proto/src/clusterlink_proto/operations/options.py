@@ -73,6 +73,8 @@ class Option(NamedTuple):
         return [value for value, _ in self.choices]
 
 
+MAX_QUIET_MS = 24 * 3600 * 1000
+
 _SCRIPTS = Clients.COMMAND_LINE | Clients.TERRAFORM
 
 TOGETHER = Option(
@@ -168,8 +170,9 @@ DIFFERENCES = Option(
     "differences",
     "differences",
     "Choose what happens to a topic with records that its source lacks. `refuse` changes nothing. `keep` continues behind "
-    "them, and the clusters differ there until retention deletes them. A compacted topic cannot keep them. `trim` deletes "
-    "all records of such a partition, and needs the role admin. `recopy` deletes the topic and copies it again.",
+    "them, and the clusters differ there until retention deletes them. `trim` deletes "
+    "all records of such a partition, and needs the role admin. `recopy` deletes the topic and copies it again. A "
+    "compacted topic can neither keep nor trim, so it is copied again, except by a repair.",
     "If a topic has records that its source lacks",
     type=OptionType.CHOICE,
     choices=(
@@ -183,7 +186,7 @@ DIFFERENCES = Option(
 KEEP_DIVERGED = Option(
     "keep_diverged",
     "",
-    "Keep records that the source lacks, and continue behind them. This is short for the differences `keep`.",
+    "Keep records that the source lacks, and continue behind them. This is the same as the choice `keep`.",
     history="Records that the source lacks are kept in diverged ranges.",
     short_for="keep",
     clients=_SCRIPTS,
@@ -191,8 +194,8 @@ KEEP_DIVERGED = Option(
 TRIM = Option(
     "trim",
     "",
-    "Delete all records of a partition that differs from its source, so that it is exact at once. This is short for the "
-    "differences `trim`.",
+    "Delete all records of a partition that differs from its source, so that it is exact at once. This is the same as "
+    "the choice `trim`.",
     history="Partitions that differ from their source lose their records up to there.",
     short_for="trim",
     clients=_SCRIPTS,
@@ -246,5 +249,29 @@ TOPIC_DISPOSAL = Option(
     is_rare=False,
 )
 
-OPTIONS: Mapping[str, Option] = {each.name: each for each in [*globals().values()] if isinstance(each, Option)}
-"""All options above, by name."""
+_ALL = (
+    *(
+        TOGETHER,
+        QUIET_FOR,
+        BLOCK_PRODUCERS,
+        IGNORE_GROUPS,
+        WAIT_FOR_COPY,
+        FORCE,
+        DIRECTION,
+        IGNORE_TRANSACTIONS,
+        SKIP_OFFSETS,
+    ),
+    *(
+        DEAD_GATEWAYS,
+        START_OFFSET,
+        DIFFERENCES,
+        KEEP_DIVERGED,
+        TRIM,
+        DISCARD,
+        SAVE_TO,
+        UNATTENDED,
+        ACCEPT_RISKS,
+        TOPIC_DISPOSAL,
+    ),
+)
+OPTIONS: Mapping[str, Option] = {each.name: each for each in _ALL}

@@ -4,7 +4,7 @@ import math
 from typing import Final
 
 from clusterlink_proto import v1
-from clusterlink_proto.operations.options import BLOCK_PRODUCERS, IGNORE_GROUPS, QUIET_FOR
+from clusterlink_proto.operations.options import BLOCK_PRODUCERS, IGNORE_GROUPS, MAX_QUIET_MS, QUIET_FOR
 from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.cty import Value
 from clusterlink_provider.framework.diagnostics import Diagnostics
@@ -13,13 +13,11 @@ from clusterlink_provider.framework.planning import is_known
 from clusterlink_provider.framework.schema import optional
 from clusterlink_provider.resources import durations
 
-_MAX_QUIET_SECONDS: Final = 24 * 3600
-
 
 def valid_quiet_time(value: Value, path: Path, diagnostics: Diagnostics) -> None:
     """Refuse a time that the engine does not wait for."""
     try:
-        is_too_long = durations.seconds(value) > _MAX_QUIET_SECONDS
+        is_too_long = durations.seconds(value) * 1000 > MAX_QUIET_MS
     except ValueError:
         return  # `valid_duration` reports it.
     if is_too_long:

@@ -7,12 +7,12 @@ from clusterlink_engine.base.errors import Side
 from clusterlink_engine.checks import selection
 from clusterlink_engine.checks.facts.compatibility import consumer_groups
 from clusterlink_engine.checks.facts.known import Known
-from clusterlink_engine.checks.facts.route import Accepted, Compatibility, GatewayClients
+from clusterlink_engine.checks.facts.route import ClientSupport, Compatibility, GatewayClients
 from clusterlink_engine.model.gateway_reports import RouteClient
 
 _SCRAM = "SCRAM-SHA-256"
-_KAFKA_3 = Accepted(dict.fromkeys((*range(19), 68), (0, 9)), Known(frozenset({("app", _SCRAM), ("old", _SCRAM)})))
-_KAFKA_4 = Accepted({**_KAFKA_3.versions, 2: (1, 9), 8: (2, 9), 18: (0, 3)}, Known(frozenset({("app", _SCRAM)})))
+_KAFKA_3 = ClientSupport(dict.fromkeys((*range(19), 68), (0, 9)), Known(frozenset({("app", _SCRAM), ("old", _SCRAM)})))
+_KAFKA_4 = ClientSupport({**_KAFKA_3.versions, 2: (1, 9), 8: (2, 9), 18: (0, 3)}, Known(frozenset({("app", _SCRAM)})))
 
 
 def _client(*requests, name="billing", **fields):

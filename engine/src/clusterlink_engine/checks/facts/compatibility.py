@@ -6,7 +6,7 @@ from functools import reduce
 from clusterlink_engine.admin.coordinators import at_all_brokers
 from clusterlink_engine.admin.group_members import Group, has_consumer_protocol
 from clusterlink_engine.checks.facts.move import ClusterAccess
-from clusterlink_engine.checks.facts.route import Accepted
+from clusterlink_engine.checks.facts.route import ClientSupport
 from clusterlink_engine.model.gateway_reports import RouteClient
 from clusterlink_engine.model.route_rules import Versions, common_apis
 from clusterlink_engine.wire.cluster import Cluster
@@ -14,7 +14,7 @@ from clusterlink_engine.wire.cluster import Cluster
 _METADATA, _CONSUMER_GROUP_HEARTBEAT = 3, 68
 
 
-async def read_accepted(cluster: Cluster, access: ClusterAccess) -> Accepted:
+async def read_accepted(cluster: Cluster, access: ClusterAccess) -> ClientSupport:
     """Return what all brokers of a cluster accept. They differ during an upgrade.
 
     Raises:
@@ -24,10 +24,10 @@ async def read_accepted(cluster: Cluster, access: ClusterAccess) -> Accepted:
     async def versions_of(node: int) -> Versions:
         return (await cluster.controlled(node, _METADATA)).versions
 
-    return Accepted(reduce(common_apis, await at_all_brokers(cluster, versions_of)), access.users)
+    return ClientSupport(reduce(common_apis, await at_all_brokers(cluster, versions_of)), access.users)
 
 
-async def with_consumer_protocol(cluster: Cluster, known: Accepted, groups: Collection[str]) -> Accepted:
+async def with_consumer_protocol(cluster: Cluster, known: ClientSupport, groups: Collection[str]) -> ClientSupport:
     """Add whether a cluster accepts groups of KIP-848, if there are such groups and it is not known yet.
 
     Raises:

@@ -80,7 +80,7 @@ class GatewayClients(NamedTuple):
     clients: Collection[RouteClient]
 
 
-class Accepted(NamedTuple):
+class ClientSupport(NamedTuple):
     """What a cluster accepts of its clients.
 
     Attributes:
@@ -106,8 +106,8 @@ class Compatibility(NamedTuple):
 
     to: Side
     clients: Collection[RouteClient]
-    active: Accepted
-    target: Accepted
+    active: ClientSupport
+    target: ClientSupport
     consumer_groups: Mapping[str, Collection[str]]
 
 

@@ -53,6 +53,8 @@ def add(mirror: Any) -> None:
         if verb is Verb.DELETE:
             text = "also delete the topics and their data; asks for confirmation"
             parser.add_argument("--delete-topic", action="store_true", help=text)
+        if force := parser.option("--force"):
+            force.help = f"{force.help}; implies --yes"
         add_question(parser)
 
 

@@ -39,7 +39,7 @@ def add_mirror_command(mirror: Any, row: OperationSpec, function: Command) -> Pa
 def add_flags(parser: argparse.ArgumentParser, row: OperationSpec) -> None:
     """Add the flags for the options of an operation."""
     for option in row.offered(Clients.COMMAND_LINE):
-        text = row.text_of(option).replace("`", "")
+        text = row.text_of(option).replace("`", '"')
         parser.add_argument(option.flag, dest=option.name, help=text[0].lower() + text[1:-1], **_arguments(option))
 
 

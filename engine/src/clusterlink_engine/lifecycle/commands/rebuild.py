@@ -8,7 +8,7 @@ from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.lifecycle.commands.foreign_writes import ForeignWrites
 from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
-from clusterlink_engine.lifecycle.commands.restore import losses
+from clusterlink_engine.lifecycle.commands.restore import losses, require_saved
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.last_copies import LastCopies
 from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, Continuations, TopicPair
@@ -82,6 +82,8 @@ class Rebuilds:
                 given_up: Spans = transitions.everything(mirror) if wanted.discards else {}
                 if present:
                     await self._foreign.require_none(mirror, present, wanted.accepted.ends or {})
+                if pair:
+                    require_saved(wanted, name, losses(wanted, pair.found))
                 if present and pair and not wanted.discards:
                     lacking = offsets_of(losses(wanted, pair.found))
                     given_up = await self._last_copies.given_up(

@@ -67,7 +67,7 @@ class MirrorTopicAction:
 
     def caution(self, session: Session, preview: v1.Operation, config: Object) -> str:
         """Return what else to consider before the operation, as sentences."""
-        if self.row.differences == "recopy":
+        if "recopy" in (self.row.differences, config.get("differences")):
             return later_records(preview, config)
         managed = [name for name in possible(preview) if session.mirror_names.contains(name)]
         if managed and self.row.verb in _STATUS:

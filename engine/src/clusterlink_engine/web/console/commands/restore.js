@@ -43,7 +43,7 @@ export function restore({ link, name }, role, done, code = "TRUNCATE_AND_RESTORE
   const command = {
     title: `${title} ${name ?? `all ${all} of ${link}`}`,
     isForm: action === "TRUNCATE_AND_RESTORE",
-    fields,
+    fields: fields.filter((entry) => code !== "TRIM" || entry.name !== "differences"),
     values: { ...values, ...preset },
     request: (chosen) => ({ change: { action, link, ...target, ...requestFields(fields, chosen) } }),
     describe,
