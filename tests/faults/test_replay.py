@@ -3,6 +3,7 @@
 import os
 import re
 import signal
+import time
 from pathlib import Path
 
 import pytest
@@ -198,10 +199,55 @@ def test_what_is_not_replayed(old, new, start_engine, topic_name):
     wait_for_state(engine, [internal], "ACTIVE")
 
     assert (
-        "is compacted, and an old value would replace a newer one. Save them"
+        "is compacted, and an old value would replace a newer one. To save them"
         in _replay(engine, compacted, code=1).stderr
     )
     assert "is an internal topic of Kafka Streams" in _replay(engine, internal, code=1).stderr
-    assert "its sets have no records that a failover has lost" in _replay(engine, drilled).stderr
+    assert "its sets have no records beyond the end of its mirror" in _replay(engine, drilled).stderr
     assert f'Did you mean "{drilled}"' in _replay(engine, f"{drilled}x", code=1).stderr
     assert not any(replayed(cluster, name) for cluster in (old, new) for name in names)
+
+
+@pytest.mark.slow
+def test_a_drill_and_a_short_retention_do_not_use_the_records_up(old, new, engine, topic_name):
+    name, two_hours_ago = topic_name, int(time.time() * 1000) - 7_200_000
+    lost = _lose(old, new, engine, name, [Record(b"k", b"lost", timestamp=two_hours_ago)] * 3)
+    engine.run("failback", "link", "--yes")
+    engine.run("failover", "link", "--yes")
+    assert "First fail back, or undo the failover" in _replay(engine, name, code=1).stderr
+    engine.run("failover", "link", "--undo", "--yes")
+    topics.alter(old.bootstrap_servers, name, {"retention.ms": "3600000"})
+    assert "may delete them at once" in _replay(engine, name, code=1).stderr
+    topics.alter(old.bootstrap_servers, name, {"retention.ms": "-1"})
+    _replay(engine, name)
+    assert replayed(old, name) == lost
+
+
+@pytest.mark.slow
+def test_a_replay_goes_on_after_its_first_records_were_deleted(old, new, engine, topic_name):
+    name = topic_name
+    lost = _lose(old, new, engine, name, [*produce.random_bytes(20), *produce.random_bytes(2, 50_000)])
+    topics.alter(new.bootstrap_servers, name, {"max.message.bytes": "30000"})
+    _replay(engine, name, code=1)
+    topics.alter(new.bootstrap_servers, name, {"max.message.bytes": "100000"})
+    topics.delete_records(new.bootstrap_servers, name, topics.log_ends(new.bootstrap_servers, name))
+    _replay(engine, name)
+    assert replayed(new, name) == lost[20:]
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+def test_a_replay_waits_for_a_set_that_is_still_being_filled(old, new, engine, topic_name):
+    name, count = topic_name, 2_000_000
+    engine.pause(name)
+    produce.write(old.bootstrap_servers, name, (Record(None, b"%d" % number) for number in range(count)))
+    engine.run("failover", "link", "--yes")
+    engine.run("mirror", "truncate-and-restore", name, "--yes", "--differences", "keep")
+    before = topics.log_ends(new.bootstrap_servers, name)[0]
+    change = v1.ChangeMirrorTopicsRequest(action=v1.MIRROR_TOPIC_ACTION_REPLAY, link="link", names=[name])
+    request = v1.StartOperationRequest(change=change, validate_only=True)
+    preview = wait_until(lambda: engine.operations.StartOperation(request).preview, "the whole set", deadline=300)
+    assert preview[0].startswith("2,000,000 records")
+    _start(engine, name).result()
+    wait_until(lambda: not engine.status().operations, "the replay", deadline=300)
+    assert topics.log_ends(new.bootstrap_servers, name)[0] - before == count

@@ -42,6 +42,7 @@ class RecordCount(NamedTuple):
         newer: Number of those that were written after the failover.
         newest_at: Time of the last of these in milliseconds since 1970, or 0.
         is_exact: Whether all were read. Otherwise the numbers are extrapolated.
+        max_timestamp: Largest timestamp of all records, or 0.
     """
 
     records: int = 0
@@ -49,12 +50,13 @@ class RecordCount(NamedTuple):
     newer: int = 0
     newest_at: int = 0
     is_exact: bool = True
+    max_timestamp: int = 0
 
 
 def total(tallies: Iterable[RecordCount]) -> RecordCount:
     """Return the sum of tallies."""
-    records, sizes, newer, times, exact = zip(RecordCount(), *tallies, strict=True)
-    return RecordCount(sum(records), sum(sizes), sum(newer), max(times), all(exact))
+    records, sizes, newer, times, exact, timestamps = zip(RecordCount(), *tallies, strict=True)
+    return RecordCount(sum(records), sum(sizes), sum(newer), max(times), all(exact), max(timestamps))
 
 
 class AtFailover(NamedTuple):

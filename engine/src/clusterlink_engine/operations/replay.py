@@ -14,7 +14,7 @@ from clusterlink_engine.base.errors import (
     RequestError,
     is_retriable,
 )
-from clusterlink_engine.base.printable import command_line, counted
+from clusterlink_engine.base.printable import command_line, counted, duration
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.model import spans
 from clusterlink_engine.model.applications import is_purged_by_streams
@@ -22,7 +22,7 @@ from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.operations import Confirmation, Operation, checksum
-from clusterlink_engine.model.record_sets import RecordSet, day_of
+from clusterlink_engine.model.record_sets import Cause, RecordSet, day_of
 from clusterlink_engine.model.topic_settings import has_policy, is_mirror
 from clusterlink_engine.operations.plan import (
     UNFINISHED,
@@ -38,6 +38,7 @@ from clusterlink_engine.operations.steps import Step
 from clusterlink_engine.set_aside.reading import TopicLog
 from clusterlink_engine.set_aside.replay import PageWriter
 from clusterlink_engine.wire.error_codes import Code
+from clusterlink_proto.operations.table import Verb
 
 CANNOT_REPLAY = "CANNOT_REPLAY"
 _NOT_READY = "MIRROR_TOPIC_NOT_READY"
@@ -47,6 +48,9 @@ _AT_ONCE = 8
 
 # A look begins no page after this time, so that clients see the progress, and a cancellation need not wait.
 _LOOK_SECONDS = 2.0
+
+# Consumers need some time before retention deletes the records.
+_AGE_MARGIN = 1.1
 
 # Topics that a preview describes one by one.
 _NAMED = 10
@@ -172,6 +176,9 @@ class Replay:
                 sets, "its mirror topic was deleted, so the engine does not know which topic applications use"
             )
         self._require_settled(mirror)
+        if any(mirror.unsecured(each.topic_id) for each in sets):
+            text = f'The records of "{mirror.name}" are still being set aside. Wait for that.'
+            raise FailedPreconditionError(text, field="names", reason=_NOT_READY)
         flow = self._local_worker.flow(mirror)
         is_own = mirror.phase is Phase.STOPPED
         site, name = (flow.destination, mirror.name) if is_own else (flow.source, mirror.source_topic)
@@ -187,10 +194,20 @@ class Replay:
             raise _refusal(sets, f"{where} is a mirror topic, which only its link may write")
         if missing := {index for each in sets for index in each.to_replay} - topic.partitions.keys():
             raise _refusal(sets, f"{where} has no partition {min(missing)}")
+        age_ms = now_ms() - min(each.tally.max_timestamp for each in sets)
+        if (
+            settings.get("message.timestamp.type") != "LogAppendTime"
+            and 0 <= int(settings["retention.ms"]) < age_ms * _AGE_MARGIN
+        ):
+            why = f"they are {duration(age_ms / 1000)} old, so the retention.ms of {where} may delete them at once"
+            raise _refusal(sets, f"{why}. Raise it for a while")
         return TopicLog(site, topic), int(settings["max.message.bytes"])
 
     def _require_settled(self, mirror: MirrorTopic) -> None:
         """Raise FailedPreconditionError while applications are moving, or the sets of a restore can still grow."""
+        if mirror.stop is Verb.FAILOVER:  # In a drill, the undo would set the records aside as test data.
+            text = f'The mirror topic "{mirror.name}" is failed over. First fail back, or undo the failover.'
+            raise FailedPreconditionError(text, field="names", reason=_NOT_READY)
         if mirror.phase not in (Phase.CREATING, Phase.SEEDING, Phase.ACTIVE, Phase.STOPPED):
             text = f'The mirror topic "{mirror.name}" is being stopped, reversed, restored or deleted. Wait for that.'
             raise FailedPreconditionError(text, field="names", reason=_NOT_READY)
@@ -202,7 +219,11 @@ class Replay:
             return f"no lost records are set aside; when the old cluster has returned, `{failback}` does that"
         if any(each.loss.replayed for each in sets):
             return "its lost records were replayed already"
-        return "its sets have no records that a failover has lost" if sets else "no records of it are set aside"
+        return (
+            "its sets have no records beyond the end of its mirror at a failover"
+            if sets
+            else "no records of it are set aside"
+        )
 
     def _report(self, record_set: RecordSet, target: TopicLog) -> None:
         operation = self._operation
@@ -266,7 +287,9 @@ def _sentence(sets: Sequence[RecordSet], target: TopicLog) -> str:
     amount = _amount(sets)
     verb = "is" if amount.endswith(" record") else "are"
     where = f'"{target.topic.name}" on the {target.site.cluster.side} cluster'
-    return f"{amount} that {cause} {verb} appended to {where}, after its newer records."
+    is_kept = any(each.topic_id == target.topic.topic_id and each.cause is Cause.DIVERGED for each in sets)
+    kept = " They also stay at their old offsets, which its groups have skipped." if is_kept else ""
+    return f"{amount} that {cause} {verb} appended to {where}, after its newer records.{kept}"
 
 
 def _left_out(record_set: RecordSet) -> str:
@@ -280,5 +303,5 @@ def _left_out(record_set: RecordSet) -> str:
 def _refusal(sets: Sequence[RecordSet], why: str) -> FailedPreconditionError:
     name = sets[0].mirror_topic
     save = command_line("set-aside save", [sets[0].link, "saved/"], topic=name)
-    text = f'The records of "{name}" cannot be replayed, because {why}. Save them instead: {save}'
+    text = f'The records of "{name}" cannot be replayed, because {why}. To save them: {save}'
     return FailedPreconditionError(text, field="names", reason=CANNOT_REPLAY)

@@ -41,9 +41,12 @@ class TopicLog(NamedTuple):
         """Return the tally of some records of a batch."""
         known = self.failover.get(index)
         size = records * (header.size // max(header.records, 1) + _HEADER_BYTES)
+        found = RecordCount(records, size, max_timestamp=header.max_timestamp if records else 0)
         if records and known and known.is_newer(header.last_offset, header.max_timestamp, header.leader_epoch):
-            return RecordCount(records, size, records, header.max_timestamp if header.max_timestamp > known.at else 0)
-        return RecordCount(records, size)
+            return found._replace(
+                newer=records, newest_at=header.max_timestamp if header.max_timestamp > known.at else 0
+            )
+        return found
 
 
 class Portion(NamedTuple):

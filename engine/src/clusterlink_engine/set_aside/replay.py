@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import aclosing
 
 from clusterlink_engine.admin.log_writer import LogWriter
-from clusterlink_engine.admin.own_producer import init_producer_id
+from clusterlink_engine.admin.own_producer import ProducerState, init_producer_id, producer_states
 from clusterlink_engine.base.aio import both
 from clusterlink_engine.model import spans
 from clusterlink_engine.model.record_sets import LostRecords, PageAttempt, RecordSet
@@ -90,6 +90,9 @@ class PageWriter:
                 present, sequence = set[bytes | None](), 0
                 if earlier is not None:
                     present, sequence = await self._written(attempt, index, ends[index], stable[index])
+                if earlier is attempt:  # The log may have deleted what the broker still remembers.
+                    sequence = max(sequence, await self._next_sequence(attempt, index))
+                    present |= {str(record.offset).encode() for record in due[index][:sequence]}
                 missing = [record for record in due[index] if str(record.offset).encode() not in present]
                 await self._append(LogWriter(site.cluster, index, attempt.producer_id, sequence), missing)
 
@@ -111,6 +114,15 @@ class PageWriter:
                 for header in (each.header for each in batches if each.header.producer_id == attempt.producer_id):
                     sequence = max(sequence, header.base_sequence + header.records)
         return present, sequence
+
+    async def _next_sequence(self, attempt: PageAttempt, index: int) -> int:
+        """Return the sequence that the broker expects if the log start has passed the attempt, otherwise 0."""
+        site, topic, _ = self._target
+        if (await site.topics.log_starts(topic))[index] <= attempt.log_ends.get(index, spans.NO_END):
+            return 0
+        wanted = {(topic.name, index): attempt.producer_id}
+        (state,) = (await producer_states(site.cluster, topic.partitions[index].leader, wanted)).values()
+        return state.last_sequence + 1 if isinstance(state, ProducerState) else 0
 
     async def _append(self, writer: LogWriter, records: Sequence[Record]) -> None:
         batches = _batches(records, self._max_bytes)

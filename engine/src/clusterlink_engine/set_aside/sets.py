@@ -25,7 +25,7 @@ from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.model import spans
 from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.mirrors import MirrorTopic
-from clusterlink_engine.model.record_sets import Cause, LostRecords, RecordSet
+from clusterlink_engine.model.record_sets import Cause, RecordSet
 from clusterlink_engine.model.spans import Spans
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.set_aside.encoding import unpacked
@@ -107,7 +107,8 @@ class RecordSets:
         """
         if not wanted:
             return {}
-        async with self._slots:
+        # A replay changes the same record.
+        async with self._state.locked("set", occasion.log.topic.topic_id), self._slots:
             before = await self._open(occasion)
             self._filling[before.name] += 1
             try:
@@ -134,8 +135,7 @@ class RecordSets:
         since = now_ms() - self.topic.retention_ms // _RESUME_SHARE if self.topic.retention_ms >= 0 else 0
         for found in reversed([*self._state.sets.values()]):
             is_same = (found.topic_id, found.cause, found.occasion) == (topic.topic_id, cause, key)
-            is_open = found.updated_at > since and not (found.loss.replayed or found.loss.attempt)
-            if is_same and is_open and _is_whole(found, await self.topic.contents()):
+            if is_same and found.updated_at > since and _is_whole(found, await self.topic.contents()):
                 return found
         return RecordSet(
             name=token_hex(6),
@@ -285,7 +285,7 @@ class RecordSets:
         for name in {each.mirror_topic for each in lost} & self._state.mirrors.keys():
             mirror, secured = self._state.mirrors[name], {}
             for topic_id, some in mirror.secured.items():
-                secured[topic_id] = spans.without(some, *(each.spans for each in lost if each.topic_id == topic_id))
+                secured[topic_id] = spans.without(some, *(_only_in(each) for each in lost if each.topic_id == topic_id))
             changes[key_of("mirror", name)] = mirror.changed(secured=secured).with_secured({})
         return changes
 
@@ -323,8 +323,13 @@ class RecordSets:
 def _with_loss(record_set: RecordSet, occasion: Occasion) -> RecordSet:
     source = occasion.mirror.stopping.source_at_failover
     offsets = spans.union(record_set.loss.offsets, occasion.lost)
-    loss = LostRecords(offsets=offsets, at=source.failed_over_at if source and offsets else 0)
-    return record_set.model_copy(update={"loss": loss})
+    at = record_set.loss.at or (source.failed_over_at if source and offsets else 0)
+    return record_set.model_copy(update={"loss": record_set.loss.model_copy(update={"offsets": offsets, "at": at})})
+
+
+def _only_in(record_set: RecordSet) -> Spans:
+    """Return the offsets whose second copy is in a set alone. Replayed records have one, and must not be offered again."""
+    return spans.without(record_set.spans, record_set.loss.replayed)
 
 
 def _described(record_set: RecordSet) -> str:

@@ -28,6 +28,7 @@ from clusterlink_engine.lifecycle.steps.storing import store_step, undo_step
 from clusterlink_engine.lifecycle.steps.wait_timers import WaitTimers
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.continuation import Continuation
+from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.record_sets import Cause
 from clusterlink_engine.model.topic_settings import BLOCK
@@ -69,7 +70,9 @@ class Clearing:
         await self._coordinator.wait_until_stopped(mirror.name)
         flow = self._local_worker.flow(mirror)
         if not self._has_turn(mirror):
-            if _cause(mirror) is Cause.UNDO:
+            if (
+                mirror.direction is Direction.REMOTE_TO_LOCAL
+            ):  # Without the local cluster, nothing can be stored anyway.
                 await self._watch_source(mirror)
             return _WAITS_FOR_TURN
         # A transaction coordinator knows topics by name. So the marker that ends an open transaction would be written to the

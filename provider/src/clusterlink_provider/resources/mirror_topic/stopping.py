@@ -127,8 +127,8 @@ def _carry_out(
     verb, options = Verb.FAILOVER, {}
     if planned["status"] == "PROMOTED":  # Create does not wait for the first copy.
         verb, options = Verb.PROMOTE, {**messages.options_in(wanted), "wait_for_copy": True}
-    (result,) = carry_out(session, verb, topic.link, [topic.name], options, deadline)
-    return result
+    results = carry_out(session, verb, topic.link, [topic.name], options, deadline)
+    return results[0] if results else v1.MirrorTopicResult(mirror_topic=topic, reason=UNFINISHED)
 
 
 def _why_not(result: v1.MirrorTopicResult, wanted: str, when: str) -> tuple[str, str]:
