@@ -236,12 +236,11 @@ def test_drift_of_an_automatic_mirror_topic_is_found(
     assert untouched.returncode == 0, untouched.stdout + untouched.stderr
     assert "Warning" not in untouched.stdout
     client.set_mirror_topic_paused("shop.returns", "from-primary", True, seconds=30)
-    drifted = check()
+    drifted = wait_until(lambda: (found := check()).returncode and found, "the drift")
     assert drifted.returncode == 2, drifted.stdout + drifted.stderr
-    assert "Paused, so no records or offsets are copied: shop.returns." in drifted.stdout
-    assert "see the failed check above" in drifted.stderr
+    assert "Paused or stopped: shop.returns." in " ".join(drifted.stdout.split())
     client.set_mirror_topic_paused("shop.returns", "from-primary", False, seconds=30)
-    assert check().returncode == 0
+    wait_until(lambda: check().returncode == 0, "the end of the drift")
     terraform.run("destroy", "-auto-approve", "-no-color", *given)
 
 

@@ -81,6 +81,7 @@ class FakeEngine:
         waits_for: Explanation of what operations wait for. While it is set, they do not progress.
         checks: Result of every link check.
         estimate: Result of every estimate on an existing link.
+        problems: Problems in the status.
         groups: Consumer groups in every preview, and in the list of groups.
         findings: Findings of the readiness check in every preview.
         warnings: Warnings that a mirror topic gets when it becomes STOPPED.
@@ -111,6 +112,7 @@ class FakeEngine:
     checks: list[v1.LinkCheck] = field(default_factory=list)
     estimate: v1.CopyEstimate = field(default_factory=v1.CopyEstimate)
     waits_for: str = ""
+    problems: list[v1.Problem] = field(default_factory=list)
     groups: list[v1.AffectedGroup] = field(default_factory=list)
     findings: list[v1.ReadinessFinding] = field(default_factory=list)
     warnings: list[v1.MirrorTopicWarning] = field(default_factory=list)
@@ -142,7 +144,7 @@ class FakeEngine:
         verbs = {f"{verb.title()}Operation": getattr(operations, verb) for verb in ("start", "watch", "get", "cancel")}
         self.server.add_generic_rpc_handlers(
             (
-                rpc.handlers(services["EngineService"], self._methods("GetEngine")),
+                rpc.handlers(services["EngineService"], self._methods("GetEngine", "GetStatus")),
                 rpc.handlers(
                     services["OperationService"], {name: self._wrap(name, run) for name, run in verbs.items()}
                 ),
@@ -351,6 +353,9 @@ class FakeEngine:
         link = self._link(request.name)
         link.paused, link.state = False, v1.LINK_STATE_ACTIVE
         return shown(link)
+
+    def _get_status(self, _: v1.GetStatusRequest) -> v1.Status:
+        return v1.Status(causes=self.problems, cause_count=len(self.problems))
 
     def _create_mirror_topic(self, request: v1.CreateMirrorTopicRequest) -> v1.MirrorTopic:
         wanted = request.mirror_topic

@@ -10,6 +10,8 @@ from confluent_kafka.admin import (
     AclPermissionType,
     ResourcePatternType,
     ResourceType,
+    ScramMechanism,
+    UserScramCredentialDeletion,
 )
 
 from clusterlink_engine.base.errors import Side
@@ -96,6 +98,15 @@ def grant(bootstrap: str, user: str, wanted: Iterable[Right]) -> None:
 def take_away(bootstrap: str, user: str, right: Right) -> None:
     """Take away a right that was granted."""
     delete(bootstrap, _binding(user, right))
+
+
+def delete_user(bootstrap: str, user: str) -> None:
+    """Delete the SCRAM credentials of a user."""
+    client = topics.admin(bootstrap)
+    for future in client.alter_user_scram_credentials(
+        [UserScramCredentialDeletion(user, ScramMechanism.SCRAM_SHA_256)]
+    ).values():
+        future.result(_SECONDS)
 
 
 def take_all_away(bootstrap: str, user: str) -> None:

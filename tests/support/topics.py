@@ -110,6 +110,13 @@ def settings(bootstrap: str, topic: str) -> dict[str, str]:
     return {name: entry.value for name, entry in entries.items()}
 
 
+def own_settings(bootstrap: str, topic: str) -> dict[str, str]:
+    """Return the settings that a topic has itself."""
+    client = admin(bootstrap)
+    (future,) = client.describe_configs([ConfigResource(ResourceType.TOPIC, topic)]).values()
+    return {name: entry.value for name, entry in future.result(_TIMEOUT).items() if entry.source == 1}
+
+
 def alter(bootstrap: str, topic: str, changes: Mapping[str, str]) -> None:
     """Set some settings of a topic."""
     _alter(bootstrap, ResourceType.TOPIC, topic, changes)

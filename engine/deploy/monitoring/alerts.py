@@ -103,6 +103,15 @@ ALERTS = [
         "former-source-has-records",
     ),
     Alert(
+        "ClusterlinkNoSecondCopy",
+        "warning",
+        "5m",
+        'max by (job, link) (clusterlink_problems{code="NO_SECOND_COPY"}) > 0',
+        "Topics of the link {{ $labels.link }} were failed over long ago, and nothing copies them.",
+        "Fail back, or undo the failover after a drill. `clusterlink status` names the topics.",
+        "failback-after-a-disaster",
+    ),
+    Alert(
         "ClusterlinkWorkIsStuck",
         "critical",
         "2m",

@@ -4,18 +4,10 @@
 # (CLUSTERLINK_TOKEN) is enough.
 set -u
 code=0
-plan=$(terraform plan -detailed-exitcode -input=false -lock=false -no-color "$@") || code=$?
-printf '%s\n' "$plan"
-# A failed check block is only a warning for Terraform.
-case $code:$plan in
-  0:*"Check block assertion failed"*)
-    echo "Drift found: see the failed check above. 'terraform apply' does not remove it." >&2
-    exit 2
-    ;;
-esac
+terraform plan -detailed-exitcode -input=false -lock=false -no-color "$@" || code=$?
 case $code in
   0) echo "No drift." ;;
-  2) echo "Drift found: see the differences in the plan above. To remove them, run 'terraform apply'." >&2 ;;
+  2) echo "Drift found: see the plan and its warnings above. 'terraform apply' removes only the differences." >&2 ;;
   *) echo "Cannot check for drift, because the plan failed. See the errors above." >&2 ;;
 esac
 exit "$code"

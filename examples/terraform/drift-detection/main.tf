@@ -14,6 +14,9 @@ terraform {
 provider "clusterlink" {
   endpoint = var.engine_endpoint
   tls      = var.engine_tls
+
+  # A refused login, a missing permission or a forgotten failover makes the plan not empty.
+  problems_are_drift = true
 }
 
 resource "clusterlink_link" "primary" {
@@ -43,24 +46,4 @@ resource "clusterlink_mirror_topic" "copy" {
 
   link         = clusterlink_link.primary.name
   source_topic = each.key
-}
-
-# Inside the check block, this data source would make `terraform plan -detailed-exitcode` always exit with 2.
-data "clusterlink_link_readiness" "primary" {
-  link = clusterlink_link.primary.name
-}
-
-# Mirror topics that the link creates by itself are not resources, so only this check sees them. States that
-# end by themselves, such as a lag, are left out. With failover_managed_by = "OPERATORS", remove the last two codes,
-# which a failover causes.
-check "mirror_topics_are_mirrored" {
-  assert {
-    condition = !anytrue([
-      for finding in data.clusterlink_link_readiness.primary.findings :
-      contains(["FAILED_TOPICS", "PAUSED_TOPICS", "STOPPED_TOPICS", "REVERSED_TOPICS"], finding.code)
-    ])
-    error_message = join("\n", [
-      for finding in data.clusterlink_link_readiness.primary.findings : finding.text if endswith(finding.code, "_TOPICS")
-    ])
-  }
 }

@@ -67,6 +67,10 @@ class EngineClient:
         """Return the engine's version, limits and local cluster."""
         return self._call(v1.GetEngineRequest(), v1.Engine, "read the engine's version", seconds)
 
+    def get_status(self) -> v1.Status:
+        """Return what needs attention."""
+        return self._call(v1.GetStatusRequest(), v1.Status, "read the status", READ_SECONDS)
+
     def list_links(self) -> Sequence[v1.Link]:
         """Return all links."""
         return self._call(v1.ListLinksRequest(), v1.ListLinksResponse, "list the links", READ_SECONDS).links
@@ -169,6 +173,7 @@ class EngineClient:
         request = v1.CreateMirrorTopicRequest(
             mirror_topic=topic, client_token=token, validate_only=validate_only, direction=topic.direction, adopt=adopt
         )
+        request.take_over_automatic = True
         action = f"create the mirror topic of {topic.source_topic} on the link {topic.link}"
         # A check during plan must be quick, so it is not retried.
         return self._call_for_topic(request, action, seconds, retry=not validate_only)

@@ -157,6 +157,14 @@ _CASES = [
         _OF_ROUTE,
     ),
     _Case(
+        {f'clusterlink_problems{{{_LINK},code="NO_SECOND_COPY"}}' % "a": "_x3 1x177"},
+        "ClusterlinkNoSecondCopy",
+        "5m30s",
+        "6m",
+        "Topics of the link shop were failed over long ago, and nothing copies them.",
+        {"job": "clusterlink", "link": "shop"},
+    ),
+    _Case(
         {"clusterlink_problems a": "_x3 1x177"},
         "ClusterlinkWorkIsStuck",
         "2m30s",
@@ -359,7 +367,7 @@ _ORDINARY = {
 
 
 def _series(changes: Mapping[str, str]) -> list[dict[str, str]]:
-    """Return the series of a healthy engine with changes. A change names the metric and the process."""
+    """Return the series of a healthy engine with changes. A change names metric and process, or a series."""
     found = []
     known = set()
     for series, values in _HEALTHY.items():
@@ -367,8 +375,9 @@ def _series(changes: Mapping[str, str]) -> list[dict[str, str]]:
         known.add(key)
         if changes.get(key, values):
             found.append({"series": series, "values": changes.get(key, values)})
-    assert {key for key in changes if changes[key]} <= known
-    return found
+    added = {key: values for key, values in changes.items() if "{" in key}
+    assert {key for key in changes if changes[key]} <= known | added.keys()
+    return found + [{"series": series, "values": values} for series, values in added.items()]
 
 
 def _annotations(case: _Case) -> dict[str, str]:

@@ -52,6 +52,15 @@ groups:
       summary: The former source of topic {{ $labels.topic }} of link {{ $labels.link }} has {{ $value | printf "%.0f" }} offsets that are not here.
       description: They were not copied before a failover, or a producer still writes to the old cluster. `clusterlink mirror describe {{ $labels.topic }}` shows whether more arrive.
       runbook_url: docs/operations/runbooks/former-source-has-records.md
+  - alert: ClusterlinkNoSecondCopy
+    expr: max by (job, link) (clusterlink_problems{code="NO_SECOND_COPY"}) > 0
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: Topics of the link {{ $labels.link }} were failed over long ago, and nothing copies them.
+      description: Fail back, or undo the failover after a drill. `clusterlink status` names the topics.
+      runbook_url: docs/operations/runbooks/failback-after-a-disaster.md
   - alert: ClusterlinkWorkIsStuck
     expr: max by (job, link) (clusterlink_problems{code=~".*RETRYING|STALLED"}) > 0
     for: 2m

@@ -58,6 +58,8 @@ async def described(
     names: Collection[str] | None = None,
     use: Callable[[Any], Any] = lambda response: response.results,
     last: LastResult[Any] | None = None,
+    *,
+    with_synonyms: bool = False,
 ) -> Any:
     """Return the results of DescribeConfigs for resources of one type. Without names, return all settings.
 
@@ -72,7 +74,7 @@ async def described(
         resource_class(resource_type=kind, resource_name=name, configuration_keys=keys)
         for name in sorted(set(resources))
     ]
-    request = DescribeConfigsRequest(resources=asked, include_synonyms=False, include_documentation=False)
+    request = DescribeConfigsRequest(resources=asked, include_synonyms=with_synonyms, include_documentation=False)
     return await cluster.call(node, request, DescribeConfigsResponse, _DESCRIBE_CONFIGS, use=use, last=last)
 
 

@@ -110,9 +110,10 @@ class OwnerChose(Reason):
 
     mirror: MirrorTopic
     source: Mapping[str, str] = field(default_factory=dict)
+    defaults: Mapping[str, str] = field(default_factory=dict)
 
     def covers_setting(self, name: str, value: str | None) -> bool:
-        """See `Reason`. The default of the cluster is covered if no value was chosen."""
+        """See `Reason`. The default of the cluster is covered if no value was chosen, or if it is known to be that value."""
         mirror = self.mirror
         origins: list[Mapping[str, str]] = [mirror.overrides, mirror.own_retention]
         if name not in mirror.own_retention:
@@ -120,7 +121,10 @@ class OwnerChose(Reason):
         if name not in FORCED:  # Otherwise the value after seeding is that of mirroring, not of the owner.
             origins.append(mirror.seed.seeded_settings)
         chosen = [settings[name] for settings in origins if name in settings]
-        return not chosen if value is None else any(same_value(value, choice) for choice in chosen)
+        if value is None and not chosen:
+            return True
+        effective = self.defaults.get(name) if value is None else value
+        return effective is not None and any(same_value(effective, choice) for choice in chosen)
 
 
 @dataclass(frozen=True)

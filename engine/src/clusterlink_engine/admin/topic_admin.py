@@ -26,6 +26,7 @@ Settings = Mapping[str, str]
 LastSettings = LastResult[Sequence["_Described"]]
 
 _NO_LIMIT = "-1"
+_FACTORS = {"hours": 3_600_000, "minutes": 60_000}
 
 
 class TopicSettings(NamedTuple):
@@ -51,6 +52,7 @@ class TopicAdmin:
         """Set the cluster."""
         self._cluster = cluster
         self._descriptions = JointRequests(self._describe)
+        self._defaults = JointRequests(self._describe_defaults)
         self._alterations = JointRequests(partial(alter_topics, cluster))
 
     async def settings(self, topics: Collection[str]) -> dict[str, Settings]:
@@ -114,6 +116,15 @@ class TopicAdmin:
             {topic: result for topic, result in found.items() if not isinstance(result, BrokerRefusedError)},
             [error for error in errors if isinstance(error, BrokerRefusedError)],
         )
+
+    async def defaults(self, topic: str) -> Settings:
+        """Return the values that a topic would have without its own settings, as far as the cluster tells. Raise KafkaError."""
+        return await self._defaults.ask(topic, None)
+
+    async def _describe_defaults(self, topics: Mapping[str, None]) -> dict[str, Settings]:
+        results = await described(self._cluster, -1, TOPIC, topics, with_synonyms=True)
+        found = {result.resource_name: _defaults_of(result.configs) for result in results}
+        return {topic: found.get(topic, {}) for topic in topics}
 
     async def _describe(
         self, topics: Mapping[str, None], last: LastSettings | None = None
@@ -206,6 +217,18 @@ class TopicAdmin:
         if result.error_code:
             what = f'Adding partitions to the topic "{topic}"'
             raise broker_error(result.error_code, what, self._cluster.side, result.error_message)
+
+
+def _defaults_of(entries: Sequence[Any]) -> Settings:
+    """Return the first synonym of each setting that the topic does not set itself. Some of brokers have another unit."""
+    found = {}
+    for entry in entries:
+        first = next((each for each in entry.synonyms or () if each.source != OWN and each.value is not None), None)
+        if first is not None and (factor := _FACTORS.get(first.name.rpartition(".")[2])):
+            found[entry.name] = str(max(int(first.value) * factor, -1))
+        elif first is not None:
+            found[entry.name] = first.value
+    return found
 
 
 def _settings_of(response: Any) -> Sequence[_Described]:

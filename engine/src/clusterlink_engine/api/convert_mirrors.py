@@ -48,6 +48,8 @@ def mirror_spec(request: v1.CreateMirrorTopicRequest) -> MirrorTopicSpec:
         direction=direction(request.direction) or Direction.REMOTE_TO_LOCAL,
         adopts=request.adopt,
         repairs_itself=message.auto_repair,
+        is_protected=message.deletion_protection,
+        takes_over=request.take_over_automatic,
     )
 
 
@@ -134,7 +136,9 @@ def mirror_topic(stored: MirrorTopic, look: MirrorDetails, *, partitions: bool =
         partition_count=stored.partition_count,
         replication_factor=max(stored.replication_factor, 0),
         config=stored.config,
-        retention_ms=stored.retention_ms,
+        retention_ms=stored.chosen_retention_ms,
+        link_retention_ms=stored.retention_ms if stored.inherits_retention else 0,
+        deletion_protection=stored.is_protected,
         kept_retention=stored.origin.kept_retention,
         paused=stored.paused,
         stop=_STOPS[stored.stop],

@@ -44,6 +44,7 @@ def causes(groups: Iterable[Sequence[Problem]], describe: Describe) -> Iterator[
         if message.kind == "mirror topic":
             message.names.extend(found.name for found in group[:_MAX_NAMES])
             message.name_count = len(group)
+            message.follows_failover = all(found.finding.follows_failover for found in group)
         if len(group) > 1:
             message.title = f"{len(group):,} {message.plural_title}"
             for action in message.actions:
@@ -67,6 +68,8 @@ def problem(found: Problem) -> v1.Problem:
         link=found.link,
         state=finding.state,
         reason=finding.text,
+        ends_by_itself=finding.ends_by_itself,
+        follows_failover=finding.follows_failover,
     )
     if finding.since:
         message.since.FromMicroseconds(round(finding.since * 1000))

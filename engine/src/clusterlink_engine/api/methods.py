@@ -20,7 +20,7 @@ from clusterlink_engine.api.requests import operation_of
 from clusterlink_engine.api.routes import route_methods
 from clusterlink_engine.api.verifications import verification_methods
 from clusterlink_engine.checks.copy_estimates import PlannedCopy
-from clusterlink_engine.checks.facts.preview import Rebuild, RemovalRequest, Retention
+from clusterlink_engine.checks.facts.preview import LinkChange, Rebuild, RemovalRequest, Retention
 from clusterlink_engine.checks.link_check import Results
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.lifecycle.commands.discarded import read_discarded
@@ -153,6 +153,8 @@ async def _tried(leader: Leader, request: Any, link: Link, stored: Link | None, 
         link, note = await leader.commands.links.try_out(link, stored, fields)
     described = _link(leader, link)
     described.validation_note = note
+    if stored is not None:
+        described.consequences.extend(consequences(LinkChange(stored, link, [*leader.state.mirrors_of(link.name)])))
     has_new_filters = stored is None or stored.auto_create_mirror_topics != link.auto_create_mirror_topics
     if has_new_filters and (request.contact_remote_cluster or not request.validate_only):
         described.consequences.extend(await filter_warnings(leader, link))
@@ -172,20 +174,12 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
         return message
 
     async def update(request: v1.UpdateMirrorTopicRequest) -> v1.MirrorTopic:
-        wanted = request.mirror_topic
-        outcome = await topics.update(
-            wanted.name,
-            wanted.link,
-            dict(wanted.config),
-            list(request.update_mask.paths),
-            replication_factor=wanted.replication_factor,
-            retention_ms=wanted.retention_ms,
-            repairs_itself=wanted.auto_repair,
-            validate_only=request.validate_only,
-        )
+        wanted = convert_mirrors.mirror_spec(v1.CreateMirrorTopicRequest(mirror_topic=request.mirror_topic))
+        outcome = await topics.update(wanted, list(request.update_mask.paths), validate_only=request.validate_only)
         message = done(outcome)
         if request.validate_only and "retention_ms" in request.update_mask.paths:
-            message.consequences.extend(consequences(Retention(outcome.record(), wanted.retention_ms)))
+            retention_ms = wanted.retention_ms or leader.state.link(outcome.record().link).retention_ms
+            message.consequences.extend(consequences(Retention(outcome.record(), retention_ms)))
         return message
 
     async def get(request: v1.GetMirrorTopicRequest) -> v1.MirrorTopic:

@@ -72,4 +72,5 @@ def readiness_finding(link: str, finding: Finding, *, is_ignored: bool = False) 
         name_count=len(finding.subject),
         age_ms=round(finding.age * 1000),
         ignored=is_ignored,
+        ends_by_itself=finding.ends_by_itself,
     )

@@ -25,6 +25,7 @@ class Remedy(StrEnum):
     LIST_TASKS = auto()
     LIST_MIRROR_TOPICS = auto()
     FAILOVER_ALL = auto()
+    FAILBACK = auto()
     DESCRIBE = auto()
     VERIFY = auto()
     PAUSE = auto()
@@ -53,6 +54,7 @@ class Advice(NamedTuple):
     effect: str
     command: str
     terraform: str = ""
+    is_for_operators: bool = False
 
 
 _FAILED_OVER = 'status = "FAILED_OVER"'
@@ -60,15 +62,22 @@ _FAILED_OVER = 'status = "FAILED_OVER"'
 # The tables have only the first words of each command.
 _OF_LINKS: Mapping[Remedy, Advice] = {
     Remedy.CHECK_LINK: Advice("Check the link", "shows what is missing, and the commands that repair it", "link check"),
+    Remedy.FAILBACK: Advice("Fail back", "shows what a failback would do", "failback --dry-run"),
     Remedy.LIST_TASKS: Advice("Show the tasks", "shows all errors of the tasks", "link task list"),
     Remedy.PAUSE_LINK: Advice("Pause the link", "ends the attempts to reach the source", "link pause", "paused = true"),
 }
 _OF_TOPICS: Mapping[Remedy, Advice] = {
     Remedy.DESCRIBE: Advice("Show the partitions", "shows what each partition waits for", "mirror describe"),
     Remedy.FAILOVER: Advice(
-        "Fail over", "makes it a normal topic with the records that it has", "mirror failover", _FAILED_OVER
+        "Fail over",
+        "makes it a normal topic with the records that it has",
+        "mirror failover",
+        _FAILED_OVER,
+        is_for_operators=True,
     ),
-    Remedy.CANCEL: Advice("Cancel", "lets it mirror as before", "mirror promote --cancel", 'status = "ACTIVE"'),
+    Remedy.CANCEL: Advice(
+        "Cancel", "lets it mirror as before", "mirror promote --cancel", 'status = "ACTIVE", after this command'
+    ),
     Remedy.REBUILD: Advice(
         "Rebuild",
         "sets aside what only it has, deletes it, and copies it again",
@@ -98,7 +107,7 @@ def advice(action: Remedy, link: str, name: str = "") -> Advice:
     """Describe an action for a link, or for its mirror topic or route with this name."""
     if action is Remedy.FAILOVER_ALL:
         command = command_line("failover", [link], dry_run=True)
-        return Advice("Fail over all", "shows what a failover would lose", command, _FAILED_OVER)
+        return Advice("Fail over all", "shows what a failover would lose", command, _FAILED_OVER, is_for_operators=True)
     if action is Remedy.UNDO_FAILOVER:
         command = command_line("failover", [link], undo=True, keep_diverged=True, dry_run=True)
         return Advice("Undo the failover", "shows what it takes to mirror again after a drill", command)

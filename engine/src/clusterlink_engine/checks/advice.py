@@ -117,6 +117,17 @@ KINDS: Mapping[str, ProblemKind] = {
         "Resume, create or fail back their mirror topics. If they need no copy, exclude them in the filters.",
         (Remedy.LIST_MIRROR_TOPICS,),
     ),
+    "EXCLUDED_TOPICS": ProblemKind(
+        "The link {} copies topics that it does not select",
+        "Filters only create mirror topics. Delete these, select them again, or declare them in Terraform.",
+        (Remedy.LIST_MIRROR_TOPICS,),
+    ),
+    "NO_SECOND_COPY": ProblemKind(
+        "Topics of the link {} have no second copy",
+        "Fail back, or undo the failover after a drill. If they are to stay here, delete their mirror topics, which keeps the "
+        "topics. The property failover.max.unprotected.ms has the time limit.",
+        (Remedy.FAILBACK, Remedy.UNDO_FAILOVER),
+    ),
     "QUOTA_EXCEEDED": ProblemKind(
         "A quota throttles the link {}",
         "Copying continues at its rate. Raise the quota for the engine's user or the client id clusterlink.",
@@ -260,10 +271,10 @@ _RUNBOOKS: Mapping[str, tuple[str, ...]] = {
         *("SOURCE_DOWN", "REMOTE_DOWN", "SOURCE_PARTLY_DOWN", "MIRROR_CLUSTER_DOWN", "SOURCE_UNREADABLE"),
         *("LINK_FAILED", "LOGIN_REFUSED"),
     ),
-    "failback-after-a-disaster": ("FORMER_SOURCE_DOWN", "UNSEALED"),
+    "failback-after-a-disaster": ("FORMER_SOURCE_DOWN", "UNSEALED", "NO_SECOND_COPY"),
     "certificate-expires": ("CERTIFICATE_EXPIRES",),
     "former-source-has-records": ("FORMER_SOURCE_WRITTEN",),
-    "sync-has-errors": ("TASK_FAILING", "PERMISSION_MISSING", "LINK_RETRYING", "TOPICS_NOT_COPIED"),
+    "sync-has-errors": ("TASK_FAILING", "PERMISSION_MISSING", "LINK_RETRYING", "TOPICS_NOT_COPIED", "EXCLUDED_TOPICS"),
     "mirror-has-failed": (
         *("MAY_BE_ONLY_COPY", "FOREIGN_WRITE", "MIRROR_CHANGED", "RECORDS_NOT_COPYABLE", "MAY_DIFFER"),
         *("DIVERGED", EXTRA_PARTITIONS),

@@ -9,6 +9,19 @@ from clusterlink_engine.base.errors import Side
 MAX_TEXT = 5000
 """Length at which the API cuts the text of a finding, because clusters determine the names in it."""
 
+_PASSING = frozenset(
+    {
+        # A cluster does not respond, or an engine process is taking over.
+        *("SOURCE", "SOURCE_DOWN", "SOURCE_PARTLY_DOWN", "FORMER_SOURCE_DOWN", "REMOTE_DOWN", "MIRROR_CLUSTER_DOWN"),
+        *("NO_LEADER", "TASK_FAILING", "UNSEALED"),
+        # Copying is behind, or an operation is in progress.
+        *("LAG", "LATE", "QUOTA_EXCEEDED", "INCOMPLETE_TOPICS", "WAITING", "ROUTE_WAITING"),
+        *("WRITES_HELD", "SWITCHOVER_WAITING"),
+        # These are shown for some time.
+        *("RECORDS_LOST", "DIVERGED", "SWITCHOVER_WARNINGS"),
+    }
+)
+
 
 class Severity(IntEnum):
     """How bad a finding is. A higher value is worse. `api/` translates it into the scale of each command."""
@@ -56,6 +69,8 @@ class Finding(NamedTuple):
         state: Short name of the state that `status` shows for it.
         since: Time at which this state began, in milliseconds since 1970. 0 if it is unknown.
         requirement: What a link needs, if the finding is about that.
+        is_lasting: Whether it needs a user, although others of its code end by themselves.
+        follows_failover: Whether it only follows from a failover, and ends with the failback.
     """
 
     code: str
@@ -67,6 +82,13 @@ class Finding(NamedTuple):
     state: str = ""
     since: float = 0
     requirement: Requirement | None = None
+    is_lasting: bool = False
+    follows_failover: bool = False
+
+    @property
+    def ends_by_itself(self) -> bool:
+        """Whether no user has to change anything. That is false for a new code, until `_PASSING` names it."""
+        return self.severity is Severity.OK or (self.code in _PASSING and not self.is_lasting)
 
 
 def one_for_each_code(findings: Iterable[Finding]) -> list[Finding]:
@@ -79,6 +101,7 @@ def one_for_each_code(findings: Iterable[Finding]) -> list[Finding]:
                 command=worst.command or finding.command,
                 subject=(*worst.subject, *finding.subject),
                 age=max(worst.age, finding.age),
+                is_lasting=worst.is_lasting or finding.is_lasting,
             )
     return list(by_code.values())
 

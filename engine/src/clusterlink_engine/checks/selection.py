@@ -28,6 +28,7 @@ _BY_KIND = {kind: [rule for rule in RULES if rule.kind is kind] for kind in {rul
 GATHERED: Mapping[str, tuple[type, ...]] = {
     "link check": get_args(LinkFact),
     "link create": (preview.SelectedTopics,),
+    "link update": (preview.SelectedTopics, preview.LinkChange),
     "status": (status.EngineStatus, status.LinkStatus, status.TopicStatus, status.RouteNow, Certificates),
     "mirror describe": (status.TopicStatus,),
     "mirror update": (preview.Retention,),

@@ -2,12 +2,17 @@
 
 import argparse
 import sys
+from collections.abc import Collection
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from clusterlink_engine.base.printable import counted, printable
 from clusterlink_engine.cli.shared.output import print_error
-from clusterlink_engine.cli.shared.parser import EXIT_BAD_ARGUMENTS, Parser
+from clusterlink_engine.cli.shared.parser import EXIT_BAD_ARGUMENTS, Parser, add_global_options
 from clusterlink_engine.configs.errors import ConfigError
+
+if TYPE_CHECKING:
+    import grpc
 
 _STANDARD_INPUT = "-"
 _MAX_SKIPPED = 1000  # Characters.
@@ -17,7 +22,8 @@ _MAX_BYTES = 64 << 20  # A Terraform state also has all other resources of its c
 def add(parser: Parser) -> None:
     """Add the arguments to the parser."""
     parser.description = (
-        "Prints Terraform for the links that replace MirrorMaker 2 or Cluster Linking. It contacts nothing. Secrets "
+        "Prints Terraform for the links that replace MirrorMaker 2 or Cluster Linking. Without --import, it contacts nothing. "
+        "Secrets "
         "and placeholders become variables, and comments list what was not carried over. The exit code is 1 if a link was "
         "refused, for example because its flow changes records."
     )
@@ -30,11 +36,23 @@ def add(parser: Parser) -> None:
         "files with its filters, Confluent's ClusterLink, a ConfigMap with such files, or a Terraform state as JSON; - for "
         "standard input",
     )
-    parser.set_defaults(run=run)
+    text = "also print import blocks for the links and mirror topics that the engine has already"
+    parser.add_argument("--import", dest="imports", action="store_true", help=text)
+    add_global_options(parser)
+    parser.set_defaults(run=_start)
 
 
-def run(options: argparse.Namespace) -> int:
-    """Print the configuration, and return the exit code."""
+def _start(options: argparse.Namespace) -> int:
+    if not options.imports:
+        return run(options)
+    from clusterlink_engine.cli.shared import call
+
+    options.run = lambda channel, _: run(options, _existing(channel))
+    return call.run(options)
+
+
+def run(options: argparse.Namespace, existing: Collection[str] = ()) -> int:
+    """Print the configuration, and return the exit code. For `existing`, see `terraform.render`."""
     # The help and the completion do not need these, and they are slow to import.
     from clusterlink_engine.convert import files, terraform
     from clusterlink_engine.convert.draft import ConvertError
@@ -50,10 +68,19 @@ def run(options: argparse.Namespace) -> int:
     for refusal in result.refusals:
         print_error(refusal)
     if result.drafts:
-        print(terraform.render(result.drafts, result.refusals), end="", flush=True)
+        print(terraform.render(result.drafts, result.refusals, existing), end="", flush=True)
         links = counted(len(result.drafts), "link")
         print(f"Converted {links}. Before you apply, read the comments: they list what differs.", file=sys.stderr)
     return 1 if result.refusals else 0
+
+
+def _existing(channel: "grpc.Channel") -> set[str]:
+    """Return the import ids of all links and mirror topics of the engine."""
+    from clusterlink_engine.cli.shared.common import ask
+    from clusterlink_proto import v1
+
+    links, mirrors = ask(channel, v1.ListLinksRequest()).links, ask(channel, v1.ListMirrorTopicsRequest()).mirror_topics
+    return {link.name for link in links} | {f"{mirror.link}/{mirror.name}" for mirror in mirrors}
 
 
 def _read(path: Path) -> tuple[str, bytes]:

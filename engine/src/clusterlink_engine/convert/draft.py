@@ -77,6 +77,7 @@ class MirrorTopicDraft(NamedTuple):
     is_outgoing: bool = False
     replication_factor: int | str = 0
     config: Mapping[str, str] = {}
+    retention_ms: int = 0
 
 
 class Input(NamedTuple):
@@ -99,6 +100,8 @@ class Draft:
     """Attributes that become variables, by path."""
     joins_patterns: bool = False
     """Whether a placeholder in a REGEX filter stands for a list of expressions with commas, as in MirrorMaker 2."""
+    has_own_retention: bool = False
+    """Whether the other tool copied no later changes of topic settings, so that users could give copies a retention."""
     notes: list[str] = field(default_factory=list)
     """What was not carried over, or works in another way."""
 

@@ -21,6 +21,7 @@ from clusterlink_engine.convert import (
     flow,
     link_settings,
     placeholders,
+    retention,
     strimzi,
     tree,
 )
@@ -222,6 +223,7 @@ def _checked(draft: Draft, earlier: list[Draft]) -> Draft:
     """Return a draft with a name that its engine does not have yet, if that engine would accept the link."""
     neighbours = [other.link for other in earlier if other.target == draft.target]
     link, name, number = draft.link, draft.link.name, 1
+    retention.keep_purpose(draft)
     while any(other.name == link.name for other in neighbours):
         number += 1
         link.name = f"{name}-{number}"

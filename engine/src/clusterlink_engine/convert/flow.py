@@ -118,6 +118,10 @@ def convert(flow: Flow) -> Draft:
         link.config[REPLICATION_FACTOR] = records.carry(given_replicas)
     elif (replicas := records.number("replication.factor")) > 0:
         link.config[REPLICATION_FACTOR] = str(replicas)
+    elif "replication.factor" not in records.settings:
+        draft.notes.append(
+            f"The copies had 2 replicas. Mirror topics get those of their sources, or {REPLICATION_FACTOR}."
+        )
     for key in ("topic.filter.class", "group.filter.class", "config.property.filter.class"):
         if (custom := records.find(key) or groups.find(key)) and not custom.value.startswith("org.apache.kafka."):
             draft.notes.append(f"{custom.name} is a class of your own, so the link may copy more. Check its filters.")
@@ -292,6 +296,7 @@ def _note_fixed_selections(draft: Draft, records: _Connector, groups: _Connector
 
 def _sync_topic_settings(draft: Draft, records: _Connector) -> None:
     if not records.may_run("sync.topic.configs"):
+        draft.has_own_retention = True
         draft.notes.append("A link always copies topic settings. Choose which with topic_config_sync.include.")
     _set_interval(draft, "topic_config_sync", records, "sync.topic.configs")
     exclude = records.find("config.properties.exclude", "config.properties.blacklist")
@@ -309,6 +314,10 @@ def _sync_topic_settings(draft: Draft, records: _Connector) -> None:
             draft.link.topic_config_sync.include.extend(sorted(kept | topic_settings.ALWAYS))
         if forced := topic_settings.ALWAYS - kept:
             draft.notes.append(f"{exclude.name} cannot exclude what a link always copies: {', '.join(sorted(forced))}.")
+        if "cleanup.policy" in forced:
+            draft.notes.append(
+                "The mirror of a compacted topic is compacted too, so it keeps no older values of a key."
+            )
 
 
 def _sync_acls(draft: Draft, records: _Connector, filters: list[Filter]) -> None:

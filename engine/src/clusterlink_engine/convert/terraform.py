@@ -1,7 +1,7 @@
 """Print drafts of links as a Terraform configuration."""
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
 from google.protobuf.message import Message
@@ -63,8 +63,11 @@ class _Variables:
         return hcl.Expression(f"var.{name}")
 
 
-def render(drafts: Sequence[Draft], refusals: Sequence[str] = ()) -> str:
-    """Return the configuration for some links. Their notes, and why other links were refused, become comments."""
+def render(drafts: Sequence[Draft], refusals: Sequence[str] = (), existing: Collection[str] = ()) -> str:
+    """Return the configuration for some links. Their notes, and why other links were refused, become comments.
+
+    `existing` has the import ids of the links and mirror topics that the engine has already.
+    """
     variables, links, topics = _Variables(), _Names(), _Names()
     providers, choices = _providers([draft.target for draft in drafts], variables)
     resources = []
@@ -74,10 +77,16 @@ def render(drafts: Sequence[Draft], refusals: Sequence[str] = ()) -> str:
         attributes = choices[draft.target] | filler.fill(_link_attributes(draft, label, variables))
         notes = [hcl.comment(note, is_item=True) for note in draft.notes]
         resources.append("\n".join([*notes, hcl.block(f'resource "clusterlink_link" "{label}"', attributes)]))
+        ids = {f"clusterlink_link.{label}": draft.link.name}
         for topic in draft.topics:
-            name = topics.take(topic.name or draft.link.topic_prefix + topic.source_topic)
+            mirror = topic.name or draft.link.topic_prefix + topic.source_topic
+            name = topics.take(mirror)
+            ids[f"clusterlink_mirror_topic.{name}"] = f"{draft.link.name}/{mirror}"
             attributes = choices[draft.target] | filler.fill(_topic_attributes(topic, label))
             resources.append(hcl.block(f'resource "clusterlink_mirror_topic" "{name}"', attributes))
+        resources += [
+            hcl.block("import", {"to": hcl.Expression(to), "id": id_}) for to, id_ in ids.items() if id_ in existing
+        ]
     return "\n\n".join([*map(hcl.comment, refusals), _HEADER, *providers, *variables.blocks, *resources]) + "\n"
 
 
@@ -126,6 +135,7 @@ def _topic_attributes(topic: MirrorTopicDraft, label: str) -> dict[str, Any]:
         "initial_direction": "LOCAL_TO_REMOTE" if topic.is_outgoing else "",
         "status": "PAUSED" if topic.is_paused else "",
         "replication_factor": topic.replication_factor,
+        "retention_ms": topic.retention_ms,
         "config": dict(topic.config),
     }
     return {key: value for key, value in given.items() if value}

@@ -249,6 +249,7 @@ class MirrorTopicReconciler(Reconciler[MirrorTopic]):
 
     def __init__(self, state: StateStore, steps: Sequence[Step[MirrorTopic]], tasks: Tasks) -> None:
         super().__init__("mirror topic", state.mirrors, steps, tasks, _ERROR_SECONDS)
+        self._state = state
         state.listeners.append(self._changed)
 
     def waits_for(self, name: str) -> str | None:
@@ -267,6 +268,9 @@ class MirrorTopicReconciler(Reconciler[MirrorTopic]):
             kind, _, name = key.partition("/")
             if kind in ("mirror", "denial"):  # RELEASING waits for the end of the write guard.
                 self.wake(name)
+            elif kind == "link":  # Mirror topics inherit its retention.
+                for mirror in self._state.mirrors_of(name):
+                    self.wake(mirror.name)
 
 
 async def _run(step: Step[Subject], subjects: Sequence[Subject]) -> Waits:

@@ -109,6 +109,9 @@ class LinkSpec(Named):
     paused: bool = False
     mirror_start_offset: str = EARLIEST
     """Start of new mirror topics: "earliest", "latest" or an RFC 3339 time. Immutable."""
+    retention_ms: int = 0
+    """Retention of the mirror topics that have none of their own. See `MirrorTopic`."""
+    deletion_protection: bool = False
     topic_config_sync: TopicConfigSync = TopicConfigSync()
     consumer_offset_sync: ConsumerOffsetSync = ConsumerOffsetSync()
     acl_sync: AclSync = AclSync()

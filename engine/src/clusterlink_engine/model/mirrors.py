@@ -221,6 +221,10 @@ class MirrorTopicChanges(TypedDict, total=False):
     config: dict[str, str]
     remote_config: dict[str, str]
     retention_ms: int
+    inherits_retention: bool
+    is_protected: bool
+    automatic: bool
+    client_token: str
     repairs_itself: bool
     diverged: dict[int, tuple[Diverged, ...]]
     secured: dict[str, dict[int, tuple[Span, ...]]]
@@ -257,7 +261,7 @@ class MirrorTopic(Named):
     """Current direction. It changes only at the end of RELEASING or STOPPED, when nothing is written."""
     client_token: str = ""
     automatic: bool = False
-    """Whether the link created the mirror topic automatically. Immutable."""
+    """Whether the link created the mirror topic automatically, and no client has taken it over."""
     renamed: Annotated[bool, Since(10)] = False
     """Whether the name is not the link's prefix followed by the name of the source topic. Immutable."""
 
@@ -276,6 +280,10 @@ class MirrorTopic(Named):
     direction is reversed. While that topic is the source of a mirror with another retention, it also has its retention."""
     retention_ms: Annotated[int, Since(10)] = 0
     """Retention of the topic on the local cluster, -1 for no limit. 0 if its log start follows the source."""
+    inherits_retention: Annotated[bool, Since(14)] = False
+    """Whether `retention_ms` is that of its link, and changes with it."""
+    is_protected: Annotated[bool, Since(14)] = False
+    """Whether its deletion is refused."""
     desired: dict[str, str] = Field(default_factory=dict)
     """Values that the topic gets when it is STOPPED, for settings that mirroring overrides.
     Overridden settings without a value here get the default of the cluster."""
@@ -363,6 +371,11 @@ class MirrorTopic(Named):
         kept = self.origin.kept_retention
         # A limit that had no effect in a compacted topic must not get one if the source changes its policy.
         return {name: "-1" for name in kept if name != CLEANUP_POLICY} if CLEANUP_POLICY in kept else kept
+
+    @property
+    def chosen_retention_ms(self) -> int:
+        """Retention that a user has chosen for this mirror topic itself, or 0."""
+        return 0 if self.inherits_retention else self.retention_ms
 
     @property
     def retention_ms_of_source(self) -> int:

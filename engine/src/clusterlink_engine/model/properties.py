@@ -39,6 +39,7 @@ OFFSET_WAIT_MS = "consumer.offset.sync.max.wait.ms"
 REPLICATION_FACTOR = "mirror.topic.replication.factor"
 ADOPT = "mirror.topic.adopt"
 AUTO_REPAIR = "mirror.topic.auto.repair"
+MAX_FAILOVER_MS = "failover.max.unprotected.ms"
 
 _INT32 = 2**31 - 1
 _MAX_DIGITS = 19
@@ -146,6 +147,15 @@ PROPERTIES: Mapping[str, Property] = {
             "1 repairs each partition that has parted from its source, as `mirror repair --keep-diverged` does",
             is_live=True,
             since=13,
+        ),
+        Property(
+            MAX_FAILOVER_MS,
+            86_400_000,
+            0,
+            2**53,
+            "milliseconds after a failover from which topics without a second copy are a problem; 0 means never",
+            is_live=True,
+            since=14,
         ),
         Property(
             GROUP_WAIT_MS,

@@ -64,6 +64,7 @@ def _errors(spec: LinkSpec, limits: Limits) -> Iterator[_Invalid]:
         partial(_check_role, spec.remote, limits),
         partial(check_start_offset, spec.mirror_start_offset, "link.mirror_start_offset"),
         partial(_check_prefix, spec),
+        partial(_check_retention, spec.retention_ms, "link.retention_ms"),
         *(partial(_check_interval, interval, limits, at) for at, interval in _intervals(spec).items()),
         partial(_check_consumer_offset_sync, spec),
         partial(_check_acl_sync, spec),
@@ -87,6 +88,15 @@ def _intervals(spec: LinkSpec) -> dict[str, int]:
             if getattr(sync, "enable", True) or sync.interval_ms != entry.default:
                 found[f"link.{path}"] = sync.interval_ms
     return found
+
+
+def _check_retention(retention_ms: int, at: str) -> None:
+    if retention_ms < -1:
+        raise InvalidArgumentError(
+            f"The retention of {retention_ms} ms is invalid; use a positive number, -1 for no limit, or 0 to follow "
+            "the source.",
+            field=at,
+        )
 
 
 def _check_prefix(spec: LinkSpec) -> None:
@@ -230,6 +240,8 @@ class MirrorTopicSpec:
     direction: Direction = Direction.REMOTE_TO_LOCAL
     adopts: bool = False
     repairs_itself: bool = False
+    is_protected: bool = False
+    takes_over: bool = False
 
     def mirror_name(self, prefix: str) -> str:
         """Return the name of the mirror topic on a link with this prefix.
@@ -271,10 +283,5 @@ class MirrorTopicSpec:
                 "for the default.",
                 field="mirror_topic.replication_factor",
             )
-        if self.retention_ms < -1:
-            raise InvalidArgumentError(
-                f"The retention of {self.retention_ms} ms is invalid; use a positive number, -1 for no limit, or 0 to "
-                "follow the source.",
-                field="mirror_topic.retention_ms",
-            )
+        _check_retention(self.retention_ms, "mirror_topic.retention_ms")
         topic_settings.check_overrides(self.config, include, "mirror_topic.config")

@@ -109,9 +109,18 @@ def everything(mirror: MirrorTopic) -> dict[int, tuple[spans.Span, ...]]:
 
 
 def update(
-    mirror: MirrorTopic, config: Mapping[str, str], retention_ms: int = 0, *, repairs_itself: bool = False
+    mirror: MirrorTopic,
+    config: Mapping[str, str],
+    chosen_ms: int = 0,
+    link_ms: int = 0,
+    *,
+    repairs_itself: bool = False,
 ) -> MirrorTopic | Unchanged:
-    """Change the settings that the link does not synchronize, the own retention, and what happens after a failure."""
+    """Change the settings that the link does not synchronize, the own retention, and what happens after a failure.
+
+    The retention is `chosen_ms`, or else that of the link.
+    """
+    retention_ms = chosen_ms or link_ms
     kept = _without(mirror.origin.kept_settings, config)
     origin = mirror.origin.model_copy(update={"kept_settings": kept})
     if retention_ms != mirror.retention_ms and not is_remote(mirror):
@@ -121,6 +130,7 @@ def update(
         Edit.UPDATE,
         config=dict(sorted(config.items())),
         retention_ms=retention_ms,
+        inherits_retention=retention_ms != chosen_ms,
         repairs_itself=repairs_itself,
         origin=origin,
     )

@@ -6,6 +6,7 @@ mock_resource "clusterlink_link" {
     auto_create_mirror_topics = { enable = false }
     config                    = null
     consumer_offset_sync      = { enable = false, interval_ms = 30000, group_prefix = false }
+    deletion_protection       = false
     error                     = null
     id                        = "mock-id"
     link_id                   = "mock-link-id"
@@ -14,6 +15,7 @@ mock_resource "clusterlink_link" {
     on_destroy                = "REFUSE"
     paused                    = false
     remote_cluster            = { cluster_id = "mock-cluster-id", security_protocol = "PLAINTEXT", tls = { accept_any_server_name = false } }
+    retention_ms              = null
     state                     = "ACTIVE"
     topic_config_sync         = { interval_ms = 5000 }
     topic_prefix              = null
@@ -22,21 +24,22 @@ mock_resource "clusterlink_link" {
 
 mock_resource "clusterlink_mirror_topic" {
   defaults = {
-    config             = null
-    deleted_on_destroy = "mock-deleted-on-destroy"
-    direction          = "REMOTE_TO_LOCAL"
-    error              = null
-    id                 = "mock-id"
-    initial_direction  = "REMOTE_TO_LOCAL"
-    name               = "mock-name"
-    observed_status    = "ACTIVE"
-    on_destroy         = "KEEP_TOPIC"
-    on_failed          = "REFUSE"
-    partitions         = 1
-    producers_blocked  = false
-    replication_factor = 1
-    source_topic_id    = "mock-source-topic-id"
-    status             = "ACTIVE"
+    config              = null
+    deleted_on_destroy  = "mock-deleted-on-destroy"
+    deletion_protection = false
+    direction           = "REMOTE_TO_LOCAL"
+    error               = null
+    id                  = "mock-id"
+    initial_direction   = "REMOTE_TO_LOCAL"
+    name                = "mock-name"
+    observed_status     = "ACTIVE"
+    on_destroy          = "KEEP_TOPIC"
+    on_failed           = "REFUSE"
+    partitions          = 1
+    producers_blocked   = false
+    replication_factor  = 1
+    source_topic_id     = "mock-source-topic-id"
+    status              = "ACTIVE"
   }
 }
 
@@ -88,6 +91,7 @@ mock_data "clusterlink_link" {
     auto_create_mirror_topics = { enable = false, filters = null }
     config                    = null
     consumer_offset_sync      = { enable = false, interval_ms = 30000, group_prefix = false, group_filters = null }
+    deletion_protection       = false
     error                     = null
     link_id                   = "mock-link-id"
     mirror_start_offset       = "earliest"
@@ -95,6 +99,7 @@ mock_data "clusterlink_link" {
     mode                      = "DESTINATION"
     paused                    = false
     remote_cluster            = { bootstrap_servers = [], cluster_id = "mock-cluster-id", security_protocol = "PLAINTEXT", sasl = null, tls = null, proxy = null }
+    retention_ms              = null
     state                     = "ACTIVE"
     tasks                     = []
     topic_config_sync         = { interval_ms = 5000, include = null }

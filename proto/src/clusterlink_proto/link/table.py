@@ -409,6 +409,25 @@ LINK = (
         kafka_name="cluster.link.paused",
     ),
     Field(
+        "retention_ms",
+        "Time in milliseconds for which the link's mirror topics keep records, also the automatic ones; `-1` for no limit. "
+        "The `retention_ms` of a mirror topic takes precedence.",
+        Kind.NUMBER,
+        if_unset="none, so they delete records when their sources do",
+        minimum=-1,
+        on_change="A change is made in place, and can delete old records at once.",
+        kafka_name="mirror.topic.retention.ms",
+        since=14,
+    ),
+    Field(
+        "deletion_protection",
+        "Whether the engine refuses to delete the link. It also holds if the resource is removed from the configuration.",
+        Kind.FLAG,
+        default=False,
+        kafka_name="deletion.protection",
+        since=14,
+    ),
+    Field(
         "topic_config_sync",
         "Copies topic settings from the source topics to their mirror topics.",
         Kind.FEATURE,

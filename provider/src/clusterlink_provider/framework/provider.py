@@ -31,8 +31,12 @@ class Context(Generic[S]):
 
 @dataclass(slots=True)
 class StateContext(Context[S]):
-    """Context of a read. Set `state` to None if the object no longer exists."""
+    """Context of a read. Set `state` to None if the object no longer exists.
 
+    `knows_place` says that the state was written with the same provider's configuration, as far as an identity shows it.
+    """
+
+    knows_place: bool = False
     state: Object | None = None
     private: dict[str, Any] = field(default_factory=dict)
 

@@ -46,6 +46,12 @@ def paths(private: dict[str, Any]) -> list[str]:
     return list(private.get(_EARLIER, ()))
 
 
+def earlier_number(private: dict[str, Any], path: str) -> int | None:
+    """Return the number that an attribute had before it was changed from outside."""
+    text = private.get(_EARLIER, {}).get(path, "")
+    return int(text) if text.lstrip("-").isdigit() else None
+
+
 def expect(private: dict[str, Any], name: str, value: Value) -> None:
     """Store a change that an apply starts. It is no drift, even if the engine completes it after the apply."""
     private[_EXPECTED] = {name: hcl.expression(value)}
@@ -121,11 +127,18 @@ def check(context: PlanContext[Session], schema: Schema, what: str, is_protected
     earlier = {path: text for path, text in earlier.items() if path not in kept}
     if undone := [path for path, text in earlier.items() if _text(schema, planned, path) == text]:
         lines = hcl.assignments({tuple(path.split(".")): _text(schema, prior, path) for path in undone})
-        advice = "" if operators.are_in_charge(context.session) else f" {operators.ADVICE}"
+        why = (
+            "a shorter retention deletes records"
+            if undone == ["retention_ms"]
+            else "a failback or a route depends on that"
+        )
+        advice = (
+            "" if undone == ["retention_ms"] or operators.are_in_charge(context.session) else f" {operators.ADVICE}"
+        )
         context.diagnostics.error(
             "Apply would undo a change from outside",
-            f"A command or an action has changed the {what} {prior['id']}, and records, a failback or a route depend on "
-            f"that. Set these values in the resource, keep its other values, and apply:\n\n{lines}\n\nTo undo the change on "
+            f"A command or an action has changed the {what} {prior['id']}, and {why}. "
+            f"Set these values in the resource, keep its other values, and apply:\n\n{lines}\n\nTo undo the change on "
             f"purpose, apply these values first, and then change them back.{advice}",
             tuple(undone[0].split(".")),
         )

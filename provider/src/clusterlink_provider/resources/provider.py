@@ -18,7 +18,7 @@ from clusterlink_provider.framework.paths import Path
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import Action, DataSource, ListResource, Resource
 from clusterlink_provider.framework.schema import Attribute, Schema, optional
-from clusterlink_provider.resources import validators
+from clusterlink_provider.resources import durations, validators
 from clusterlink_provider.resources.actions.check_link import CheckLinkAction
 from clusterlink_provider.resources.actions.failback import FailbackAction
 from clusterlink_provider.resources.actions.failover import FailoverAction
@@ -86,6 +86,18 @@ class ClusterlinkProvider:
                 "Default: `TERRAFORM`.",
                 cty.STRING,
                 validators.one_of("TERRAFORM", "OPERATORS"),
+            ),
+            "problems_are_drift": optional(
+                "Whether a plan is not empty while a link has a problem that does not end by itself, such as a refused login. "
+                "So `terraform plan -detailed-exitcode` exits with 2. No apply is blocked. Default `false`: the plan only "
+                "warns.",
+                cty.BOOL,
+            ),
+            "connect_timeout": optional(
+                "Time for which the provider waits for an engine that does not respond yet, such as `2m` if the same run "
+                f"creates it. Default `{_CONNECT_SECONDS:g}s`.",
+                cty.STRING,
+                durations.valid_duration,
             ),
             "tls": Attribute(
                 description="TLS settings for the connection to the engine. `{}` enables TLS with the defaults below. "
@@ -156,7 +168,9 @@ class ClusterlinkProvider:
                 "Invalid credentials", f"{error} Check the provider's `endpoint`, `token` and `tls` settings."
             )
             return None
-        engine = client.get_engine(_CONNECT_SECONDS)
+        engine = client.get_engine(
+            durations.seconds(limit) if (limit := config.get("connect_timeout")) else _CONNECT_SECONDS
+        )
         if not _is_new_enough(engine.version):
             diagnostics.error(
                 "Engine is too old",
@@ -165,7 +179,10 @@ class ClusterlinkProvider:
                 "use an older version of the provider.",
             )
             return None
-        return Session(client, engine, has_operators=config.get("failover_managed_by") == "OPERATORS")
+        has_operators = config.get("failover_managed_by") == "OPERATORS"
+        return Session(
+            client, engine, has_operators=has_operators, problems_are_drift=bool(config.get("problems_are_drift"))
+        )
 
     def _tls(self, given: Object | None) -> Tls | None:
         name = self._environment.get(CA_VARIABLE)

@@ -1,4 +1,4 @@
-"""The errors of plans that would destroy what a failback or a route with gateways needs."""
+"""The errors of plans that would destroy what a failback or a route with gateways needs, or what is protected."""
 
 from typing import Final
 
@@ -6,6 +6,7 @@ from clusterlink_proto import v1
 from clusterlink_provider.engine_client import READ_SECONDS
 from clusterlink_provider.engine_errors import EngineError
 from clusterlink_provider.framework.diagnostics import sentence
+from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import PlanContext
 from clusterlink_provider.resources.session import Session
 from clusterlink_provider.resources.texts import some_of
@@ -27,6 +28,16 @@ def refuse_unasked_replacement(context: PlanContext[Session], what: str, advice:
         f"The plan replaces {what}, although its configuration does not require that. The engine would forget the failover, "
         f"promote or reverse, which a failback needs. {advice} To replace it on purpose, use -replace afterwards.",
     )
+
+
+def refuse_destroy_if_protected(context: PlanContext[Session], what: str, state: Object) -> None:
+    """Report an error for deletion protection. The engine would refuse only after apply has destroyed other objects."""
+    if state.get("deletion_protection"):
+        context.diagnostics.error(
+            "Object has deletion protection",
+            f"The {what} {state['id']} can be neither destroyed nor replaced. To allow that, keep its resource, and first "
+            "apply deletion_protection = false in a run of its own.",
+        )
 
 
 def refuse_destroy_of_route(context: PlanContext[Session], route: v1.Route, advice: str = "") -> None:

@@ -1,7 +1,7 @@
 """The session of one Terraform command: the engine, its links, and the names in the state and the plan.
 
 Terraform calls the provider from many threads, so locks guard the names. The session reads the
-lists of links and mirror topics only once, so a plan of 300 resources needs two requests. These
+lists of links and mirror topics only once, so a plan of 300 resources needs three requests. These
 lists become outdated during apply. Use them only to refresh a state or to check a plan.
 """
 
@@ -250,6 +250,7 @@ class Session:
         client: Client of the engine.
         engine: Version, limits and local cluster of the engine.
         has_operators: Whether operators own failover and failback, so that no apply undoes their steps.
+        problems_are_drift: Whether a problem of a link that needs a user makes its plan not empty.
         activity: Calls for mirror topics and routes that are running.
         links: Links of the engine, with the planned changes.
         link_names: Links in Terraform's state.
@@ -263,16 +264,20 @@ class Session:
         planned_stops: Number of promotes and failovers that the plan has had so far, by link and status.
         plan_errors: Number of times that a limit of the whole plan was exceeded, so that it is reported once.
         operator_warnings: Number of resources that had a reason to warn of what operators did, by link.
+        problem_warnings: Number of resources that have looked for the problems of their link, by link.
+        problem_carriers: Number of mirror topics that could carry these problems as drift, by link.
         equal_warnings: Warnings of mirror topics, so that equal ones are shown once.
         replacing_sources: Source topics of the mirror topics that replace others.
         missing_sources: Number of source topics that the plan has not found, by link.
         source_was_missing: Whether a create has waited in vain for its source topic.
     """
 
-    def __init__(self, client: EngineClient, engine: v1.Engine, *, has_operators: bool = False) -> None:
+    def __init__(
+        self, client: EngineClient, engine: v1.Engine, *, has_operators: bool = False, problems_are_drift: bool = False
+    ) -> None:
         self.client = client
         self.engine = engine
-        self.has_operators = has_operators
+        self.has_operators, self.problems_are_drift = has_operators, problems_are_drift
         self.activity = Activity(client.wait)
         self.source_was_missing = False
         self.links = KnownLinks(client.list_links)
@@ -288,12 +293,18 @@ class Session:
         self.plan_errors = Tally()
         self.missing_sources = Tally()
         self.operator_warnings = Tally()
+        self.problem_warnings, self.problem_carriers = Tally(), Tally()
         self.equal_warnings = EqualWarnings(self.activity)
         self.replacing_sources: set[object] = set()
         self._mirror_topics: _SharedFetch[dict[tuple[str, str], v1.MirrorTopic]] = _SharedFetch(
             lambda: {(topic.link, topic.name): topic for topic in client.list_mirror_topics()}
         )
         self._routes = _SharedFetch(client.routes_if_any)
+        self._status = _SharedFetch(client.get_status)
+
+    def status(self) -> v1.Status:
+        """Return what needs attention, as this session has first read it."""
+        return self._status.get()
 
     def read_link(self, name: str) -> v1.Link | None:
         """Return a link from the list that this session has read, or None if it does not exist.

@@ -35,6 +35,14 @@ class SelectedTopics(NamedTuple):
     topics: Sequence[str]
 
 
+class LinkChange(NamedTuple):
+    """Link before and after an update, with its mirror topics."""
+
+    before: Link
+    after: Link
+    mirrors: Sequence[MirrorTopic]
+
+
 class RoutedFailover(NamedTuple):
     """Failover of some topics to which a route leads. `remaining` are its other topics that are still mirrored."""
 

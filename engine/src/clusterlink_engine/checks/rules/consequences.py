@@ -2,10 +2,11 @@
 
 from collections.abc import Iterator
 
-from clusterlink_engine.base.printable import command_line, some_of
+from clusterlink_engine.base.printable import command_line, counted, some_of
 from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.checks.facts.preview import (
     CutoverRequest,
+    LinkChange,
     Links,
     Mirrors,
     Rebuild,
@@ -18,9 +19,11 @@ from clusterlink_engine.checks.rule import rule
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.links import EARLIEST
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.states import ONLY_COPY, MirrorTopicState
 from clusterlink_engine.model.topic_settings import shortens_retention
 from clusterlink_engine.model.transition_table import Unchanged
+from clusterlink_engine.model.unselected import excluded, excluded_text
 from clusterlink_proto.operations.table import Verb
 
 _STOPS = (Verb.PROMOTE, Verb.FAILOVER)
@@ -178,13 +181,32 @@ def retention_is_not_shorter(facts: Retention) -> Iterator[Finding]:
 
     There is always a finding, so that a caller can recognize an older engine.
     """
-    before, after = facts.before, transitions.update(facts.before, facts.before.config, facts.retention_ms)
-    if isinstance(after, Unchanged) or not shortens_retention(
-        before.own_retention, after.own_retention, before.desired
-    ):
-        yield Finding("RETENTION_NOT_SHORTENED", Severity.OK, f"{before.name} keeps its records at least as long.")
+    name = facts.before.name
+    if _is_shortened(facts.before, facts.retention_ms):
+        yield Finding("RETENTION_SHORTENED", Severity.ERROR, f"{name} may delete old records at once.")
     else:
-        yield Finding("RETENTION_SHORTENED", Severity.ERROR, f"{before.name} may delete old records at once.")
+        yield Finding("RETENTION_NOT_SHORTENED", Severity.OK, f"{name} keeps its records at least as long.")
+
+
+@rule(LinkChange, "RETENTION_SHORTENED", "EXCLUDED_TOPICS")
+def link_change_has_no_surprise(facts: LinkChange) -> Iterator[Finding]:
+    """Check that another retention of a link deletes no records, and that other filters leave no topic copied."""
+    before, after, mirrors = facts
+    inheriting = (mirror for mirror in mirrors if not mirror.chosen_retention_ms and mirror.stop is None)
+    if after.retention_ms != before.retention_ms and (
+        names := [mirror.name for mirror in inheriting if _is_shortened(mirror, after.retention_ms)]
+    ):
+        text = f"{counted(len(names), 'mirror topic')} may delete old records at once: {some_of(names)}."
+        yield Finding("RETENTION_SHORTENED", Severity.ERROR, text, subject=names)
+    if after.auto_create_mirror_topics != before.auto_create_mirror_topics and (names := excluded(after, mirrors)):
+        yield Finding("EXCLUDED_TOPICS", Severity.WARNING, excluded_text(after, names), subject=names)
+
+
+def _is_shortened(before: MirrorTopic, retention_ms: int) -> bool:
+    after = transitions.update(before, before.config, retention_ms)
+    return not isinstance(after, Unchanged) and shortens_retention(
+        before.own_retention, after.own_retention, before.desired
+    )
 
 
 def _topic_of(mirror: Described) -> str:

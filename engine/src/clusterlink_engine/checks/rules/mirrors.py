@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
+from clusterlink_engine.base.errors import AuthenticationFailedError, WrongClusterError
 from clusterlink_engine.base.printable import command_line, counted, duration, some_of
 from clusterlink_engine.checks.facts.known import dated, unchecked
 from clusterlink_engine.checks.facts.move import Cutover, Failover
@@ -75,7 +76,10 @@ def source_and_tasks(facts: Failover) -> Iterator[Finding]:
         text = (
             f"The remote cluster is unavailable. A failover to the local cluster does not need it. {facts.source_error}"
         )
-        yield Finding("SOURCE", Severity.WARNING, text, command_line("link check", [facts.link.name]))
+        is_refused = isinstance(facts.source_error, AuthenticationFailedError | WrongClusterError)
+        yield Finding(
+            "SOURCE", Severity.WARNING, text, command_line("link check", [facts.link.name]), is_lasting=is_refused
+        )
     else:
         text = "These tasks have errors, so topics, settings, offsets or ACLs may be missing"
         command = command_line("link task list", [facts.link.name])

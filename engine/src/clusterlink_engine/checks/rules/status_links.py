@@ -14,9 +14,12 @@ from clusterlink_engine.lifecycle.status.overview import LinkNow
 from clusterlink_engine.model.lag import Heard, all_heard
 from clusterlink_engine.model.lag_text import missing_records
 from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.properties import MAX_FAILOVER_MS, value_of
 from clusterlink_engine.model.quotas import READ_QUOTA, quota_text
 from clusterlink_engine.model.states import PARTLY_SILENT, LinkState, MirrorTopicState
+from clusterlink_engine.model.unselected import excluded_text
 from clusterlink_engine.sync.task import AUTHORIZATION_ERROR
+from clusterlink_proto.operations.table import Verb
 
 # An idle source responds every half second, and a slow one within a few seconds.
 _SILENT_MS = 10_000
@@ -121,7 +124,8 @@ def tasks_succeed(facts: LinkStatus) -> Iterator[Finding]:
         code, severity = ("PERMISSION_MISSING", Severity.ERROR) if missing else ("TASK_FAILING", Severity.WARNING)
         more = f" ({counted(len(errors) - 1, 'more error')})" if len(errors) > 1 else ""
         since = link.tasks_failing_since.get(name, 0) * 1000
-        yield Finding(code, severity, f"{first.message}{more}", subject=[name], state=first.code, since=since)
+        text, is_lasting = f"{first.message}{more}", not all(error.is_retriable for error in errors)
+        yield Finding(code, severity, text, subject=[name], state=first.code, since=since, is_lasting=is_lasting)
 
 
 @rule(LinkStatus, "TOPICS_NOT_COPIED")
@@ -132,7 +136,33 @@ def selected_topics_are_copied(facts: LinkStatus) -> Iterator[Finding]:
         (facts.link.chained, "Left out, because they are mirror topics on the remote cluster"),
     )
     if texts := [f"{why}: {some_of(names)}." for names, why in kinds if names]:
-        yield Finding("TOPICS_NOT_COPIED", Severity.WARNING, " ".join(texts), state="NOT_COPIED")
+        failed_over = {topic.mirror.source_topic for topic in facts.link.topics if topic.mirror.stop is Verb.FAILOVER}
+        follows = failed_over.issuperset([*facts.link.resting, *facts.link.chained])
+        yield Finding(
+            "TOPICS_NOT_COPIED", Severity.WARNING, " ".join(texts), state="NOT_COPIED", follows_failover=follows
+        )
+
+
+@rule(LinkStatus, "EXCLUDED_TOPICS")
+def only_selected_topics_are_copied(facts: LinkStatus) -> Iterator[Finding]:
+    """Check that the filters of a link still select each of its automatic mirror topics."""
+    if facts.link.excluded:
+        text = excluded_text(facts.link.link, facts.link.excluded)
+        yield Finding("EXCLUDED_TOPICS", Severity.WARNING, text, state="EXCLUDED")
+
+
+@rule(LinkStatus, "NO_SECOND_COPY")
+def failover_is_not_forgotten(facts: LinkStatus) -> Iterator[Finding]:
+    """Check that no topic has been failed over, and so without a second copy, for longer than the link allows."""
+    limit = value_of(facts.link.link.config, MAX_FAILOVER_MS)
+    sources = ((topic.mirror.name, topic.mirror.stopping.source_at_failover) for topic in facts.link.topics)
+    old = {
+        name: found.failed_over_at for name, found in sources if found and facts.at - found.failed_over_at > limit > 0
+    }
+    if old:
+        since, names = min(old.values()), some_of(sorted(old))
+        text = f"They were failed over {duration((facts.at - since) / 1000)} ago, and nothing copies them: {names}."
+        yield Finding("NO_SECOND_COPY", Severity.WARNING, text, state="NO_SECOND_COPY", since=since)
 
 
 @rule(LinkStatus, "QUOTA_EXCEEDED")

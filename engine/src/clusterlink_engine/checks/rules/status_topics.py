@@ -12,6 +12,7 @@ from clusterlink_engine.lifecycle.status.overview import TopicNow
 from clusterlink_engine.lifecycle.status.recent_losses import MINUTES
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.states import EXTRA_PARTITIONS, LOST_AT_SOURCE, ONLY_COPY, MirrorError, MirrorTopicState
+from clusterlink_proto.operations.table import Verb
 
 # A mirror that is further behind does not keep up, or waits for an open transaction.
 _BEHIND_MS = 60_000
@@ -95,7 +96,8 @@ def records_arrive(facts: TopicStatus) -> Iterator[Finding]:
         more = ", and it is still receiving more" if former.is_growing else ""
         text = f"The former source has {counted(former.records, 'offset')} that this topic does not have{more}."
         severity = Severity.ERROR if former.is_growing else Severity.WARNING
-        yield _found(topic, "FORMER_SOURCE_WRITTEN", severity, text, former.since.timestamp() * 1000)
+        found = _found(topic, "FORMER_SOURCE_WRITTEN", severity, text, former.since.timestamp() * 1000)
+        yield found._replace(follows_failover=topic.mirror.stop is Verb.FAILOVER)
     elif topic.has_warnings and list(described.warnings) != [described.range_warning]:
         yield _found(topic, "MAY_DIFFER", Severity.WARNING, " ".join(described.warnings))
     elif topic.lost:

@@ -12,7 +12,15 @@ from clusterlink_engine.base.printable import counted, printable, some_of
 from clusterlink_engine.cli.link import arguments as link_arguments
 from clusterlink_engine.cli.link import groups, readiness
 from clusterlink_engine.cli.shared import advice
-from clusterlink_engine.cli.shared.common import CALL_SECONDS, UsageError, ask, verb, verbs_of
+from clusterlink_engine.cli.shared.common import (
+    CALL_SECONDS,
+    UsageError,
+    add_question,
+    ask,
+    is_confirmed,
+    verb,
+    verbs_of,
+)
 from clusterlink_engine.cli.shared.estimates import print_estimate
 from clusterlink_engine.cli.shared.lag import time_of
 from clusterlink_engine.cli.shared.output import (
@@ -25,6 +33,7 @@ from clusterlink_engine.cli.shared.output import (
     show,
     table,
 )
+from clusterlink_engine.cli.shared.parser import EXIT_FAILURE
 from clusterlink_engine.configs import link_properties
 from clusterlink_proto import v1
 
@@ -57,6 +66,8 @@ def add(link: Any) -> None:
         if name in ("create", "update", "check"):
             link_arguments.add_connection(parser)
             link_arguments.add_configuration(parser)
+        if name == "update":
+            add_question(parser)
         if name in ("create", "update"):
             parser.add_argument("--dry-run", action="store_true", help=_DRY_RUN)
         if name == "check":
@@ -95,6 +106,7 @@ def add(link: Any) -> None:
     configuration = verbs_of(link, "configuration", "show and change the properties of a link")
     shown = verb(configuration, "list", "list all properties of a link", _list_configuration)
     changed = verb(configuration, "update", "change properties of a link", _update)
+    add_question(changed)
     for parser in (shown, changed):
         parser.add_argument("name", metavar="LINK")
     link_arguments.add_configuration(changed)
@@ -250,6 +262,11 @@ def _update(channel: grpc.Channel, options: argparse.Namespace) -> int:
         raise UsageError("nothing to change; name a new value, for example with --config")
     request = v1.UpdateLinkRequest(link=link)
     request.update_mask.paths.extend(fields)
+    if "retention_ms" in fields and not options.dry_run:
+        preview = ask(channel, v1.UpdateLinkRequest(link=link, update_mask=request.update_mask, validate_only=True))
+        effects = [consequence.text for consequence in preview.consequences if consequence.severe]
+        if effects and not is_confirmed(options, " ".join(effects)):
+            return EXIT_FAILURE
     return _send(channel, request, options)
 
 

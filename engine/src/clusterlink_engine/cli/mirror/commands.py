@@ -82,9 +82,11 @@ def add(mirror: Any) -> None:
     text = "use the topic if it exists, and has the records of its source at the same offsets; all of them are compared"
     create.add_argument("--adopt", action="store_true", help=text)
     create.add_argument("--dry-run", action="store_true", help="only validate and estimate the copy, change nothing")
-    update = verb(mirror, "update", "change for how long a mirror topic keeps records", _update)
+    update = verb(mirror, "update", "change the retention or the deletion protection of a mirror topic", _update)
     _add_name(update)
-    _add_retention(update, required=True)
+    _add_retention(update)
+    text = "whether the engine refuses to delete the mirror topic"
+    update.add_argument("--deletion-protection", type=str.lower, choices=("true", "false"), help=text)
     add_question(update)
     rebuild = add_mirror_command(mirror, OPERATIONS[Verb.REBUILD], _rebuild)
     _add_name(rebuild)
@@ -96,8 +98,13 @@ def add(mirror: Any) -> None:
 
 
 def _add_retention(parser: argparse.ArgumentParser, **options: Any) -> None:
-    text = "keep records for this time, such as 12h or 90d, or `forever`; `source` deletes them when the source does"
+    text = "keep records for this time, such as 12h or 90d, or `forever`; `source` deletes them when the source does, unless "
+    text += "the link has a retention"
     parser.add_argument("--retention", type=_retention, metavar="DURATION", help=text, **options)
+
+
+def _retention_text(retention_ms: int) -> str:
+    return {0: "", -1: "forever"}.get(retention_ms, duration(retention_ms / 1000))
 
 
 def _retention(text: str) -> int:
@@ -139,7 +146,9 @@ def show_mirror(options: argparse.Namespace, mirror: v1.MirrorTopic) -> int:
         ("lag", short_lag(mirror.lag) if mirror.HasField("lag") else ""),
         ("at failover", missing_records_of([lost]) if mirror.HasField("missing_at_failover") else ""),
         ("former source", _former_source(mirror)),
-        ("retention", {0: "", -1: "forever"}.get(mirror.retention_ms, duration(mirror.retention_ms / 1000))),
+        ("retention", _retention_text(mirror.retention_ms)),
+        ("retention of link", _retention_text(mirror.link_retention_ms)),
+        ("deletion protection", "on" if mirror.deletion_protection else ""),
         ("kept retention", ", ".join(f"{name}={value}" for name, value in sorted(mirror.kept_retention.items()))),
         ("sealed partitions", ", ".join(map(str, mirror.sealed_partitions))),
         ("last write", time_of(mirror.last_write_at) if mirror.HasField("last_write_at") else ""),
@@ -346,12 +355,16 @@ def _create_all(
 
 
 def _update(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    given = {"retention_ms": options.retention, "deletion_protection": options.deletion_protection}
+    if not (fields := [name for name, value in given.items() if value is not None]):
+        raise UsageError("nothing to change; add --retention or --deletion-protection")
     mirror = v1.MirrorTopic(name=options.name, link=options.link, retention_ms=options.retention)
+    mirror.deletion_protection = options.deletion_protection == "true"
     request = v1.UpdateMirrorTopicRequest(mirror_topic=mirror, validate_only=True)
-    request.update_mask.paths.append("retention_ms")
+    request.update_mask.paths.extend(fields)
     preview = ask(channel, request)
     effects = [consequence.text for consequence in preview.consequences if consequence.severe]
-    if not preview.consequences and options.retention != -1:  # An older engine does not judge the change.
+    if not preview.consequences and options.retention not in (-1, None):  # An older engine does not judge the change.
         effects = [f"{options.name} may delete old records at once."]
     if effects and not is_confirmed(options, " ".join(effects)):
         return EXIT_FAILURE

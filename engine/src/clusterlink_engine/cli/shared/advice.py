@@ -17,7 +17,8 @@ def action_lines(problem: v1.Problem) -> Iterator[str]:
         if action.command:
             yield f"{'Or: ' if number else 'Try:'} {printable(action.command)}"
         if action.terraform and problem.is_managed_by_terraform:
-            yield f"     In Terraform: {printable(action.terraform)}"
+            unless = ', unless failover_managed_by is "OPERATORS"' if action.is_for_operators else ""
+            yield f"     In Terraform{unless}: {printable(action.terraform)}"
 
 
 def texts(consequences: Iterable[v1.Consequence]) -> list[str]:

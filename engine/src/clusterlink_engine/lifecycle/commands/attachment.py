@@ -47,9 +47,10 @@ class Attachment:
             raise _exists(mirror, own.site.cluster.side)
         if detached is None:
             return await self._adopt(mirror, own, other)
-        if spec.automatic:
-            mirror = mirror.changed(retention_ms=detached.retention_ms)
-        elif detached.retention_ms and not spec.retention_ms:
+        has_other_retention = detached.retention_ms not in (0, mirror.retention_ms)
+        if has_other_retention and spec.automatic:
+            mirror = mirror.changed(retention_ms=detached.retention_ms, inherits_retention=False)
+        elif has_other_retention and not spec.retention_ms:
             raise FailedPreconditionError(
                 f'The topic "{mirror.name}" had its own retention, and would now delete all records that its source no '
                 "longer has. "

@@ -15,6 +15,7 @@ from clusterlink_engine.base.errors import (
     LimitExceededError,
 )
 from clusterlink_engine.base.printable import command_line, counted, some_of
+from clusterlink_engine.lifecycle.commands.mirror_topics import check_not_protected
 from clusterlink_engine.lifecycle.commands.remote_contact import RemoteContact, new_producer_id
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.older_sources import list_older
@@ -240,7 +241,17 @@ class Links:
                 )
 
     def check_empty(self, name: str, *, except_automatic: bool = False) -> None:
-        """Raise FailedPreconditionError if a link has routes or live mirror topics."""
+        """Raise FailedPreconditionError if a link has routes or live mirror topics, or if something of it is protected."""
+        if self._state.link(name).deletion_protection:
+            command = command_line("link update", [name], config="deletion.protection=false")
+            raise FailedPreconditionError(
+                f'The link "{name}" has deletion protection, so nothing was deleted. First run `{command}`, or apply '
+                "deletion_protection = false in Terraform.",
+                field="name",
+                reason="DELETION_PROTECTED",
+            )
+        for mirror in self._state.mirrors_of(name):
+            check_not_protected(mirror)
         if routes := sorted(route.name for route in self._state.routes.values() if route.link == name):
             raise FailedPreconditionError(
                 f'The link "{name}" has routes ({some_of(routes)}); delete them first with `clusterlink route delete`.',

@@ -6,12 +6,12 @@ that stop mirroring are in `stopping`.
 
 import asyncio
 import logging
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 
 from clusterlink_engine.admin import reassignments
-from clusterlink_engine.admin.destruction import OwnerChose
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.base.errors import (
     AlreadyExistsError,
@@ -19,7 +19,7 @@ from clusterlink_engine.base.errors import (
     InvalidArgumentError,
     LimitExceededError,
 )
-from clusterlink_engine.base.printable import counted
+from clusterlink_engine.base.printable import command_line, counted
 from clusterlink_engine.core.topic_rules import MAX_LINK_PARTITIONS
 from clusterlink_engine.lifecycle.commands.attachment import NAME_FIELD, Attachment
 from clusterlink_engine.lifecycle.commands.failback import prepare_outbound
@@ -30,24 +30,20 @@ from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
 from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
 from clusterlink_engine.lifecycle.status.writers import Writers
 from clusterlink_engine.lifecycle.steps.creation import SOURCE_FIELD, Creation, source_of
+from clusterlink_engine.lifecycle.steps.own_settings import OwnSettings
 from clusterlink_engine.lifecycle.steps.producer_blocks import log_kept_block
 from clusterlink_engine.lifecycle.steps.storing import link_of, removal_changes
 from clusterlink_engine.model import renaming, transition_table, transitions
 from clusterlink_engine.model.active_side import has_moved
 from clusterlink_engine.model.links import EARLIEST, Direction, Link
-from clusterlink_engine.model.mirrors import MIRRORED, STARTING, MirrorTopic, Origin, Phase, Seed, TopicDisposal
+from clusterlink_engine.model.mirrors import MIRRORED, STARTING, MirrorTopic, Origin, Phase, TopicDisposal
 from clusterlink_engine.model.properties import REPLICATION_FACTOR, value_of
 from clusterlink_engine.model.protection import check_not_awaited
 from clusterlink_engine.model.route_rules import check_not_in_use
 from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.model.stored import Stored
-from clusterlink_engine.model.topic_settings import (
-    FORCED,
-    retention_while_mirrored,
-    shortens_retention,
-)
-from clusterlink_engine.model.transition_table import Edit, Unchanged
+from clusterlink_engine.model.transition_table import Edit
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.wire.metadata import TopicInfo
 
@@ -61,6 +57,9 @@ _FIRST_PROBE_SECONDS = 5.0
 _ADOPTION_SECONDS = 10.0
 
 _RANGES_STAY = "its only warning is about diverged ranges, which only retention or `mirror repair --trim` ends"
+_PROTECTION = "deletion_protection"
+_CHANGEABLE = ("config", "retention_ms", "auto_repair", _PROTECTION)
+_SAME_SETTINGS = "it had these settings already"
 _REPLICAS_FIELD = "mirror_topic.replication_factor"
 
 
@@ -84,7 +83,7 @@ class MirrorTopics:
         self._topics = topics
         self._reconciler = reconciler
         self._creation = creation
-        self._history = history
+        self._own_settings = OwnSettings(context, history)
         self._attachment, self._set_aside_topic = attachment, set_aside_topic
         self._foreign = ForeignWrites(context, writers)
 
@@ -116,8 +115,9 @@ class MirrorTopics:
             raise InvalidArgumentError(text, field="mirror_topic.name")
         async with self._state.locked("mirror", name, validate_only=validate_only):
             existing = self._state.mirrors.get(name)
+            is_taken_over = existing is not None and _may_take_over(existing, spec)
             if existing is not None:
-                if not client_token or existing.client_token != client_token:
+                if not (is_taken_over or (client_token and existing.client_token == client_token)):
                     raise _exists(existing, spec)
             else:
                 self._check_link(link, spec)  # It may have changed while this request waited for the lock.
@@ -133,17 +133,23 @@ class MirrorTopics:
                     return mirror
                 if not exists:
                     self._creation.new.add(name)
-                earlier = [key_of("detached", name), key_of("former", name)]
-                if mirror.phase is Phase.COMPARING:  # The other records stay until the topic is adopted.
-                    earlier = list(self._state.partition_keys(name))
-                if link.name in self._state.older and self._begins_again(spec):
-                    earlier.append(key_of("older", link.name))
-                gone = [key for key in earlier if self._state.get(key) is not None]
+                gone = self._outdated_keys(mirror, spec)
                 await self._state.write(mirror, gone=gone, guard=lambda: self._check_link(link, spec))
+        if is_taken_over:
+            return await self._take_over(replace(spec, name=name), client_token, validate_only=validate_only)
         if waits and not spec.automatic and self._state.mirror(name).phase in (Phase.COMPARING, Phase.CONTINUING):
             with suppress(TimeoutError):
                 await asyncio.wait_for(self._reconciler.wait_until_left(name, *STARTING), _ADOPTION_SECONDS)
         return await self.until_created(name, settled=waits and not spec.automatic)
+
+    def _outdated_keys(self, mirror: MirrorTopic, spec: MirrorTopicSpec) -> Sequence[str]:
+        """Return the keys of the records that a new mirror topic replaces."""
+        earlier = [key_of("detached", mirror.name), key_of("former", mirror.name)]
+        if mirror.phase is Phase.COMPARING:  # The other records stay until the topic is adopted.
+            earlier = list(self._state.partition_keys(mirror.name))
+        if mirror.link in self._state.older and self._begins_again(spec):
+            earlier.append(key_of("older", mirror.link))
+        return [key for key in earlier if self._state.get(key) is not None]
 
     async def local_topics(self) -> Collection[str]:
         """Return the names of all topics of the local cluster."""
@@ -172,73 +178,80 @@ class MirrorTopics:
                     await self._coordinator.wait_until_settled(mirror)
         return self._state.mirror(name)
 
-    async def update(
-        self,
-        name: str,
-        link: str,
-        config: Mapping[str, str],
-        fields: Collection[str],
-        *,
-        replication_factor: int = 0,
-        retention_ms: int = 0,
-        repairs_itself: bool = False,
-        validate_only: bool,
-    ) -> Outcome:
+    async def update(self, wanted: MirrorTopicSpec, fields: Collection[str], *, validate_only: bool) -> Outcome:
         """Change the settings of a mirror topic.
 
         Args:
-            name: Name of the mirror topic.
-            link: Name of its link. If it is empty, any link is accepted.
-            config: All settings that the link does not synchronize.
-            fields: Fields to change. Only "config", "retention_ms" and "auto_repair" can be changed. With
-                "replication_factor", the request is rejected unless the topic already has that number of replicas, because
-                only a reassignment in Kafka can change it. The error has the command for that.
-            replication_factor: Requested number of replicas, or 0 for any.
-            retention_ms: See `MirrorTopic`.
-            repairs_itself: See `MirrorTopic`.
+            wanted: Its name, its link or an empty text, and the new values.
+            fields: Fields of the API to change. With "replication_factor", the request is rejected unless the topic already
+                has that number of replicas, because only a reassignment in Kafka can change it.
             validate_only: Only check the request.
 
         Raises:
             RequestError: The request is invalid.
         """
-        for field in fields:
-            if field not in ("config", "retention_ms", "auto_repair", "replication_factor"):
-                raise InvalidArgumentError(
-                    f'The field "{field}" of a mirror topic cannot be changed. Only "config", "retention_ms" and '
-                    '"auto_repair" can.',
-                    field=f"mirror_topic.{field}",
-                    reason="IMMUTABLE_FIELD",
+        for field in set(fields).difference(_CHANGEABLE, ["replication_factor"]):
+            raise InvalidArgumentError(
+                f'The field "{field}" of a mirror topic cannot be changed. Only these can: {", ".join(_CHANGEABLE)}.',
+                field=f"mirror_topic.{field}",
+                reason="IMMUTABLE_FIELD",
+            )
+        async with self._state.locked("mirror", wanted.name, validate_only=validate_only):
+            outcome = Outcome(wanted.name, self._state.mirror(wanted.name, wanted.link), note=_SAME_SETTINGS)
+            if set(fields) != {_PROTECTION}:  # A stopped mirror topic has no other setting.
+                outcome = await self._change_settings(outcome.record(), wanted, fields, validate_only=validate_only)
+            if _PROTECTION in fields and outcome.record().is_protected != wanted.is_protected and not validate_only:
+                outcome = Outcome(
+                    wanted.name, await self._state.change_mirror(wanted.name, is_protected=wanted.is_protected)
                 )
-        async with self._state.locked("mirror", name, validate_only=validate_only):
-            mirror = self._state.mirror(name, link)
-            transition_table.outcome(mirror, Edit.UPDATE)
-            owner = link_of(self._state, mirror.link)
-            wanted = dict(config) if "config" in fields else mirror.config
-            spec = MirrorTopicSpec(
-                mirror.link,
-                mirror.source_topic,
-                config=wanted,
-                replication_factor=replication_factor,
-                retention_ms=retention_ms if "retention_ms" in fields else mirror.retention_ms,
-            )
-            spec.check(owner.topic_config_sync.include)
-            if "replication_factor" in fields and mirror.direction is Direction.REMOTE_TO_LOCAL:
-                replicas = await self._require_replicas(name, replication_factor)
-                if replicas != mirror.replication_factor and not validate_only:
-                    # The topic watcher has not seen it yet. For example, it ignores paused mirror topics.
-                    mirror = await self._state.change_mirror(name, replication_factor=replicas)
-            repairs = repairs_itself if "auto_repair" in fields else mirror.repairs_itself
-            update = partial(
-                transitions.update, config=spec.config, retention_ms=spec.retention_ms, repairs_itself=repairs
-            )
-            if validate_only or (spec.config, spec.retention_ms) == (mirror.config, mirror.retention_ms):
-                return await apply_one(self._state, name, link, update, validate_only=validate_only)
-            await self._check_settings(spec.config)
-            if mirror.direction is Direction.REMOTE_TO_LOCAL and mirror.phase is not Phase.COMPARING:
-                await self._apply_own_settings(mirror, spec)
-            changed = await apply_one(self._state, name, link, update)
-            self._local_worker.flow(mirror).config_sync.run_now_for(mirror.name)
-            return changed
+            return outcome
+
+    async def _change_settings(
+        self, mirror: MirrorTopic, wanted: MirrorTopicSpec, fields: Collection[str], *, validate_only: bool
+    ) -> Outcome:
+        transition_table.outcome(mirror, Edit.UPDATE)
+        name, link = mirror.name, link_of(self._state, mirror.link)
+        spec = replace(
+            wanted,
+            config=wanted.config if "config" in fields else mirror.config,
+            retention_ms=wanted.retention_ms if "retention_ms" in fields else mirror.chosen_retention_ms,
+            repairs_itself=wanted.repairs_itself if "auto_repair" in fields else mirror.repairs_itself,
+        )
+        spec.check(link.topic_config_sync.include)
+        if "replication_factor" in fields and mirror.direction is Direction.REMOTE_TO_LOCAL:
+            replicas = await self._require_replicas(name, spec.replication_factor)
+            if replicas != mirror.replication_factor and not validate_only:
+                # The topic watcher has not seen it yet. For example, it ignores paused mirror topics.
+                mirror = await self._state.change_mirror(name, replication_factor=replicas)
+        update = partial(
+            transitions.update,
+            config=spec.config,
+            chosen_ms=spec.retention_ms,
+            link_ms=link.retention_ms,
+            repairs_itself=spec.repairs_itself,
+        )
+        if validate_only or (spec.config, spec.retention_ms or link.retention_ms) == (
+            mirror.config,
+            mirror.retention_ms,
+        ):
+            return await apply_one(self._state, name, link.name, update, validate_only=validate_only)
+        await self._check_settings(spec.config)
+        await self._own_settings.apply(mirror, update)
+        changed = await apply_one(self._state, name, link.name, update)
+        self._local_worker.flow(mirror).config_sync.run_now_for(name)
+        return changed
+
+    async def _take_over(self, spec: MirrorTopicSpec, client_token: str, *, validate_only: bool) -> MirrorTopic:
+        """Give an automatic mirror topic the values of a request to create it. It keeps its records."""
+        if not validate_only:
+            await self.until_created(spec.name, settled=False)
+        fields = [*_CHANGEABLE, *(["replication_factor"] if spec.replication_factor else [])]
+        outcome = await self.update(spec, fields, validate_only=validate_only)
+        if validate_only:
+            return self._state.mirror(outcome.name)
+        # The token comes last, so that a repeated request does what is left.
+        await self._state.change_mirror(spec.name, automatic=False, client_token=client_token)
+        return await self.until_created(spec.name)
 
     async def pause(self, name: str, link: str, *, validate_only: bool = False) -> Outcome:
         """Pause a mirror topic, and wait until nothing is written to it. With `validate_only`, only check the request."""
@@ -294,6 +307,7 @@ class MirrorTopics:
         """
         async with self._state.locked("mirror", name, validate_only=validate_only):
             mirror = self._state.mirror(name, link)
+            check_not_protected(mirror)
             phase = transition_table.outcome(mirror, disposal)
             if not is_forced:
                 check_not_in_use(mirror, self._state.routes.values())
@@ -349,7 +363,9 @@ class MirrorTopics:
             partition_count=len(source.partitions),
             replication_factor=spec.replication_factor or -1,
             config=dict(sorted(spec.config.items())),
-            retention_ms=spec.retention_ms,
+            retention_ms=spec.retention_ms or link.retention_ms,
+            inherits_retention=bool(link.retention_ms) and not spec.retention_ms,
+            is_protected=spec.is_protected,
             paused=spec.paused,
             client_token=client_token,
             automatic=spec.automatic,
@@ -409,20 +425,6 @@ class MirrorTopics:
             metadata={"command": reassignments.command(name, replicas, self._topics.cluster.bootstrap_servers)},
         )
 
-    async def _apply_own_settings(self, mirror: MirrorTopic, spec: MirrorTopicSpec) -> None:
-        """Apply an own retention, and reset removed settings. Topic config sync would wait for a source that may be lost."""
-        updated = transitions.update(mirror, spec.config, spec.retention_ms)
-        if isinstance(updated, Unchanged):
-            return
-        # Mirroring overrides some settings. A reset of the retention would let brokers delete records.
-        changes: dict[str, str | None] = dict.fromkeys(mirror.config.keys() - spec.config.keys() - FORCED.keys())
-        end = self._local_worker.flow(mirror).destination
-        if shortens_retention(mirror.own_retention, updated.own_retention, mirror.desired):
-            await self._history.before_retention(end.topics, mirror, spec.retention_ms)
-        if spec.retention_ms != mirror.retention_ms and mirror.phase is Phase.ACTIVE:
-            changes |= retention_while_mirrored(updated.own_retention, mirror.desired)
-        await end.admin.alter(mirror.name, changes, OwnerChose(updated.changed(desired={}, seed=Seed())))
-
     def _check_partitions(self, link: Link, added: int) -> None:
         """Raise LimitExceededError if automatic creation would give a link too many partitions."""
         present = sum(mirror.partition_count for mirror in self._state.mirrors_of(link.name))
@@ -445,11 +447,33 @@ class MirrorTopics:
         renaming.check_new_mirror(spec, current, self._state.mirrors.values())
 
 
+def check_not_protected(mirror: MirrorTopic) -> None:
+    """Raise FailedPreconditionError if a mirror topic may not be deleted."""
+    if mirror.is_protected:
+        command = command_line("mirror update", [mirror.name], deletion_protection="false")
+        raise FailedPreconditionError(
+            f'The mirror topic "{mirror.name}" has deletion protection, so nothing was deleted. First run `{command}`, or '
+            "apply deletion_protection = false in Terraform.",
+            field="name",
+            reason="DELETION_PROTECTED",
+        )
+
+
+def _may_take_over(existing: MirrorTopic, spec: MirrorTopicSpec) -> bool:
+    is_same = (existing.link, existing.source_topic, existing.direction) == (
+        spec.link,
+        spec.source_topic,
+        spec.direction,
+    )
+    is_leaving = existing.stop is not None or existing.phase in (Phase.DETACHING, Phase.DELETING)
+    return spec.takes_over and existing.automatic and is_same and not is_leaving
+
+
 def _exists(existing: MirrorTopic, spec: MirrorTopicSpec) -> AlreadyExistsError:
-    if existing.source_topic != spec.source_topic:
+    if (existing.link, existing.source_topic) != (spec.link, spec.source_topic):
         return AlreadyExistsError(
             f'The name "{existing.name}" belongs to the mirror topic of "{existing.source_topic}" on the link '
-            f'"{existing.link}". Give the mirror topic of "{spec.source_topic}" another name.',
+            f'"{existing.link}". Give the mirror topic of "{spec.source_topic}" on the link "{spec.link}" another name.',
             field=NAME_FIELD if spec.name else SOURCE_FIELD,
             reason="MIRROR_TOPIC_EXISTS",
         )

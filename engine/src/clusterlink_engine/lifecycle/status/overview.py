@@ -16,6 +16,7 @@ from clusterlink_engine.lifecycle.status.former_sources import FormerSource, For
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.samples import STEP_SECONDS, Point, Samples
 from clusterlink_engine.lifecycle.status.state_tracker import StateTracker
+from clusterlink_engine.model import unselected
 from clusterlink_engine.model.copy_progress import CopyProgress
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.lag import SILENT_MS, Heard, TopicLag, all_heard, combined, total
@@ -114,6 +115,7 @@ class LinkNow:
         copy: Progress of its backlog, or None if it has none.
         resting: Topics that its filters select, and whose mirror topics are paused or stopped.
         chained: Selected topics that get no mirror, because they are mirror topics themselves.
+        excluded: Automatic mirror topics that its filters do not select any more.
     """
 
     link: Link
@@ -129,6 +131,7 @@ class LinkNow:
     copy: CopyProgress | None = None
     resting: Sequence[str] = ()
     chained: Sequence[str] = ()
+    excluded: Sequence[str] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,6 +152,7 @@ class Overview:
 
     def __init__(self, context: LeaderContext, lags: Lags, states: StateTracker, former_sources: FormerSources) -> None:
         self.samples = Samples()
+        self._unselected: dict[str, tuple[object, Sequence[str]]] = {}
         self._view, self._local_worker, self._coordinator = context
         self._lags = lags
         self._states = states
@@ -329,7 +333,18 @@ class Overview:
             copy,
             select(automatic.filters, resting) if automatic.enable and resting else (),
             [name for task in runtime.discoveries if task.is_enabled for name in task.chained],
+            self._excluded(link, topics),
         )
+
+    def _excluded(self, link: Link, topics: Sequence[TopicNow]) -> Sequence[str]:
+        """Apply the filters only after a change, because expressions for thousands of names take long."""
+        key = (
+            link.auto_create_mirror_topics,
+            [(each.mirror.name, each.mirror.phase, each.mirror.automatic) for each in topics],
+        )
+        if link.name not in self._unselected or self._unselected[link.name][0] != key:
+            self._unselected[link.name] = key, unselected.excluded(link, (each.mirror for each in topics))
+        return self._unselected[link.name][1]
 
 
 class _Copied:

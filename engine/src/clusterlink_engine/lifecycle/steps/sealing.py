@@ -10,7 +10,7 @@ Each step gets one mirror topic, or a joint stop. A joint stop enters the next p
 """
 
 import logging
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 
 from clusterlink_engine.admin.destruction import OwnerChose
@@ -30,7 +30,14 @@ from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.setting_limits import is_harmless
 from clusterlink_engine.model.states import MirrorError, MirrorWarning
-from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, FORCED, RETENTION, longer_than_default, own_settings
+from clusterlink_engine.model.topic_settings import (
+    CLEANUP_POLICY,
+    FORCED,
+    RETENTION,
+    longer_than_default,
+    own_settings,
+    same_value,
+)
 from clusterlink_proto.operations.table import Verb
 
 log = logging.getLogger(__name__)
@@ -176,6 +183,13 @@ class Sealing:
         defaults = await self._local_worker.flow(mirror).destination.topics.default_settings()
         return longer_than_default(unchosen, mirror.remote_config, defaults)
 
+    async def _defaults(self, mirror: MirrorTopic) -> dict[str, str]:
+        """Return the defaults of the cluster for a promote. A failover does not spend time on them."""
+        if mirror.stop is not Verb.PROMOTE or mirror.direction is Direction.LOCAL_TO_REMOTE:
+            return {}
+        end = self._local_worker.flow(mirror).destination
+        return {**await end.admin.defaults(mirror.name), **await end.topics.default_settings()}
+
     async def _change_settings(self, mirror: MirrorTopic) -> dict[str, BrokerRefusedError]:
         admin = self._local_worker.flow(mirror).destination.admin
         present, explicit = await admin.settings_and_own(mirror.name)
@@ -184,8 +198,10 @@ class Sealing:
         latest = {name: value for name, value in mirror.overrides.items() if name in FORCED}
         wanted = own_settings({**following, **mirror.desired, **latest}, present)
         kept = await self._retention_of_source(mirror, [name for name in RETENTION if wanted.get(name, "") is None])
+        defaults = await self._defaults(mirror)
+        wanted |= {name: None for name, value in wanted.items() if _repeats(mirror, name, value, defaults)}
         changes = {name: value for name, value in (wanted | kept).items() if explicit.get(name) != value}
-        refusals = await admin.alter_what_is_allowed(mirror.name, changes, OwnerChose(mirror, kept))
+        refusals = await admin.alter_what_is_allowed(mirror.name, changes, OwnerChose(mirror, kept, defaults))
         # A cluster also rejects a setting that cannot be edited if the topic has the wanted value already.
         after = {**present, **{name: value for name, value in changes.items() if value and name not in refusals}}
         return {
@@ -228,3 +244,8 @@ class Sealing:
         failed = {index: read[index] for index in self._state.failures(mirror) if index in read and index not in ends}
         copied = await copied_ends(self._state, flow.destination.cluster, {mirror.name: failed}, _SLOW_SEAL_SECONDS)
         return read | copied.get(mirror.name, {}) | ends
+
+
+def _repeats(mirror: MirrorTopic, name: str, value: str | None, defaults: Mapping[str, str]) -> bool:
+    """Return whether a value only repeats a default, and no user has set it for this topic."""
+    return value is not None and name in defaults and name not in mirror.overrides and same_value(value, defaults[name])

@@ -14,6 +14,7 @@ from clusterlink_engine.lifecycle.steps.continuing import Continuing
 from clusterlink_engine.lifecycle.steps.creation import Creation
 from clusterlink_engine.lifecycle.steps.group_restore import GroupRestore
 from clusterlink_engine.lifecycle.steps.late_seals import LateSeals
+from clusterlink_engine.lifecycle.steps.own_settings import OwnSettings
 from clusterlink_engine.lifecycle.steps.producer_blocks import ProducerBlocks
 from clusterlink_engine.lifecycle.steps.promotion import Promotion
 from clusterlink_engine.lifecycle.steps.removal import Removal
@@ -64,7 +65,7 @@ def all_steps(
     clearing = Clearing(context, continuations, last_copies, history)
     blocks, removal, reversal = ProducerBlocks(context), Removal(context, clearing), Reversal(context)
     sealing, promotion = Sealing(context, guard, reversal), Promotion(context, blocks)
-    groups = GroupRestore(context)
+    groups, settings = GroupRestore(context), OwnSettings(context, history)
     restore_offsets = groups.restore_offsets
     return (
         alone(Phase.CLEARING, clearing.clear),
@@ -87,6 +88,10 @@ def all_steps(
         replace(
             alone(_has_unsecured_ranges, last_copies.secure_ranges, _RANGE_SECONDS, _CANCEL_SECONDS),
             activity="setting its diverged records aside",
+        ),
+        replace(
+            alone(settings.lacks_link_retention, settings.inherit_retention, cancel_seconds=_CANCEL_SECONDS),
+            activity="giving it the retention of its link",
         ),
         alone(lambda mirror: mirror.stopping.unsealed, LateSeals(context).write, _LEADERLESS_SECONDS),
         alone(lambda mirror: mirror.is_restoring and mirror.phase is Phase.ACTIVE, restore_offsets),

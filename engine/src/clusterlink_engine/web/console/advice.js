@@ -3,7 +3,7 @@
 import { call } from "./api.js";
 import { change } from "./commands/changes.js";
 import { checkLink, pauseLink } from "./commands/link.js";
-import { failOver } from "./commands/recovery.js";
+import { failBack, failOver } from "./commands/recovery.js";
 import { restore } from "./commands/restore.js";
 import { may } from "./commands/roles.js";
 import { cancelSwitchover } from "./commands/switchover.js";
@@ -25,6 +25,7 @@ const ACTIONS = {
   CHECK_LINK: { role: "viewer", isForMany: true, asksNothing: true, run: ([{ link }]) => checkLink(link) },
   PAUSE_LINK: { role: "operator", run: reading("LinkService/GetLink", pauseLink) },
   FAILOVER_ALL: { role: "operator", run: ([{ link }], done) => failOver(link, done) },
+  FAILBACK: { role: "operator", run: ([{ link }], done, role) => failBack(link, role, done) },
   FAILOVER: changing("FAILOVER"),
   ACKNOWLEDGE: changing("ACKNOWLEDGE"),
   CANCEL: { role: "operator", run: ([problem], done) => cancelTopic(problem, done) },

@@ -7,7 +7,12 @@ from clusterlink_provider.framework import convert, cty, planning
 from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics
 from clusterlink_provider.framework.provider import StateContext
 from clusterlink_provider.framework.server.core import Core, run_and_report
-from clusterlink_provider.framework.server.resource_identity import identify, require_same_identity
+from clusterlink_provider.framework.server.resource_identity import (
+    identify,
+    knows_place,
+    remember_place,
+    require_same_identity,
+)
 from clusterlink_provider.framework.server.upgrade_resource_state import upgrade_stored
 
 
@@ -41,10 +46,12 @@ def read(core: Core[Any], request: pb.ReadResource.Request) -> pb.ReadResource.R
         return response
     resource.record_existing(session, prior)
     context = StateContext(session, state=dict(prior), private=convert.private_from_pb(request.private))
+    context.knows_place = knows_place(context.private) or request.HasField("current_identity")
 
     def work() -> None:
-        require_same_identity(resource, session, prior, request.current_identity)
+        require_same_identity(resource, session, prior, context.private, request.current_identity)
         resource.read(context)
+        remember_place(resource, session, context.private)
 
     run_and_report(context.diagnostics, work)
     response.diagnostics.extend(core.messages(request, context.diagnostics))

@@ -7,7 +7,7 @@ from clusterlink_provider.framework import convert, cty, planning
 from clusterlink_provider.framework.paths import show
 from clusterlink_provider.framework.provider import ApplyContext, PlanContext
 from clusterlink_provider.framework.server.core import Core, run_and_report
-from clusterlink_provider.framework.server.resource_identity import identify
+from clusterlink_provider.framework.server.resource_identity import identify, remember_place, require_same_identity
 
 
 def plan(core: Core[Any], request: pb.PlanResourceChange.Request) -> pb.PlanResourceChange.Response:
@@ -30,6 +30,8 @@ def plan(core: Core[Any], request: pb.PlanResourceChange.Request) -> pb.PlanReso
     if proposed is not None:
         planned = planning.plan(schema, prior, proposed, config or {})
         context.planned, context.replace = planned.state, set(planned.replace)
+    if prior is not None:
+        require_same_identity(resource, core.session, prior, context.private)
     run_and_report(context.diagnostics, lambda: resource.plan(context))
     if context.is_destroying and proposed is not None:
         # Terraform plans the configuration only to refresh the state, and makes none of these changes.
@@ -59,7 +61,11 @@ def apply(core: Core[Any], request: pb.ApplyResourceChange.Request) -> pb.ApplyR
         private=convert.private_from_pb(request.planned_private),
     )
     step = resource.delete if planned is None else resource.create if prior is None else resource.update
+    if prior is not None:
+        require_same_identity(resource, core.session, prior, context.private)
     run_and_report(context.diagnostics, lambda: step(context))
+    if prior is None:
+        remember_place(resource, core.session, context.private)
     state = context.state
     if not cty.is_wholly_known(state):
         # Terraform rejects a state with unknown values, and would lose all of it.

@@ -10,6 +10,8 @@ from clusterlink_provider.framework.provider import Resource
 from clusterlink_provider.framework.server.core import Core
 from clusterlink_provider.framework.server.upgrade_resource_state import upgrade_stored
 
+_PLACE = "place"  # Key in the private data.
+
 
 def get_identity_schemas(
     core: Core[Any], _request: pb.GetResourceIdentitySchemas.Request
@@ -40,23 +42,38 @@ def identify(resource: Resource[Any], session: Any, state: Object | None) -> pb.
     return convert.identity_to_pb(resource.identity, found) if is_complete else None
 
 
+def remember_place(resource: Resource[Any], session: Any, private: dict[str, Any]) -> None:
+    """Store the parts of an identity that come from the provider. Terraform stores identities only from 1.12 on."""
+    if session is not None:
+        private[_PLACE] = {name: value for name, value in resource.identify(session, {}).items() if value is not None}
+
+
+def knows_place(private: dict[str, Any]) -> bool:
+    """Return whether `remember_place` was called for a state. Earlier providers did not."""
+    return _PLACE in private
+
+
 def require_same_identity(
-    resource: Resource[Any], session: Any, state: Object, stored: pb.ResourceIdentityData
+    resource: Resource[Any],
+    session: Any,
+    state: Object,
+    private: dict[str, Any],
+    stored: pb.ResourceIdentityData | None = None,
 ) -> None:
-    """Check that the stored identity matches the object that the provider would read.
+    """Check that the stored identity matches the object that the provider would read or change.
 
     Raises:
-        DiagnosticError: The provider is connected to another cluster, so it would read another
+        DiagnosticError: The provider is connected to another cluster, so it would use another
             object.
     """
-    before = convert.identity_from_pb(resource.identity, stored)
+    if session is None:
+        return
+    before = {**private.get(_PLACE, {}), **((stored and convert.identity_from_pb(resource.identity, stored)) or {})}
     now = resource.identify(session, state)
-    differing = [name for name, value in (before or {}).items() if value is not None and value != now[name]]
-    if before is not None and differing:
-        name = differing[0]
+    for name in (name for name, value in before.items() if value is not None and value != now.get(name)):
         raise DiagnosticError.of(
             "Identity does not match",
             f'The state of this {resource.type_name} was written with {name} = "{before[name]}", but the provider now uses '
-            f'"{now[name]}". Nothing was read. Check the provider\'s configuration. To create the object here, first remove it '
-            "from the state with `terraform state rm`.",
+            f'"{now.get(name)}". Nothing was read or changed. Check the provider\'s configuration. To create the object here, '
+            "first remove it from the state with `terraform state rm`.",
         )

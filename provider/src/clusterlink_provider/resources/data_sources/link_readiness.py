@@ -17,6 +17,7 @@ _FINDING: Final = {
     "text": computed("What the check has found.", cty.STRING),
     "command": computed("Command that helps. Null if there is none.", cty.STRING),
     "names": computed("The topics, groups, users, ACLs or quotas concerned, at most 100.", cty.list_of(cty.STRING)),
+    "ends_by_itself": computed("Whether it is `READY`, or ends without a change by a user, as a lag does.", cty.BOOL),
     "ignored": computed("Whether `ignore` names the check.", cty.BOOL),
 }
 
@@ -70,6 +71,7 @@ class LinkReadinessDataSource:
                     "text": finding.text,
                     "command": finding.command or None,
                     "names": list(finding.names),
+                    "ends_by_itself": finding.ends_by_itself,
                     "ignored": finding.ignored,
                 }
                 for finding in found.findings

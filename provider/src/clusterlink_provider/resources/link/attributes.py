@@ -9,6 +9,7 @@ from clusterlink_proto.link.table import ACL_FILTER, FIELDS, LINK
 from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.schema import NO_DEFAULT, Attribute, Nesting, Validator
 from clusterlink_provider.resources import validators
+from clusterlink_provider.resources.mirror_topic import retention
 
 _IN_PLACE: Final = "A change is made in place."
 _TYPES: Final = {
@@ -25,6 +26,7 @@ _VALIDATORS: Final[Mapping[Field, tuple[Validator, ...]]] = {
     FIELDS["mode"]: (validators.one_of(*FIELDS["mode"].choices, later=("SOURCE",)),),
     FIELDS["topic_prefix"]: (validators.legal_name,),
     FIELDS["mirror_start_offset"]: (validators.start_offset,),
+    FIELDS["retention_ms"]: (retention.valid,),
     FIELDS["config"]: (validators.no_null_values,),
     FIELDS["remote_cluster.bootstrap_servers"]: (validators.not_empty, validators.broker_addresses),
     FIELDS["remote_cluster.cluster_id"]: (),

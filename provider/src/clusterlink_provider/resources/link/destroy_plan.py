@@ -38,7 +38,6 @@ def wait_for_dependents(session: Session, is_done: Callable[[], bool]) -> Waited
 def _check_whole_destroy(context: PlanContext[Session], session: Session, name: str, disposal: str) -> None:
     """Report an error if the engine would refuse to delete the link after Terraform has destroyed everything else."""
     routes = try_read(lambda: session.routes_of(name)) or []
-    # Those that Terraform has created may belong to another configuration of the provider, which has its own process.
     topics = obstacles(
         [topic for topic in session.mirror_topics_of(name) if not topic.is_managed_by_terraform], disposal
     )
@@ -58,23 +57,59 @@ def _check_whole_destroy(context: PlanContext[Session], session: Session, name: 
         )
 
 
-def check(context: PlanContext[Session], session: Session, prior: Object) -> None:
-    """Warn of what happens to the mirror topics of a link, and of its routes."""
-    # Destroy follows the applied value, not the current configuration.
-    name, disposal = prior["name"], prior.get("on_destroy") or "REFUSE"
+def _warn_of_other_states(context: PlanContext[Session], session: Session, name: str, disposal: str) -> None:
+    """Name the live mirror topics that Terraform has created, and that this run does not have.
+
+    It is no error, because they may belong to another configuration of the provider, which has its own process.
+    """
+    managed = [topic for topic in session.mirror_topics_of(name) if topic.is_managed_by_terraform]
+
+    def others() -> list[str]:
+        return [topic for topic in obstacles(managed, "REFUSE") if not session.mirror_names.contains(topic)]
+
+    if wait_for_dependents(session, lambda: not others()) is not Waited.DONE and others():
+        effect = (
+            "fails them over"
+            if disposal == "FAILOVER"
+            else "destroys the other objects, and then fails to delete the link"
+        )
+        context.diagnostics.warning(
+            "Link has mirror topics of another state",
+            f"The link {name} has live mirror topics that Terraform has created, but not with this state or this configuration "
+            f"of the provider: {some_of(others())}. Unless they are destroyed first, apply {effect}.",
+        )
+
+
+def _check_obstacles(context: PlanContext[Session], session: Session, prior: Object, disposal: str) -> None:
+    """Report what keeps the engine from deleting a link."""
+    name = prior["name"]
     found = try_read(lambda: session.routes_of(name)) or []  # Apply reports an error of the engine.
     for route in found:
         recovery.refuse_destroy_of_route(context, route)
+    recovery.refuse_destroy_if_protected(context, "link", prior)
+    if protected := next((topic for topic in session.mirror_topics_of(name) if topic.deletion_protection), None):
+        recovery.refuse_destroy_if_protected(context, "mirror topic", convert.from_message(protected, {}))
     if context.is_destroying and context.planned is None and not context.diagnostics.has_errors:
         _check_whole_destroy(context, session, name, disposal)
-        if context.diagnostics.has_errors:
-            return
+    if context.diagnostics.has_errors:
+        return
+    if context.planned is None:
+        _warn_of_other_states(context, session, name, disposal)
     if routes := [route.name for route in found if not (route.gateways or session.planned_routes.destroys(route.name))]:
         context.diagnostics.warning(
             "Link has routes",
             f"The link {name} has routes ({some_of(routes)}), so apply will fail to delete it, unless it destroys them first. "
             "A route is replaced with its link if the name of the link changes, or with `replace_triggered_by`.",
         )
+
+
+def check(context: PlanContext[Session], session: Session, prior: Object) -> None:
+    """Warn of what happens to the mirror topics of a link, and of its routes."""
+    # Destroy follows the applied value, not the current configuration.
+    name, disposal = prior["name"], prior.get("on_destroy") or "REFUSE"
+    _check_obstacles(context, session, prior, disposal)
+    if context.diagnostics.has_errors:
+        return
     topics = session.mirror_topics_of(name)
     live = [topic for topic in topics if topic.state != v1.MIRROR_TOPIC_STATE_STOPPED]
     if context.is_destroying and disposal == "REFUSE":

@@ -5,6 +5,7 @@ The engine has the same rules, but reports errors only during apply.
 
 import grpc
 
+from clusterlink_proto import v1
 from clusterlink_proto.link.table import FIELDS
 from clusterlink_provider.engine_client import READ_SECONDS
 from clusterlink_provider.engine_errors import EngineError
@@ -20,6 +21,8 @@ from clusterlink_provider.resources.session import Session
 # Key in the private data of a plan: name of the link that a new one replaces. It reaches the create
 # only with Terraform 1.16 or newer.
 REPLACES = "replaces"
+
+_TITLES = {"RETENTION_SHORTENED": "Old records may be deleted", "EXCLUDED_TOPICS": "Excluded topics are still copied"}
 
 
 def plan(context: PlanContext[Session]) -> None:
@@ -154,7 +157,7 @@ def _validate_with_engine(context: PlanContext[Session], session: Session, plann
             session.client.create_link(message, token="", seconds=READ_SECONDS, validate_only=True)
             preflight.check_new_link(context, session, message)
         elif mask:
-            session.client.update_link(message, mask, seconds=READ_SECONDS, validate_only=True)
+            _warn_of(context, session.client.update_link(message, mask, seconds=READ_SECONDS, validate_only=True))
             if changes_connection:
                 preflight.check_update(context, session, message, mask)
             preflight.check_copy(context, session, message)
@@ -174,3 +177,8 @@ def _validate_with_engine(context: PlanContext[Session], session: Session, plann
                 preflight.check_new_link(context, session, message)
             return
         raise DiagnosticError(error.diagnostics) from error
+
+
+def _warn_of(context: PlanContext[Session], changed: v1.Link) -> None:
+    for said in changed.consequences:
+        context.diagnostics.warning(_TITLES.get(said.code, f"Link {changed.name} is changed"), said.text)

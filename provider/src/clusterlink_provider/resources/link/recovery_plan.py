@@ -6,6 +6,7 @@ from typing import Final
 from clusterlink_provider.framework.provider import PlanContext
 from clusterlink_provider.resources import drift, operators, recovery
 from clusterlink_provider.resources.link.schema import SCHEMA
+from clusterlink_provider.resources.mirror_topic import retention
 from clusterlink_provider.resources.mirror_topic.convert import has_moved
 from clusterlink_provider.resources.session import Planned, Session
 
@@ -19,6 +20,8 @@ def check_drift(context: PlanContext[Session], session: Session, name: str) -> b
 
     def is_protected(path: str, is_away: Callable[[], bool]) -> bool:
         group = path.partition(".")[0]
+        if group == "retention_ms":
+            return retention.was_lengthened(context.private, context.prior or {})
         if group == "mode" or SCHEMA.attributes[group].replace:
             return bool(session.mirror_topics_of(name) or session.routes_of(name))
         if group == "remote_cluster" and _CLUSTER_ID in drift.paths(context.private):
@@ -45,5 +48,6 @@ def check_forced_replacement(context: PlanContext[Session], session: Session, na
     session.link_names.record_plan(name, Planned.FORCED_REPLACEMENT)
     for route in session.routes_of(name):
         recovery.refuse_destroy_of_route(context, route, recovery.UNTAINT_ADVICE)
+    recovery.refuse_destroy_if_protected(context, "link", session.link_names.state_of(name) or {})
     if first is None and has_moved_topics(session, name):
         recovery.refuse_unasked_replacement(context, f"the link {name}", recovery.UNTAINT_ADVICE)

@@ -4,12 +4,13 @@ import time
 import uuid
 from dataclasses import replace
 
+from clusterlink_proto import v1
 from clusterlink_provider.engine_errors import EngineError, try_read
 from clusterlink_provider.framework import cty, planning
 from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ApplyContext, PlanContext, StateContext
-from clusterlink_provider.resources import drift, identities, operators
+from clusterlink_provider.resources import drift, identities, operators, problems, saved_plans
 from clusterlink_provider.resources.durations import timeout
 from clusterlink_provider.resources.failover import fail_over_link
 from clusterlink_provider.resources.link import convert, destroy_plan, plan, recovery_plan, security_rules, sync_rules
@@ -48,13 +49,18 @@ class LinkResource(identities.Importable):
         if link is None:
             context.state = None
         else:
+            _require_same_link(context, state, link)
             context.state = convert.from_message(link, planning.fill_defaults(SCHEMA, state))
             drift.record(context, SCHEMA, state)
             operators.store_moved(context, lambda: recovery_plan.has_moved_topics(session, link.name))
+            saved_plans.remember_topics(context.private, session.mirror_topics_of(link.name))
+            problems.record(context, link.name, is_link=True)
 
     def plan(self, context: PlanContext[Session]) -> None:
         """Check the plan."""
         plan.plan(context)
+        if context.prior is not None:
+            problems.check(context, SCHEMA, context.prior["name"])
 
     def create(self, context: ApplyContext[Session]) -> None:
         """Create the link. If the response was lost, keep the link in the state, because it may exist."""
@@ -62,7 +68,7 @@ class LinkResource(identities.Importable):
         seconds = timeout(planned, "create")
         message = convert.to_message(planned, context.config)
         replaced = context.private.pop(plan.REPLACES, "")
-        drift.clear(context.private)  # Terraform passes on the private data of a replaced link.
+        context.private.clear()  # Terraform passes on the private data of a replaced link.
         try:
             link = session.client.create_link(message, token=str(uuid.uuid4()), seconds=seconds, replaces=replaced)
         except EngineError as error:
@@ -83,8 +89,13 @@ class LinkResource(identities.Importable):
         session, planned, prior = require(context), context.planned, context.prior or {}
         seconds = timeout(planned, "update")
         message = convert.to_message(planned, context.config)
+        mask = convert.changed_fields(prior, planned)
+        if (found := session.client.get_link(message.name)) is not None:
+            present = convert.from_message(found, prior)
+            changes = saved_plans.overwritten(context, present, (tuple(field.split(".")) for field in mask))
+            saved_plans.refuse_if(context, [*saved_plans.differing(context, present, ["link_id"]), *changes])
         try:
-            if mask := convert.changed_fields(prior, planned):
+            if mask:
                 session.client.update_link(message, mask, seconds=seconds)
             if prior.get("paused") != planned["paused"]:
                 session.client.set_link_paused(message.name, planned["paused"], seconds=seconds)
@@ -111,7 +122,13 @@ class LinkResource(identities.Importable):
         session, prior = require(context), context.prior or {}
         name, seconds = prior["name"], timeout(prior, "delete")
         deadline, detach = time.monotonic() + seconds, prior.get("on_destroy") == "DETACH"
+        if (found := session.client.get_link(name)) is not None:
+            changes = saved_plans.differing(
+                context, convert.from_message(found, prior), ["link_id", "deletion_protection"]
+            )
+            saved_plans.refuse_if(context, changes)
         _wait_until_empty(session, prior, deadline)
+        saved_plans.refuse_if(context, saved_plans.unplanned_topics(context, session.client.list_mirror_topics(name)))
         # The engine would refuse only after the failover, which cannot be undone.
         if prior.get("on_destroy") == "FAILOVER" and (
             routes := [route.name for route in session.client.routes_if_any() if route.link == name]
@@ -136,6 +153,16 @@ class LinkResource(identities.Importable):
                     raise
         session.links.record_deletion(name)
         context.state = None
+
+
+def _require_same_link(context: StateContext[Session], state: Object, link: v1.Link) -> None:
+    """Refuse another link of the same name if the state does not know its cluster, because the endpoint may be wrong."""
+    if not context.knows_place and state.get("link_id") not in (None, link.link_id):
+        raise DiagnosticError.of(
+            "Link is not the one in the state",
+            f"The link {link.name} of the engine at {require(context).client.endpoint} has another link_id than the state. "
+            "Check the provider's endpoint. If the link was created again, run `terraform state rm ADDRESS`, and import it.",
+        )
 
 
 def _wait_until_empty(session: Session, link: Object, deadline: float) -> None:

@@ -62,6 +62,7 @@ def to_message(state: Object) -> v1.MirrorTopic:
         retention_ms=retention if isinstance(retention := state.get("retention_ms"), int) else 0,
         paused=state["status"] == "PAUSED",
         auto_repair=state.get("on_failed") == REPAIR,
+        deletion_protection=state.get("deletion_protection") is True,
         direction=v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE if is_reversed else v1.MIRROR_DIRECTION_UNSPECIFIED,
     )
 
@@ -93,6 +94,7 @@ def from_message(topic: v1.MirrorTopic, base: Object) -> Object:
         "replication_factor": own_factor or topic.replication_factor or None,
         "config": config,
         "retention_ms": base.get("retention_ms") if status(topic) in FINAL else topic.retention_ms or None,
+        "deletion_protection": topic.deletion_protection,
         "partitions": topic.partition_count,
         "source_topic_id": topic.source_topic_id or None,
         "observed_status": state_of(topic),

@@ -47,6 +47,7 @@ def refuse_if_in_use(context: PlanContext[Session], prior: Object) -> None:
 
 def check(context: PlanContext[Session], prior: Object) -> None:
     """Report a destroy that deletes data, that leaves something behind, or that the engine would refuse."""
+    recovery.refuse_destroy_if_protected(context, "mirror topic", prior)
     if prior.get("producers_blocked") and prior.get("status") in FINAL:
         context.diagnostics.warning(
             "Producers stay blocked", f"The source of {prior['id']} rejects producers. {BLOCK_ADVICE}"
@@ -98,7 +99,7 @@ def _check_kept_topic(context: PlanContext[Session], prior: Object, topic: str) 
             f"{prior['id']} is {convert.state_of(found)}, and not yet a copy of its source. Destroy deletes {topic}, "
             'although on_destroy = "KEEP_TOPIC". To keep it, wait until it is ACTIVE.',
         )
-    elif not found.retention_ms:
+    elif not (found.retention_ms or found.link_retention_ms):
         context.diagnostics.warning(
             "Topic keeps unlimited retention",
             f"Destroy ends the mirroring of {prior['id']}, and keeps {topic} with its data and with the settings of a mirror, "

@@ -6,6 +6,7 @@ from clusterlink_proto import v1
 from clusterlink_provider.engine_errors import try_read
 from clusterlink_provider.framework.diagnostics import DiagnosticError
 from clusterlink_provider.framework.planning import Object
+from clusterlink_provider.resources import operators
 from clusterlink_provider.resources.session import Session
 
 REBUILD: Final = "REBUILD"
@@ -51,9 +52,12 @@ def repair(session: Session, name: str, link: str, seconds: float) -> v1.MirrorT
     return result.mirror_topic
 
 
-def advice(problem: v1.Problem, planned: Object) -> str:
+def advice(session: Session | None, problem: v1.Problem, planned: Object) -> str:
     """Return the sentences of the engine on what to do."""
-    sentences = [problem.help, *(f"{step.terraform} {step.effect}." for step in problem.actions if step.terraform)]
+    sentences = [problem.help]
+    for step in (step for step in problem.actions if step.terraform):
+        is_command = step.is_for_operators and operators.are_in_charge(session)
+        sentences.append(f"{f'`{step.command}`' if is_command else step.terraform} {step.effect}.")
     if planned.get("on_failed") == REBUILD and is_protected(problem, planned):
         sentences.append(f'on_failed = "{REBUILD}" does not delete such a topic; "{REBUILD_ONLY_COPY}" would.')
     return " ".join(filter(None, sentences)) or "`clusterlink status` shows what helps."

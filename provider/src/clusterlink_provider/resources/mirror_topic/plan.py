@@ -14,7 +14,7 @@ from clusterlink_provider.framework.cty import UNKNOWN, Unknown
 from clusterlink_provider.framework.diagnostics import DiagnosticError, sentence
 from clusterlink_provider.framework.planning import Object, is_known
 from clusterlink_provider.framework.provider import PlanContext
-from clusterlink_provider.resources import operators
+from clusterlink_provider.resources import operators, problems
 from clusterlink_provider.resources.mirror_topic import (
     convert,
     destroy_plan,
@@ -27,6 +27,7 @@ from clusterlink_provider.resources.mirror_topic import (
     source_wait,
     stop_history,
     stop_plan,
+    vanished,
 )
 from clusterlink_provider.resources.mirror_topic.convert import FAILED, FINAL, REVERSED
 from clusterlink_provider.resources.mirror_topic.schema import SCHEMA
@@ -46,6 +47,8 @@ def plan(context: PlanContext[Session]) -> None:
     with running(context):
         _plan(context)
     _merge_warnings(context)
+    if context.prior is not None:
+        problems.check(context, SCHEMA, context.prior["link"])
 
 
 def _merge_warnings(context: PlanContext[Session]) -> None:
@@ -66,6 +69,9 @@ def _merge_warnings(context: PlanContext[Session]) -> None:
 
 def _plan(context: PlanContext[Session]) -> None:
     prior, planned, session = context.prior, context.planned, context.session
+    if prior is not None and vanished.is_missing(prior):
+        vanished.plan(context, prior)
+        return
     if prior is not None and postponed.is_postponed(prior):
         if session is not None and planned is not None:
             naming.plan(context, session, planned)
@@ -226,7 +232,7 @@ def _plan_accepted_failure(context: PlanContext[Session], planned: Object, prior
         context.diagnostics.warning(
             "Mirror topic has failed",
             f"{prior['id']} cannot continue: {sentence(str(prior.get('error')))} The configuration accepts this, as long as "
-            f'it has status = "FAILED". {failure.advice(failure.problem_of(context.session, prior), planned)}',
+            f'it has status = "FAILED". {failure.advice(context.session, failure.problem_of(context.session, prior), planned)}',
             ("status",),
         )
         return
@@ -255,7 +261,8 @@ def _plan_failed(context: PlanContext[Session], prior: Object, planned: Object) 
     if not last_applied.will_rebuild(prior, planned) or failure.is_protected(problem, planned):
         context.diagnostics.warning(
             "Mirror topic has failed",
-            f"{prior['id']} cannot continue: {reason} Apply will refuse to change it. {failure.advice(problem, planned)}",
+            f"{prior['id']} cannot continue: {reason} Apply will refuse to change it. "
+            f"{failure.advice(context.session, problem, planned)}",
             ("status",),
         )
         return
@@ -289,7 +296,7 @@ def _plan_stop(context: PlanContext[Session], prior: Object, planned: Object) ->
             wanted,
             "Failed mirror topic cannot be promoted",
             f"{prior['id']} will never have all records of its source: {sentence(str(prior.get('error')))} "
-            f"{failure.advice(failure.problem_of(context.session, prior), planned)}",
+            f"{failure.advice(context.session, failure.problem_of(context.session, prior), planned)}",
         )
         return
     stop_plan.check_new_stop(context, prior, planned)
@@ -322,11 +329,18 @@ def _validate_create(context: PlanContext[Session], session: Session, planned: O
                 _plan_copy(context, planned, planned["initial_direction"])
         return
     try:
-        _try_create(session, planned)
+        found = _try_create(session, planned)
     except EngineError as error:
         _report_create_error(context, session, planned, error)
-    else:
+        return
+    if not found.automatic:
         _plan_copy(context, planned, planned["initial_direction"])
+        return
+    text = f"The link has created {found.link}/{found.name} already. It keeps its records, and gets these values."
+    context.diagnostics.warning("Automatic mirror topic is taken over", text, ("source_topic",))
+    before = {"id": f"{found.link}/{found.name}", "retention_ms": found.retention_ms or found.link_retention_ms or None}
+    if planned["retention_ms"] is not None or found.retention_ms:
+        retention.warn_if_shortened(context.diagnostics, before, planned)
 
 
 def _plan_copy(context: PlanContext[Session], topic: Object, direction: object) -> None:
@@ -336,9 +350,9 @@ def _plan_copy(context: PlanContext[Session], topic: Object, direction: object) 
         )
 
 
-def _try_create(session: Session, planned: Object) -> None:
-    """Raise EngineError if the engine would refuse the create."""
-    session.client.create_mirror_topic(
+def _try_create(session: Session, planned: Object) -> v1.MirrorTopic:
+    """Return the mirror topic of a create, or raise EngineError if the engine would refuse it."""
+    return session.client.create_mirror_topic(
         convert.to_message(planned),
         token="",
         seconds=_CHECK_SECONDS,
@@ -378,12 +392,13 @@ def _report_create_error(context: PlanContext[Session], session: Session, planne
             # The object is in the state, so this create is the second half of a replacement.
             return
         found = session.client.get_mirror_topic(name)
-        if found is not None and found.source_topic == planned["source_topic"]:
+        if found is not None and (found.link, found.source_topic) == (planned["link"], planned["source_topic"]):
             identifier = f"{found.link}/{found.name}"
+            owner = "Terraform has created it, so another state may have it. " if found.is_managed_by_terraform else ""
             context.diagnostics.error(
                 "Mirror topic already exists",
-                f"The engine already has a mirror topic {identifier}. To manage it here, import it (`terraform import ADDRESS "
-                f"{identifier}`, or an import block with this id). {SET_ASIDE_ADVICE}",
+                f"The engine already has a mirror topic {identifier}. {owner}To manage it here, import it (`terraform "
+                f"import ADDRESS {identifier}`, or an import block with this id). {SET_ASIDE_ADVICE}",
                 ("source_topic",),
             )
             return

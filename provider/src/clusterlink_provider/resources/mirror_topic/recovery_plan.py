@@ -20,7 +20,11 @@ def check_drift(context: PlanContext[Session], session: Session, prior: Object, 
         planned = context.planned or planned
 
     def is_protected(path: str) -> bool:
-        if path == "retention_ms" and retention.may_shorten(prior, planned):
+        if path == "retention_ms" and operators.have_moved(context):
+            return retention.may_shorten(
+                prior, planned
+            )  # A failover must not cause an update that records an older change.
+        if path == "retention_ms" and retention.was_lengthened(context.private, prior):
             return True
         pauses = (path, prior["status"], planned["status"]) == ("status", "ACTIVE", "PAUSED")
         if not (pauses or path in ("source_topic", "retention_ms")):
@@ -68,7 +72,7 @@ def check_forced_replacement(context: PlanContext[Session], session: Session, pl
     if first is Planned.REPLACEMENT or (topic := session.client.get_mirror_topic(name, state["link"])) is None:
         return
     state = convert.from_message(topic, state)
-    if state["deleted_on_destroy"]:
+    if state["deleted_on_destroy"] or state["deletion_protection"]:
         destroy_plan.check(context, state)
     else:
         destroy_plan.refuse_if_in_use(context, state)

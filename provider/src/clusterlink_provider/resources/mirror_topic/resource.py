@@ -4,11 +4,11 @@ from collections.abc import Callable
 
 from clusterlink_proto import v1
 from clusterlink_provider.engine_errors import EngineError, try_read
-from clusterlink_provider.framework import cty, hcl, planning
+from clusterlink_provider.framework import cty, planning
 from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ApplyContext, PlanContext, StateContext
-from clusterlink_provider.resources import cutover_texts, drift, identities, operators
+from clusterlink_provider.resources import cutover_texts, drift, identities, operators, problems, saved_plans
 from clusterlink_provider.resources.durations import timeout
 from clusterlink_provider.resources.mirror_topic import (
     convert,
@@ -21,6 +21,7 @@ from clusterlink_provider.resources.mirror_topic import (
     source_wait,
     stop_history,
     stopping,
+    vanished,
 )
 from clusterlink_provider.resources.mirror_topic.convert import FAILED, FINAL
 from clusterlink_provider.resources.mirror_topic.schema import SCHEMA
@@ -59,7 +60,7 @@ class MirrorTopicResource(identities.Importable):
             topic = session.read_mirror_topic(state["name"], state["link"])
             why = postponed.reason(session, state) if topic is None and postponed.is_postponed(state) else None
         if topic is None:
-            context.state = postponed.state_of(state, why) if why else None
+            context.state = postponed.state_of(state, why) if why else vanished.state_of(state)
         else:
             stop_history.store_unseen_stop(context.private, state, topic)
             stop_history.store_stop(context.private, topic)
@@ -68,9 +69,10 @@ class MirrorTopicResource(identities.Importable):
                 cutover_texts.report_warnings(context.diagnostics, [topic])
                 last_applied.store_unfinished(context.private, False)
             context.state = convert.from_message(topic, planning.fill_defaults(SCHEMA, state))
-            if not postponed.is_postponed(state):
+            if not (postponed.is_postponed(state) or vanished.is_missing(state)):
                 drift.record(context, SCHEMA, state)
             operators.store_moved(context, lambda: convert.has_moved(topic))
+            problems.record(context, topic.link, is_link=False)
 
     def plan(self, context: PlanContext[Session]) -> None:
         """Check the plan."""
@@ -115,7 +117,7 @@ class MirrorTopicResource(identities.Importable):
         if topic.paused != message.paused:
             topic = session.client.set_mirror_topic_paused(topic.name, topic.link, message.paused, seconds=seconds)
             context.state = convert.from_message(topic, planned)
-        _refuse_failed(topic, planned)
+        _refuse_failed(session, topic, planned)
         last_applied.store_status(context.private, planned)
 
     def update(self, context: ApplyContext[Session]) -> None:
@@ -150,6 +152,13 @@ class MirrorTopicResource(identities.Importable):
         # need another `on_destroy` before it can be replaced.
         context.state = convert.from_message(topic, planned)
         is_stopped = context.state["status"] in FINAL
+        saved_plans.refuse_if(context, _changes_before_update(context, topic))
+        if planned["deletion_protection"] != prior["deletion_protection"]:
+            message, seconds = convert.to_message(planned), timeout(planned, "update")
+            topic = _change(
+                context, lambda: session.client.update_mirror_topic(message, ["deletion_protection"], seconds=seconds)
+            )
+            context.state = convert.from_message(topic, planned)
         if (is_stopped or planned["status"] in FINAL) and recovery_plan.is_left_to_operators(session, context.config):
             # They may have taken another step since the plan. The next refresh shows it, and what is left to change.
             context.state |= {name: planned[name] for name in ("status", "config", "retention_ms", "on_failed")}
@@ -158,8 +167,6 @@ class MirrorTopicResource(identities.Importable):
             drift.clear(context.private)
             drift.expect(context.private, "retention_ms", topic.retention_ms or None)
             return
-        if not is_stopped:
-            _require_known_retention(context, topic)
         self._change_all(context, session, topic, _wanted(prior, planned, convert.from_message(topic, prior)))
         if context.state is not None and not is_stopped:
             context.state["config"] = planned["config"]  # The next refresh finds the settings of other clients.
@@ -183,7 +190,7 @@ class MirrorTopicResource(identities.Importable):
                 topic = _change(context, lambda: client.rebuild_mirror_topic(name, link, seconds=seconds))
                 stop_history.store_mirror_id(context.private, topic)
             else:
-                _refuse_failed(topic, planned)
+                _refuse_failed(session, topic, planned)
         message = convert.to_message(planned)
         if not is_stopped and (planned.get("config") or {}) != dict(topic.config):
             topic = _change(context, lambda: client.update_mirror_topic(message, ["config"], seconds=seconds))
@@ -197,15 +204,17 @@ class MirrorTopicResource(identities.Importable):
                 context, lambda: client.set_mirror_topic_paused(name, link, message.paused, seconds=seconds)
             )
         context.state = convert.from_message(topic, context.planned)
-        _refuse_failed(topic, planned)
+        _refuse_failed(session, topic, planned)
         _change_replicas(context, session, topic)  # Last, because it usually fails.
 
     def delete(self, context: ApplyContext[Session]) -> None:
         """Detach the mirror topic or delete its topic, depending on `on_destroy`."""
         session, prior = require(context), context.prior or {}
         disposal = _DISPOSALS[prior.get("on_destroy") or "KEEP_TOPIC"]
-        if not postponed.is_postponed(prior):
+        if not (postponed.is_postponed(prior) or vanished.is_missing(prior)):
             with running(context):
+                if (topic := session.client.get_mirror_topic(prior["name"], prior["link"])) is not None:
+                    saved_plans.refuse_if(context, _changes_before_destroy(context, topic))
                 session.client.delete_mirror_topic(
                     prior["name"], prior["link"], disposal, seconds=timeout(prior, "delete")
                 )
@@ -226,17 +235,35 @@ def _wanted(prior: Object, planned: Object, present: Object) -> Object:
     return wanted | {"config": {name: value for name, value in config.items() if name in after or name not in before}}
 
 
-def _require_known_retention(context: ApplyContext[Session], topic: v1.MirrorTopic) -> None:
-    """Refuse to replace a retention that the plan has not seen, because that can delete records without a warning."""
-    prior, present = context.prior or {}, topic.retention_ms or None
-    if len({prior["retention_ms"], context.planned["retention_ms"], present}) == 3:
-        context.state = prior
-        raise DiagnosticError.of(
-            "Retention was changed after the plan",
-            f"Another client has changed retention_ms of {prior['id']} to {hcl.expression(present)}, so apply changed "
-            "nothing. Plan again.",
-            ("retention_ms",),
-        )
+def _changes_before_update(context: ApplyContext[Session], topic: v1.MirrorTopic) -> list[str]:
+    """Return the values that the update has relied on, and that another client has changed."""
+    prior, planned = context.prior or {}, context.planned
+    present = convert.from_message(topic, prior)
+    changes = saved_plans.differing(context, present, ["source_topic"])
+    if present["status"] in FINAL and recovery_plan.is_left_to_operators(context.session, context.config):
+        return changes  # Nothing is sent.
+    if last_applied.will_rebuild(prior, planned) or last_applied.will_repair(prior, planned):
+        changes += saved_plans.differing(context, present, ["status"])
+    settings = [("config", name) for name in {**(prior["config"] or {}), **(planned["config"] or {})}]
+    return [
+        *dict.fromkeys(changes + saved_plans.overwritten(context, present, [("status",), ("retention_ms",), *settings]))
+    ]
+
+
+def _changes_before_destroy(context: ApplyContext[Session], topic: v1.MirrorTopic) -> list[str]:
+    """Return the values that decide what a destroy deletes or forgets, and that another client has changed."""
+    prior = context.prior or {}
+    present = convert.from_message(topic, prior)
+    changes = saved_plans.differing(context, present, ["source_topic", "direction"])
+    # A failed mirror may have the only copy of records.
+    decisive = (*FINAL, FAILED) if present["deleted_on_destroy"] else FINAL
+    if present["status"] != prior["status"] and (present["status"] in decisive or prior["status"] in FINAL):
+        changes.append("status")
+    if present["deleted_on_destroy"] and not prior.get("deleted_on_destroy", True):
+        changes.append("deleted_on_destroy")
+    if present["deleted_on_destroy"] and stop_history.is_another_topic(context.private, topic):
+        changes.append("the id of its topic")
+    return changes
 
 
 def _change(context: ApplyContext[Session], change: Callable[[], v1.MirrorTopic]) -> v1.MirrorTopic:
@@ -272,13 +299,13 @@ def _find(session: Session, wanted: v1.MirrorTopic) -> v1.MirrorTopic | None:
     return next((topic for topic in topics if topic.source_topic == wanted.source_topic), None)
 
 
-def _refuse_failed(topic: v1.MirrorTopic, planned: Object) -> None:
+def _refuse_failed(session: Session, topic: v1.MirrorTopic, planned: Object) -> None:
     """Raise DiagnosticError for a failure that the configuration does not accept."""
     if convert.status(topic) != FAILED or planned["status"] == FAILED:
         return
     raise DiagnosticError.of(
         "Mirror topic has failed",
         f"{topic.link}/{topic.name} stopped with {topic.problem.reason or f'{topic.error}: {topic.error_message}'}\n\n"
-        f"Apply changed nothing, and the mirrored records are kept. {failure.advice(topic.problem, planned)}",
+        f"Apply changed nothing, and the mirrored records are kept. {failure.advice(session, topic.problem, planned)}",
         ("status",),
     )

@@ -1,9 +1,12 @@
 """What the plan says about the retention of a mirror topic."""
 
+from typing import Any
+
 from clusterlink_provider.framework.cty import Value
 from clusterlink_provider.framework.diagnostics import Diagnostics
 from clusterlink_provider.framework.paths import Path
 from clusterlink_provider.framework.planning import Object
+from clusterlink_provider.resources import drift
 
 
 def valid(value: Value, path: Path, diagnostics: Diagnostics) -> None:
@@ -19,6 +22,11 @@ def may_shorten(prior: Object, planned: Object) -> bool:
     return not (after in (-1, before) or (isinstance(before, int) and isinstance(after, int) and 0 < before < after))
 
 
+def was_lengthened(private: dict[str, Any], prior: Object) -> bool:
+    """Return whether a return to `retention_ms` as it was before a change from outside may delete records."""
+    return may_shorten(prior, {"retention_ms": drift.earlier_number(private, "retention_ms")})
+
+
 def check(diagnostics: Diagnostics, prior: Object, planned: Object) -> None:
     """Warn of a retention that has no effect yet, and of a change that deletes records. `prior` is empty for a new one."""
     config = planned.get("config")
@@ -29,7 +37,13 @@ def check(diagnostics: Diagnostics, prior: Object, planned: Object) -> None:
             "deletes records when its source does. To keep them longer or shorter now, set retention_ms.",
             ("config",),
         )
-    if prior and may_shorten(prior, planned):
+    if prior:
+        warn_if_shortened(diagnostics, prior, planned)
+
+
+def warn_if_shortened(diagnostics: Diagnostics, prior: Object, planned: Object) -> None:
+    """Warn of a change of `retention_ms` that may delete records."""
+    if may_shorten(prior, planned):
         diagnostics.warning(
             "Old records may be deleted",
             f"With another retention_ms, {prior['id']} may delete old records at once, also if its source no longer has them.",

@@ -90,8 +90,8 @@ SCHEMA = Schema(
         ),
         "retention_ms": optional(
             "Time in milliseconds for which the mirror keeps records, longer or shorter than its source; `-1` for "
-            "no limit. It also applies after a promote or failover. Default: none, so the mirror deletes records when its "
-            "source does. A change is made in place, and can delete old records at once.",
+            "no limit. It also applies after a promote or failover. Default: that of the link, or else the mirror deletes "
+            "records when its source does. A change is made in place, and can delete old records at once.",
             cty.NUMBER,
             retention.valid,
         ),
@@ -105,6 +105,12 @@ SCHEMA = Schema(
             cty.STRING,
             validators.one_of("KEEP_TOPIC", "DELETE_TOPIC", "DELETE_TOPIC_WITH_DATA"),
             default="KEEP_TOPIC",
+        ),
+        "deletion_protection": optional(
+            "Whether the engine refuses to delete the mirror topic or its link. It also holds if the resource is removed from "
+            "the configuration. Default `false`. A change is made in place.",
+            cty.BOOL,
+            default=False,
         ),
         "adopt": optional(
             "Whether a topic that exists already becomes the mirror, for example after the engine's state was lost. The "

@@ -44,6 +44,11 @@ def store_mirror_id(private: dict[str, Any], topic: v1.MirrorTopic) -> None:
         private[_RESTORED_AT] = topic.restored_at.ToMilliseconds()
 
 
+def is_another_topic(private: dict[str, Any], topic: v1.MirrorTopic) -> bool:
+    """Return whether the mirror has another id than the stored one."""
+    return private.get(_MIRROR_ID) not in (None, "", topic.topic_id)
+
+
 def store_unseen_stop(private: dict[str, Any], before: Object, topic: v1.MirrorTopic) -> None:
     """Store a stop if a mirror topic was restored since it had the state `before`."""
     ids = (topic.source_topic_id, topic.topic_id)

@@ -9,7 +9,7 @@ from clusterlink_provider.resources import durations
 from clusterlink_provider.resources.enums import name_of
 
 # The fields that an update can change, by attribute.
-_FIELDS: Final = {
+FIELDS: Final = {
     "topics": "topics",
     "max_pause": "max_pause_ms",
     "acknowledge": "acknowledge",
@@ -20,7 +20,7 @@ _FIELDS: Final = {
 
 def is_complete(planned: Object) -> bool:
     """Return whether all is known that `to_message` needs."""
-    return all(is_wholly_known(planned[name]) for name in ("name", "link", "advertise", *_FIELDS))
+    return all(is_wholly_known(planned[name]) for name in ("name", "link", "advertise", *FIELDS))
 
 
 def to_message(state: Object) -> v1.Route:
@@ -64,7 +64,7 @@ def _spelled(milliseconds: int, known: str | None) -> str:
 
 def changed_fields(prior: Object, planned: Object) -> list[str]:
     """Return the mask of an update."""
-    return [field for name, field in _FIELDS.items() if prior[name] != planned[name]]
+    return [field for name, field in FIELDS.items() if prior[name] != planned[name]]
 
 
 def side(value: int) -> str:

@@ -8,7 +8,7 @@ from clusterlink_provider.framework import planning
 from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ActionContext, ApplyContext, PlanContext, StateContext
-from clusterlink_provider.resources import drift, identities, operators
+from clusterlink_provider.resources import drift, identities, operators, saved_plans
 from clusterlink_provider.resources.actions.running import ActionRun
 from clusterlink_provider.resources.durations import timeout
 from clusterlink_provider.resources.route import convert, plan, switchover
@@ -85,6 +85,10 @@ class RouteResource(identities.Importable):
         def seen(route: v1.Route) -> None:
             context.state = convert.from_message(route, planned)
 
+        if (found := client.get_route(name)) is not None:
+            present = convert.from_message(found, prior)
+            changes = saved_plans.overwritten(context, present, ((each,) for each in convert.FIELDS))
+            saved_plans.refuse_if(context, [*saved_plans.differing(context, present, ["link"]), *changes])
         try:
             if mask := convert.changed_fields(prior, planned):
                 seen(client.update_route(convert.to_message(planned), mask, seconds=timeout(planned, "update")))
@@ -117,6 +121,9 @@ class RouteResource(identities.Importable):
         """Delete the route. The engine refuses while it has gateways."""
         prior = context.prior or {}
         with running(context):
+            if (found := require(context).client.get_route(prior["name"])) is not None:
+                present = convert.from_message(found, prior)
+                saved_plans.refuse_if(context, saved_plans.differing(context, present, ["link", "active"]))
             require(context).client.delete_route(prior["name"], seconds=timeout(prior, "delete"))
         context.state = None
 

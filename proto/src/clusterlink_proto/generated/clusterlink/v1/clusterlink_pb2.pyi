@@ -938,6 +938,8 @@ class Link(google.protobuf.message.Message):
     PROPERTY_TEXTS_FIELD_NUMBER: builtins.int
     IS_MANAGED_BY_TERRAFORM_FIELD_NUMBER: builtins.int
     CONSEQUENCES_FIELD_NUMBER: builtins.int
+    RETENTION_MS_FIELD_NUMBER: builtins.int
+    DELETION_PROTECTION_FIELD_NUMBER: builtins.int
     name: builtins.str
     link_id: builtins.str
     """Assigned by the engine and never reused."""
@@ -969,6 +971,10 @@ class Link(google.protobuf.message.Message):
     """
     is_managed_by_terraform: builtins.bool
     """Whether it was created with a client token, as Terraform does. An import does not change this. Output only."""
+    retention_ms: builtins.int
+    """Retention of the mirror topics that have no `retention_ms`, as in MirrorTopic. 0 means that they follow their sources."""
+    deletion_protection: builtins.bool
+    """Whether DeleteLink is refused (DELETION_PROTECTED)."""
     @property
     def remote_cluster(self) -> global___RemoteCluster: ...
     @property
@@ -1028,9 +1034,11 @@ class Link(google.protobuf.message.Message):
         property_texts: collections.abc.Mapping[builtins.str, builtins.str] | None = ...,
         is_managed_by_terraform: builtins.bool = ...,
         consequences: collections.abc.Iterable[global___Consequence] | None = ...,
+        retention_ms: builtins.int = ...,
+        deletion_protection: builtins.bool = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["acl_sync", b"acl_sync", "auto_create_mirror_topics", b"auto_create_mirror_topics", "consumer_offset_sync", b"consumer_offset_sync", "remote_cluster", b"remote_cluster", "state_since", b"state_since", "topic_config_sync", b"topic_config_sync"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["acl_sync", b"acl_sync", "auto_create_mirror_topics", b"auto_create_mirror_topics", "config", b"config", "consequences", b"consequences", "consumer_offset_sync", b"consumer_offset_sync", "error", b"error", "error_message", b"error_message", "gap_filling", b"gap_filling", "is_managed_by_terraform", b"is_managed_by_terraform", "link_id", b"link_id", "mirror_start_offset", b"mirror_start_offset", "mirror_topic_count", b"mirror_topic_count", "mode", b"mode", "name", b"name", "paused", b"paused", "property_texts", b"property_texts", "remote_cluster", b"remote_cluster", "state", b"state", "state_since", b"state_since", "tasks", b"tasks", "topic_config_sync", b"topic_config_sync", "topic_prefix", b"topic_prefix", "validation_note", b"validation_note", "write_guard", b"write_guard"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["acl_sync", b"acl_sync", "auto_create_mirror_topics", b"auto_create_mirror_topics", "config", b"config", "consequences", b"consequences", "consumer_offset_sync", b"consumer_offset_sync", "deletion_protection", b"deletion_protection", "error", b"error", "error_message", b"error_message", "gap_filling", b"gap_filling", "is_managed_by_terraform", b"is_managed_by_terraform", "link_id", b"link_id", "mirror_start_offset", b"mirror_start_offset", "mirror_topic_count", b"mirror_topic_count", "mode", b"mode", "name", b"name", "paused", b"paused", "property_texts", b"property_texts", "remote_cluster", b"remote_cluster", "retention_ms", b"retention_ms", "state", b"state", "state_since", b"state_since", "tasks", b"tasks", "topic_config_sync", b"topic_config_sync", "topic_prefix", b"topic_prefix", "validation_note", b"validation_note", "write_guard", b"write_guard"]) -> None: ...
 
 global___Link = Link
 
@@ -2068,6 +2076,8 @@ class MirrorTopic(google.protobuf.message.Message):
     RESTORED_AT_FIELD_NUMBER: builtins.int
     SIZE_BYTES_FIELD_NUMBER: builtins.int
     BYTES_PER_SECOND_FIELD_NUMBER: builtins.int
+    DELETION_PROTECTION_FIELD_NUMBER: builtins.int
+    LINK_RETENTION_MS_FIELD_NUMBER: builtins.int
     link: builtins.str
     source_topic: builtins.str
     name: builtins.str
@@ -2107,7 +2117,7 @@ class MirrorTopic(google.protobuf.message.Message):
     """Only in the response to a command that succeeded without a change: why there was nothing to do."""
     retention_ms: builtins.int
     """Time in milliseconds for which the topic on the local cluster keeps records, whatever its source
-    does; -1 for no limit. 0 means that it deletes records when its source does.
+    does; -1 for no limit. 0 means that of its link, or that it deletes records when its source does.
     """
     incomplete: builtins.bool
     """Whether the first copy on the local cluster is incomplete, so that the topic is deleted even with
@@ -2123,6 +2133,10 @@ class MirrorTopic(google.protobuf.message.Message):
     """
     bytes_per_second: builtins.float
     """As in LinkSummary. Only with `include_usage`. Not set if it is not measured yet. Output only."""
+    deletion_protection: builtins.bool
+    """Whether the deletion of the mirror topic, and of its link, is refused (DELETION_PROTECTED). It can be changed in every state."""
+    link_retention_ms: builtins.int
+    """Retention that it has from its link, because it has no `retention_ms`. Output only."""
     @property
     def config(self) -> google.protobuf.internal.containers.ScalarMap[builtins.str, builtins.str]:
         """Settings that the link does not copy from the source. Contains only settings that were set."""
@@ -2261,9 +2275,11 @@ class MirrorTopic(google.protobuf.message.Message):
         restored_at: google.protobuf.timestamp_pb2.Timestamp | None = ...,
         size_bytes: builtins.int | None = ...,
         bytes_per_second: builtins.float | None = ...,
+        deletion_protection: builtins.bool = ...,
+        link_retention_ms: builtins.int = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["_bytes_per_second", b"_bytes_per_second", "_incomplete", b"_incomplete", "_size_bytes", b"_size_bytes", "bytes_per_second", b"bytes_per_second", "copy_estimate", b"copy_estimate", "former_source", b"former_source", "incomplete", b"incomplete", "lag", b"lag", "last_write_at", b"last_write_at", "missing_at_failover", b"missing_at_failover", "problem", b"problem", "quiet_since", b"quiet_since", "restored_at", b"restored_at", "size_bytes", b"size_bytes", "state_since", b"state_since", "stop_options", b"stop_options"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["_bytes_per_second", b"_bytes_per_second", "_incomplete", b"_incomplete", "_size_bytes", b"_size_bytes", "allowed_actions", b"allowed_actions", "auto_repair", b"auto_repair", "automatic", b"automatic", "bytes_per_second", b"bytes_per_second", "config", b"config", "consequences", b"consequences", "copy_estimate", b"copy_estimate", "cut_offsets", b"cut_offsets", "direction", b"direction", "diverged_ranges", b"diverged_ranges", "error", b"error", "error_message", b"error_message", "former_source", b"former_source", "idle_log_ends", b"idle_log_ends", "incomplete", b"incomplete", "is_managed_by_terraform", b"is_managed_by_terraform", "kept_retention", b"kept_retention", "lag", b"lag", "last_write_at", b"last_write_at", "link", b"link", "missing_at_failover", b"missing_at_failover", "name", b"name", "note", b"note", "partition_count", b"partition_count", "partitions", b"partitions", "paused", b"paused", "problem", b"problem", "producers_blocked", b"producers_blocked", "quiet_since", b"quiet_since", "replication_factor", b"replication_factor", "restored_at", b"restored_at", "retention_ms", b"retention_ms", "sealed_partitions", b"sealed_partitions", "size_bytes", b"size_bytes", "source_topic", b"source_topic", "source_topic_id", b"source_topic_id", "state", b"state", "state_detail", b"state_detail", "state_since", b"state_since", "stop", b"stop", "stop_options", b"stop_options", "topic_id", b"topic_id", "warnings", b"warnings"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["_bytes_per_second", b"_bytes_per_second", "_incomplete", b"_incomplete", "_size_bytes", b"_size_bytes", "allowed_actions", b"allowed_actions", "auto_repair", b"auto_repair", "automatic", b"automatic", "bytes_per_second", b"bytes_per_second", "config", b"config", "consequences", b"consequences", "copy_estimate", b"copy_estimate", "cut_offsets", b"cut_offsets", "deletion_protection", b"deletion_protection", "direction", b"direction", "diverged_ranges", b"diverged_ranges", "error", b"error", "error_message", b"error_message", "former_source", b"former_source", "idle_log_ends", b"idle_log_ends", "incomplete", b"incomplete", "is_managed_by_terraform", b"is_managed_by_terraform", "kept_retention", b"kept_retention", "lag", b"lag", "last_write_at", b"last_write_at", "link", b"link", "link_retention_ms", b"link_retention_ms", "missing_at_failover", b"missing_at_failover", "name", b"name", "note", b"note", "partition_count", b"partition_count", "partitions", b"partitions", "paused", b"paused", "problem", b"problem", "producers_blocked", b"producers_blocked", "quiet_since", b"quiet_since", "replication_factor", b"replication_factor", "restored_at", b"restored_at", "retention_ms", b"retention_ms", "sealed_partitions", b"sealed_partitions", "size_bytes", b"size_bytes", "source_topic", b"source_topic", "source_topic_id", b"source_topic_id", "state", b"state", "state_detail", b"state_detail", "state_since", b"state_since", "stop", b"stop", "stop_options", b"stop_options", "topic_id", b"topic_id", "warnings", b"warnings"]) -> None: ...
     @typing.overload
     def WhichOneof(self, oneof_group: typing.Literal["_bytes_per_second", b"_bytes_per_second"]) -> typing.Literal["bytes_per_second"] | None: ...
     @typing.overload
@@ -2554,6 +2570,7 @@ class CreateMirrorTopicRequest(google.protobuf.message.Message):
     DIRECTION_FIELD_NUMBER: builtins.int
     ESTIMATE_COPY_FIELD_NUMBER: builtins.int
     ADOPT_FIELD_NUMBER: builtins.int
+    TAKE_OVER_AUTOMATIC_FIELD_NUMBER: builtins.int
     client_token: builtins.str
     validate_only: builtins.bool
     """Only validates the request: reads the source topic, but creates and stores nothing."""
@@ -2566,6 +2583,10 @@ class CreateMirrorTopicRequest(google.protobuf.message.Message):
     adopt: builtins.bool
     """Whether an existing topic becomes the mirror, if it has the records of the source at the same offsets. While all of them
     are compared, the state is CREATING. If they differ, the mirror topic is removed, and a repeated request says where.
+    """
+    take_over_automatic: builtins.bool
+    """Whether the request also succeeds if the link has created this mirror topic automatically. That one then gets the values
+    of the request, and is not automatic any more.
     """
     @property
     def mirror_topic(self) -> global___MirrorTopic:
@@ -2582,9 +2603,10 @@ class CreateMirrorTopicRequest(google.protobuf.message.Message):
         direction: global___MirrorDirection.ValueType = ...,
         estimate_copy: builtins.bool = ...,
         adopt: builtins.bool = ...,
+        take_over_automatic: builtins.bool = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["mirror_topic", b"mirror_topic"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["adopt", b"adopt", "client_token", b"client_token", "direction", b"direction", "estimate_copy", b"estimate_copy", "mirror_topic", b"mirror_topic", "validate_only", b"validate_only"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["adopt", b"adopt", "client_token", b"client_token", "direction", b"direction", "estimate_copy", b"estimate_copy", "mirror_topic", b"mirror_topic", "take_over_automatic", b"take_over_automatic", "validate_only", b"validate_only"]) -> None: ...
 
 global___CreateMirrorTopicRequest = CreateMirrorTopicRequest
 
@@ -3830,6 +3852,8 @@ class Problem(google.protobuf.message.Message):
     NAMES_FIELD_NUMBER: builtins.int
     NAME_COUNT_FIELD_NUMBER: builtins.int
     IS_MANAGED_BY_TERRAFORM_FIELD_NUMBER: builtins.int
+    ENDS_BY_ITSELF_FIELD_NUMBER: builtins.int
+    FOLLOWS_FAILOVER_FIELD_NUMBER: builtins.int
     severity: global___Severity.ValueType
     kind: builtins.str
     """"engine", "link", "mirror topic", "task" or "route"."""
@@ -3862,6 +3886,10 @@ class Problem(google.protobuf.message.Message):
     name_count: builtins.int
     is_managed_by_terraform: builtins.bool
     """Only in `Status`. As in Link."""
+    ends_by_itself: builtins.bool
+    """Whether it ends without a change by a user, as a lag or the outage of a cluster does."""
+    follows_failover: builtins.bool
+    """Whether it only follows from a failover, and ends with the failback."""
     @property
     def since(self) -> google.protobuf.timestamp_pb2.Timestamp:
         """Time at which the state began. Not set if it is unknown."""
@@ -3894,9 +3922,11 @@ class Problem(google.protobuf.message.Message):
         names: collections.abc.Iterable[builtins.str] | None = ...,
         name_count: builtins.int = ...,
         is_managed_by_terraform: builtins.bool = ...,
+        ends_by_itself: builtins.bool = ...,
+        follows_failover: builtins.bool = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["since", b"since"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["actions", b"actions", "code", b"code", "command", b"command", "help", b"help", "is_managed_by_terraform", b"is_managed_by_terraform", "kind", b"kind", "link", b"link", "name", b"name", "name_count", b"name_count", "names", b"names", "plural_title", b"plural_title", "reason", b"reason", "runbook", b"runbook", "severity", b"severity", "since", b"since", "state", b"state", "title", b"title"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["actions", b"actions", "code", b"code", "command", b"command", "ends_by_itself", b"ends_by_itself", "follows_failover", b"follows_failover", "help", b"help", "is_managed_by_terraform", b"is_managed_by_terraform", "kind", b"kind", "link", b"link", "name", b"name", "name_count", b"name_count", "names", b"names", "plural_title", b"plural_title", "reason", b"reason", "runbook", b"runbook", "severity", b"severity", "since", b"since", "state", b"state", "title", b"title"]) -> None: ...
 
 global___Problem = Problem
 
@@ -3911,9 +3941,10 @@ class Advice(google.protobuf.message.Message):
     EFFECT_FIELD_NUMBER: builtins.int
     COMMAND_FIELD_NUMBER: builtins.int
     TERRAFORM_FIELD_NUMBER: builtins.int
+    IS_FOR_OPERATORS_FIELD_NUMBER: builtins.int
     code: builtins.str
-    """Stable name: CHECK_LINK, PAUSE_LINK, LIST_TASKS, LIST_MIRROR_TOPICS, FAILOVER_ALL, DESCRIBE, VERIFY, PAUSE,
-    RESUME, PROMOTE, FAILOVER, REVERSE, CANCEL, REBUILD, CLEAR_WARNINGS, UNBLOCK_PRODUCERS, RESTORE,
+    """Stable name: CHECK_LINK, PAUSE_LINK, LIST_TASKS, LIST_MIRROR_TOPICS, FAILOVER_ALL, FAILBACK, DESCRIBE, VERIFY,
+    PAUSE, RESUME, PROMOTE, FAILOVER, REVERSE, CANCEL, REBUILD, CLEAR_WARNINGS, UNBLOCK_PRODUCERS, RESTORE,
     UNDO_FAILOVER, REPAIR, TRIM, ACKNOWLEDGE, DELETE, DESCRIBE_ROUTE or CANCEL_SWITCHOVER.
     """
     label: builtins.str
@@ -3924,6 +3955,8 @@ class Advice(google.protobuf.message.Message):
     """Command of the command line. For actions that cannot be undone, it asks first."""
     terraform: builtins.str
     """The same in a Terraform configuration, such as `status = "FAILED_OVER"`. Empty if there is no way."""
+    is_for_operators: builtins.bool
+    """Whether `terraform` does not work if the provider has failover_managed_by = "OPERATORS". Then `command` does."""
     def __init__(
         self,
         *,
@@ -3932,8 +3965,9 @@ class Advice(google.protobuf.message.Message):
         effect: builtins.str = ...,
         command: builtins.str = ...,
         terraform: builtins.str = ...,
+        is_for_operators: builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["code", b"code", "command", b"command", "effect", b"effect", "label", b"label", "terraform", b"terraform"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["code", b"code", "command", b"command", "effect", b"effect", "is_for_operators", b"is_for_operators", "label", b"label", "terraform", b"terraform"]) -> None: ...
 
 global___Advice = Advice
 
@@ -4548,6 +4582,7 @@ class ReadinessFinding(google.protobuf.message.Message):
     NAME_COUNT_FIELD_NUMBER: builtins.int
     AGE_MS_FIELD_NUMBER: builtins.int
     IGNORED_FIELD_NUMBER: builtins.int
+    ENDS_BY_ITSELF_FIELD_NUMBER: builtins.int
     link: builtins.str
     code: builtins.str
     """Stable name of the check; docs/reference/rules.md lists them. MIRROR_TOPICS, LAG, GROUP_OFFSETS,
@@ -4564,6 +4599,8 @@ class ReadinessFinding(google.protobuf.message.Message):
     """Age of the oldest response of a cluster that the finding relies on. 0 if it needs none."""
     ignored: builtins.bool
     """Whether the request has named the code in `ignore`."""
+    ends_by_itself: builtins.bool
+    """Whether it is READY, or ends without a change by a user."""
     @property
     def names(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
         """The topics, groups, users, ACLs or quotas concerned, at most 100."""
@@ -4580,8 +4617,9 @@ class ReadinessFinding(google.protobuf.message.Message):
         name_count: builtins.int = ...,
         age_ms: builtins.int = ...,
         ignored: builtins.bool = ...,
+        ends_by_itself: builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["age_ms", b"age_ms", "code", b"code", "command", b"command", "ignored", b"ignored", "link", b"link", "name_count", b"name_count", "names", b"names", "status", b"status", "text", b"text"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["age_ms", b"age_ms", "code", b"code", "command", b"command", "ends_by_itself", b"ends_by_itself", "ignored", b"ignored", "link", b"link", "name_count", b"name_count", "names", b"names", "status", b"status", "text", b"text"]) -> None: ...
 
 global___ReadinessFinding = ReadinessFinding
 
