@@ -6,6 +6,28 @@ import tomllib
 from generator.markdown import paragraph, table_head, table_row
 from generator.sources import DOCS, ROOT
 
+_SERVICES = (
+    ("Amazon MSK, provisioned", "yes; with IAM before Kafka 3.8, without markers", "the same"),
+    ("Amazon MSK Express", "yes; replicas are fixed, and compaction starts at 256 MB a partition", "as provisioned"),
+    (
+        "Amazon MSK Serverless",
+        "without markers; at most 120 compacted partitions, 250 new ones in 5 minutes, and 5 MB/s for each",
+        "without markers",
+    ),
+    ("Confluent Cloud", "probably without markers", "probably without markers"),
+    (
+        "Aiven",
+        "markers need a Kafka-native ACL on the cluster; with tiering, new topics stay tiered; no diskless topics",
+        "the same",
+    ),
+    ("Google Cloud", "unknown: it lists neither `producer` nor zstd as `compression.type`", "unknown"),
+    ("Strimzi", "yes", "yes, if no `KafkaTopic` manages the topic meanwhile: it would undo retention and blocks"),
+    ("AutoMQ", "yes; it has one replica", "yes. Give mirrors of its topics their number of replicas"),
+    ("Redpanda", "no: Produce ends at version 7", "no. As a source, versions with topic ids are untried"),
+    ("WarpStream", "no: it lacks DescribeProducers and DeleteRecords", "no"),
+    ("Azure Event Hubs", "no", "no; it cannot be a source either"),
+)
+
 
 def page() -> tuple[str, list[str]]:
     """Return the title and the lines of the page. `tests/support/tried.py` records what the tests have passed with."""
@@ -43,16 +65,23 @@ def page() -> tuple[str, list[str]]:
         ("Helm", "helm", "3.14", ""),
     ):
         lines.append(table_row(what, f"{oldest} or newer", ", ".join(tried.get(key, [])), notes))
-    lines.append(table_row("Operating system", "Linux, macOS", "Linux", "not Windows"))
+    lines.append(
+        table_row(
+            "Operating system", "Linux", "Linux", "macOS is untried, and notices a lost broker later; not Windows"
+        )
+    )
     lines += ["", "## Managed services", ""]
     lines += paragraph(
         """
         No managed service has been tried. `clusterlink link check` shows what a cluster does not allow before anything is
-        copied. As a local cluster, a service may not allow WriteTxnMarkers, and its maintenance can then
+        copied. The table follows the documentation of each service. *Without markers*, the engine fills gaps with empty
+        transactions, and maintenance of the brokers can
         [make partitions FAILED](../explanation/exactness.md#clusters-that-do-not-allow-markers). The engine has
         [the logins](../how-to/connect-securely.md) of Amazon MSK, Confluent Cloud and Aiven.
         """
     )
+    lines += ["", table_row("service", "as the local cluster", "failback to it"), "|---|---|---|"]
+    lines += [table_row(*row) for row in _SERVICES]
     return "Supported versions", [*lines, *_profiles()]
 
 

@@ -69,5 +69,7 @@ def test_a_share_group_is_named_if_the_destination_cannot_set_its_start_offsets(
     move.work(600, 0.2)
     move.application.stop()
     assert quoted in wait_until(lambda: cutover.offset_errors(move.engine)["SHARE_GROUPS_UNSUPPORTED"], "the error")
-    move.run("promote")
+    move.engine.promote(topic := move.application.input)
+    cutover.wait_for_detail(move.engine, topic, "repeat the command with --ignore-groups")
+    move.run("promote", "--ignore-groups")
     assert [warning.code for warning in move.warnings() if quoted in warning.message] == ["OFFSETS_REFUSED"]

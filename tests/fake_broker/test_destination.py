@@ -8,7 +8,7 @@ import pytest
 from clusterlink_engine.base.aio import Tasks
 from clusterlink_engine.base.errors import Side
 from clusterlink_engine.replication.destination import Destination
-from clusterlink_engine.replication.gap_strategy import GapStrategy
+from clusterlink_engine.replication.gap_strategy import GapFillingMethod, GapProducers, GapStrategy
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.settings import Replication
 from clusterlink_engine.wire.cluster import Cluster
@@ -39,7 +39,9 @@ async def test_brokers_that_are_gone_take_nothing() -> None:
     errors: list[BaseException] = []
     tasks = Tasks(errors.append)
     cluster, settings = _Restless(Side.REMOTE, ["127.0.0.1:1"], Security()), Replication()
-    destination = Destination(cluster, settings, tasks, GapStrategy(cluster, settings, tasks), lambda _: None)
+    gaps = GapStrategy(cluster, settings, tasks, GapProducers(lambda: None), "link")
+    gaps.method = GapFillingMethod.MARKERS
+    destination = Destination(cluster, settings, tasks, gaps, lambda _: None)
     cursors = [cursor(index) for index in range(_PARTITIONS)]
     for each in cursors:
         destination.add(each)

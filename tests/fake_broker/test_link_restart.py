@@ -12,7 +12,7 @@ from clusterlink_engine.coordination import worker as working
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.model.links import Direction, Link, RemoteCluster
 from clusterlink_engine.replication.destination import Destination
-from clusterlink_engine.replication.gap_strategy import LocalGapStrategy
+from clusterlink_engine.replication.gap_strategy import GapProducers, GapStrategy
 from clusterlink_engine.replication.lease import Lease
 from clusterlink_engine.replication.memory_budget import Budget
 from clusterlink_engine.replication.roles import Watcher
@@ -37,7 +37,7 @@ def _link(name: str, broker: FakeBroker) -> Link:
 
 def _local(cluster: Cluster, tasks: Tasks) -> Local:
     settings, admin = Replication(), TopicAdmin(cluster)
-    gaps = LocalGapStrategy(cluster, settings, tasks, state_topic="state", on_claimed=lambda: None)
+    gaps = GapStrategy(cluster, settings, tasks, GapProducers(lambda: None), "state")
     return Local(
         end=ClusterHandle(cluster, admin, Topics(cluster, admin)),
         destination=Destination(cluster, settings, tasks, gaps, lambda _: None),
@@ -69,7 +69,6 @@ async def test_an_unexpected_error_ends_only_its_link_and_for_a_while(
 
     tasks = Tasks(fatal.append)
     local = _local(cluster, tasks)
-    assert isinstance(local.gaps, LocalGapStrategy)
     listeners = Listeners(
         topics=Mock(source_seen=source_seen),
         leader=Mock(),

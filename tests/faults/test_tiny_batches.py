@@ -9,6 +9,7 @@ from contextlib import contextmanager
 import pytest
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
+from clusterlink_engine.settings import Replication
 from tests.support import aging, produce, raw, topics
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
@@ -18,8 +19,7 @@ from tests.support.waiting import wait_until
 StartEngine = Callable[..., EngineProcess]
 
 _PARTITIONS = 8
-# A restarted broker counts the sessions before it opens its port. That takes seconds on a busy machine, and would end them.
-_SESSION = {"session_ms": 10_000}
+_SESSION = Replication().model_dump(include={"session_ms"})  # The default, where other tests have a shorter one.
 _OFF = {"replication": {**_SESSION, "merge_batches": "off"}}
 
 

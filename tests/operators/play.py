@@ -6,6 +6,7 @@ import time
 
 from tests.operators import commands, effects, events, pipeline, recovery, reports, rest
 from tests.operators.ledger import Ledger
+from tests.operators.scene import Violation
 from tests.support.waiting import MAX_WAIT
 
 # After these steps, the effect of an earlier command is still due.
@@ -104,7 +105,10 @@ class Play:
                 *rest.unrest(self.scene, self.ledger),
                 *(effects.missing(self._due, self.scene) if self._due else ()),
             ]
-            found = found or list(reports.false_health(self.stage.engine, self.scene, self.ledger))
+            found = found or [
+                *reports.false_health(self.stage.engine, self.scene, self.ledger),
+                *reports.false_facts(self.scene),
+            ]
             if not found:
                 break
             if time.monotonic() > end:
@@ -129,6 +133,10 @@ class Play:
             self._look()
             for violation in reports.understated_loss(results, self.scene, self.ledger):
                 raise violation
+        if reports.first_copies(self.scene, self.ledger) and reports.is_ready(self.stage.engine):
+            self._look()  # They may have caught up meanwhile.
+            for mirror in reports.first_copies(self.scene, self.ledger):
+                raise Violation(5, "ready during a first copy", mirror)
 
     def _look(self):
         self.scene = self.stage.look()

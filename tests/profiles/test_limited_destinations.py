@@ -35,12 +35,20 @@ CONFLUENT_CLOUD = Profile(
 )
 
 MSK = Profile(
-    "MSK Serverless and Express",
+    "MSK Serverless",
     "Batches of up to 8 MiB. Only retention, timestamps and compression can be edited, and `cleanup.policy` only at "
     "creation.",
-    editable={*_BASIC, "compression.type"},
+    editable={*_BASIC, "compression.type"} - {"message.timestamp.before.max.ms", "message.timestamp.after.max.ms"},
     highest={"max.message.bytes": 8 * _MIB},
     fixed={"cleanup.policy"},
+)
+
+MSK_EXPRESS = Profile(
+    "MSK Express",
+    "Three replicas. Only retention, compaction, timestamps, compression and the size of batches can be edited.",
+    nodes=3,
+    replication_factor=3,
+    editable={*_BASIC, *_COMPACTION, "compression.type"},
 )
 
 NO_MARKERS = Profile(
@@ -82,9 +90,7 @@ def test_restricted_settings(limited_destination, profile):
     [
         CONFLUENT_CLOUD.without_markers("Probably no WriteTxnMarkers."),
         # The value of the service, which no topic can change.
-        replace(MSK, broker_settings={"min.insync.replicas": "2"}).without_markers(
-            "Probably no WriteTxnMarkers on Serverless."
-        ),
+        replace(MSK, broker_settings={"min.insync.replicas": "2"}).without_markers("No WriteTxnMarkers."),
     ],
     ids=["confluent-cloud", "msk"],
 )
@@ -97,6 +103,13 @@ def test_restricted_settings_without_markers(limited_destination, tried_profile,
     assert any("a restart of a broker" in row.detail for row in _warnings(scenario).values())
     scenario.mirror()
     scenario.finish()
+
+
+def test_msk_express(limited_destination, tried_profile):
+    tried_profile(
+        MSK_EXPRESS, "The profile passes. The first copy of a compacted topic fills its gaps offset by offset."
+    )
+    limited_destination(MSK_EXPRESS).run()
 
 
 def test_a_source_above_the_ceiling_is_predicted_and_mirrored_as_far_as_possible(limited_destination):

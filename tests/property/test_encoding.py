@@ -14,6 +14,7 @@ from clusterlink_engine.wire.records.record import FILLER_KEY
 from clusterlink_engine.wire.records.rewriting import Rules, rewrite_in_python
 from clusterlink_engine.wire.records.splitting import IS_COMPILED
 from tests.property.test_records import APPEND_TIME, DELETE_HORIZON, TRANSACTIONAL, Record, compressed, plain, seen
+from tests.support import raw
 from tests.support.logs import encoded
 from tests.support.mutation import mutated
 from tests.support.seed import EFFORT, SEED
@@ -67,7 +68,15 @@ def drawn_log(draw: random.Random, *, aborts: bool = False, is_dense: bool = Fal
 def _drawn_rules(draw: random.Random, log: Log) -> Rules:
     first = draw.choice([0, draw.randrange(log.end)])
     end = draw.choice([log.end, draw.randint(first + 1, log.end)])
-    return Rules(first, end, draw.choice([100, 900, 10**6]), draw.choice([3000, 10**6]), draw.choice([0, 5, 1000]))
+    return Rules(
+        first,
+        end,
+        draw.choice([100, 900, 10**6]),
+        draw.choice([3000, 10**6]),
+        draw.choice([0, 5, 1000]),
+        max_records=draw.choice([3, 500]),
+        max_span_ms=draw.choice([0, 1000, 2**62]),
+    )
 
 
 def exactly(data: bytes) -> memoryview:
@@ -162,3 +171,16 @@ def test_damaged_batches() -> None:
             except (TornBatchError, CompressionError) as error:
                 outcomes.add(type(error))
     assert outcomes == {True, False, TornBatchError, CompressionError}
+
+
+@pytest.mark.parametrize("compiled", [False, True])
+def test_a_merged_batch_is_bounded_in_records_and_time_and_divides_no_source_batch(compiled):
+    def sizes(shapes, **limits):
+        data, end = b"", 0
+        for count, timestamp in shapes:
+            data, end = data + end.to_bytes(8, "big") + raw.repeated(count, b"k", b"v", timestamp)[8:], end + count
+        found = encode(data, 0, Rules(0, end, 10**6, 10**7, **limits), _SCRATCH, compiled=compiled)
+        return [batch.header.records for batch, _ in found.batches]
+
+    assert sizes([(count, 1000) for count in (2, 3, 1, 9, 4, 2)], max_records=5) == [5, 1, 9, 4, 2]
+    assert sizes([(1, time) for time in (5000, 6000, 4000, 6001, 5000, 5001)], max_span_ms=1000) == [3, 1, 2]

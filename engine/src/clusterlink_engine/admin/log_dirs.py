@@ -8,6 +8,7 @@ from kafka.protocol.admin import DescribeLogDirsRequest, DescribeLogDirsResponse
 
 from clusterlink_engine.admin.brokers import broker_settings
 from clusterlink_engine.base.errors import KafkaError
+from clusterlink_engine.model.disks import Disk
 from clusterlink_engine.model.numbers import whole_number
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error
@@ -68,6 +69,15 @@ async def topic_sizes(cluster: Cluster, node: int) -> dict[str, int] | None:
     return sizes
 
 
+async def disks(cluster: Cluster, node: int, *, with_partitions: bool = False) -> list[Disk]:
+    """Return the disks of a broker. Empty without DESCRIBE on the cluster, or if it does not report their space (KIP-827).
+
+    Raises:
+        KafkaError: The request failed.
+    """
+    return await _disks(cluster, node, None if with_partitions else [])
+
+
 async def free_bytes(cluster: Cluster, node: int, key: TopicPartition) -> int | None:
     """Return the free space of the disk on which a broker has a partition, or of its fullest one if it has none.
 
@@ -77,19 +87,30 @@ async def free_bytes(cluster: Cluster, node: int, key: TopicPartition) -> int | 
     Raises:
         KafkaError: The request failed.
     """
+    topic = DescribeLogDirsRequest.DescribableLogDirTopic(topic=key[0], partitions=[key[1]])
+    found = await _disks(cluster, node, [topic])
+    return min((disk.free for disk in [disk for disk in found if disk.partitions] or found), default=None)
 
-    def read(response: Any) -> int | None:
-        disks = [disk for disk in response.results if disk.usable_bytes >= 0]
-        used = [disk for disk in disks if any(topic.partitions for topic in disk.topics)]
-        return min((int(disk.usable_bytes) for disk in used or disks), default=None)
+
+async def _disks(cluster: Cluster, node: int, topics: list[Any] | None) -> list[Disk]:
+    def read(response: Any) -> list[Disk]:
+        return [
+            Disk(
+                node,
+                int(disk.usable_bytes),
+                int(disk.total_bytes),
+                {(topic.name, int(each.partition_index)) for topic in disk.topics for each in topic.partitions},
+            )
+            for disk in response.results
+            if disk.usable_bytes >= 0
+        ]
 
     if not await cluster.offers(node, DescribeLogDirsRequest.API_KEY):
-        return None
-    topic = DescribeLogDirsRequest.DescribableLogDirTopic(topic=key[0], partitions=[key[1]])
-    free: int | None = await cluster.call(
-        node, DescribeLogDirsRequest(topics=[topic]), DescribeLogDirsResponse, _VERSIONS, use=read
+        return []
+    found: list[Disk] = await cluster.call(
+        node, DescribeLogDirsRequest(topics=topics), DescribeLogDirsResponse, _VERSIONS, use=read
     )
-    return free
+    return found
 
 
 async def _logs(cluster: Cluster, node: int, topics: list[Any] | None) -> dict[tuple[str, int], int] | None:

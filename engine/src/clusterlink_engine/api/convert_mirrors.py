@@ -99,6 +99,7 @@ def affected_group(group: AffectedGroup) -> v1.AffectedGroup:
         records=min(group.records, MAX_RECORDS),
         offsets_age_ms=age_ms(group.age),
         may_skip_records=group.may_skip,
+        diverged_records=min(group.diverged, MAX_RECORDS),
     )
 
 
@@ -144,7 +145,7 @@ def mirror_topic(stored: MirrorTopic, look: MirrorDetails, *, partitions: bool =
         stop=_STOPS[stored.stop],
         automatic=stored.automatic,
         direction=v1.MirrorDirection.Value(f"MIRROR_DIRECTION_{stored.direction}"),
-        producers_blocked=bool(stored.producer_block),
+        producers_blocked=described.producers_blocked,
         incomplete=described.is_incomplete,
         sealed_partitions=stored.seals,
         stop_options=_options(stored.stopping.options),
@@ -248,6 +249,7 @@ def mirror_lag(found: TopicLag, time_ms: int) -> v1.MirrorLag:
         source_is_mirror=found.source_is_mirror,
         fillers=found.fillers,
         left_out=found.left_out,
+        deleted=found.deleted,
         diverged=found.diverged,
         has_failed=found.has_failed,
         failed_topics=found.failed_topics,

@@ -77,7 +77,7 @@ def copy_estimate(found: Estimated | None) -> v1.CopyEstimate | None:
     """Convert an estimate, if there is one."""
     if found is None:
         return None
-    cost, caveats = found.cost, list(map(printable, found.caveats))
+    cost, space, caveats = found.cost, found.space, list(map(printable, found.caveats))
     if cost is None:
         return v1.CopyEstimate(text=found.text, caveats=caveats)
     return v1.CopyEstimate(
@@ -92,6 +92,9 @@ def copy_estimate(found: Estimated | None) -> v1.CopyEstimate | None:
         catch_up_seconds=cost.catch_up_seconds if isfinite(cost.catch_up_seconds) else None,
         never_catches_up=cost.never_catches_up,
         is_long=cost.is_long,
+        needed_disk_bytes=_whole(space.needed) if space else 0,
+        free_disk_bytes=_whole(space.room) if space and space.room is not None else None,
+        lacks_disk_space=bool(space and space.is_lacking),
         limit=cost.limit,
         limiting_topic=cost.topic,
         source_round_trip_ms=found.path.source_round_trip * 1000,

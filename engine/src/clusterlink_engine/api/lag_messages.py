@@ -21,6 +21,7 @@ def missing_records_of(lags: Iterable[v1.MirrorLag]) -> str:
             left_out=lag.left_out,
             has_failed=lag.has_failed,
             diverged=lag.diverged,
+            deleted=lag.deleted,
         )
         for lag in found
     )

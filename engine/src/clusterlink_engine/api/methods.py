@@ -20,7 +20,9 @@ from clusterlink_engine.api.requests import operation_of
 from clusterlink_engine.api.routes import route_methods
 from clusterlink_engine.api.verifications import verification_methods
 from clusterlink_engine.checks.copy_estimates import PlannedCopy
+from clusterlink_engine.checks.facts.link.observed import DISK_SPACE
 from clusterlink_engine.checks.facts.preview import LinkChange, Rebuild, RemovalRequest, Retention
+from clusterlink_engine.checks.finding import Severity
 from clusterlink_engine.checks.link_check import Results
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.lifecycle.commands.discarded import read_discarded
@@ -142,6 +144,9 @@ async def _checked(
         check, filter_warnings(leader, link, seconds), add_estimate(leader, response, copy, seconds)
     )
     response.consequences.extend(warnings)
+    if response.copy_estimate.lacks_disk_space:
+        text = "the copy does not fit on the disks, so it would pause before they are full"
+        results = {**results, DISK_SPACE: DISK_SPACE.found("DISK_FULL", Severity.WARNING, text)}
     response.MergeFrom(convert.checks(results))
     return response
 
@@ -168,8 +173,9 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
         spec = convert_mirrors.mirror_spec(request)
         message = describe(await topics.create(spec, request.client_token, validate_only=request.validate_only))
         if request.validate_only and request.estimate_copy:
+            link, replicas = leader.state.link(spec.link), message.replication_factor
             await add_estimate(
-                leader, message, PlannedCopy(leader.state.link(spec.link), [spec.source_topic], spec.direction)
+                leader, message, PlannedCopy(link, [spec.source_topic], spec.direction, replicas=replicas)
             )
         return message
 

@@ -45,7 +45,7 @@ from clusterlink_engine.model.mirrors import PartitionProgress
 from clusterlink_engine.model.shards import ShardAssignment
 from clusterlink_engine.observability.build_info import MODULES
 from clusterlink_engine.replication.destination import Destination
-from clusterlink_engine.replication.gap_strategy import LocalGapStrategy
+from clusterlink_engine.replication.gap_strategy import GapProducers, GapStrategy
 from clusterlink_engine.replication.lease import Lease
 from clusterlink_engine.replication.memory_budget import Budget
 from clusterlink_engine.replication.replicator import DRAIN_SECONDS
@@ -173,12 +173,8 @@ class Process:
         self._set_topic = SetTopic(self._topics, admin, settings)
 
         # Mirroring.
-        gaps = LocalGapStrategy(
-            self._cluster,
-            replication,
-            self._tasks,
-            state_topic=settings.state.topic,
-            on_claimed=self._report_soon,
+        gaps = GapStrategy(
+            self._cluster, replication, self._tasks, GapProducers(self._report_soon), settings.state.topic
         )
         self._local = Local(
             end=ClusterHandle(self._cluster, admin, self._topics),

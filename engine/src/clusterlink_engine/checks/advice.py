@@ -8,7 +8,9 @@ from typing import NamedTuple
 
 from clusterlink_engine.base.retries import RETRYING
 from clusterlink_engine.checks.actions import Remedy
+from clusterlink_engine.model import disks
 from clusterlink_engine.model.states import EXTRA_PARTITIONS
+from clusterlink_engine.model.topic_settings import BLOCK
 
 # These are possible in every state.
 _ALWAYS = frozenset({Remedy.DESCRIBE, Remedy.DESCRIBE_ROUTE, Remedy.CHECK_LINK})
@@ -69,6 +71,10 @@ KINDS: Mapping[str, ProblemKind] = {
         "An engine host cannot reach a remote cluster",
         "Hosts near the local cluster that reach it take over within 30 seconds. Repair the network of this host.",
     ),
+    "LOCAL_BOOTSTRAP_DOWN": ProblemKind(
+        "The engine could not start again",
+        "It continues with the brokers that it knows. Set local_cluster.bootstrap_servers to the addresses of running brokers.",
+    ),
     "ENGINE_RETRYING": ProblemKind("The engine cannot do some of its work", _BY_ITSELF),
     "CERTIFICATE_EXPIRES": ProblemKind(
         "A certificate must be renewed",
@@ -109,6 +115,11 @@ KINDS: Mapping[str, ProblemKind] = {
     "LOGIN_REFUSED": ProblemKind(
         "New connections of {} are refused",
         "Copying continues with existing connections. Give the link a valid password or certificate.",
+        (Remedy.CHECK_LINK,),
+    ),
+    "BOOTSTRAP_DOWN": ProblemKind(
+        "The link {} would not survive a restart of the engine",
+        "Copying continues with the brokers that the engine knows. Give the link the addresses of running brokers.",
         (Remedy.CHECK_LINK,),
     ),
     "LINK_RETRYING": ProblemKind("The link {} cannot do some of its work", _BY_ITSELF, (Remedy.CHECK_LINK,)),
@@ -162,6 +173,25 @@ KINDS: Mapping[str, ProblemKind] = {
         "The operation continues by itself as soon as it can.",
         (Remedy.DESCRIBE, Remedy.CANCEL, Remedy.FAILOVER),
         "mirror topics wait",
+    ),
+    "DISK_FULL": ProblemKind(
+        "Mirror topic {} waits for disk space",
+        f"Add disk space, or delete topics there. Copying continues by itself. The setting {disks.SETTING} has the limit.",
+        (Remedy.DESCRIBE,),
+        "mirror topics wait for disk space",
+    ),
+    "STARTS_LATER": ProblemKind(
+        "Mirror topic {} lacks older records",
+        "A rebuild copies the topic again. Otherwise this ends when the source deletes these records, too.",
+        (Remedy.DESCRIBE, Remedy.REBUILD),
+        "mirror topics lack older records",
+    ),
+    "BLOCK_LIFTED": ProblemKind(
+        "The former source of {} is no longer blocked",
+        f"To block it again, set max.message.bytes={BLOCK['max.message.bytes']} in the tool that manages that topic. "
+        "If you need no block, end it with `clusterlink mirror unblock-producers`.",
+        (Remedy.DESCRIBE,),
+        "former sources are no longer blocked",
     ),
     RETRYING: _STUCK,
     "STALLED": _STUCK,
@@ -264,22 +294,22 @@ KINDS: Mapping[str, ProblemKind] = {
 
 _RUNBOOKS: Mapping[str, tuple[str, ...]] = {
     "engine-is-down": (
-        *("ENGINE_WARNING", "PROCESS_GONE", "ENGINE_RETRYING"),
+        *("ENGINE_WARNING", "PROCESS_GONE", "ENGINE_RETRYING", "LOCAL_BOOTSTRAP_DOWN"),
         *("NO_LEADER", "PROCESS_NOT_JOINED", "PROCESS_CUT_OFF"),
     ),
     "source-is-down": (
         *("SOURCE_DOWN", "REMOTE_DOWN", "SOURCE_PARTLY_DOWN", "MIRROR_CLUSTER_DOWN", "SOURCE_UNREADABLE"),
-        *("LINK_FAILED", "LOGIN_REFUSED"),
+        *("LINK_FAILED", "LOGIN_REFUSED", "BOOTSTRAP_DOWN"),
     ),
     "failback-after-a-disaster": ("FORMER_SOURCE_DOWN", "UNSEALED", "NO_SECOND_COPY"),
     "certificate-expires": ("CERTIFICATE_EXPIRES",),
-    "former-source-has-records": ("FORMER_SOURCE_WRITTEN",),
+    "former-source-has-records": ("FORMER_SOURCE_WRITTEN", "BLOCK_LIFTED"),
     "sync-has-errors": ("TASK_FAILING", "PERMISSION_MISSING", "LINK_RETRYING", "TOPICS_NOT_COPIED", "EXCLUDED_TOPICS"),
     "mirror-has-failed": (
         *("MAY_BE_ONLY_COPY", "FOREIGN_WRITE", "MIRROR_CHANGED", "RECORDS_NOT_COPYABLE", "MAY_DIFFER"),
-        *("DIVERGED", EXTRA_PARTITIONS),
+        *("DIVERGED", "STARTS_LATER", EXTRA_PARTITIONS),
     ),
-    "lag-grows": ("WAITING", RETRYING, "STALLED", "LATE", "RECORDS_LOST", "QUOTA_EXCEEDED"),
+    "lag-grows": ("WAITING", RETRYING, "STALLED", "LATE", "RECORDS_LOST", "QUOTA_EXCEEDED", "DISK_FULL"),
     "route-needs-attention": (
         *("GATEWAY_SILENT", "GATEWAY_CANNOT_CONNECT", "NO_GATEWAY", "ROUTE_LEFT_BEHIND", "WRITES_HELD"),
         *("SWITCHOVER_STUCK", "SWITCHOVER_WAITING", "SWITCHOVER_WARNINGS", "ROUTE_WAITING", "ROUTE_DEGRADED"),

@@ -10,8 +10,12 @@ from contextlib import closing, suppress
 from typing import NamedTuple
 from weakref import WeakValueDictionary
 
+from clusterlink_engine.admin.log_dirs import disks
+from clusterlink_engine.admin.markers import may_write_markers
 from clusterlink_engine.admin.topic_admin import TopicAdmin
+from clusterlink_engine.admin.topic_creation import default_replication_factor
 from clusterlink_engine.admin.topic_limits import Candidate, TopicLimits
+from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.base.aio import all_of
 from clusterlink_engine.base.errors import KafkaError, Side
 from clusterlink_engine.base.printable import printable
@@ -20,14 +24,16 @@ from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.steps.start_plan import removes_fillers
 from clusterlink_engine.model.copy_cost import CopyPath, Estimate, estimate
 from clusterlink_engine.model.copy_text import estimate_text
+from clusterlink_engine.model.disks import Space
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.links import EARLIEST, Direction, Link
 from clusterlink_engine.model.names import is_internal
-from clusterlink_engine.model.properties import MAX_BYTES_PER_SECOND, value_of
+from clusterlink_engine.model.properties import MAX_BYTES_PER_SECOND, REPLICATION_FACTOR, value_of
 from clusterlink_engine.replication.gap_strategy import GapFillingMethod
 from clusterlink_engine.runtime.link import open_remote
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.wire.cluster import Cluster
+from clusterlink_engine.wire.metadata import TopicInfo
 
 log = logging.getLogger(__name__)
 
@@ -38,6 +44,11 @@ _CONNECT_SECONDS = 4.0
 
 # Share of the time for reading the source. The rest is for the calculation.
 _READING = 0.8
+
+_SPACE_SECONDS = 1.5
+
+# Brokers reveal their default for replicas in the validation of a new topic.
+_UNUSED_NAME = "clusterlink-check"
 
 # Maximum number of concurrent estimates for each link, and for all new ones. So a cluster that hangs delays no other link.
 _AT_ONCE = 4
@@ -53,6 +64,7 @@ class PlannedCopy(NamedTuple):
         start: Start offset. Empty for that of a new mirror topic.
         with_automatic: Whether to add the topics that the link would begin to mirror by itself.
         copied: Log ends at which topics continue, by the id of their source.
+        replicas: Replication factor of the mirrors. 0 for that of a new mirror topic.
     """
 
     link: Link
@@ -61,6 +73,7 @@ class PlannedCopy(NamedTuple):
     start: str = ""
     with_automatic: bool = False
     copied: Mapping[str, Mapping[int, int]] = {}
+    replicas: int = 0
 
 
 class Estimated(NamedTuple):
@@ -70,12 +83,18 @@ class Estimated(NamedTuple):
     caveats: Sequence[str]
     topics: int = 0
     path: CopyPath = CopyPath()
+    space: Space | None = None
+
+    @property
+    def needs_attention(self) -> bool:
+        """Whether it takes long, or does not fit on the disks."""
+        return bool((self.cost and self.cost.is_long) or (self.space and self.space.is_lacking))
 
     @property
     def text(self) -> str:
         """Sentences for users."""
         first = "The time of the copy is unknown." if self.cost is None else estimate_text(self.cost, self.topics)
-        return " ".join([first, *map(printable, self.caveats)])
+        return " ".join(filter(None, [first, self.space.text if self.space else "", *map(printable, self.caveats)]))
 
 
 class CopyEstimates:
@@ -128,7 +147,17 @@ class CopyEstimates:
                 if not await removes_fillers(limits, Candidate(link.topic_prefix + compacted)):
                     logs = [each._replace(bulk=0) for each in logs]
         cost = await asyncio.to_thread(estimate, logs, path) if logs else None
-        return Estimated(cost, list(facts.caveats()), len(facts.topics), path)
+        space = None
+        if cost is not None and cost.size:
+            with suppress(KafkaError, TimeoutError):
+                async with asyncio.timeout(_SPACE_SECONDS):
+                    replicas = copy.replicas or await _replicas(link, facts.most_replicated, destination)
+                    space = Space.of(cost.size, len(logs), replicas, await self._rooms(destination))
+        return Estimated(cost, list(facts.caveats()), len(facts.topics), path, space)
+
+    async def _rooms(self, cluster: Cluster) -> list[int]:
+        found = await all_of(disks(cluster, node) for node in (await cluster.metadata([])).brokers)
+        return [disk.room(self._settings.replication.min_free_disk_bytes) for some in found for disk in some]
 
     async def _automatic(self, link: Link, source: Cluster) -> set[str]:
         selected = await _selected(link, source)
@@ -150,7 +179,9 @@ class CopyEstimates:
         (to_source, _), (to_destination, brokers) = await all_of(map(ping, (source, destination)))
         settings = self._settings.replication
         limits = settings.max_bytes_per_second, value_of(link.config, MAX_BYTES_PER_SECOND)
-        has_transactions = self._local_worker.gaps.method is GapFillingMethod.TRANSACTIONS
+        has_markers = self._local_worker.gaps.method is not GapFillingMethod.TRANSACTIONS
+        if destination.side is Side.REMOTE:
+            has_markers = await may_write_markers(destination, "topic")
         return CopyPath(
             source_round_trip=to_source,
             destination_round_trip=to_destination,
@@ -160,10 +191,20 @@ class CopyEstimates:
             seed_connections=settings.seed_connections,
             bandwidth=min(filter(None, limits), default=0),
             merges=settings.merge_batches != "off",
-            has_markers=destination.side is Side.REMOTE or not has_transactions,
+            has_markers=has_markers,
         )
 
 
 async def _selected(link: Link, source: Cluster) -> list[str]:
     names = (name for name in await source.topic_names() if not is_internal(name))
     return await asyncio.to_thread(select, link.auto_create_mirror_topics.filters, names)
+
+
+async def _replicas(link: Link, source: TopicInfo, destination: Cluster) -> int:
+    """Return the replication factor that a new mirror of a source would get."""
+    if chosen := value_of(link.config, REPLICATION_FACTOR):
+        return chosen
+    like = await Topics(destination, TopicAdmin(destination)).replicas_like(source, _UNUSED_NAME)
+    return (
+        like if like > 0 else await default_replication_factor(destination, _UNUSED_NAME) or source.replication_factor
+    )

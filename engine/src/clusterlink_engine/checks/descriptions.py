@@ -118,8 +118,10 @@ class Descriptions:
             at=at,
         )
         link, is_marked = state.links[mirror.link], bool(now.warnings.keys() - {MirrorWarning.DIVERGED} or topic.lost)
-        actions = allowed(mirror, link, entered.state, has_warnings=bool(now.warnings), may_clear=is_marked)
-        described = describe(mirror, now)._replace(allowed_actions=actions)
+        differs = bool(now.warnings or now.lag.deleted)
+        actions = allowed(mirror, link, entered.state, has_warnings=differs, may_clear=is_marked)
+        is_blocked = bool(mirror.producer_block) and not topic.is_block_lifted
+        described = describe(mirror, now)._replace(allowed_actions=actions, producers_blocked=is_blocked)
         problem = of_topic(TopicStatus(topic, at, runtime.error is not None, described))
         return MirrorDetails(described._replace(problem=problem.finding.code) if problem else described, now, problem)
 

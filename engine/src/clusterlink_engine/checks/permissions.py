@@ -142,6 +142,8 @@ _LOCAL, _REMOTE = Side.LOCAL, Side.REMOTE
 # When a topic becomes a mirror, the end of an open transaction would still be written to it.
 _OPEN_TRANSACTIONS = "without it a reverse or restore needs --ignore-transactions"
 
+_REMOTE_WITHOUT_MARKERS = f"without it, WRITE on the transactional ids clusterlink-* is needed, and {WITHOUT_MARKERS}"
+
 RIGHTS: tuple[Permission, ...] = (
     *_on(_LOCAL, Scope.STATE_TOPIC, Feature.STATE, CREATE="to create it, and to re-create it if it was deleted"),
     *_on(_LOCAL, Scope.STATE_TOPIC, Feature.STATE, READ="", WRITE=""),
@@ -170,7 +172,7 @@ RIGHTS: tuple[Permission, ...] = (
     *_on(_REMOTE, Scope.SYNCED_GROUPS, Feature.OFFSETS, DESCRIBE=""),
     *_on(_REMOTE, Scope.CLUSTER, Feature.ACLS, DESCRIBE=""),
     *_for_writing(_REMOTE, Scope.SOURCE_TOPICS, Feature.FAILBACK),
-    *_on(_REMOTE, Scope.CLUSTER, Feature.FAILBACK, ALTER="gaps can only be filled by markers"),
+    *_optional(_REMOTE, Scope.CLUSTER, Feature.FAILBACK, ALTER=_REMOTE_WITHOUT_MARKERS),
     *_on(_REMOTE, Scope.KEPT_GROUPS, Feature.FAILBACK, READ="to preserve their offsets"),
     *_optional(_REMOTE, Scope.ALL_TRANSACTIONS, Feature.FAILBACK, DESCRIBE=_OPEN_TRANSACTIONS),
     *_optional(_LOCAL, Scope.ALL_TRANSACTIONS, Feature.FAILBACK, DESCRIBE=_OPEN_TRANSACTIONS),

@@ -12,7 +12,14 @@ from clusterlink_engine.model.states import MirrorTopicState
 # If the remote cluster does not respond, mirror topics in these states have no problem of their own, and findings with
 # these codes have the same cause or are less urgent.
 _FOLLOWS_LINK = (MirrorTopicState.ACTIVE, MirrorTopicState.SOURCE_UNAVAILABLE, MirrorTopicState.LINK_FAILED)
-_FOLLOWS_REMOTE = ("LOGIN_REFUSED", "LINK_RETRYING", "TASK_FAILING", "QUOTA_EXCEEDED", "TOPICS_NOT_COPIED")
+_FOLLOWS_REMOTE = (
+    "BOOTSTRAP_DOWN",
+    "LOGIN_REFUSED",
+    "LINK_RETRYING",
+    "TASK_FAILING",
+    "QUOTA_EXCEEDED",
+    "TOPICS_NOT_COPIED",
+)
 
 _FOLLOWS_HOST = ("SOURCE_DOWN", "SOURCE_PARTLY_DOWN", "FORMER_SOURCE_DOWN", "REMOTE_DOWN", "MIRROR_CLUSTER_DOWN")
 

@@ -101,6 +101,7 @@ class Readiness:
         if only is None:  # A preview has just read the log ends itself.
             mirrors = [mirror for direction in directions for mirror in self._following(name, direction)]
             waits.append(self._tasks.start("reading log ends", self._lags.look(mirrors)))
+            waits.append(self._tasks.start("reading log starts", self._lags.look_at_starts(mirrors)))
             waits.append(self._tasks.start("checking the set-aside topic", self._check_set_aside()))
         if waits:
             await asyncio.wait(waits, timeout=seconds)
@@ -214,9 +215,11 @@ class Readiness:
         state, topics, lags = self._state, [], {}
         for mirror in [mirror for direction in Direction for mirror in self._following(name, direction, only)]:
             await turns.share()
-            known = lags[mirror.name] = self._lags.of(mirror, self._coordinator.statuses(mirror.name))
+            statuses = self._coordinator.statuses(mirror.name)
+            known = lags[mirror.name] = self._lags.of(mirror, statuses)
             lag = self._lags.total(mirror, known, now_ms())
-            topics.append(Topic(mirror, lag, bool(state.failures(mirror)), bool(state.warnings(mirror))))
+            is_new = any(status.is_catching_up for status in statuses.values())
+            topics.append(Topic(mirror, lag, bool(state.failures(mirror)), bool(state.warnings(mirror)), is_new))
         link, runtime = state.link(name, "link"), self._local_worker.find(name)
         copying = [topic.mirror for topic in topics if topic.mirror.phase in MIRRORED and runtime is not None]
         syncs = runtime.syncs if runtime is not None else {}

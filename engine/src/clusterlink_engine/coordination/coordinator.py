@@ -554,6 +554,7 @@ class Coordinator:
                 continue  # Its last lease may still be valid.
             for transactional_id in transactional_ids(self._state_topic, worker.slot):
                 await init_producer(self._cluster, transactional_id)
+            await self._local_worker.fence_remote(worker.slot)
             log.info(
                 "the engine process with pid %d on %s is gone, so its shards are reassigned", worker.pid, worker.host
             )

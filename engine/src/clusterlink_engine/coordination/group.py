@@ -11,7 +11,9 @@ cannot write, even if the process or its machine was suspended.
 import asyncio
 import json
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import closing, suppress
+from functools import partial
 from typing import Any, NamedTuple
 
 from clusterlink_engine.admin.group_membership import GROUP, GroupConnection, Joined, find_coordinator
@@ -20,7 +22,6 @@ from clusterlink_engine.base.errors import BrokerRefusedError, KafkaError, State
 from clusterlink_engine.base.retries import Backoff
 from clusterlink_engine.replication.lease import Lease, Moment, now
 from clusterlink_engine.wire.cluster import Cluster
-from clusterlink_engine.wire.connection import Connection
 from clusterlink_engine.wire.error_codes import Code, broker_error
 
 log = logging.getLogger(__name__)
@@ -46,7 +47,8 @@ _REJOIN = frozenset({Code.ILLEGAL_GENERATION, Code.UNKNOWN_MEMBER_ID, Code.REBAL
 # from its next heartbeat that it was replaced. So the time between two heartbeats is short.
 _HEARTBEATS_PER_SESSION = 12
 
-_ASK_AGAIN_SECONDS = 1.0
+# While the coordinator does not respond, other brokers are asked this often whether it still is one, and for this long.
+_ASK_AGAIN_SECONDS, _FIND_SECONDS = 1.0, 3.0
 
 
 class Member(NamedTuple):
@@ -148,6 +150,8 @@ class Membership:
         self._group = group
         self._me = me
         self._session_seconds = session_seconds
+        self._heartbeat_seconds = session_seconds / _HEARTBEATS_PER_SESSION
+        self._extended_at = 0.0
         self._on_lost = on_lost
         self._on_denied = on_denied
         self._denied = ""  # Last error because of a missing permission. Empty after a successful heartbeat.
@@ -159,11 +163,7 @@ class Membership:
         Raises:
             KafkaError: The cluster could not be asked.
         """
-        group = await self._open()
-        try:
-            await group.leave(member_id)
-        finally:
-            group.close()
+        await self._at_coordinator(lambda group: group.leave(member_id))
 
     @property
     def leads(self) -> bool:
@@ -211,11 +211,7 @@ class Membership:
         backoff = Backoff(0.1, 1.0)
         while True:
             try:
-                group = await self._open()
-                try:
-                    await self._belong(group, backoff)
-                finally:
-                    group.close()
+                await self._at_coordinator(lambda group: self._belong(group, backoff))
             except KafkaError as error:
                 backoff.failed(error)
                 self.error = str(error)
@@ -229,22 +225,33 @@ class Membership:
                     self._refused(error.code)
             await backoff.wait()
 
-    async def _open(self) -> GroupConnection:
-        """Connect to the coordinator. If its machine is lost, its successor must be found before the session ends."""
+    async def _at_coordinator(self, work: Callable[[GroupConnection], Awaitable[None]]) -> None:
+        """Do some work on a connection to the coordinator, and begin again if the group gets another one.
+
+        A broker that hangs closes no connection, and its successor must be found before the session ends.
+        """
+
+        async def at(node: int) -> None:
+            with closing(GroupConnection(await self.cluster.open(node), self._group, _PROTOCOL_TYPE)) as group:
+                await work(group)
+
         node = await self._coordinator()
-        opening = asyncio.ensure_future(self.cluster.open(node))
+        working = asyncio.ensure_future(at(node))
         try:
-            while not (await asyncio.wait([opening], timeout=_ASK_AGAIN_SECONDS))[0]:
-                if (newer := await self._coordinator()) != node:
-                    _discard(opening)
-                    node, opening = newer, asyncio.ensure_future(self.cluster.open(newer))
-        except BaseException:
-            _discard(opening)
-            raise
-        return GroupConnection(opening.result(), self._group, _PROTOCOL_TYPE)
+            while not (await asyncio.wait([working], timeout=_ASK_AGAIN_SECONDS))[0]:
+                if now().running - self._extended_at > _ASK_AGAIN_SECONDS + self._heartbeat_seconds:
+                    with suppress(KafkaError, TimeoutError):
+                        if (newer := await asyncio.wait_for(self._coordinator(), _FIND_SECONDS)) != node:
+                            await _cancelled(working)
+                            node, working = newer, asyncio.ensure_future(at(newer))
+            working.result()
+        finally:
+            await _cancelled(working)
 
     async def _coordinator(self) -> int:
-        node = await find_coordinator(self.cluster, self._group, GROUP)
+        node = await self.cluster.hedged(
+            partial(find_coordinator, self.cluster, self._group, GROUP), _ASK_AGAIN_SECONDS
+        )
         await self.cluster.metadata([])  # Its address may be new.
         return node
 
@@ -280,7 +287,7 @@ class Membership:
                 self._refused(code)
                 return
             self._extend(sent_at)
-            await wait_for(self.lease.doubted, self._session_seconds / _HEARTBEATS_PER_SESSION)
+            await wait_for(self.lease.doubted, self._heartbeat_seconds)
             if self._has_news:
                 self._joined = None
 
@@ -296,6 +303,7 @@ class Membership:
 
     def _extend(self, sent_at: Moment) -> None:
         self._denied = self.error = ""
+        self._extended_at = sent_at.running
         self.lease.extend(sent_at, self._session_seconds - _MARGIN_SECONDS)
 
     def _refused(self, code: int) -> None:
@@ -319,9 +327,9 @@ class Membership:
             )
 
 
-def _discard(opening: asyncio.Future[Connection]) -> None:
-    if not opening.cancel() and not opening.cancelled() and opening.exception() is None:
-        opening.result().close()
+async def _cancelled(task: asyncio.Future[None]) -> None:
+    task.cancel()
+    await asyncio.gather(task, return_exceptions=True)
 
 
 def choose_leader(members: Mapping[str, Member]) -> str:

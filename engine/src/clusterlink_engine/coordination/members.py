@@ -148,6 +148,6 @@ class ThisProcess(MemberProcess):
         """Update the attributes that a report of another process would contain."""
         self.applied = self._local_worker.number
         self.sights = None if self.sights is None else self._local_worker.sights()
-        self.claimed = tuple(sorted(self._local_worker.gaps.claimed))
+        self.claimed = tuple(sorted(self._local_worker.gaps.producers.claimed))
         self.undrained = self._local_worker.undrained
         self.outranked_by = self._local_worker.outranked_by

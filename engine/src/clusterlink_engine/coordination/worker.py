@@ -17,7 +17,7 @@ from clusterlink_engine.model.protection import is_synchronous
 from clusterlink_engine.model.reach import Sights
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.replication.cursor import Cursor
-from clusterlink_engine.replication.gap_strategy import LocalGapStrategy
+from clusterlink_engine.replication.gap_strategy import GapStrategy
 from clusterlink_engine.replication.lease import Lease, WriteGrant
 from clusterlink_engine.replication.recent_batches import RecentBatches
 from clusterlink_engine.replication.replicator import DRAIN_SECONDS
@@ -50,7 +50,7 @@ class LocalWorker:
         self,
         make: Callable[[Link], LinkRuntime],
         lease: Lease,
-        gaps: LocalGapStrategy,
+        gaps: GapStrategy,
         limit: Callable[[float], None],
         tasks: Tasks,
     ) -> None:
@@ -104,6 +104,10 @@ class LocalWorker:
         """Return the runtime of a link, or None if it is not running."""
         return self._runtimes.get(link)
 
+    async def fence_remote(self, slot: int) -> None:
+        """End the empty transactions that a dead process has left on remote clusters."""
+        await asyncio.gather(*(each.remote_gaps.fence(slot) for each in self._runtimes.values() if each.remote_gaps))
+
     @property
     def has_grants(self) -> bool:
         """Whether the process has any shards."""
@@ -132,9 +136,9 @@ class LocalWorker:
     def apply(self, command: Command) -> None:
         """Apply a command. Parts that must wait for brokers continue in the background."""
         if command.slot is not None:
-            self.gaps.use_slot(command.slot)
+            self.gaps.producers.use_slot(command.slot)
         if command.gap_producer_ids is not None:
-            self.gaps.know(command.gap_producer_ids)
+            self.gaps.producers.know(command.gap_producer_ids)
         if command.lanes is not None:
             self._lanes = command.lanes
         if command.grants is not None:

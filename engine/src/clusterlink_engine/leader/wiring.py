@@ -37,6 +37,7 @@ from clusterlink_engine.lifecycle.commands.stopping import StopCommands
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.last_copies import LastCopies
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
+from clusterlink_engine.lifecycle.status.bootstraps import Bootstraps
 from clusterlink_engine.lifecycle.status.continuations import Continuations
 from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
 from clusterlink_engine.lifecycle.status.event_recorder import EventRecorder
@@ -103,7 +104,8 @@ class Status:
         self.former_sources = FormerSources(context.state, context.local_worker, journal.add, self.writers)
         self.recorder = EventRecorder(context.state, context.local_worker, journal.add)
         self.state_tracker = StateTracker(context, self.recorder)
-        self.overview = Overview(context, self.lags, self.state_tracker, self.former_sources)
+        self.bootstraps = Bootstraps(context, local)
+        self.overview = Overview(context, self.lags, self.state_tracker, self.former_sources, self.bootstraps)
         self.sizes = Sizes(context.state, local)
 
     def start(self, tasks: Tasks) -> None:
@@ -113,6 +115,7 @@ class Status:
         tasks.start("watching former sources", self.former_sources.run())
         tasks.start("watching diverged ranges", diverged_ranges.forget_deleted(self._context))
         tasks.start("overview", self.overview.run())
+        tasks.start("trying bootstrap servers", self.bootstraps.run())
         tasks.start("sizes", self.sizes.run())
 
 
@@ -285,7 +288,7 @@ class Leader:
             StopCommands(context, self.reconciler, status.lags),
             Restores(context, *comparing),
             Repairs(context, *comparing, self.journal),
-            Rebuilds(context, mirror_topics, *comparing),
+            Rebuilds(context, mirror_topics, *comparing, status.lags),
             status.former_sources,
             self.turns,
             tasks,

@@ -88,6 +88,11 @@ class LogPair:
         return self.end - self.common.end
 
     @property
+    def head(self) -> int:
+        """Number of older offsets that only the source has, and that have not expired."""
+        return max(min(self.start, self.source_end) - max(self.source_start, self.expired), 0)
+
+    @property
     def is_contradicted(self) -> bool:
         """Whether the logs differ where they should be equal, and have no equal record."""
         return self.common.last_equal is None and self.common.differs and self.common.end < self.expected

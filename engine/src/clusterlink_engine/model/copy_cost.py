@@ -25,7 +25,7 @@ _CLEANED_FILLERS = 1e6  # The log cleaner of a broker has one thread by default,
 # Sizes of the data path, which this package may not import. A test compares them.
 _IN_FLIGHT = 5  # Batches of a partition, and requests of a connection.
 _MERGED_BYTES, _REQUEST_BYTES, _FETCH_BYTES = 1e6, 4 * 2**20, 48 * 2**20
-_BATCH_FILLERS = 100_000
+_MERGED_RECORDS, _BATCH_FILLERS = 500, 100_000
 _ROUND_TRIP_MARKERS = 500
 _TRANSACTION_ROUND_TRIPS = 5  # An empty transaction fills one offset.
 
@@ -237,8 +237,9 @@ def _backlog(log: SourceLog, path: CopyPath) -> _Work:
 def _work(offsets: float, density: Density, bulk: int, path: CopyPath) -> _Work:
     size, batches, gaps = offsets * density.size, offsets * density.batches, (offsets - bulk) * density.gaps
     plain, fillers, encoded = size * density.expansion, bulk * density.missing, density.recoded
-    if path.merges and batches > 2 * plain / _MERGED_BYTES:
-        batches, encoded = plain / _MERGED_BYTES, 1.0
+    merged = max(plain / _MERGED_BYTES, offsets * (1 - density.missing) / _MERGED_RECORDS)
+    if path.merges and batches > 2 * merged:
+        batches, encoded = merged, 1.0
     if not _embeds_fillers(density, path):
         batches = max(batches, gaps) + 2 * bulk * density.gaps
     encoding = plain * (density.gzip / _ENCODED_GZIP_BYTES + (1 - density.gzip) / _ENCODED_BYTES)

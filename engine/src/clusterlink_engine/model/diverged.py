@@ -68,6 +68,20 @@ def outside(ranges: Ranges, index: int, offset: int) -> int:
     return next((each.end for each in ranges.get(index, ()) if each.entry <= offset < each.end), offset)
 
 
+def ahead_of(ranges: Ranges, offsets: Mapping[int, int], source_ends: Mapping[int, int]) -> int:
+    """Return at how many offsets a group would not get the records of the source. `offsets` are those that it has there.
+
+    It reads the mirror's own records in a later range. From inside a range, it skips what the source has there.
+    """
+    return sum(
+        each.end - each.first
+        if offset < each.entry
+        else max(min(each.end, source_ends.get(index, each.end)) - max(offset, each.first), 0)
+        for index, offset in offsets.items()
+        for each in ranges.get(index, ())
+    )
+
+
 def until(ends_at: int) -> str:
     """Return for how long a range lasts, as a part of a sentence."""
     if not ends_at:
@@ -87,5 +101,5 @@ def warning(ranges: Ranges) -> str:
     times = [each.ends_at for _, each in every]
     return (
         f"The clusters have different records at the offsets {some_of(places, 3)}, {until(all(times) and max(times))}. "
-        "Consumers without a group, and replays, read other records on the mirror than at its source."
+        "Consumers that have not passed them, also in groups, read other records on the mirror than at its source."
     )

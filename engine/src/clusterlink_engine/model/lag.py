@@ -64,12 +64,13 @@ class TopicLag(NamedTuple):
         milliseconds: Longest time by which a partition is behind; -1 if no lag is known.
         source_is_mirror: Whether a source is itself a mirror topic. The records that it lacks are in none of the numbers.
         fillers: Number of fillers that are still to be written before the records.
-        left_out: Largest number of older offsets that the start offset has left out. They are not in `records`.
+        left_out: Number of offsets between the log starts of source and mirror. They are not in `records`.
         has_failed: Whether all these mirror topics have failed.
         failed_topics: Number of failed mirror topics among working ones. They have no part in the times.
         failed_records: Their part of `records`.
         failed_heard_at: Their `heard_at`.
         diverged: Number of offsets in diverged ranges. They are not in `records`.
+        deleted: Part of `left_out` that no start offset, trim or retention explains.
     """
 
     records: int
@@ -85,6 +86,23 @@ class TopicLag(NamedTuple):
     failed_records: int = 0
     failed_heard_at: int = 0
     diverged: int = 0
+    deleted: int = 0
+
+
+class Heads(NamedTuple):
+    """Older records that a mirror topic lacks. See `TopicLag` for the numbers."""
+
+    left_out: int = 0
+    deleted: int = 0
+
+    @classmethod
+    def between(cls, source: Mapping[int, int], mirror: Mapping[int, int], explained: Mapping[int, int]) -> "Heads":
+        """Compare the log starts of both topics. Below the offsets `explained`, the mirror needs no records."""
+        pairs = [(index, source[index], start) for index, start in mirror.items() if index in source]
+        return cls(
+            _sum(max(start - there, 0) for _, there, start in pairs),
+            _sum(max(start - max(there, explained.get(index, 0)), 0) for index, there, start in pairs),
+        )
 
 
 class AskedEnds(NamedTuple):
@@ -192,6 +210,7 @@ def combined(lags: Iterable[TopicLag]) -> TopicLag:
         failed_records=_sum(lag.records for lag in failed),
         failed_heard_at=_oldest(failed),
         diverged=_sum(lag.diverged for lag in every),
+        deleted=_sum(lag.deleted for lag in every),
     )
 
 

@@ -21,6 +21,8 @@ def missing_records(lag: TopicLag, now: int) -> str:
     found = "No records of the source are missing" if chain else "No records are missing"
     if lag.failed_topics or lag.left_out:
         found = f"No records {'of the working mirror topics' if lag.failed_topics else 'after the start offset'} are missing"
+    if lag.deleted:
+        found = "No newer records are missing"
     if lag.diverged:
         found = "No records outside diverged ranges are missing"
     if lag.records:
@@ -50,11 +52,18 @@ def counted_apart(lag: TopicLag, now: int) -> str:
         text = f" That includes {amount}." if lag.records else f" Counted apart: {amount}."
     elif lag.failed_topics:
         text = f" The loss of {failed} is unknown."
-    if lag.left_out:
-        text += f" A start offset or a trim has left out up to {counted(lag.left_out, 'older record')} on purpose."
+    if lag.deleted:
+        text += f" {starts_later(lag.deleted)}"
+    if on_purpose := lag.left_out - lag.deleted:
+        text += f" A start offset, a trim or a retention has left out up to {counted(on_purpose, 'older record')} on purpose."
     if lag.diverged:
         text += f" In diverged ranges, up to {counted(lag.diverged, 'record')} of the source are replaced by others."
     return text
+
+
+def starts_later(offsets: int) -> str:
+    """Return the sentence about older records that were deleted only on the mirror."""
+    return f"The mirror lacks up to {counted(offsets, 'older record')} that the source still has."
 
 
 def _as_of(heard_at: int, now: int) -> str:

@@ -1,6 +1,8 @@
 """Stored records of the engine processes, and of the shards that they may write."""
 
+from collections.abc import Iterable
 from typing import Annotated
+from zlib import crc32
 
 from pydantic import AliasChoices, Field
 
@@ -49,4 +51,19 @@ class ShardAssignment(Named):
     gap_producer_ids: tuple[int, ...] = Field(
         default=(), validation_alias=AliasChoices("fillers", "gap_producer_ids"), serialization_alias="fillers"
     )
-    """Producer ids of all transactional ids that fill gaps or may have filled some. Stored as `fillers`."""
+    """Producer ids of all transactional ids that fill gaps or may have filled some, as `gap_producer_on` returns them.
+    Stored as `fillers`."""
+
+
+def gap_producer_on(link_id: str, producer_id: int) -> int:
+    """Return a producer id together with its cluster: the remote one of a link, or the local one if `link_id` is empty.
+
+    Each cluster counts its own ids. So the bits above those of an id say whose it is.
+    """
+    return (crc32(link_id.encode()) + 1 if link_id else 0) << 64 | producer_id
+
+
+def gap_producers_on(link_id: str, every: Iterable[int]) -> list[int]:
+    """Return the producer ids of one cluster, from results of `gap_producer_on`."""
+    base = gap_producer_on(link_id, 0)
+    return [each - base for each in every if each >> 64 == base >> 64]

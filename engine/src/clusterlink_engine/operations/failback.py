@@ -8,6 +8,7 @@ from clusterlink_engine.base.aio import all_of, now_ms
 from clusterlink_engine.base.errors import ClusterlinkError, FailedPreconditionError, KafkaError, RequestError, Side
 from clusterlink_engine.base.printable import command_line, counted, printable
 from clusterlink_engine.checks.finding import MAX_TEXT, Finding, Severity
+from clusterlink_engine.checks.permissions import WITHOUT_MARKERS
 from clusterlink_engine.checks.selection import refuses
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.lifecycle.diverged_ranges import all_before_ranges
@@ -16,7 +17,7 @@ from clusterlink_engine.model.links import EARLIEST, Direction, LinkMode
 from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.operations import Confirmation, Operation, checksum
 from clusterlink_engine.model.routes import Route, SwitchoverResult
-from clusterlink_engine.model.states import MirrorTopicState
+from clusterlink_engine.model.states import MirrorTopicState, WriteGuardMethod
 from clusterlink_engine.operations import restore_preview, restores
 from clusterlink_engine.operations.launch import SwitchoverOptions
 from clusterlink_engine.operations.plan import (
@@ -208,16 +209,27 @@ class _LinkNow:
         if paused := [mirror.name for mirror in self._away if mirror.paused]:
             notes.append(f"Mirroring is resumed for {listed(paused)}.")
         await restore_preview.describe(services, self._operation, compared, plan)
-        if (estimate := plan.estimate) is not None and (not estimate.cost or estimate.cost.is_long or estimate.caveats):
-            (plan.warnings if estimate.cost and estimate.cost.is_long else notes).append(estimate.text)
+        if (estimate := plan.estimate) is not None and (
+            not estimate.cost or estimate.needs_attention or estimate.caveats
+        ):
+            (plan.warnings if estimate.needs_attention else notes).append(estimate.text)
         notes += [
             f'The route "{route.name}" moves its running clients to the remote cluster.' for route in self._moving
         ]
         if direct := without_route([*stopped, *self._away], self._moving):
+            is_guarded = services.descriptions.guard.method is WriteGuardMethod.ACL
+            guarded = ", and the local one refuses their writes" if is_guarded else ""
             notes.append(
                 f"The applications of {listed(names_of(direct))} have no gateway. As soon as they are stopped, the remote "
-                "cluster becomes the source, and the local one refuses their writes."
+                f"cluster becomes the source{guarded}."
             )
+            if not is_guarded:
+                plan.warnings.append(
+                    "The local cluster has no write guard. A record that is written there afterwards is acknowledged, never "
+                    "reaches the remote cluster, and makes its mirror topic FAILED."
+                )
+        if plan.estimate is not None and not plan.estimate.path.has_markers:
+            plan.warnings.append(f"The remote cluster allows no markers, so {WITHOUT_MARKERS}.")
         confirmation = Confirmation(
             at=self._began_at,
             topics=frozenset(checksum(mirror.name, Direction.LOCAL_TO_REMOTE) for mirror in chain(stopped, self._away)),

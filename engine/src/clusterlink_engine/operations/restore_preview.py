@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Sequence
 
 from clusterlink_engine.base.aio import now_ms
-from clusterlink_engine.base.printable import byte_size, counted, duration, some_of
+from clusterlink_engine.base.printable import byte_size, command_line, counted, duration, some_of
 from clusterlink_engine.checks.copy_estimates import Estimated, PlannedCopy
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.model import diverged, spans
@@ -39,7 +39,7 @@ async def describe(
     )
     plan.fate = said.fate
     plan.notes += [*said.notes, *notes]
-    plan.warnings += said.warnings
+    plan.warnings += [*said.warnings, *_heads(operation, [(mirror, pair.found) for mirror, pair in compared])]
     if operation.topic_verb is Verb.RESTORE:
         for link in sorted({mirror.link for mirror, _ in compared}):
             some = [each for each in compared if each[0].link == link]
@@ -105,6 +105,28 @@ async def _copies(
             f"--keep-diverged would delete {f'only the compacted {_named(still)}' if still else 'nothing'}{size}.{then}"
         )
     return notes, of_all or of_kept or of_deleted
+
+
+def _heads(operation: Operation, topics: _Topics) -> list[str]:
+    """Return a warning about the topics that continue without older records of their sources."""
+    late = [
+        each
+        for each in topics
+        if not each[1].why_not(operation.differences) and any(log.head for log in each[1].partitions.values())
+    ]
+    if not late:
+        return []
+    count = sum(log.head for _, found in late for log in found.partitions.values())
+    rebuild = command_line("mirror rebuild", [late[0][0].name])
+    remedy = f"`{rebuild}` copies them afterwards."
+    if operation.kind is Verb.FAILBACK:
+        restore = command_line("mirror truncate-and-restore", [late[0][0].name])
+        remedy = (
+            f"Applications will not find them there. To copy them, run `{restore}` and `{rebuild}` before the failback."
+        )
+    return [
+        f"{_named(late)} would continue without {counted(count, 'older offset')} that only the source has. {remedy}"
+    ]
 
 
 def _continued_at(mirror: MirrorTopic, found: Continuation) -> dict[int, int]:

@@ -4,6 +4,7 @@ from collections.abc import Callable, Collection
 
 from clusterlink_engine.base.aio import Tasks
 from clusterlink_engine.replication.cursor import Cursor
+from clusterlink_engine.replication.disk_guard import DiskGuard
 from clusterlink_engine.replication.gap_strategy import GapStrategy
 from clusterlink_engine.replication.metadata import FormerLeaders, MetadataWatch
 from clusterlink_engine.replication.per_broker import PerBroker
@@ -45,6 +46,7 @@ class Destination:
             is_own: Function that returns whether the engine itself writes to a topic.
         """
         self.watch = MetadataWatch(cluster, _METADATA_SECONDS, self._refreshed, self._unassign_all)
+        self._disks = DiskGuard(cluster, settings.min_free_disk_bytes, self._in_flight, self._offer_all)
         gaps.on_change = self._gaps_changed
         self._gaps = gaps
         self.cluster = cluster
@@ -65,10 +67,12 @@ class Destination:
     def start(self) -> None:
         """Start to read metadata."""
         self._tasks.start(f"reading metadata of the {self.cluster.side} cluster", self.watch.run())
+        self._tasks.start(f"guarding the disks of the {self.cluster.side} cluster", self._disks.run())
 
     def add(self, cursor: Cursor) -> None:
         """Start to write for a cursor."""
         self._cursors[cursor.key] = cursor
+        cursor.write.disks = self._disks
         self.watch.watch(cursor.topic)
 
     def remove(self, cursor: Cursor) -> None:
@@ -80,6 +84,14 @@ class Destination:
         self._gaps.remove(cursor)
         self._former.forget(cursor)
         self._epochs.pop(cursor, None)
+
+    def _in_flight(self) -> int:
+        return sum(cursor.write.bytes_in_flight for cursor in self._cursors.values())
+
+    def _offer_all(self) -> None:
+        for cursor in self._cursors.values():
+            if cursor.write.queue:
+                cursor.write.offer()
 
     def _gaps_changed(self) -> None:
         self._assigned_by = None

@@ -16,6 +16,7 @@ from clusterlink_engine.replication.broker_writer import ReadyQueue
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.encoding_job import MAX_PLAIN_BYTES, Job, job_at
 from clusterlink_engine.replication.memory_budget import Budget, Frame
+from clusterlink_engine.replication.merging import MAX_RECORDS, MAX_SPAN_MS
 from clusterlink_engine.replication.write_queue import MERGEABLE, MERGED, READY, Waiting
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_engine.wire.records import compression, encoding
@@ -106,8 +107,9 @@ class Encoder:
         output = min(max(self._budget.room // _OUTPUT_SHARE, _QUICK_BYTES), MAX_PLAIN_BYTES)
         # Only fillers make the output larger than the input.
         has_fillers = job.max_gap and job.end - job.first > sum(each.batch.header.records for each in job.batches)
+        max_bytes = min(job.max_bytes, output) if has_fillers else job.max_bytes
         rules = Rules(
-            job.first, job.end, min(job.max_bytes, output) if has_fillers else job.max_bytes, output, job.max_gap
+            job.first, job.end, max_bytes, output, job.max_gap, max_records=MAX_RECORDS, max_span_ms=MAX_SPAN_MS
         )
         room = min(_RESERVE * max(job.plain_bytes, output if in_thread else _QUICK_BYTES), compression.MAX_BYTES)
         scratch = self._budget.allocate(2 * room)

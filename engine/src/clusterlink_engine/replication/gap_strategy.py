@@ -1,20 +1,25 @@
 """Choose how the gaps of mirror topics on a cluster are filled.
 
-Gaps are filled with transaction markers. If the local cluster does not offer them, or refuses them
-because of a missing permission, they are filled with empty transactions there.
+Gaps are filled with transaction markers. If a cluster does not offer them, or refuses them because of a
+missing permission, they are filled with empty transactions there.
 """
 
 import asyncio
 import logging
 from collections.abc import Callable, Collection, Iterable
+from contextlib import suppress
 from enum import StrEnum
+from weakref import WeakSet
 
 from clusterlink_engine.admin.markers import may_write_markers
+from clusterlink_engine.admin.permission_probe import attempt, verdict
 from clusterlink_engine.admin.transactions import TransactionalProducer, init_producer
 from clusterlink_engine.base.aio import Tasks
-from clusterlink_engine.base.errors import KafkaError
+from clusterlink_engine.base.errors import KafkaError, Side
 from clusterlink_engine.base.retries import Backoff
 from clusterlink_engine.core.gap_filling import MarkerFilling, TransactionFilling
+from clusterlink_engine.model.acls import AclOperation, AclResourceType
+from clusterlink_engine.model.shards import gap_producer_on, gap_producers_on
 from clusterlink_engine.replication.broker_writer import ReadyQueue
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.gap_writers import MarkerWriter, TransactionWriter
@@ -27,6 +32,9 @@ log = logging.getLogger(__name__)
 
 _IDS_OF_A_SLOT = 3
 
+# A remote cluster that is down must not delay a takeover for long.
+_FENCE_SECONDS = 3.0
+
 # Time for which the cluster must refuse markers before this process uses transactions instead. They are
 # slower, and it uses them until it ends, so a permission that is missing for a moment must not cause that.
 _FORBIDDEN_SECONDS = 20.0
@@ -35,15 +43,76 @@ _FORBIDDEN_SECONDS = 20.0
 _PAUSE_SECONDS = 60.0
 
 
-def transactional_ids(state_topic: str, slot: int) -> list[str]:
-    """Return the transactional ids of a slot. Each process has its own slot."""
+def transactional_ids(owner: str, slot: int) -> list[str]:
+    """Return the transactional ids of a slot. Each process has its own slot.
+
+    `owner` is the state topic for the local cluster. For a remote one it is the link's id, because engines can share that.
+    """
     first = slot * _IDS_OF_A_SLOT
-    return [f"clusterlink-{state_topic}-gaps-{number}" for number in range(first, first + _IDS_OF_A_SLOT)]
+    return [f"clusterlink-{owner}-gaps-{number}" for number in range(first, first + _IDS_OF_A_SLOT)]
 
 
 def fills_gaps(transactional_id: str) -> bool:
     """Return whether a transactional id is one of `transactional_ids`, of any engine."""
     return transactional_id.startswith("clusterlink-") and transactional_id.rstrip("0123456789").endswith("-gaps-")
+
+
+async def may_fill_gaps(remote: Cluster, link_id: str, topic: str) -> bool:
+    """Return whether a link may fill gaps on its remote cluster in any way.
+
+    Raises:
+        KafkaError: The cluster does not respond.
+    """
+    return await may_write_markers(remote, topic) or await _may_use_transactions(remote, link_id)
+
+
+async def _may_use_transactions(remote: Cluster, link_id: str) -> bool:
+    name = f"clusterlink-{link_id}-check"  # It is never used, so the attempt cannot disturb a transaction.
+    return bool(
+        verdict((await attempt(remote, AclResourceType.TRANSACTIONAL_ID, AclOperation.WRITE, [name])).get(name, -1))
+    )
+
+
+class GapProducers:
+    """Producer ids with which the processes of the engine fill gaps on any cluster. See `shards.gap_producer_on`.
+
+    Attributes:
+        slot: Slot of this process, as soon as it has one.
+        claimed: Those of the transactional ids that this process has claimed.
+        known: All that may have filled gaps. Every other process knows them, or will before it writes.
+        users: Strategies that are told of new ones.
+    """
+
+    def __init__(self, on_claimed: Callable[[], None]) -> None:
+        """Start without any. `on_claimed` is called when `claimed` has new ids, which must then be passed to `know`."""
+        self.slot: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+        self.claimed: frozenset[int] = frozenset()
+        self.known: frozenset[int] = frozenset()
+        self.users: WeakSet[GapStrategy] = WeakSet()
+        self._on_claimed = on_claimed
+        self._are_known = asyncio.Event()
+
+    def use_slot(self, slot: int) -> None:
+        """Use the transactional ids of this slot. Later calls have no effect."""
+        if not self.slot.done():
+            self.slot.set_result(slot)
+
+    def know(self, producer_ids: Iterable[int]) -> None:
+        """Add to `known`."""
+        if not self.known.issuperset(producer_ids):
+            self.known |= frozenset(producer_ids)
+            for user in self.users:
+                user.tell_all()
+        if self.claimed <= self.known:
+            self._are_known.set()
+
+    async def publish(self, producer_ids: Iterable[int]) -> None:
+        """Wait until all processes know these ids."""
+        self.claimed |= frozenset(producer_ids)
+        self._are_known.clear()
+        self._on_claimed()
+        self.know(())  # The ids may already be known from an earlier process.
+        await self._are_known.wait()
 
 
 class GapFillingMethod(StrEnum):
@@ -54,197 +123,141 @@ class GapFillingMethod(StrEnum):
 
 
 class GapStrategy:
-    """Strategy for remote clusters, which always uses markers.
+    """Strategy for one cluster, which uses the method that the cluster permits.
 
     Attributes:
         method: Method that fills gaps. None until it is determined.
+        producers: Producer ids of the empty transactions.
         on_change: Function that is called when partitions have to be assigned to other writers, or when
             leaders may have moved. Set by the destination.
     """
 
-    def __init__(self, cluster: Cluster, settings: Replication, tasks: Tasks) -> None:
-        """Create the strategy.
+    def __init__(
+        self, cluster: Cluster, settings: Replication, tasks: Tasks, producers: GapProducers, owner: str
+    ) -> None:
+        """Create the strategy. `run` determines the method.
 
         Args:
-            cluster: Cluster of the mirror topics. The engine needs the permission ALTER or CLUSTER_ACTION on
-                it.
-            settings: Settings of the data path, such as timeouts.
+            cluster: Cluster of the mirror topics.
+            settings: Settings of the data path, such as the method and timeouts.
             tasks: Owner of the writers' tasks.
+            producers: See the attribute.
+            owner: See `transactional_ids`.
         """
-        self.method: GapFillingMethod | None = GapFillingMethod.MARKERS
+        self.method: GapFillingMethod | None = None
+        self.producers = producers
         self.on_change: Callable[[], None] = lambda: None
         self._cluster = cluster
         self._settings = settings
         self._tasks = tasks
+        self._owner = owner
+        self._link_id = owner if cluster.side is Side.REMOTE else ""
         self._markers: PerBroker[MarkerWriter] = PerBroker(tasks, f"filling gaps at {cluster.side} broker")
+        self._transactions: TransactionWriter | None = None
+        self._claimed: list[TransactionalProducer] = []
+        self._cursors: set[Cursor] = set()
+        self._filling: MarkerFilling = MarkerFilling(gap_producers_on(self._link_id, producers.known))
+        # First and last of the refusals that belong together, on the clock of the event loop.
+        self._forbidden_since = self._forbidden_at = -_PAUSE_SECONDS
+        producers.users.add(self)
+
+    async def run(self) -> None:
+        """Determine how gaps can be filled. Retry until this succeeds.
+
+        Transactional ids that were ever used are claimed with both methods. An earlier owner may have left an open
+        transaction, which would otherwise write its markers later.
+        """
+        names = transactional_ids(self._owner, await asyncio.shield(self.producers.slot))
+        backoff = Backoff(0.1, 5.0)
+        while True:
+            try:
+                method = await self._find_out()
+                needs_ids = not self._link_id or method is GapFillingMethod.TRANSACTIONS or await self._has_used_ids()
+                while needs_ids and len(self._claimed) < len(names):
+                    self._claimed.append(await init_producer(self._cluster, names[len(self._claimed)]))
+                break
+            except KafkaError as error:
+                log.warning("cannot determine how to fill gaps on the %s cluster: %s", self._cluster.side, error)
+                await backoff.wait()
+        if self._claimed:
+            await self._publish(*self._claimed)
+        self._use(method)
+
+    async def fence(self, slot: int) -> None:
+        """End the transactions that a dead process has left on a remote cluster. Otherwise their time limit does."""
+        with suppress(KafkaError, TimeoutError):
+            async with asyncio.timeout(_FENCE_SECONDS):
+                for name in transactional_ids(self._owner, slot) if self._filling.other_ids else ():
+                    await init_producer(self._cluster, name)
+
+    async def _has_used_ids(self) -> bool:
+        return bool(self._filling.other_ids) and await _may_use_transactions(self._cluster, self._link_id)
+
+    async def _publish(self, *claimed: TransactionalProducer) -> None:
+        await self.producers.publish(gap_producer_on(self._link_id, each.producer_id) for each in claimed)
+
+    async def _find_out(self) -> GapFillingMethod:
+        if self._settings.gap_filling != "auto" and not self._link_id:
+            return GapFillingMethod(self._settings.gap_filling.upper())
+        if await may_write_markers(self._cluster, self._owner):
+            return GapFillingMethod.MARKERS
+        # Without any permission, records are copied up to the first gap, and each partition says what it lacks.
+        is_usable = not self._link_id or await _may_use_transactions(self._cluster, self._link_id)
+        return GapFillingMethod.TRANSACTIONS if is_usable else GapFillingMethod.MARKERS
 
     def writer(self, node: int) -> ReadyQueue | None:
         """Return the writer for the partitions that a broker leads. Return None while the method is unknown."""
 
         def make() -> MarkerWriter:
-            return MarkerWriter(
-                self._cluster,
-                node,
-                self._settings.request_timeout_ms / 1000,
-                on_moved=self._moved,
-                on_forbidden=self._forbidden,
-            )
+            timeout = self._settings.request_timeout_ms / 1000
+            return MarkerWriter(self._cluster, node, timeout, on_moved=self._moved, on_forbidden=self._forbidden)
 
-        return self._markers.get(node, make)
+        return self._markers.get(node, make) if self.method is GapFillingMethod.MARKERS else self._transactions
 
     def pending(self, node: int) -> set[TopicPartition]:
-        """Return the partitions to which a broker can still append a marker, even if their cursors have given it up."""
-        return {key for writer in self._markers if writer.node == node for key in writer.pending}
+        """Return the partitions to which a broker can still append a marker, even if their cursors have given it up.
+
+        The marker of a transaction goes to any broker that leads the partition.
+        """
+        own = {key for writer in self._markers if writer.node == node for key in writer.pending}
+        return own | (self._transactions.pending if self._transactions is not None else set())
 
     def replicated(self, key: TopicPartition, high_watermark: int) -> None:
-        """Process the high watermark of a pending partition. A marker request is pending until its response."""
+        """Process the high watermark of a pending partition. The marker of a transaction is pending until it is replicated."""
+        if self._transactions is not None:
+            self._transactions.replicated(key, high_watermark)
 
     def end_others(self, nodes: Collection[int]) -> None:
         """End the writers of all other brokers. Their partitions must already have other writers."""
         self._markers.end_others(nodes)
 
     def add(self, cursor: Cursor) -> None:
-        """Register a cursor that is written from now on."""
-
-    def remove(self, cursor: Cursor) -> None:
-        """Remove a cursor that is not written any more."""
-
-    def _moved(self) -> None:
-        self.on_change()
-
-    def _forbidden(self) -> None:
-        """Do nothing if the cluster refuses markers. Each partition reports the error and retries."""
-
-
-class LocalGapStrategy(GapStrategy):
-    """Strategy for the local cluster, which uses the method that the cluster permits.
-
-    Attributes:
-        claimed: Producer ids of the transactional ids that this process has claimed.
-    """
-
-    def __init__(
-        self,
-        cluster: Cluster,
-        settings: Replication,
-        tasks: Tasks,
-        *,
-        state_topic: str,
-        on_claimed: Callable[[], None],
-    ) -> None:
-        """Create the strategy. `run` determines the method.
-
-        Args:
-            cluster: Local cluster.
-            settings: Settings of the data path, such as the method and timeouts.
-            tasks: Owner of the writers' tasks.
-            state_topic: Name of the state topic, which must exist. The transactional ids contain it.
-            on_claimed: Called when `claimed` has new ids. No gap is filled before they are passed to `know`.
-        """
-        super().__init__(cluster, settings, tasks)
-        self.method = None
-        self.claimed: frozenset[int] = frozenset()
-        self._state_topic = state_topic
-        self._on_claimed = on_claimed
-        self._slot: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        self._known = asyncio.Event()
-        self._transactions: TransactionWriter | None = None
-        self._producers: list[TransactionalProducer] = []
-        self._producer_ids: frozenset[int] = frozenset()
-        self._cursors: set[Cursor] = set()
-        # First and last of the refusals that belong together, on the clock of the event loop.
-        self._forbidden_since = self._forbidden_at = -_PAUSE_SECONDS
-
-    def use_slot(self, slot: int) -> None:
-        """Use the transactional ids of this slot. Later calls have no effect."""
-        if not self._slot.done():
-            self._slot.set_result(slot)
-
-    def know(self, producer_ids: Iterable[int]) -> None:
-        """Set the producer ids that may have filled gaps.
-
-        Every other process knows them already, or will know them before it writes.
-        """
-        if not self._producer_ids.issuperset(producer_ids):
-            self._producer_ids |= frozenset(producer_ids)
-            for cursor in self._cursors:
-                self._tell(cursor)
-        if self.claimed <= self._producer_ids:
-            self._known.set()
-
-    async def run(self) -> None:
-        """Determine how gaps can be filled. Retry until this succeeds.
-
-        The transactional ids are claimed with both methods. An earlier owner may have left an open
-        transaction, which would otherwise write its markers later.
-        """
-        names = transactional_ids(self._state_topic, await self._slot)
-        backoff = Backoff(0.1, 5.0)
-        method: GapFillingMethod | None = None
-        while method is None:
-            try:
-                while len(self._producers) < len(names):
-                    self._producers.append(await init_producer(self._cluster, names[len(self._producers)]))
-                method = await self._find_out()
-            except KafkaError as error:
-                log.warning("cannot determine how to fill gaps: %s", error)
-                await backoff.wait()
-        await self._publish(self._producers)
-        self._use(method)
-
-    async def _publish(self, producers: Iterable[TransactionalProducer]) -> None:
-        """Wait until all processes know these producers."""
-        self.claimed |= {producer.producer_id for producer in producers}
-        self._known.clear()
-        self._on_claimed()
-        self.know(())  # The ids may already be known from an earlier process.
-        await self._known.wait()
-
-    async def _find_out(self) -> GapFillingMethod:
-        if self._settings.gap_filling != "auto":
-            return GapFillingMethod(self._settings.gap_filling.upper())
-        allowed = await may_write_markers(self._cluster, self._state_topic)
-        return GapFillingMethod.MARKERS if allowed else GapFillingMethod.TRANSACTIONS
-
-    def writer(self, node: int) -> ReadyQueue | None:
-        """Return the writer for the partitions that a broker leads. See GapStrategy."""
-        if self.method is not GapFillingMethod.MARKERS:
-            return self._transactions
-        return super().writer(node)
-
-    def pending(self, node: int) -> set[TopicPartition]:
-        """See GapStrategy. The marker of a transaction goes to any broker that leads the partition."""
-        return super().pending(node) | (self._transactions.pending if self._transactions is not None else set())
-
-    def replicated(self, key: TopicPartition, high_watermark: int) -> None:
-        """See GapStrategy. The marker of a transaction is pending until it is replicated."""
-        if self._transactions is not None:
-            self._transactions.replicated(key, high_watermark)
-
-    def add(self, cursor: Cursor) -> None:
         """Register a cursor, and tell it now and after each change how its gaps are filled."""
         self._cursors.add(cursor)
-        self._tell(cursor)
+        cursor.core.fill_by(self._filling)
 
     def remove(self, cursor: Cursor) -> None:
         """Remove a cursor that is not written any more."""
         self._cursors.discard(cursor)
 
-    def _tell(self, cursor: Cursor) -> None:
-        filling = TransactionFilling if self.method is GapFillingMethod.TRANSACTIONS else MarkerFilling
-        cursor.core.fill_by(filling(self._producer_ids))
-
-    async def _claimed(self, producer: TransactionalProducer) -> None:
-        await self._publish([producer])
+    def tell_all(self) -> None:
+        """Tell all cursors the method, and the producer ids of empty transactions."""
+        kind = TransactionFilling if self.method is GapFillingMethod.TRANSACTIONS else MarkerFilling
+        self._filling = kind(gap_producers_on(self._link_id, self.producers.known))
+        for cursor in self._cursors:
+            cursor.core.fill_by(self._filling)
 
     def _use(self, method: GapFillingMethod) -> None:
         self.method = method
-        log.info("gaps are filled by %s", "markers" if method is GapFillingMethod.MARKERS else "empty transactions")
+        way = "markers" if method is GapFillingMethod.MARKERS else "empty transactions"
+        log.info("gaps%s are filled by %s", " on the remote cluster" if self._link_id else "", way)
         if method is GapFillingMethod.TRANSACTIONS and self._transactions is None:
-            self._transactions = TransactionWriter(self._cluster, self._producers, self._claimed)
+            self._transactions = TransactionWriter(self._cluster, self._claimed, self._publish)
             self._tasks.start("filling gaps", self._transactions.run())
-        for cursor in self._cursors:
-            self._tell(cursor)
+        self.tell_all()
+        self.on_change()
+
+    def _moved(self) -> None:
         self.on_change()
 
     def _forbidden(self) -> None:
@@ -252,8 +265,8 @@ class LocalGapStrategy(GapStrategy):
         if now - self._forbidden_at >= _PAUSE_SECONDS:
             self._forbidden_since = now
         self._forbidden_at = now
-        if now - self._forbidden_since < _FORBIDDEN_SECONDS:
-            return  # The partitions try again.
+        if now - self._forbidden_since < _FORBIDDEN_SECONDS or self._link_id:
+            return  # The partitions report the error, and try again.
         if self._settings.gap_filling == "auto" and self.method is GapFillingMethod.MARKERS:
             log.warning("the local cluster refuses markers, because the permission ALTER on the cluster is missing now")
             self._use(GapFillingMethod.TRANSACTIONS)

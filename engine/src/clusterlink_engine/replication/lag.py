@@ -40,6 +40,7 @@ class Lag:
 
     Attributes:
         end_since: Time at which the source first reported its present log end. 0 if it never reported one.
+        first_end: First log end that the source has reported. The records before it can be of any age.
         has_moved: Whether it reported another log end before. Then `end_since` is the time of the last write.
     """
 
@@ -47,7 +48,7 @@ class Lag:
         # Pairs of time and log end. Both are ascending.
         self._seen: deque[tuple[int, int]] = deque()
         self._heard_at = 0
-        self._end = -1
+        self._end = self.first_end = -1
         self.end_since = 0
         self.has_moved = False
         # Broker from which the partition is fetched, and its number of responses before the first fetch.
@@ -84,6 +85,7 @@ class Lag:
             self._heard_at = self._contact.asked_at
         if end != self._end:
             self.has_moved = self._end >= 0
+            self.first_end = min(self.first_end, end) if self.has_moved else end
             self._end, self.end_since = end, now_ms
         while self._seen and self._seen[-1][1] > end:  # The source was truncated.
             self._seen.pop()

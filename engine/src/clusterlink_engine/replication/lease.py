@@ -10,13 +10,16 @@ from clusterlink_engine.base.aio import wait_for
 # Longest time between two looks at a doubt. A lease can also expire while it is in doubt.
 _LOOK_SECONDS = 0.1
 
+# Only Linux has the first clock. On macOS, the second one also runs while the machine sleeps.
+_CLOCK: int = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+
 
 def clock() -> float:
     """Return the seconds since the machine started, including suspended time.
 
     So a lease also expires while the machine is suspended.
     """
-    return time.clock_gettime(time.CLOCK_BOOTTIME)
+    return time.clock_gettime(_CLOCK)
 
 
 class Moment(NamedTuple):

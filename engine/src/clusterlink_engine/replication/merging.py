@@ -9,6 +9,13 @@ from clusterlink_engine.wire.records.batch import CODEC_BITS
 MAX_BYTES: Final = 1_000_000
 """Largest merged batch. It fits into the default fetch of a consumer, and into the smallest segment of Kafka 4."""
 
+MAX_RECORDS: Final = 500
+"""Most records of a merged batch: the default of max.poll.records. A share consumer gets whole batches, and must process
+each within the time of its lock. Any topic can get a share group after a failover."""
+
+MAX_SPAN_MS: Final = 7 * 24 * 3600 * 1000
+"""Longest time between the batches in a merged one. Retention deletes whole batches, and some clients read 24 days at most."""
+
 # Size after the mirror's cluster has refused a larger merged batch, for example because its segments are smaller.
 _CAUTIOUS_BYTES: Final = 64 * 1024
 
@@ -61,7 +68,11 @@ class Merging:
     def is_worthwhile(self, batch: BatchHeader, round_trip: float, now: float) -> bool:
         """Return whether encoding a batch of a backlog takes less time than writing it on its own."""
         size = min(self.plain_bytes(batch), int(batch.size * _MAX_EXPANSION))
-        if batch.attributes & ~KNOWN_BITS or 2 * size > self.max_bytes(now):
+        if (
+            batch.attributes & ~KNOWN_BITS
+            or 2 * size > self.max_bytes(now)
+            or 2 * batch.records > MAX_RECORDS * batch.batches
+        ):
             return False
         seconds = size * _BYTE_SECONDS[batch.attributes & CODEC_BITS] + batch.records * self._record_seconds
         return seconds < _BATCH_SECONDS + max(round_trip - _NEARBY_SECONDS, 0.0) / WINDOW

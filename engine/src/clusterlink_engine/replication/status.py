@@ -25,6 +25,8 @@ class Blocker(StrEnum):
     """The cluster with the mirror has no available leader for the partition."""
     STATE_NOT_WRITABLE = "STATE_NOT_WRITABLE"
     """The state topic cannot be written, and has to be before the next batch."""
+    DISK_FULL = "DISK_FULL"
+    """A disk with a replica of the mirror is nearly full."""
     WRITE_REFUSED = "WRITE_REFUSED"
     """The cluster with the mirror rejects the next batch."""
     OPEN_TRANSACTION = "OPEN_TRANSACTION"
@@ -70,6 +72,8 @@ class PartitionStatus(NamedTuple):
         bytes_written: Size of the records that this process has written to the mirror.
         fillers_until: Offset below which the mirror gets fillers instead of the source's records.
         quota: Name of the brokers' quota that delays the partition. Empty if none does.
+        waits_for_disk: Whether writes wait because a disk is nearly full.
+        is_catching_up: Whether the mirror still lacks records that the source had when this process first asked.
     """
 
     log_state: str
@@ -105,6 +109,8 @@ class PartitionStatus(NamedTuple):
     bytes_written: int = 0
     fillers_until: int = 0
     quota: str = ""
+    waits_for_disk: bool = False
+    is_catching_up: bool = False
 
     @property
     def is_copying(self) -> bool:
@@ -135,6 +141,7 @@ class PartitionStatus(NamedTuple):
             (self.fetch_error, Blocker.FETCH_REFUSED),
             (not self.has_sink, Blocker.NO_MIRROR_LEADER),
             (self.waits_for_state, Blocker.STATE_NOT_WRITABLE),
+            (self.waits_for_disk, Blocker.DISK_FULL),
             (self.write_error, Blocker.WRITE_REFUSED),
             (self.waits_for_transaction, Blocker.OPEN_TRANSACTION),
         )
@@ -175,6 +182,7 @@ class CopyStatus(NamedTuple):
         slowed: Number of partitions whose backlog is slowed down for clients of the destination.
         bytes_written: Size of the records that the process has written.
         quotas: Values of `PartitionStatus.quota` that are not empty.
+        without_room: Number of partitions that wait because a disk is nearly full.
     """
 
     lag: TopicLag
@@ -187,6 +195,7 @@ class CopyStatus(NamedTuple):
     slowed: int = 0
     bytes_written: int = 0
     quotas: Collection[str] = ()
+    without_room: int = 0
 
 
 def copy_status_at(cursors: Iterable[Cursor], now: int) -> CopyStatus:
@@ -194,7 +203,7 @@ def copy_status_at(cursors: Iterable[Cursor], now: int) -> CopyStatus:
 
     `now` is in milliseconds since 1970.
     """
-    written = position = behind_transactions = unwritable = slowed = size = 0
+    written = position = behind_transactions = unwritable = slowed = size = without_room = 0
     first_heard, last_heard = now + 1, -1
     lags: list[PartitionLag | None] = []
     quotas: set[str] = set()
@@ -217,10 +226,21 @@ def copy_status_at(cursors: Iterable[Cursor], now: int) -> CopyStatus:
         if source_end > end:
             behind_transactions += core.waits_for_transaction
             slowed += _is_slowed(cursor)
+            without_room += cursor.write.waits_for_disk
     found, heard = total(lags, now), Heard(first_heard, last_heard) if last_heard >= 0 else None
     known = len(lags) - found.unknown_partitions
     return CopyStatus(
-        found, known, written, heard, position, behind_transactions, unwritable, slowed, size, quotas - {""}
+        found,
+        known,
+        written,
+        heard,
+        position,
+        behind_transactions,
+        unwritable,
+        slowed,
+        size,
+        quotas - {""},
+        without_room,
     )
 
 
@@ -240,7 +260,10 @@ def copy_status_over(statuses: Collection[PartitionStatus], now: int, recently: 
     known, slowed = len(statuses) - lag.unknown_partitions, sum(status.is_slowed for status in statuses)
     size = sum(status.bytes_written for status in statuses)
     quotas = {status.quota for status in statuses if status.quota}
-    return CopyStatus(lag, known, written, heard, position, behind_transactions, unwritable, slowed, size, quotas)
+    without_room = sum(status.waits_for_disk for status in statuses)
+    return CopyStatus(
+        lag, known, written, heard, position, behind_transactions, unwritable, slowed, size, quotas, without_room
+    )
 
 
 class Glance(NamedTuple):
@@ -319,6 +342,8 @@ def status_of(cursor: Cursor) -> PartitionStatus:
         bytes_written=cursor.write.written.size,
         fillers_until=core.fillers_until,
         quota=_quota(cursor),
+        waits_for_disk=cursor.write.waits_for_disk,
+        is_catching_up=core.log_end < cursor.fetch.lag.first_end and not core.waits_for_transaction,
     )
 
 

@@ -11,6 +11,7 @@ from clusterlink_engine.core.events import AppendError, LogState
 from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.core.send_window import WINDOW
 from clusterlink_engine.replication.cursor_parts import Written
+from clusterlink_engine.replication.disk_guard import DiskGuard
 from clusterlink_engine.replication.lease import WriteGrant
 from clusterlink_engine.replication.memory_budget import Budget, BufferUsage, Frame, Part
 from clusterlink_engine.replication.merging import Merging
@@ -61,6 +62,7 @@ class WriteState(Generic[C]):
         self.producer_id = producer_id
         self.grant = grant
         self.sink: BatchWriter[C] | None = None
+        self.disks: DiskGuard | None = None
         self.gap_writer: Writer[C] | None = None
         self.encoder: Writer[C] | None = None
         self.throttle: Throttle | None = None
@@ -99,7 +101,21 @@ class WriteState(Generic[C]):
     @property
     def may_send(self) -> bool:
         """Whether `next_batch` can return a batch."""
-        return self._has_batch_to_send and self.grant.is_valid()
+        return (
+            self._has_batch_to_send
+            and self.grant.is_valid()
+            and (self.disks is None or self.disks.allows((self._topic, self._index)))
+        )
+
+    @property
+    def bytes_in_flight(self) -> int:
+        """Size of the batches that were sent, and are not acknowledged."""
+        return sum(each.batch.header.size for each in self._in_flight)
+
+    @property
+    def waits_for_disk(self) -> bool:
+        """Whether it has something to write, and a disk with one of its replicas is nearly full."""
+        return self.disks is not None and self.disks.is_full((self._topic, self._index)) and bool(self.queue)
 
     @property
     def _has_batch_to_send(self) -> bool:
@@ -158,6 +174,8 @@ class WriteState(Generic[C]):
         epoch, sequence = self._core.begin_send(batch.header)
         patch(batch.view, self.producer_id, epoch, sequence)
         self._in_flight.append(waiting)
+        if self.disks is not None:
+            self.disks.written(batch.header.size)
         self.written.attempts += 1
         return ProducePartition(self._topic, self._topic_id, self._index, batch.view)
 

@@ -21,6 +21,7 @@ _CAUSES = {
     Blocker.FETCH_REFUSED: "the engine cannot fetch from its source",
     Blocker.NO_MIRROR_LEADER: "its mirror has no leader that responds",
     Blocker.STATE_NOT_WRITABLE: "the state topic cannot be written",
+    Blocker.DISK_FULL: "a disk of the local cluster is nearly full",
     Blocker.WRITE_REFUSED: "the local cluster refuses its next batch",
     Blocker.OPEN_TRANSACTION: "a transaction is open in it",
     None: "the copy is behind",

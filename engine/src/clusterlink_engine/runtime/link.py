@@ -97,6 +97,7 @@ class LinkRuntime:
         inbound: Flow from the remote cluster to the local one.
         outbound: Flow from the local cluster to the remote one. None unless the link is
             BIDIRECTIONAL.
+        remote_gaps: Strategy that fills the gaps of that flow.
         probe: Tells which remote brokers this process reaches.
         acl_sync: ACL sync.
         discoveries: Tasks that create mirror topics automatically, one for each flow.
@@ -137,6 +138,7 @@ class LinkRuntime:
         admin = TopicAdmin(cluster)
         self._remote = ClusterHandle(cluster, admin, Topics(cluster, admin))
         self._remote_destination: Destination | None = None
+        self.remote_gaps: GapStrategy | None = None
         self.inbound = self._flow(Direction.REMOTE_TO_LOCAL, self._remote, local.end, local.destination, lambda: None)
         self.outbound = self._return_flow() if link.mode is LinkMode.BIDIRECTIONAL else None
         self.probe = BrokerProbe(self.inbound.replication.watch, lambda: self._now().paused)
@@ -163,7 +165,10 @@ class LinkRuntime:
         self._directions: set[Direction] = set()  # Those in which topics were mirrored at the last `lead`.
 
     def _return_flow(self) -> ReplicationFlow:
-        gaps = GapStrategy(self._remote.cluster, self._local.settings, self._tasks)
+        producers, link_id = self._local.gaps.producers, self._link.link_id
+        gaps = self.remote_gaps = GapStrategy(
+            self._remote.cluster, self._local.settings, self._tasks, producers, link_id
+        )
         seen = partial(self._listeners.topics.mirror_seen, self.name, Direction.LOCAL_TO_REMOTE)
         writers = Destination(
             self._remote.cluster,
@@ -174,9 +179,12 @@ class LinkRuntime:
             lambda topic: is_mirrored(self._view(), Direction.LOCAL_TO_REMOTE, topic),
         )
         self._remote_destination = writers
-        return self._flow(
-            Direction.LOCAL_TO_REMOTE, self._local.end, self._remote, writers, start_writing=writers.start
-        )
+
+        def start_writing() -> None:
+            writers.start()
+            self._tasks.start(f"choosing how link {self.name} fills gaps", gaps.run())
+
+        return self._flow(Direction.LOCAL_TO_REMOTE, self._local.end, self._remote, writers, start_writing)
 
     def _flow(
         self,

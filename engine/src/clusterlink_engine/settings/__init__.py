@@ -225,6 +225,11 @@ class Replication(Section):
     Protected topics of a synchronous route are exempt. To limit a single link,
     set its property cluster.link.io.max.bytes.per.second."""
 
+    min_free_disk_bytes: int | None = Field(default=None, ge=0)
+    """Copying to a partition pauses while a disk with one of its replicas has no more than these
+    bytes free. Default: 5 % of the disk, but at most 10 GiB. 0 never pauses. It applies to both
+    clusters. Brokers report their space from Kafka 3.3 on, if the engine may DESCRIBE the cluster."""
+
     watch_interval_ms: int = Field(default=2000, ge=100)
     """Interval in milliseconds at which the log end of an idle mirror partition is read to detect
     foreign writes. Default 2000. If a broker leads more mirror partitions than this value, the
@@ -244,8 +249,8 @@ class Replication(Section):
     them."""
 
     merge_batches: Literal["auto", "off"] = "auto"
-    """Whether small batches are merged. `auto`, the default, merges those of a backlog, up to 1 MB
-    or the max.message.bytes of the source topic. Records, offsets and timestamps do not
+    """Whether small batches are merged. `auto`, the default, merges those of a backlog, up to 500
+    records, and 1 MB or the max.message.bytes of the source topic. Records, offsets and timestamps do not
     change. `off` never merges, so batches also keep their bytes."""
 
     record_code: Literal["auto", "python"] = "auto"

@@ -19,6 +19,9 @@ from clusterlink_engine.state.transaction import is_missing_permission
 
 CLIENT_ID = "clusterlink-state"
 
+SOCKET_TIMEOUTS = {"socket.timeout.ms": 4_000, "socket.connection.setup.timeout.ms": 4_000}
+"""Times after which the library gives up a broker that hangs, and asks the others who has replaced it."""
+
 # The library logs the errors that it also raises, so `observability.logging` silences this logger.
 library_log = logging.getLogger("clusterlink_engine.state.librdkafka")
 
@@ -190,6 +193,7 @@ def _consumer(settings: dict[str, Any], wait_ms: int) -> Consumer:
     return Consumer(
         {
             **settings,
+            **SOCKET_TIMEOUTS,
             "client.id": CLIENT_ID,
             "group.id": "clusterlink-state",  # The library requires a group id, but no offsets are committed.
             "enable.auto.commit": False,

@@ -20,6 +20,7 @@ from clusterlink_engine.state.keyring import HOW_TO_MAKE_ONE, Keyring
 from clusterlink_engine.state.records import CLAIM_KEY, Claim, encode, key_ids
 from clusterlink_engine.state.topic_reader import (
     CLIENT_ID,
+    SOCKET_TIMEOUTS,
     Values,
     connection_settings,
     last_claim,
@@ -34,7 +35,7 @@ log = logging.getLogger(__name__)
 # The topic exists before it is written to. If brokers do not know it for this time, it was deleted,
 # and a write need not wait.
 _UNKNOWN_MS = 3_000
-_ATTEMPTS = 5
+_ATTEMPTS, _ATTEMPT_MS = 5, 5_000
 _MAX_BYTES = 32 * 1024 * 1024  # Maximum size of a record before its compression.
 _UNKNOWN_RESULT_SECONDS = 0.5  # Pause before a transaction with an unknown result is repeated.
 
@@ -218,6 +219,9 @@ class TopicWriter:
                 "client.id": CLIENT_ID,
                 "transactional.id": f"clusterlink-{self._topic}",
                 "transaction.timeout.ms": int(TRANSACTION_SECONDS * 1000),
+                # By default, a broker that hangs would hold a write for the whole time of the transaction.
+                **SOCKET_TIMEOUTS,
+                "message.timeout.ms": _ATTEMPT_MS,
                 "topic.metadata.propagation.max.ms": _UNKNOWN_MS,
                 # The backoff from a dead coordinator also delays the connection to the next one, by default for up to 10 s.
                 "reconnect.backoff.max.ms": 1000,

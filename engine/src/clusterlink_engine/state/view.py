@@ -5,7 +5,7 @@ from typing import Any
 
 from clusterlink_engine.model import diverged
 from clusterlink_engine.model.active_side import OlderTopics
-from clusterlink_engine.model.links import Link
+from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import (
     DetachedMirror,
     FormerMirror,
@@ -16,7 +16,7 @@ from clusterlink_engine.model.mirrors import (
 from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.record_sets import RecordSet
 from clusterlink_engine.model.routes import Route
-from clusterlink_engine.model.shards import ShardAssignment
+from clusterlink_engine.model.shards import ShardAssignment, gap_producers_on
 from clusterlink_engine.model.start_offsets import older_partitions, record_name
 from clusterlink_engine.model.states import ABOUT_RECORDS, MirrorWarning
 from clusterlink_engine.model.stored import Stored
@@ -137,6 +137,13 @@ class View:
     def group_keys(self, topics: Collection[str]) -> list[str]:
         """Return the keys of the stored consumer groups on mirror topics."""
         return [key for topic in topics for key in self._keys.get(("group", topic), ())]
+
+    def writers_of(self, mirror: MirrorTopic) -> set[int]:
+        """Return the producer ids with which the engine writes to a mirror topic."""
+        link = self.links[mirror.link]
+        every = [each for assignment in self.allocations.values() for each in assignment.gap_producer_ids]
+        cluster = link.link_id if mirror.direction is Direction.LOCAL_TO_REMOTE else ""
+        return {link.producer_id_of(mirror.direction), *gap_producers_on(cluster, every)}
 
     def failures(self, mirror: MirrorTopic) -> dict[int, PartitionFailure]:
         """Return the permanent failures of a mirror topic's partitions, by partition."""

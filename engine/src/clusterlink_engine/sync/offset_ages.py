@@ -113,6 +113,11 @@ class OffsetAges:
         copy = self._groups.get(group, {}).get(topic)
         return {index: value.offset for index, value in (copy.offsets or {}).items()} if copy else {}
 
+    def at_source(self, group: str, topic: str) -> dict[int, int]:
+        """Return the offsets by partition that the source had at the last look. Empty if none are known."""
+        copy = self._groups.get(group, {}).get(topic)
+        return {index: value.offset for index, value in (copy.at_source or {}).items()} if copy else {}
+
     def true_at(self, group: str | None = None, topics: Collection[str] | None = None) -> float | None:
         """Return the time of the oldest copied offset of a group, or of all. None if it is unknown."""
         return min((copy.true_at for copy in self._copies(group, topics)), default=None)

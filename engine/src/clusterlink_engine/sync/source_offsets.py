@@ -14,6 +14,7 @@ from clusterlink_engine.admin.group_offsets import Offsets, fetch_offsets
 from clusterlink_engine.admin.share_offsets import fetch_positions, fetch_start_offsets, has_share_groups, started
 from clusterlink_engine.base.aio import Turns
 from clusterlink_engine.base.errors import KafkaError
+from clusterlink_engine.base.printable import shown_name, some_of
 from clusterlink_engine.model.filters import Filter, named, select
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic
@@ -28,6 +29,7 @@ from clusterlink_engine.wire.protocol.types import TopicPartition
 _MAX_GROUPS = 20_000
 _MAX_BYTES = 64 * 1024 * 1024
 _EACH_BYTES = 250
+_MEMBERS_FACTOR = 2
 
 # Maximum number of selected groups of a coordinator whose settings are copied.
 _MAX_LISTED = 20_000
@@ -101,26 +103,29 @@ class SourceOffsets:
             snapshot = SourceOffsetSnapshot(asyncio.get_running_loop().time())
             described = await describe_listed(self._source, node)
             listed = {group.group_id: group.type for group in described}
-            selected = await asyncio.to_thread(_selected, link.consumer_offset_sync.group_filters, listed)
+            working = {group.group_id for group in described if group.has_members}
+            selected = await asyncio.to_thread(_selected, link.consumer_offset_sync.group_filters, listed, working)
             snapshot.types = {name: listed[name] for name in selected[:_MAX_LISTED]}
             committed: dict[str, Offsets] = {}
-            size = 0
+            size = done = 0
+            self._sizes.pop(node, None)
             for some in chunks(selected):
+                groups, memory = map(sum, zip((0, 0), *self._sizes.values(), strict=True))
+                # Groups without members of other coordinators may have used up the limit.
+                factor = _MEMBERS_FACTOR if selected[done] in working else 1
+                if memory > factor * _MAX_BYTES or groups >= factor * _MAX_GROUPS:
+                    snapshot.errors.append(_too_many(self._source, groups, selected[done:]))
+                    break
                 found = await self._fetch(node, {name: listed[name] for name in some}, names, snapshot, is_last=is_last)
                 committed.update((group, offsets) for group, offsets in found.items() if offsets)
-                size += await asyncio.to_thread(_memory_of, found)
+                size, done = size + await asyncio.to_thread(_memory_of, found), done + len(some)
                 self._sizes[node] = len(committed), size
-                groups, memory = map(sum, zip(*self._sizes.values(), strict=True))
-                if memory > _MAX_BYTES or groups >= _MAX_GROUPS:
-                    snapshot.errors.append(_too_many(self._source, groups))
-                    break
-            self._sizes[node] = len(committed), size
         used = {topic for offsets in committed.values() for topic, _ in offsets}
         # Offsets belong to the name of a topic. After it was re-created, they may be those of the new topic.
         ids = {mirror.source_topic: mirror.source_topic_id for mirror in mirrors if mirror.source_topic in used}
         same = await self._source.hedged(partial(self._source.unchanged, ids))
         prefix, turns = group_prefix(link), Turns()
-        snapshot.working = {prefix + group.group_id for group in described if group.has_members}
+        snapshot.working = {prefix + name for name in working}
         for group, offsets in committed.items():
             await turns.share()
             if any(topic in same for topic, _ in offsets):
@@ -233,16 +238,17 @@ def reading_errors(cluster: Cluster, codes: Mapping[str, int]) -> list[TaskError
     ]
 
 
-def _too_many(source: Cluster, count: int) -> TaskError:
+def _too_many(source: Cluster, count: int, unread: Sequence[str]) -> TaskError:
     text = (
         f"The {source.side} cluster has too many committed offsets on mirrored topics, so only those of {count} groups "
-        "are synchronized. Select fewer groups with the group filters."
+        f"are synchronized, those with members first. Left out: {some_of(list(map(shown_name, unread)), 3)}. Select "
+        "fewer groups with the group filters, or delete unused ones."
     )
     return TaskError(TOO_MANY, text, is_retriable=False)
 
 
-def _selected(filters: Collection[Filter], groups: Collection[str]) -> list[str]:
-    return sorted(select(filters, groups))
+def _selected(filters: Collection[Filter], groups: Collection[str], working: Collection[str]) -> list[str]:
+    return sorted(select(filters, groups), key=lambda name: (name not in working, name))
 
 
 def _undecided(group: str) -> TaskError:

@@ -88,6 +88,16 @@ class TaskError:
         """Whether this is a note about a task that works."""
         return self.code in (CLOSES_RESOURCES, LEFT_ALONE, NOTHING_SELECTED, VALUE_ADJUSTED)
 
+    @property
+    def leaves_old_offsets(self) -> bool:
+        """Whether, as an error of the offset sync, it leaves a group that has not moved yet without its offsets."""
+        return self.code not in (
+            CONSUMER_GROUP_IN_USE_ERROR,
+            GROUP_SETTINGS_REFUSED,
+            OFFSET_METADATA_TOO_LARGE,
+            OFFSETS_UNDECIDED,
+        )
+
 
 class SyncTask(ABC):
     """Synchronization task of a link. It runs in the leader process.

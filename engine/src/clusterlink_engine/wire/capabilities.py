@@ -75,7 +75,7 @@ class ClusterRole(Enum):
     DESTINATION_OF_ACLS = _Needs(
         "the destination of ACL sync", "2.8", {**_ACLS, "CreateAcls": (1, 3), "DeleteAcls": (1, 3)}
     )
-    FAILBACK = _Needs("the destination of a reverse or restore", "2.8", {**_WRITING, "WriteTxnMarkers": (1, 1)})
+    FAILBACK = _Needs("the destination of a reverse or restore", "2.8", _WRITING)
 
 
 @dataclass(frozen=True, slots=True)

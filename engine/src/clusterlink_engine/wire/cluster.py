@@ -10,6 +10,7 @@ import random
 from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any, TypeVar
+from weakref import WeakSet
 
 from kafka.protocol.metadata.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kafka.protocol.metadata.metadata import MetadataRequest, MetadataResponse
@@ -113,6 +114,7 @@ class Cluster:
         self._share = Share()
         self._limits = ConnectionLimits(self._share) if side is Side.REMOTE else None
         self._control = ControlConnections(self.open)
+        self._connections: WeakSet[Connection] = WeakSet()
         self._bootstrapped: Connection | None = None
         # Connection to the controller of a cluster with ZooKeeper. Its responses can take long, so it has its own.
         self._controller: Connection | None = None
@@ -125,6 +127,11 @@ class Cluster:
     def bootstrap_servers(self) -> list[str]:
         """Addresses from the settings, for commands that users run."""
         return [format_address(*address) for address in self._bootstrap]
+
+    @property
+    def brokers(self) -> Mapping[int, tuple[str, int]]:
+        """Addresses of the brokers by node id, according to the last metadata."""
+        return self._brokers
 
     def presented(self) -> list[Expiry]:
         """Return the certificates that the current brokers and the token endpoint have last presented to this process."""
@@ -145,16 +152,20 @@ class Cluster:
             WrongClusterError: The cluster id differs from the expected one.
             KafkaError: No broker responded.
         """
-        connection = await self._any()
+        wanted = set(topics)
+
+        async def ask() -> tuple[Connection, int, memoryview]:
+            connection = await self._any()
+            return connection, *await self._ask_metadata(connection, wanted)
+
         try:
-            wanted = set(topics)
-            version, body = await self._ask_metadata(connection, wanted)
+            connection, version, body = await self._read_anywhere(ask)
             read = partial(self._read_metadata, connection, wanted, version, body)
             found = await self._last_metadata.of(body, read)
         except KafkaError:
             self.ask_another()
             raise
-        self._brokers = found.brokers
+        self._know(found.brokers, connection)
         self._control.keep_only(self._brokers)
         advertised = [format_address(*address) for address in self._brokers.values()]
         is_known = connection.address in advertised
@@ -173,15 +184,27 @@ class Cluster:
 
         async def ask() -> Metadata:
             connection = await self._any()
-            return await self._read_metadata(connection, names, *await self._ask_metadata(connection, names))
+            found = await self._read_metadata(connection, names, *await self._ask_metadata(connection, names))
+            self._know(found.brokers, connection)
+            return found
 
         try:
-            found = await self._read_anywhere(ask)
+            return (await self._read_anywhere(ask)).topics
         except KafkaError:
             self.ask_another()
             raise
-        self._brokers = found.brokers
-        return found.topics
+
+    def _know(self, brokers: dict[int, tuple[str, int]], witness: Connection) -> None:
+        """Take the brokers from metadata, and give up the requests that wait for one that has left the cluster.
+
+        The kernel of a broker that hangs still acknowledges packets, so they would wait until their time limit.
+        """
+        if brokers != self._brokers:
+            left = {format_address(*address) for node, address in self._brokers.items() if node not in brokers}
+            for connection in list(self._connections):
+                if connection.address in left and connection.pending and connection is not witness:
+                    connection.give_up("has left its cluster", 0.0)
+        self._brokers = brokers
 
     async def metadata_at(self, node: int, topics: Collection[str]) -> Metadata:
         """Return what one broker knows of topics, without changing the stored metadata.
@@ -321,7 +344,7 @@ class Cluster:
             if self._controller is None or not self._controller.is_open:
                 connection = await self._any()
                 found = await self._read_metadata(connection, (), *await self._ask_metadata(connection, ()))
-                self._brokers = found.brokers
+                self._know(found.brokers, connection)
                 self._controller = await self.open(found.controller)
             return self._controller
 
@@ -510,6 +533,7 @@ class Cluster:
             dialer=self._dialer,
             share=self._share,
         )
+        self._connections.add(connection)
         try:
             if tls is not None:
                 expiry.SERVERS.note(self._trust, expiry.chain_of(connection.tls), connection.address)

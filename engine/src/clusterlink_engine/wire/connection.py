@@ -241,7 +241,7 @@ class Connection:
         connection._transport, connection.output = transport, output_of(transport, connection.writable)
         transport.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         connection._readable.register(transport.get_extra_info("socket").fileno(), select.POLLIN)
-        connection._guard = Guard(transport.get_extra_info("socket"), connection._give_up)
+        connection._guard = Guard(transport.get_extra_info("socket"), connection.give_up)
         return connection
 
     @property
@@ -463,7 +463,7 @@ class Connection:
         reason = f" ({cause})" if cause else ""
         self._fail(ClusterUnavailableError(f"{self.address} closed the connection{reason}.", side=self.side))
 
-    def _give_up(self, what: str, waited: float) -> None:
+    def give_up(self, what: str, waited: float) -> None:
         """Close the connection, so that its requests cannot arrive later."""
         text = f"{self.address} {what}; the connection was closed."
         self._fail(ClusterTimeoutError(text, side=self.side, waited=waited))

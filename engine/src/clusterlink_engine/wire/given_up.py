@@ -22,6 +22,9 @@ _SILENT_SECONDS = 3.0
 # Two of these intervals must fit into the second between the end of a lease and the start of a successor.
 _LOOK_SECONDS = 0.2
 
+# The first two are the names of one option on Linux and on macOS.
+_KEEPALIVE = {"TCP_KEEPIDLE": 5, "TCP_KEEPALIVE": 5, "TCP_KEEPINTVL": 1, "TCP_KEEPCNT": 5}
+
 _NO_LINGER = struct.pack("ii", 1, 0)
 
 # The fields tcpi_retransmits, tcpi_probes and tcpi_last_ack_recv of Linux's `struct tcp_info`.
@@ -54,9 +57,9 @@ class Guard:
         connected.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _NO_LINGER)
         # Nothing is repeated while a request waits for its response, so only probes show that the broker has vanished.
         connected.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        if sys.platform == "linux":
-            for option, value in ((socket.TCP_KEEPIDLE, 5), (socket.TCP_KEEPINTVL, 1), (socket.TCP_KEEPCNT, 5)):
-                connected.setsockopt(socket.IPPROTO_TCP, option, value)
+        for name, value in _KEEPALIVE.items():
+            if hasattr(socket, name):
+                connected.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
         _guards_of_loop().add(self)
 
     def look(self, now: float, *, lease_has_ended: bool) -> None:

@@ -107,7 +107,8 @@ BLOCK_PRODUCERS = Option(
 IGNORE_GROUPS = Option(
     "ignore_groups",
     "options.ignores_groups",
-    "Do not wait for consumer groups that still work at the source. They process records again when they move.",
+    "Do not wait for consumer groups that still work at the source, or whose offsets cannot be copied. They process "
+    "records again when they move.",
     "Do not wait for consumer groups",
     "Consumer groups are not waited for.",
 )

@@ -1,4 +1,4 @@
-"""The warning of a plan about a copy that takes long, for all new mirror topics of a link together.
+"""The warning of a plan about a copy that takes long or does not fit, for all new mirror topics of a link together.
 
 Terraform plans each resource in a call of its own, and does not say which one is the last. So the first call collects:
 it waits until no more topics arrive, asks the engine, and gets the warning. The other calls only add their topic.
@@ -102,12 +102,13 @@ class PlannedCopies:
 
     def _warn(self, diagnostics: Diagnostics, link: str, found: v1.CopyEstimate | None) -> None:
         with self._lock:
-            if link in self._ended or (found and not found.is_long):
+            if link in self._ended or (found and not (found.is_long or found.lacks_disk_space)):
                 return
             self._ended.add(link)
         if found:
             # Terraform prints only the first warning with the same title, so the title has the link.
             outcome = "can never catch up" if found.never_catches_up else "takes more than an hour"
+            outcome = "does not fit on the disks" if found.lacks_disk_space else outcome
             diagnostics.warning(
                 f"Copy on the link {link} {outcome}",
                 f"{found.text} This is an estimate. After apply, `clusterlink status` shows the progress.",

@@ -229,7 +229,7 @@ class Following:
             number=self._local_worker.number,
             changed={key: status for key, status in statuses.items() if reported.get(key) != status},
             gone=tuple(reported.keys() - statuses.keys()),
-            claimed=tuple(sorted(self._local_worker.gaps.claimed)),
+            claimed=tuple(sorted(self._local_worker.gaps.producers.claimed)),
             undrained=self._local_worker.undrained,
             leaving=self._is_leaving(),
             outranked_by=self._local_worker.outranked_by,

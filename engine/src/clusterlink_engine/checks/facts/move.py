@@ -162,12 +162,13 @@ class Cutover:
 
 
 class Topic(NamedTuple):
-    """Mirror topic with its current condition."""
+    """Mirror topic with its current condition. For `is_catching_up`, see `PartitionStatus`."""
 
     mirror: MirrorTopic
     lag: TopicLag
     has_failed: bool = False
     has_warnings: bool = False
+    is_catching_up: bool = False
 
 
 class MaxLag(NamedTuple):

@@ -13,7 +13,6 @@ from clusterlink_engine.admin import clients
 from clusterlink_engine.admin.acls import describe_acls
 from clusterlink_engine.admin.consumer_groups import SHARE, chunks, describe_listed
 from clusterlink_engine.admin.group_offsets import fetch_offsets
-from clusterlink_engine.admin.markers import may_write_markers
 from clusterlink_engine.admin.open_transactions import sees_all_transactions
 from clusterlink_engine.admin.permission_probe import cluster_operations
 from clusterlink_engine.base.aio import all_of, both
@@ -27,6 +26,7 @@ from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic
 from clusterlink_engine.model.names import is_internal
 from clusterlink_engine.model.topic_settings import is_mirror
+from clusterlink_engine.replication.gap_strategy import may_fill_gaps
 from clusterlink_engine.runtime.flow import ReplicationFlow
 from clusterlink_engine.runtime.link import LinkRuntime, open_remote
 from clusterlink_engine.security.connection import Security
@@ -97,7 +97,9 @@ class Survey:
         parts[source.side, "groups"] = partial(_groups, source, sources)
         if runtime.outbound is not None:
             remote = runtime.inbound.source.cluster
-            parts[Side.REMOTE, "failback"] = partial(_failback_needs, remote, min(sources, default="topic"))
+            parts[Side.REMOTE, "failback"] = partial(
+                _failback_needs, remote, link.link_id, min(sources, default="topic")
+            )
             _, measured_at = self._values.get((Side.REMOTE, "commits"), (None, -inf))
             if source.side is Side.REMOTE and time.monotonic() - measured_at > _COMMITS_FRESH_SECONDS:
                 parts[Side.REMOTE, "commits"] = partial(_commits, link, sources)
@@ -219,11 +221,13 @@ async def _replicas(cluster: Cluster, topics: Collection[str]) -> Mapping[str, i
 
 async def _groups(cluster: Cluster, topics: frozenset[str]) -> SourceGroups:
     found: list[SourceGroup] = []
+    surplus: list[int] = []
 
     async def read(node: int) -> int:
         """Add the groups of a coordinator, and return the number of those that could not be read."""
-        every = await describe_listed(cluster, node)
-        listed, unread = {group.group_id: group for group in every[:_MAX_GROUPS]}, len(every[_MAX_GROUPS:])
+        every = sorted(await describe_listed(cluster, node), key=lambda group: not group.has_members)
+        listed, unread = {group.group_id: group for group in every[:_MAX_GROUPS]}, 0
+        surplus.append(len(every) - len(listed))
         for some in chunks(listed):
             shared = {name for name in some if listed[name].type == SHARE}
             offsets, refusals = await fetch_offsets(cluster, node, set(some) - shared, stable=False)
@@ -238,15 +242,17 @@ async def _groups(cluster: Cluster, topics: frozenset[str]) -> SourceGroups:
 
     unread = sum(await all_of(map(read, (await cluster.metadata([])).brokers)))
     gap = f"The offsets of {counted(unread, 'group')} cannot be read; grant DESCRIBE on them." if unread else None
+    if gap is None and any(surplus):
+        gap = f"The cluster has too many groups, so {sum(surplus):,} were left out. Those with members came first."
     if gap is None and await cluster_operations(cluster) is None:
         # Without it, brokers silently leave out the groups that the engine may not describe.
         gap = f"The engine lacks the permission DESCRIBE on the {cluster.side} cluster, so it may not see all groups."
     return SourceGroups(topics, found, gap)
 
 
-async def _failback_needs(cluster: Cluster, topic: str) -> Sequence[str]:
+async def _failback_needs(cluster: Cluster, link_id: str, topic: str) -> Sequence[str]:
     (await cluster.capabilities()).require(ClusterRole.FAILBACK)
-    needs = [] if await may_write_markers(cluster, topic) else ["ALTER on the cluster"]
+    needs = [] if await may_fill_gaps(cluster, link_id, topic) else ["ALTER on the cluster"]
     return needs if await sees_all_transactions(cluster) else [*needs, "DESCRIBE on the transactional id *"]
 
 

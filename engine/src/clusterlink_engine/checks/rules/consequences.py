@@ -51,7 +51,7 @@ def no_range_is_diverged(facts: CutoverRequest) -> Iterator[Finding]:
     """Check that the mirror topics of a cutover have the records of their sources at all offsets."""
     if mirrors := [mirror for mirror in facts.mirrors if mirror.range_warning]:
         groups = (
-            "Groups that have not passed a range skip the source's records in it."
+            "Groups that have not passed a range miss the source's records in it."
             if facts.action is Verb.FAILOVER
             else "It waits until all copied groups have passed the ranges, unless it ignores groups."
         )

@@ -25,6 +25,19 @@ def skipped_records(facts: Coverage) -> Iterator[Finding]:
 
 
 @rule(Failover, "GROUP_OFFSETS")
+def other_records(facts: Failover) -> Iterator[Finding]:
+    """Check that each group has passed the diverged ranges of its topics."""
+    if groups := sorted((group for group in facts.copied_groups if group.diverged), key=lambda group: -group.diverged):
+        shown = some_of([f"{shown_name(group.name)} {group.diverged:,}" for group in groups])
+        text = (
+            "These groups have not passed a diverged range, so they would miss records of the source, and may read those "
+            f"of a drill instead: {shown}. Let them catch up at the source, or rebuild the mirror topics."
+        )
+        command = command_line("link group list", [facts.link.name])
+        yield Finding("GROUP_OFFSETS", Severity.ERROR, text, command, [group.name for group in groups])
+
+
+@rule(Failover, "GROUP_OFFSETS")
 def repeated_records(facts: Failover) -> Iterator[Finding]:
     """Check that no group's offsets are ahead of its output, and count the records that each would read again."""
     code, groups = "GROUP_OFFSETS", sorted(facts.copied_groups, key=lambda group: -group.records)

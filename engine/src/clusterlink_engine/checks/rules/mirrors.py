@@ -29,7 +29,7 @@ def any_topics(facts: Failover) -> Iterator[Finding]:
 
 @rule(Failover, "FAILED_TOPICS", "PAUSED_TOPICS", "INCOMPLETE_TOPICS")
 def working_topics(facts: Failover) -> Iterator[Finding]:
-    """Check that no mirror topic is failed, paused or still seeding."""
+    """Check that no mirror topic is failed, paused or in its first copy."""
     link, listing = facts.link, _listing(facts)
     names = [topic.mirror.name for topic in facts.topics if topic.has_failed]
     yield from _named("FAILED_TOPICS", Severity.ERROR, "Failed, so some partitions get no new records", names, listing)
@@ -43,6 +43,18 @@ def working_topics(facts: Failover) -> Iterator[Finding]:
         if mirror.phase is Phase.SEEDING or mirror.phase not in MIRRORED or mirror.is_restoring
     ]
     yield from _named("INCOMPLETE_TOPICS", Severity.ERROR, "Still being created, seeded or restored", names, listing)
+    behind = (topic for topic in facts.topics if topic.is_catching_up and not (topic.has_failed or topic.mirror.paused))
+    names = sorted({topic.mirror.name for topic in behind}.difference(names))
+    text = "Not caught up since copying began, so the missing records can be of any age"
+    yield from _named("INCOMPLETE_TOPICS", Severity.ERROR, text, names, listing)
+
+
+@rule(Failover, "STARTS_LATER")
+def older_records(facts: Failover) -> Iterator[Finding]:
+    """Check that no mirror topic starts later than its source, unless a start offset, a trim or a retention explains it."""
+    names = [topic.mirror.name for topic in facts.topics if topic.lag.deleted]
+    text = "They lack older records that their sources still have, and need a new copy"
+    yield from _named("STARTS_LATER", Severity.ERROR, text, names, command_line("mirror rebuild", names[:1]))
 
 
 @rule(Failover, "DEGRADED_TOPICS", "REVERSED_TOPICS")

@@ -47,6 +47,13 @@ def engine_works(facts: EngineStatus) -> Iterator[Finding]:
         yield _retrying("ENGINE_RETRYING", facts.snapshot.stalls, facts.snapshot.at)
 
 
+@rule(EngineStatus, "LOCAL_BOOTSTRAP_DOWN")
+def engine_could_start(facts: EngineStatus) -> Iterator[Finding]:
+    """Check that a bootstrap server of the local cluster responds."""
+    if text := facts.snapshot.bootstrap_error:
+        yield Finding("LOCAL_BOOTSTRAP_DOWN", Severity.WARNING, text, state="BOOTSTRAP_DOWN")
+
+
 @rule(EngineStatus, "NO_LEADER", "PROCESS_NOT_JOINED", "PROCESS_CUT_OFF")
 def processes_are_connected(facts: EngineStatus) -> Iterator[Finding]:
     """Check that each engine process reaches the local cluster, the leader, and the remote brokers that the others reach."""
@@ -94,6 +101,13 @@ def remote_responds(facts: LinkStatus) -> Iterator[Finding]:
         stalls = [*link.stalls, *(stall for topic in link.topics for stall in topic.stalls)]
         text = f"{_silence_text(heard, now)} {stall_text(stalls, now)}".rstrip()
         yield Finding(code, Severity.UNKNOWN, text + missing, state=shown, since=heard.oldest)
+
+
+@rule(LinkStatus, "BOOTSTRAP_DOWN")
+def link_could_start(facts: LinkStatus) -> Iterator[Finding]:
+    """Check that a bootstrap server of a link responds."""
+    if text := facts.link.bootstrap_error:
+        yield Finding("BOOTSTRAP_DOWN", Severity.WARNING, text, state="BOOTSTRAP_DOWN")
 
 
 @rule(LinkStatus, "PERMISSION_MISSING", "LOGIN_REFUSED")

@@ -10,7 +10,9 @@ from clusterlink_engine.checks.rule import rule
 from clusterlink_engine.checks.stalls import stall_text
 from clusterlink_engine.lifecycle.status.overview import TopicNow
 from clusterlink_engine.lifecycle.status.recent_losses import MINUTES
+from clusterlink_engine.model.lag_text import starts_later
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.model.routes import other_side, source_side
 from clusterlink_engine.model.states import EXTRA_PARTITIONS, LOST_AT_SOURCE, ONLY_COPY, MirrorError, MirrorTopicState
 from clusterlink_proto.operations.table import Verb
 
@@ -59,7 +61,7 @@ def state_is_normal(facts: TopicStatus) -> Iterator[Finding]:
     elif state is MirrorTopicState.SOURCE_UNAVAILABLE:
         text = described.error_message or stall_text(topic.stalls, now) or described.state_detail
         yield _found(topic, "SOURCE_UNREADABLE", Severity.UNKNOWN, text)
-    elif is_brief and (topic.stalls or topic.age_ms(now) > _WAITING_MS):
+    elif is_brief and not topic.without_room and (topic.stalls or topic.age_ms(now) > _WAITING_MS):
         text = f"The {_operation(topic.mirror)} has not ended after {duration(topic.age_ms(now) / 1000)}"
         # An operator has to decide whether a promote should go on waiting for a source that is down.
         severity = Severity.ERROR if is_source_down else Severity.WARNING
@@ -68,13 +70,18 @@ def state_is_normal(facts: TopicStatus) -> Iterator[Finding]:
         )
 
 
-@rule(TopicStatus, "UNSEALED", RETRYING, "WAITING", "STALLED", EXTRA_PARTITIONS)
+@rule(TopicStatus, "UNSEALED", "DISK_FULL", RETRYING, "WAITING", "STALLED", EXTRA_PARTITIONS)
 def work_continues(facts: TopicStatus) -> Iterator[Finding]:
     """Check that there is evidence that a mirror topic works."""
     topic, now, _, described = facts
     state, stalls = topic.entered.state, topic.stalls
     if state is MirrorTopicState.STOPPED and topic.mirror.stopping.unsealed:
         yield _found(topic, "UNSEALED", Severity.WARNING, described.state_detail)
+    elif topic.without_room:
+        side = other_side(source_side(topic.mirror.direction))
+        paused = counted(topic.without_room, "partition")
+        text = f"Copying of {paused} is paused, because a disk of the {side} cluster is nearly full."
+        yield _found(topic, "DISK_FULL", Severity.ERROR, text)
     elif stalls and (retries := [stall for stall in stalls if stall.code == RETRYING]):
         yield _found(topic, RETRYING, Severity.ERROR, stall_text(retries, now), retries[0].since)
     elif topic.worked_at and now - topic.worked_at > (_SEEDING_MS if state in _SEEDING else _UNPROVEN_MS):
@@ -87,7 +94,16 @@ def work_continues(facts: TopicStatus) -> Iterator[Finding]:
         yield _found(topic, stalls[0].code, Severity.WARNING, stalls[0].cause, stalls[0].since)
 
 
-@rule(TopicStatus, "FORMER_SOURCE_WRITTEN", "MAY_DIFFER", "DIVERGED", "RECORDS_LOST", "LATE")
+@rule(
+    TopicStatus,
+    "FORMER_SOURCE_WRITTEN",
+    "BLOCK_LIFTED",
+    "STARTS_LATER",
+    "MAY_DIFFER",
+    "DIVERGED",
+    "RECORDS_LOST",
+    "LATE",
+)
 def records_arrive(facts: TopicStatus) -> Iterator[Finding]:
     """Check that no records of a mirror topic are missing, different or late."""
     topic, now, _, described = facts
@@ -98,6 +114,11 @@ def records_arrive(facts: TopicStatus) -> Iterator[Finding]:
         severity = Severity.ERROR if former.is_growing else Severity.WARNING
         found = _found(topic, "FORMER_SOURCE_WRITTEN", severity, text, former.since.timestamp() * 1000)
         yield found._replace(follows_failover=topic.mirror.stop is Verb.FAILOVER)
+    elif topic.is_block_lifted:
+        text = "Another client has changed max.message.bytes of the former source, so producers can write to it again."
+        yield _found(topic, "BLOCK_LIFTED", Severity.WARNING, text)
+    elif is_active and lag.deleted:
+        yield _found(topic, "STARTS_LATER", Severity.WARNING, starts_later(lag.deleted))
     elif topic.has_warnings and list(described.warnings) != [described.range_warning]:
         yield _found(topic, "MAY_DIFFER", Severity.WARNING, " ".join(described.warnings))
     elif topic.lost:

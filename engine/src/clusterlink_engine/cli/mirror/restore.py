@@ -118,7 +118,7 @@ def _is_confirmed(options: argparse.Namespace, results: Sequence[v1.MirrorTopicR
     lines = [*map(printable, preview.preview)]
     if any(cut.messages_truncated for result in results for cut in result.truncations):
         table(_table(options, results), sys.stderr)
-    if preview.copy_estimate.is_long:
+    if preview.copy_estimate.is_long or preview.copy_estimate.lacks_disk_space:
         lines.append(preview.copy_estimate.text)
     return is_confirmed(options, "\n".join([*lines, *preview.warnings]))
 

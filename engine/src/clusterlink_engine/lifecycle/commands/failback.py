@@ -1,13 +1,13 @@
 """Check that a link can write to the cluster on which a reverse, a restore or a new mirror topic puts the mirror."""
 
 from clusterlink_engine.admin import own_producer
-from clusterlink_engine.admin.markers import may_write_markers
 from clusterlink_engine.admin.open_transactions import sees_all_transactions
 from clusterlink_engine.base.errors import FailedPreconditionError, UnsupportedClusterError
 from clusterlink_engine.base.printable import command_line
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.model.links import Direction, Link, LinkMode
 from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.replication.gap_strategy import may_fill_gaps
 from clusterlink_engine.wire.capabilities import ClusterRole
 
 
@@ -60,10 +60,11 @@ async def prepare_outbound(context: LeaderContext, link: Link, topic: str, *, va
     cluster = context.local_worker[link.name].inbound.source.cluster
     if refusal := (await cluster.capabilities()).refusal(ClusterRole.FAILBACK):
         raise FailedPreconditionError(refusal, field="name", reason=UnsupportedClusterError.reason)
-    if not await may_write_markers(cluster, topic):
+    if not await may_fill_gaps(cluster, link.link_id, topic):
         raise FailedPreconditionError(
             "The link has no permission to fill gaps on the remote cluster. Grant ALTER on the cluster, and DESCRIBE, READ, "
-            "WRITE, DELETE, ALTER, ALTER_CONFIGS and DESCRIBE_CONFIGS on the source topics.",
+            "WRITE, DELETE, ALTER, ALTER_CONFIGS and DESCRIBE_CONFIGS on the source topics. If the cluster allows no "
+            "markers, grant WRITE on the transactional ids with the prefix clusterlink- instead of ALTER on it.",
             field="name",
             reason="CLUSTER_AUTHORIZATION_FAILED",
         )

@@ -3,6 +3,7 @@
 import logging
 from functools import partial
 
+from clusterlink_engine.base.aio import now_ms
 from clusterlink_engine.base.errors import FailedPreconditionError
 from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.lifecycle.commands.foreign_writes import ForeignWrites
@@ -12,6 +13,7 @@ from clusterlink_engine.lifecycle.commands.restore import losses, require_saved
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.last_copies import LastCopies
 from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, Continuations, TopicPair
+from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.writers import Writers
 from clusterlink_engine.lifecycle.steps.creation import require_creation, source_of
 from clusterlink_engine.model import transition_table, transitions
@@ -39,8 +41,9 @@ class Rebuilds:
         writers: Writers,
         continuations: Continuations,
         last_copies: LastCopies,
+        lags: Lags,
     ) -> None:
-        self._continuations, self._last_copies = continuations, last_copies
+        self._continuations, self._last_copies, self._lags = continuations, last_copies, lags
         self._state, self._local_worker = context.state, context.local_worker
         self._mirror_topics, self._foreign = mirror_topics, ForeignWrites(context, writers)
 
@@ -108,8 +111,11 @@ class Rebuilds:
         return TopicPair(flow.destination, topic, ClusterTopic(flow.source, source), found)
 
     async def _needs_rebuild(self, mirror: MirrorTopic) -> bool:
-        """Return whether a mirror topic is FAILED or DEGRADED, or will fail because one of its topics was replaced."""
+        """Return whether a mirror topic is FAILED or DEGRADED, lacks older records, or one of its topics was replaced."""
         if self._state.failures(mirror) or self._state.warnings(mirror):
+            return True
+        await self._lags.look_at_starts([mirror])
+        if self._lags.now(mirror, now_ms()).deleted:
             return True
         flow = self._local_worker.flow(mirror)
         source = await source_of(flow.source, mirror.source_topic)

@@ -15,6 +15,7 @@ from clusterlink_engine.lifecycle.commands.outcomes import Decision, Outcome, ap
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
 from clusterlink_engine.lifecycle.status.lags import Lags
+from clusterlink_engine.lifecycle.steps.promotion import WITHOUT_OFFSETS
 from clusterlink_engine.model import failovers, transitions
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import JointStop, MirrorTopic, Phase, SourceAtFailover, StopOptions
@@ -23,6 +24,7 @@ from clusterlink_engine.model.route_rules import check_not_in_use, check_not_swi
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.model.transition_table import Unchanged
 from clusterlink_engine.state.records import key_of
+from clusterlink_engine.sync.task import TOO_MANY
 from clusterlink_proto.operations.table import Verb
 
 
@@ -79,7 +81,17 @@ class StopCommands:
                 check_not_in_use(mirror, self._state.routes.values())
             is_seeding = any(status.is_seeding for status in self._coordinator.statuses(mirror.name).values())
             transitions.require_complete(mirror, is_seeding=is_seeding, has_failed=bool(self._state.failures(mirror)))
+            if not wanted.options.ignores_groups:
+                self._require_all_groups(mirror)
         return found
+
+    def _require_all_groups(self, mirror: MirrorTopic) -> None:
+        runtime = self._context.local_worker.find(mirror.link)
+        sync = runtime.flow(mirror.direction).offset_sync if runtime is not None else None
+        for error in sync.errors if sync is not None and sync.is_enabled else ():
+            if error.code == TOO_MANY:
+                text = f'The offsets of some groups would not be copied to "{mirror.name}". {error.message} {WITHOUT_OFFSETS}'
+                raise FailedPreconditionError(text, field="ignore_groups", reason="TOO_MANY")
 
     async def _check_failback(
         self, names: Sequence[str], link: str, wanted: Operation, *, validate_only: bool

@@ -1,7 +1,7 @@
 """Consumer groups that a promote, reverse or failover concerns, for their previews."""
 
 import asyncio
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
@@ -10,6 +10,7 @@ from clusterlink_engine.base.aio import Turns
 from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.lifecycle.status.group_activity import Backlogs, working_groups
+from clusterlink_engine.model import diverged
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.lag import PartitionLag
 from clusterlink_engine.model.mirrors import MirrorTopic, by_flow
@@ -31,6 +32,7 @@ class AffectedGroup(NamedTuple):
     age: float | None = None
     may_skip: bool = False
     skipped: int = 0
+    diverged: int = 0
 
 
 async def groups_with_members(
@@ -74,11 +76,16 @@ async def copied_groups(
     for some in by_flow(mirrors).values():
         ids, sync = {mirror.name: mirror.topic_id for mirror in some}, local_worker.flow(some[0]).offset_sync
         repeated: defaultdict[str, list[int]] = defaultdict(list)
+        ranges, misread = {mirror.name: mirror.visible_ranges for mirror in some if mirror.diverged}, Counter[str]()
         for key, record in list(view.groups.items()):
             await turns.share()
             topic, _, group = key.partition("/")
             if ids.get(topic) != record.topic_id or not record.written:
                 continue
+            if topic in ranges:
+                stored = {index: min(marks)[0] for index, marks in record.written.items()}
+                ends = {index: lag.source_end for index, lag in lags[topic].items()}
+                misread[group] += diverged.ahead_of(ranges[topic], sync.ages.at_source(group, topic) or stored, ends)
             if sync.is_idle(group, topic):
                 repeated[group].append(0)
             else:
@@ -97,5 +104,5 @@ async def copied_groups(
             records = -1 if -1 in counts else sum(counts)
             # What the sync has last seen of a group that it no longer copies may be out of date.
             skips = (sync.ages.may_skip(group, ids), sync.ages.skipped(group, ids)) if group in synced else (False, 0)
-            found.append(AffectedGroup(group, group in synced, records, sync.age(group, ids), *skips))
+            found.append(AffectedGroup(group, group in synced, records, sync.age(group, ids), *skips, misread[group]))
     return found

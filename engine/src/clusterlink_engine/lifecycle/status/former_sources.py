@@ -10,11 +10,14 @@ import asyncio
 import logging
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
 
+from clusterlink_engine.admin.brokers import topic_settings
 from clusterlink_engine.admin.partitions import high_watermarks
+from clusterlink_engine.base.aio import both
 from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.base.printable import counted
 from clusterlink_engine.base.retries import Trouble
@@ -25,6 +28,7 @@ from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.lag import MAX_RECORDS
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase, by_flow
+from clusterlink_engine.model.topic_settings import BLOCK
 from clusterlink_engine.state.view import View
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error
@@ -71,6 +75,7 @@ class FormerSourceEnds:
         grew_at: Time at which a log end was last seen to move.
         since: See `FormerSource`.
         trouble: Failed reads, while they are a problem.
+        is_open: Whether it was seen to accept records while the engine had left it blocked.
     """
 
     ends: dict[int, int] = field(default_factory=dict)
@@ -79,6 +84,7 @@ class FormerSourceEnds:
     grew_at: datetime | None = None
     since: datetime | None = None
     trouble: Trouble | None = None
+    is_open: bool = False
 
 
 class FormerSources:
@@ -99,6 +105,10 @@ class FormerSources:
             return None
         is_growing = reading.grew_at is not None and datetime.now(UTC) - reading.grew_at < _GROWING
         return FormerSource(records, _unacknowledged(mirror, reading), is_growing, reading.since)
+
+    def is_block_lifted(self, mirror: MirrorTopic) -> bool:
+        """Return whether another client has lifted the block that a promote has left on the former source."""
+        return _is_left_blocked(mirror) and (reading := self.reading(mirror)) is not None and reading.is_open
 
     def reading(self, mirror: MirrorTopic) -> FormerSourceEnds | None:
         """Return the last knowledge of a former source. None unless the mirror topic is STOPPED and was looked at."""
@@ -162,7 +172,10 @@ class FormerSources:
             if (topic := topics.get(mirror.source_topic)) and not topic.error
             if topic.topic_id == mirror.source_topic_id
         }
-        ends, errors = await _log_ends(cluster, same.values())
+        blocked = [
+            mirror.source_topic for mirror in mirrors if _is_left_blocked(mirror) and mirror.source_topic in same
+        ]
+        (ends, errors), settings = await both(_log_ends(cluster, same.values()), _block_settings(cluster, blocked))
         for mirror in mirrors:
             reading, topic = (
                 self._readings.setdefault(_key(mirror), FormerSourceEnds()),
@@ -170,6 +183,9 @@ class FormerSources:
             )
             if mirror.source_topic in same:
                 reading.error = errors.get(mirror.source_topic, "")
+                reading.is_open = (
+                    settings[mirror.source_topic] != BLOCK if mirror.source_topic in settings else reading.is_open
+                )
                 self._note(self._view.mirrors.get(mirror.name, mirror), reading, ends[mirror.source_topic])
                 reading.read_at = reading.read_at if reading.error else asked_at
             elif topic is not None and topic.error not in (Code.NONE, Code.UNKNOWN_TOPIC_OR_PARTITION):
@@ -212,6 +228,16 @@ def offsets_beyond(mirror: MirrorTopic, ends: Mapping[int, int], acknowledged: M
         if index in mirror.end_offsets or index >= mirror.partition_count
     )
     return min(records, MAX_RECORDS)
+
+
+def _is_left_blocked(mirror: MirrorTopic) -> bool:
+    return bool(mirror.producer_block) and mirror.stopping.options.blocks_producers
+
+
+async def _block_settings(cluster: Cluster, topics: Collection[str]) -> Mapping[str, Mapping[str, str]]:
+    with suppress(KafkaError, TimeoutError):  # The last result counts.
+        return await asyncio.wait_for(topic_settings(cluster, topics, BLOCK), _REQUEST_SECONDS) if topics else {}
+    return {}
 
 
 def _unacknowledged(mirror: MirrorTopic, reading: FormerSourceEnds) -> int:

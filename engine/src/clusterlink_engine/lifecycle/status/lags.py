@@ -8,10 +8,10 @@ from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.base.aio import both, now_ms
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.status.log_ends import Offsets, copied_ends, read_offsets
+from clusterlink_engine.lifecycle.status.log_heads import LogHeads
 from clusterlink_engine.lifecycle.status.writers import Writers
 from clusterlink_engine.model import diverged
 from clusterlink_engine.model.lag import (
-    MAX_RECORDS,
     SILENT_MS,
     AskedEnds,
     PartitionLag,
@@ -19,7 +19,6 @@ from clusterlink_engine.model.lag import (
     account,
     of_partitions,
 )
-from clusterlink_engine.model.links import EARLIEST
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, by_flow
 from clusterlink_engine.replication.lag import Lag
 from clusterlink_engine.replication.status import PartitionStatus, silence_of
@@ -32,9 +31,6 @@ _CALLER_SECONDS = 1.0
 
 # Time for which the log ends from `ask_sources` stay valid.
 _ASKED_MS = 600_000
-
-# Time between two reads of the log starts of a source that has records below the start of its mirror.
-_STARTS_MS = 60_000
 
 # Shortest and longest time over which the rate of writes to a source is measured.
 _MIN_RATE_MS, _MAX_RATE_MS = 800, 30_000
@@ -69,7 +65,7 @@ class Lags:
         self._asked: dict[_Key, AskedEnds] = {}
         self._responding: set[_Key] = set()  # Sources that responded to the last `ask_sources`.
         self._rate_from: dict[_Key, AskedEnds] = {}
-        self._left_out: dict[_Key, tuple[int, int]] = {}  # Number of offsets, and the time of the read.
+        self._heads = LogHeads()
 
     def of(self, mirror: MirrorTopic, statuses: Mapping[int, PartitionStatus]) -> dict[int, PartitionLag]:
         """Return the lag of each partition of a mirror topic. Partitions whose lag is unknown are missing."""
@@ -101,14 +97,11 @@ class Lags:
         return self._completed(mirror, mirror.missing_of(source)._replace(milliseconds=source.lag_ms))
 
     def _completed(self, mirror: MirrorTopic, lag: TopicLag) -> TopicLag:
-        left_out, link = 0, self._view.links.get(mirror.link)
-        if _key(mirror) in self._left_out:
-            left_out = self._left_out[_key(mirror)][0]
-        elif link is not None and mirror.start_on(link) != EARLIEST:
-            left_out = sum(mirror.origin.first_offsets.values())
+        left_out, deleted = self._heads.of(mirror, self._view.links.get(mirror.link))
         return lag._replace(
             source_is_mirror=self._local_worker.source_is_mirror(mirror),
-            left_out=min(left_out, MAX_RECORDS),
+            left_out=left_out,
+            deleted=deleted,
             has_failed=bool(self._view.failures(mirror)),
             diverged=diverged.size(mirror.visible_ranges) if mirror.diverged else 0,
         )
@@ -145,6 +138,7 @@ class Lags:
 
         await asyncio.gather(
             self._read_all(filter(self._is_idle, mirrors), _CALLER_SECONDS),
+            self.look_at_starts(mirrors),
             *(ask(*each) for each in self._by_flow(mirrors)),
         )
 
@@ -182,12 +176,10 @@ class Lags:
             self._asked = {key: asked for key, asked in self._asked.items() if asked.at > now - _ASKED_MS}
             self._responding &= self._asked.keys()
             self._rate_from = {key: asked for key, asked in self._rate_from.items() if asked.at > now - _MAX_RATE_MS}
-            self._left_out = {key: self._left_out[key] for key in map(_key, mirrors) if key in self._left_out}
             idle = list(filter(self._is_idle, mirrors))
             self._read = {key: self._read[key] for key in map(_key, idle) if key in self._read}
             await asyncio.gather(
-                self._read_all(idle, _READ_SECONDS),
-                *(self._read_starts(*each) for each in self._by_flow(filter(self._may_leave_out, mirrors))),
+                self._read_all(idle, _READ_SECONDS), self._read_heads(self._heads.due(mirrors), _READ_SECONDS)
             )
             await asyncio.sleep(_READ_SECONDS)
 
@@ -196,6 +188,15 @@ class Lags:
         unread = [mirror for mirror in mirrors if self._is_idle(mirror) and _key(mirror) not in self._read]
         self._read.update({_key(mirror): _Idle() for mirror in unread})
         await self._read_all(unread, _CALLER_SECONDS)
+
+    async def look_at_starts(self, mirrors: Iterable[MirrorTopic], *, only_continued: bool = False) -> None:
+        """Compare the log starts of mirror topics now, or only of those that have just continued in place."""
+        if only_continued:
+            mirrors = [each for each in mirrors if each.origin.start_offsets and self._heads.is_new(each)]
+        await self._read_heads(mirrors, _CALLER_SECONDS / 2)
+
+    async def _read_heads(self, mirrors: Iterable[MirrorTopic], seconds: float) -> None:
+        await asyncio.gather(*(self._heads.read(*each, seconds) for each in self._by_flow(mirrors)))
 
     async def _read_all(self, mirrors: Iterable[MirrorTopic], seconds: float) -> None:
         await asyncio.gather(*(self._read_ends(*each, seconds) for each in self._by_flow(mirrors)))
@@ -210,17 +211,6 @@ class Lags:
             runtime = self._local_worker.find(link)
             flows = runtime.flows if runtime is not None else ()
             yield from ((flow, own) for flow in flows if flow.direction is direction)
-
-    def _may_leave_out(self, mirror: MirrorTopic) -> bool:
-        count, read_at = self._left_out.get(_key(mirror), (len(mirror.origin.first_offsets), 0))
-        return count > 0 and now_ms() - read_at > _STARTS_MS
-
-    async def _read_starts(self, flow: ReplicationFlow, mirrors: Collection[MirrorTopic]) -> None:
-        found = await read_offsets(flow.replication.watch, _sources(mirrors), logs.log_starts, _READ_SECONDS)
-        for mirror in mirrors:
-            firsts, starts = mirror.origin.first_offsets, found.get(mirror.source_topic, {})
-            if firsts.keys() <= starts.keys():
-                self._left_out[_key(mirror)] = sum(max(firsts[index] - starts[index], 0) for index in firsts), now_ms()
 
     async def _read_ends(self, flow: ReplicationFlow, mirrors: Collection[MirrorTopic], seconds: float) -> None:
         heard_at = now_ms()

@@ -11,7 +11,6 @@ from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.log_tails import own_end
 from clusterlink_engine.admin.single_batches import LogOffset
 from clusterlink_engine.base.errors import KafkaError
-from clusterlink_engine.coordination.assignment import ASSIGNMENT
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.replication.metadata import MetadataWatch
 from clusterlink_engine.state.view import View
@@ -68,11 +67,10 @@ async def copied_ends(
         for index, partition in topics[mirror.name].partitions.items():
             if index in log_ends[mirror.name]:
                 by_leader.setdefault(partition.leader, []).append((mirror, index))
-    assignment, found = view.allocations.get(ASSIGNMENT), Offsets()
-    own = {
-        view.links[mirror.link].producer_id_of(mirror.direction) for some in by_leader.values() for mirror, _ in some
-    }
-    own.update(assignment.gap_producer_ids if assignment is not None else ())
+    found, own = (
+        Offsets(),
+        {each for some in by_leader.values() for mirror, _ in some for each in view.writers_of(mirror)},
+    )
 
     async def ask(leader: int) -> None:
         with suppress(KafkaError, TimeoutError):

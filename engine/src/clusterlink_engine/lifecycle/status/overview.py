@@ -10,6 +10,7 @@ from clusterlink_engine.base.aio import Turns, now_ms
 from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.base.retries import Stall
 from clusterlink_engine.lifecycle.context import LeaderContext
+from clusterlink_engine.lifecycle.status.bootstraps import Bootstraps
 from clusterlink_engine.lifecycle.status.copies import Copies
 from clusterlink_engine.lifecycle.status.evidence import Evidence
 from clusterlink_engine.lifecycle.status.former_sources import FormerSource, FormerSources
@@ -72,6 +73,8 @@ class TopicNow:
         former_source: Records that only its former source has.
         slowed: Number of partitions whose backlog is slowed down for clients of the destination.
         quotas: Quotas of brokers that delay it.
+        without_room: Number of partitions that wait because a disk is nearly full.
+        is_block_lifted: Whether its former source accepts records, although the engine has left it blocked.
     """
 
     mirror: MirrorTopic
@@ -86,6 +89,8 @@ class TopicNow:
     former_source: FormerSource | None = None
     slowed: int = 0
     quotas: Collection[str] = ()
+    without_room: int = 0
+    is_block_lifted: bool = False
 
     @property
     def is_held_by_quota(self) -> bool:
@@ -116,6 +121,7 @@ class LinkNow:
         resting: Topics that its filters select, and whose mirror topics are paused or stopped.
         chained: Selected topics that get no mirror, because they are mirror topics themselves.
         excluded: Automatic mirror topics that its filters do not select any more.
+        bootstrap_error: Why a new process could not reach the remote cluster, although this one does.
     """
 
     link: Link
@@ -132,15 +138,17 @@ class LinkNow:
     resting: Sequence[str] = ()
     chained: Sequence[str] = ()
     excluded: Sequence[str] = ()
+    bootstrap_error: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """Overview at one time, in milliseconds since 1970. The links are sorted by name. `stalls` are those of no link."""
+    """Overview at one time, in milliseconds since 1970. The links are sorted by name. The rest concerns no link."""
 
     at: int
     links: Sequence[LinkNow]
     stalls: Sequence[Stall] = ()
+    bootstrap_error: str = ""
 
 
 class Overview:
@@ -150,13 +158,21 @@ class Overview:
         samples: Lag and throughput of the last hour.
     """
 
-    def __init__(self, context: LeaderContext, lags: Lags, states: StateTracker, former_sources: FormerSources) -> None:
+    def __init__(
+        self,
+        context: LeaderContext,
+        lags: Lags,
+        states: StateTracker,
+        former_sources: FormerSources,
+        bootstraps: Bootstraps,
+    ) -> None:
         self.samples = Samples()
         self._unselected: dict[str, tuple[object, Sequence[str]]] = {}
         self._view, self._local_worker, self._coordinator = context
         self._lags = lags
         self._states = states
         self._former_sources = former_sources
+        self._bootstraps = bootstraps
         self._evidence = Evidence()
         self._copies = Copies(self._coordinator)
         self._topics: dict[str, TopicNow] = {}
@@ -204,6 +220,7 @@ class Overview:
             has_warnings=self._has_warnings(mirror, entered),
             errors=self._errors(mirror, entered),
             former_source=self._former_sources.of(mirror),
+            is_block_lifted=self._former_sources.is_block_lifted(mirror),
         )
 
     def bytes_per_second(self, name: str) -> float | None:
@@ -237,7 +254,8 @@ class Overview:
             await asyncio.sleep(began + number * STEP_SECONDS - clock())
 
     async def _look(self) -> Snapshot:
-        turns = Turns()
+        turns, view = Turns(), self._view
+        await self._lags.look_at_starts(filter(None, map(view.mirrors.get, self._changed_names)), only_continued=True)
         now = now_ms()
         topics: dict[str, list[TopicNow]] = defaultdict(list)
         mirrors, losses = self._view.mirrors, self._states.losses()
@@ -273,6 +291,8 @@ class Overview:
                     self._former_sources.of(mirror),
                     sum(copy.slowed for copy in copies.values()),
                     {quota for copy in copies.values() for quota in copy.quotas},
+                    sum(copy.without_room for copy in copies.values()),
+                    self._former_sources.is_block_lifted(mirror),
                 )
             )
         self._topics = {topic.mirror.name: topic for some in topics.values() for topic in some}
@@ -285,7 +305,7 @@ class Overview:
             self._link(link, topics[name], (records[name], sizes[name]), stalls[name, ""], progress.get(name))
             for name, link in sorted(self._view.links.items())
         ]
-        return Snapshot(now, [link for link in links if link is not None], stalls["", ""])
+        return Snapshot(now, [link for link in links if link is not None], stalls["", ""], self._bootstraps.error())
 
     def _lag(self, mirror: MirrorTopic, found: Mapping[str, CopyStatus], now: int) -> tuple[TopicLag, Heard | None]:
         """Return the lag of a mirror topic and the last responses of its source, and count the records that it has got."""
@@ -334,6 +354,7 @@ class Overview:
             select(automatic.filters, resting) if automatic.enable and resting else (),
             [name for task in runtime.discoveries if task.is_enabled for name in task.chained],
             self._excluded(link, topics),
+            self._bootstraps.error(runtime.inbound.source.cluster),
         )
 
     def _excluded(self, link: Link, topics: Sequence[TopicNow]) -> Sequence[str]:

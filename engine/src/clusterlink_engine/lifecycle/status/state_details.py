@@ -115,6 +115,8 @@ def _blockage(mirror: MirrorTopic, statuses: Statuses) -> str:
     waiting = _blocked_by(Blocker.STATE_NOT_WRITABLE, statuses)
     if waiting:
         return f"{_partitions(waiting)} cannot continue until the state topic is writable again"
+    if full := _blocked_by(Blocker.DISK_FULL, statuses):
+        return f"a disk with a replica of {_partitions(full)} is nearly full"
     refused = _blocked_by(Blocker.WRITE_REFUSED, statuses)
     if refused:
         error = name_of(statuses[refused[0]].write_error)

@@ -107,7 +107,7 @@ class LateSeals:
         epoch = min(known.epoch + 1, _LAST_EPOCH) if known is not None else 1
         assignment = self._state.allocations.get(ASSIGNMENT)
         generation = assignment.generation if assignment is not None else 0
-        writers = {producer_id, *(assignment.gap_producer_ids if assignment is not None else ())}
+        writers = self._state.writers_of(mirror)
         first = mirror.origin.start_offsets.get(at.index, 0)
         mirrored_until = await _end_of_writers(cluster, at, mirror.topic_id, writers, first, end.offset)
         try:

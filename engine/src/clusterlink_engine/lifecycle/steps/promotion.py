@@ -62,6 +62,8 @@ _SILENCE_SECONDS = 1.0
 # What is known of groups is forgotten after this time without a promote.
 _FORGET_SECONDS = 60.0
 
+WITHOUT_OFFSETS = "To go on without them, repeat the command with --ignore-groups."
+
 _BLOCKING = "producers at the source are being blocked"
 _WRITING = "producers are still writing to the source"
 
@@ -396,7 +398,7 @@ class Promotion:
     # Settings and offsets.
 
     async def _last_syncs(self, mirror: MirrorTopic) -> str | None:
-        """Synchronize settings and offsets for the last time. Return an error for as long as a retry may help."""
+        """Synchronize settings and offsets for the last time. Return an error while offsets lack, or a retry may help."""
         if mirror.stopping.options.is_held:
             return None
         flow, progress = self._local_worker.flow(mirror), self._progress[mirror.name]
@@ -411,6 +413,9 @@ class Promotion:
                     errors = await task.sync_last(mirror)
                 except KafkaError as error:
                     errors = [task_error(error)]
+                lacking = [error for error in errors if task is flow.offset_sync and error.leaves_old_offsets]
+                if lacking and not mirror.stopping.options.ignores_groups:
+                    return f"not all offsets of consumer groups can be copied. {lacking[0].message} {WITHOUT_OFFSETS}"
                 may_pass = may_pass or any(error.is_retriable for error in errors)
                 if errors:
                     warnings[kind] = " ".join(error.message for error in errors[:_MAX_QUOTED])

@@ -15,6 +15,7 @@ from clusterlink_engine.model import transitions
 from clusterlink_engine.model.diverged import above
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import DetachedMirror, MirrorTopic
+from clusterlink_engine.model.shards import gap_producers_on
 from clusterlink_engine.state.records import key_of
 
 log = logging.getLogger(__name__)
@@ -125,7 +126,10 @@ class Removal:
             unread=unread,
             with_link=mirror.with_link,
             diverged=above(mirror.diverged, starts),
-            producer_ids=(link.producer_id, *(assignment.gap_producer_ids if assignment is not None else ()))
+            producer_ids=(
+                link.producer_id,
+                *gap_producers_on("", assignment.gap_producer_ids if assignment is not None else ()),
+            )
             if unread
             else (),
             failure=failures[0] if failures else "",

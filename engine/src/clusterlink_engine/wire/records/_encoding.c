@@ -143,7 +143,7 @@ typedef struct {
 } Run;
 
 typedef struct {
-    long long first, end, max_bytes, max_output, max_gap;
+    long long first, end, max_bytes, max_output, max_gap, max_records, max_span;
     int divides;
     Reader filler;
     long long offset, output, room;
@@ -228,7 +228,15 @@ static inline int next_record(Reader *records, Reader *record) {
     return read_signed(records, &length) && length && take(records, length, record);
 }
 
+static inline uint64_t distance(int64_t one, int64_t other) {
+    return one < other ? (uint64_t)other - (uint64_t)one : (uint64_t)one - (uint64_t)other;
+}
+
 static Writing add_batch(Writer *writer, const Batch *batch, Reader records) {
+    const Run *run = writer->open;
+    if (run != NULL && (run->count - run->fillers + batch->count > writer->max_records ||
+                        distance(batch->newest, run->base_timestamp) > (uint64_t)writer->max_span))
+        writer->open = NULL;
     make_room(writer, left(&records) + RECORD_OVERHEAD * (size_t)batch->count);
     for (int64_t last = batch->base_offset - 1; left(&records);) {
         Reader record;
@@ -292,9 +300,9 @@ PyObject *rewrite(PyObject *module, PyObject *args) {
     Py_buffer plain, out;
     Writer writer = {0};
     if (!PyArg_ParseTuple(
-            args, "y#y*(nnnn)w*(LLLLLp)y#:rewrite", &data, &size, &plain, ends + 1, ends + 2, ends + 3, ends + 4, &out,
+            args, "y#y*(nnnn)w*(LLLLLpLL)y#:rewrite", &data, &size, &plain, ends + 1, ends + 2, ends + 3, ends + 4, &out,
             &writer.first, &writer.end, &writer.max_bytes, &writer.max_output, &writer.max_gap, &writer.divides,
-            &writer.filler.at, &filler_size))
+            &writer.max_records, &writer.max_span, &writer.filler.at, &filler_size))
         return NULL;
     writer.filler.end = writer.filler.at + filler_size;
     writer.offset = writer.first;

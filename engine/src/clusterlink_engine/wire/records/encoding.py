@@ -1,6 +1,6 @@
 """The encoder: write the records of consecutive source batches as large batches that a broker accepts.
 
-Consumers see no difference. Only the length and the two deltas of a record change, as if a producer had put the records
+Consumers get the same records. Only the length and the two deltas of a record change, as if a producer had put the records
 into one batch. A broker refuses a batch with holes, so a hole ends a batch or gets fillers. A broker would also reveal
 the producers' timestamps in a batch with LogAppendTime, so the append time becomes the timestamp of each record.
 

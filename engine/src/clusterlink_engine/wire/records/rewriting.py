@@ -34,6 +34,8 @@ class Rules(NamedTuple):
         max_gap: Longest gap before a record that gets fillers. They have the timestamp of this record.
         divides: Whether a full run ends inside a source batch. Otherwise only one with fillers does, so that a mirror has
             all or nothing of a producer's batch. The failover of a route relies on that.
+        max_records: A source batch begins a new run if the run would have more records with it, apart from fillers.
+        max_span_ms: It also does if its newest timestamp is further from the first one of the run.
     """
 
     first: int
@@ -42,6 +44,8 @@ class Rules(NamedTuple):
     max_output: int
     max_gap: int = 0
     divides: bool = False
+    max_records: int = 2**62
+    max_span_ms: int = 2**62
 
 
 class Rewritten(NamedTuple):
@@ -90,7 +94,12 @@ class _Writer:
 
     def add_batch(self, batch: Batch, records: bytes) -> bool:
         """Add the uncompressed records of a source batch."""
-        rules = self._rules
+        rules, run = self._rules, self._open
+        if run is not None and (
+            run.count - run.fillers + batch.header.records > rules.max_records
+            or abs(batch.header.max_timestamp - run.base_timestamp) > rules.max_span_ms
+        ):
+            self._open = None
         self._make_room(len(records) + RECORD_OVERHEAD * batch.header.records)
         for offset, attributes, timestamp, rest in _read(batch, records):
             if not rules.first <= offset < rules.end:

@@ -14,6 +14,7 @@ from clusterlink_provider.resources import drift, identities, operators, problem
 from clusterlink_provider.resources.durations import timeout
 from clusterlink_provider.resources.failover import fail_over_link
 from clusterlink_provider.resources.link import convert, destroy_plan, plan, recovery_plan, security_rules, sync_rules
+from clusterlink_provider.resources.link.known_topics import remember_topics, unplanned_topics
 from clusterlink_provider.resources.link.schema import SCHEMA
 from clusterlink_provider.resources.session import Session, require
 from clusterlink_provider.resources.texts import some_of
@@ -53,7 +54,7 @@ class LinkResource(identities.Importable):
             context.state = convert.from_message(link, planning.fill_defaults(SCHEMA, state))
             drift.record(context, SCHEMA, state)
             operators.store_moved(context, lambda: recovery_plan.has_moved_topics(session, link.name))
-            saved_plans.remember_topics(context.private, session.mirror_topics_of(link.name))
+            remember_topics(context.private, session.mirror_topics_of(link.name))
             problems.record(context, link.name, is_link=True)
 
     def plan(self, context: PlanContext[Session]) -> None:
@@ -128,7 +129,7 @@ class LinkResource(identities.Importable):
             )
             saved_plans.refuse_if(context, changes)
         _wait_until_empty(session, prior, deadline)
-        saved_plans.refuse_if(context, saved_plans.unplanned_topics(context, session.client.list_mirror_topics(name)))
+        saved_plans.refuse_if(context, unplanned_topics(context, session.client.list_mirror_topics(name)))
         # The engine would refuse only after the failover, which cannot be undone.
         if prior.get("on_destroy") == "FAILOVER" and (
             routes := [route.name for route in session.client.routes_if_any() if route.link == name]

@@ -121,6 +121,11 @@ class SourceFacts:
         """Names of the topics whose offsets are known."""
         return self._partitions.keys()
 
+    @property
+    def most_replicated(self) -> TopicInfo:
+        """The one of these topics that has the most replicas."""
+        return max((self._topics[name] for name in self._partitions), key=lambda topic: topic.replication_factor)
+
     def logs(self) -> Iterator[SourceLog]:
         """Yield the partitions whose offsets are known."""
         sampled = {name: sample.density for name, sample in (self._new | self._old).items()}

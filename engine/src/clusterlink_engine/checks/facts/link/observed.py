@@ -16,6 +16,7 @@ REQUEST_BYTES = "socket.request.max.bytes"
 BROKER_SETTINGS = (AUTO_CREATE, DELETE_TOPICS, REQUEST_BYTES)
 
 CLUSTER_ID = Requirement("cluster id", Side.REMOTE, Feature.RECORDS, is_required=True)
+DISK_SPACE = Requirement("disk space", Side.LOCAL, Feature.RECORDS)
 TOPIC_SETTINGS = Requirement("topic settings", Side.LOCAL, "settings of mirror topics")
 """The provider recognizes limits of topics by this purpose, and shows their warnings in a plan."""
 

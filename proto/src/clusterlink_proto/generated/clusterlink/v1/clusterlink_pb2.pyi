@@ -1858,6 +1858,9 @@ class CopyEstimate(google.protobuf.message.Message):
     SOURCE_ROUND_TRIP_MS_FIELD_NUMBER: builtins.int
     DESTINATION_ROUND_TRIP_MS_FIELD_NUMBER: builtins.int
     CAVEATS_FIELD_NUMBER: builtins.int
+    NEEDED_DISK_BYTES_FIELD_NUMBER: builtins.int
+    FREE_DISK_BYTES_FIELD_NUMBER: builtins.int
+    LACKS_DISK_SPACE_FIELD_NUMBER: builtins.int
     CONSEQUENCES_FIELD_NUMBER: builtins.int
     text: builtins.str
     """Sentences for users. Empty if there are no topics."""
@@ -1883,6 +1886,13 @@ class CopyEstimate(google.protobuf.message.Message):
     filler_bytes: builtins.int
     source_round_trip_ms: builtins.float
     destination_round_trip_ms: builtins.float
+    needed_disk_bytes: builtins.int
+    """Bytes that all replicas need, and the room for them on the disks of the destination. The second is not set if the
+    brokers do not report their space.
+    """
+    free_disk_bytes: builtins.int
+    lacks_disk_space: builtins.bool
+    """Whether the first is larger, so that copying would pause."""
     @property
     def caveats(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
         """Sentences about what could not be read. They are also in `text`."""
@@ -1909,12 +1919,17 @@ class CopyEstimate(google.protobuf.message.Message):
         source_round_trip_ms: builtins.float = ...,
         destination_round_trip_ms: builtins.float = ...,
         caveats: collections.abc.Iterable[builtins.str] | None = ...,
+        needed_disk_bytes: builtins.int = ...,
+        free_disk_bytes: builtins.int | None = ...,
+        lacks_disk_space: builtins.bool = ...,
         consequences: collections.abc.Iterable[global___Consequence] | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["_catch_up_seconds", b"_catch_up_seconds", "_seconds", b"_seconds", "catch_up_seconds", b"catch_up_seconds", "seconds", b"seconds"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["_catch_up_seconds", b"_catch_up_seconds", "_seconds", b"_seconds", "catch_up_seconds", b"catch_up_seconds", "caveats", b"caveats", "cleanup_seconds", b"cleanup_seconds", "consequences", b"consequences", "destination_round_trip_ms", b"destination_round_trip_ms", "filler_bytes", b"filler_bytes", "fillers", b"fillers", "is_long", b"is_long", "limit", b"limit", "limiting_topic", b"limiting_topic", "never_catches_up", b"never_catches_up", "record_bytes", b"record_bytes", "seconds", b"seconds", "source_round_trip_ms", b"source_round_trip_ms", "text", b"text", "topic_count", b"topic_count"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["_catch_up_seconds", b"_catch_up_seconds", "_free_disk_bytes", b"_free_disk_bytes", "_seconds", b"_seconds", "catch_up_seconds", b"catch_up_seconds", "free_disk_bytes", b"free_disk_bytes", "seconds", b"seconds"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_catch_up_seconds", b"_catch_up_seconds", "_free_disk_bytes", b"_free_disk_bytes", "_seconds", b"_seconds", "catch_up_seconds", b"catch_up_seconds", "caveats", b"caveats", "cleanup_seconds", b"cleanup_seconds", "consequences", b"consequences", "destination_round_trip_ms", b"destination_round_trip_ms", "filler_bytes", b"filler_bytes", "fillers", b"fillers", "free_disk_bytes", b"free_disk_bytes", "is_long", b"is_long", "lacks_disk_space", b"lacks_disk_space", "limit", b"limit", "limiting_topic", b"limiting_topic", "needed_disk_bytes", b"needed_disk_bytes", "never_catches_up", b"never_catches_up", "record_bytes", b"record_bytes", "seconds", b"seconds", "source_round_trip_ms", b"source_round_trip_ms", "text", b"text", "topic_count", b"topic_count"]) -> None: ...
     @typing.overload
     def WhichOneof(self, oneof_group: typing.Literal["_catch_up_seconds", b"_catch_up_seconds"]) -> typing.Literal["catch_up_seconds"] | None: ...
+    @typing.overload
+    def WhichOneof(self, oneof_group: typing.Literal["_free_disk_bytes", b"_free_disk_bytes"]) -> typing.Literal["free_disk_bytes"] | None: ...
     @typing.overload
     def WhichOneof(self, oneof_group: typing.Literal["_seconds", b"_seconds"]) -> typing.Literal["seconds"] | None: ...
 
@@ -2112,7 +2127,9 @@ class MirrorTopic(google.protobuf.message.Message):
     "mirror" follow this direction, but `name` and `source_topic` never change. Output only.
     """
     producers_blocked: builtins.bool
-    """Whether the engine has blocked the producers of the source topic, or is doing so. Output only."""
+    """Whether the engine has blocked the producers of the source topic, or is doing so. False a few seconds after another
+    client has lifted the block. Output only.
+    """
     note: builtins.str
     """Only in the response to a command that succeeded without a change: why there was nothing to do."""
     retention_ms: builtins.int
@@ -2406,6 +2423,7 @@ class MirrorLag(google.protobuf.message.Message):
     FAILED_RECORDS_FIELD_NUMBER: builtins.int
     FAILED_AS_OF_FIELD_NUMBER: builtins.int
     DIVERGED_FIELD_NUMBER: builtins.int
+    DELETED_FIELD_NUMBER: builtins.int
     records: builtins.int
     """Sum of all partitions whose lag is known."""
     partitions: builtins.int
@@ -2425,7 +2443,7 @@ class MirrorLag(google.protobuf.message.Message):
     fillers: builtins.int
     """Fillers that are still to be written for the offsets before the first record to copy. They are not in `records`."""
     left_out: builtins.int
-    """Offsets of the source that the start offset has left out on purpose, at most. They are not in `records`."""
+    """Offsets between the log starts of the source and the mirror. They are not in `records`."""
     has_failed: builtins.bool
     """Whether all these mirror topics have failed."""
     failed_topics: builtins.int
@@ -2435,6 +2453,8 @@ class MirrorLag(google.protobuf.message.Message):
     failed_records: builtins.int
     diverged: builtins.int
     """Offsets in diverged ranges, whose records of the source the mirror lacks. They are not in `records`."""
+    deleted: builtins.int
+    """Part of `left_out` that no start offset, trim or retention explains. A rebuild copies these records."""
     @property
     def as_of(self) -> google.protobuf.timestamp_pb2.Timestamp:
         """Time at which the source was last heard, for the partition for which this is longest ago. Not
@@ -2460,9 +2480,10 @@ class MirrorLag(google.protobuf.message.Message):
         failed_records: builtins.int = ...,
         failed_as_of: google.protobuf.timestamp_pb2.Timestamp | None = ...,
         diverged: builtins.int = ...,
+        deleted: builtins.int = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["as_of", b"as_of", "failed_as_of", b"failed_as_of"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["age_ms", b"age_ms", "as_of", b"as_of", "diverged", b"diverged", "failed_as_of", b"failed_as_of", "failed_records", b"failed_records", "failed_topics", b"failed_topics", "fillers", b"fillers", "has_failed", b"has_failed", "lag_ms", b"lag_ms", "left_out", b"left_out", "partitions", b"partitions", "records", b"records", "source_is_mirror", b"source_is_mirror", "unknown_partitions", b"unknown_partitions"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["age_ms", b"age_ms", "as_of", b"as_of", "deleted", b"deleted", "diverged", b"diverged", "failed_as_of", b"failed_as_of", "failed_records", b"failed_records", "failed_topics", b"failed_topics", "fillers", b"fillers", "has_failed", b"has_failed", "lag_ms", b"lag_ms", "left_out", b"left_out", "partitions", b"partitions", "records", b"records", "source_is_mirror", b"source_is_mirror", "unknown_partitions", b"unknown_partitions"]) -> None: ...
 
 global___MirrorLag = MirrorLag
 
@@ -3659,6 +3680,7 @@ class AffectedGroup(google.protobuf.message.Message):
     RECORDS_FIELD_NUMBER: builtins.int
     OFFSETS_AGE_MS_FIELD_NUMBER: builtins.int
     MAY_SKIP_RECORDS_FIELD_NUMBER: builtins.int
+    DIVERGED_RECORDS_FIELD_NUMBER: builtins.int
     name: builtins.str
     """Name at the source for a promote or reverse, and on the cluster of the mirror for a failover."""
     synchronized: builtins.bool
@@ -3672,6 +3694,8 @@ class AffectedGroup(google.protobuf.message.Message):
     """Only for a failover. As in ConsumerGroup."""
     may_skip_records: builtins.bool
     """Only for a failover. As in ConsumerGroup."""
+    diverged_records: builtins.int
+    """Only for a failover: offsets of diverged ranges at which it would skip records of the source, or read other ones."""
     def __init__(
         self,
         *,
@@ -3680,8 +3704,9 @@ class AffectedGroup(google.protobuf.message.Message):
         records: builtins.int = ...,
         offsets_age_ms: builtins.int = ...,
         may_skip_records: builtins.bool = ...,
+        diverged_records: builtins.int = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["may_skip_records", b"may_skip_records", "name", b"name", "offsets_age_ms", b"offsets_age_ms", "records", b"records", "synchronized", b"synchronized"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["diverged_records", b"diverged_records", "may_skip_records", b"may_skip_records", "name", b"name", "offsets_age_ms", b"offsets_age_ms", "records", b"records", "synchronized", b"synchronized"]) -> None: ...
 
 global___AffectedGroup = AffectedGroup
 
