@@ -110,6 +110,10 @@ def test_a_resource_takes_over_an_automatic_mirror_topic_and_excluded_ones_are_n
         wait_until(lambda name=name: repo.engine.is_caught_up(name, repo.source), "the automatic mirror topic")
     before = repo.engine.mirror(topic_name)
 
+    repo.declare(_filters(topic_name), "retention_ms = 60000")
+    assert "could delete old records" in repo.apply(check=False).output
+    assert repo.engine.mirror(topic_name).automatic
+
     repo.declare(_filters(topic_name), "retention_ms = -1")
     assert repo.warnings("Automatic mirror topic is taken over")
     repo.apply()

@@ -1,7 +1,7 @@
 """Consumer groups as their coordinators report them: ids, states and members."""
 
 import struct
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Any, NamedTuple
 
@@ -195,8 +195,8 @@ def topics_of_assignment(assignment: bytes) -> set[str]:
     return names
 
 
-def chunks(groups: Collection[str]) -> Iterator[list[str]]:
-    """Divide groups into parts that fit into one request."""
-    rest = iter(sorted(groups))
+def chunks(groups: Iterable[str]) -> Iterator[list[str]]:
+    """Divide groups into parts that fit into one request, and keep their order."""
+    rest = iter(groups)
     while some := list(islice(rest, _GROUPS_AT_ONCE)):
         yield some

@@ -135,8 +135,8 @@ KINDS: Mapping[str, ProblemKind] = {
     ),
     "NO_SECOND_COPY": ProblemKind(
         "Topics of the link {} have no second copy",
-        "Fail back, or undo the failover after a drill. If they are to stay here, delete their mirror topics, which keeps the "
-        "topics. The property failover.max.unprotected.ms has the time limit.",
+        "Fail back, or undo the failover after a drill. If they are to stay here, delete their mirror topics, or remove "
+        "their Terraform resources; the topics stay. The property failover.max.unprotected.ms has the time limit.",
         (Remedy.FAILBACK, Remedy.UNDO_FAILOVER),
     ),
     "QUOTA_EXCEEDED": ProblemKind(

@@ -149,6 +149,7 @@ class CopyEstimates:
         cost = await asyncio.to_thread(estimate, logs, path) if logs else None
         space = None
         if cost is not None and cost.size:
+            space = Space(cost.size, None, 1)
             with suppress(KafkaError, TimeoutError):
                 async with asyncio.timeout(_SPACE_SECONDS):
                     replicas = copy.replicas or await _replicas(link, facts.most_replicated, destination)

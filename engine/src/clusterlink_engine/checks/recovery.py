@@ -49,7 +49,7 @@ def recovery(
         inbound = [mirror for mirror in failed_over if mirror.direction is Direction.REMOTE_TO_LOCAL]
         side, servers = (Side.LOCAL, local_servers) if inbound else (Side.REMOTE, link.remote.bootstrap_servers)
         topics = inbound or failed_over
-        text = f"Applications write to {counted(len(topics), 'topic')} on the {side} cluster, and nothing copies them."
+        text = f"The failover has made {counted(len(topics), 'topic')} writable on the {side} cluster, and nothing copies them."
         if not all(any(route.covers(mirror) for route in routes) for mirror in topics):
             text += (
                 f" Without a gateway, start consumers and then producers at {','.join(servers)}, and keep them away from "
@@ -60,7 +60,9 @@ def recovery(
         return Recovery("FAILED_OVER", text, *_after_failover(link, topics, side), terraform, undo)
     if not restored:
         return None
-    text = f"Applications write to {counted(len(restored), 'topic')} on the local cluster. The link copies from local to remote"
+    text = (
+        f"The local cluster is the source of {counted(len(restored), 'topic')}. Their mirrors are on the remote cluster"
+    )
     command = command_line("failback", [link.name])
     if any(mirror.is_restoring for mirror in restored):
         next_step = "Go on with the failback. It waits for the copies."

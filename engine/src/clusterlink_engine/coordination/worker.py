@@ -106,7 +106,9 @@ class LocalWorker:
 
     async def fence_remote(self, slot: int) -> None:
         """End the empty transactions that a dead process has left on remote clusters."""
-        await asyncio.gather(*(each.remote_gaps.fence(slot) for each in self._runtimes.values() if each.remote_gaps))
+        links = {mirror.link for mirror in self.view.mirrors.values() if mirror.direction is Direction.LOCAL_TO_REMOTE}
+        runtimes = [each for name, each in self._runtimes.items() if name in links]
+        await asyncio.gather(*(each.remote_gaps.fence(slot) for each in runtimes if each.remote_gaps))
 
     @property
     def has_grants(self) -> bool:

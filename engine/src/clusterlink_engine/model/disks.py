@@ -47,8 +47,8 @@ class Space(NamedTuple):
         """Sentences for users. Empty if the copy fits."""
         if self.room is None:
             return (
-                "It is unknown whether it fits on the disks, and nothing stops it before they are full: the brokers report "
-                "no free space, which needs Kafka 3.3 and DESCRIBE on the cluster."
+                "It is unknown whether it fits on the disks: the brokers have reported no free space, which needs Kafka 3.3 "
+                "and DESCRIBE on the cluster. Without that, nothing stops it before they are full."
             )
         if not self.is_lacking:
             return ""

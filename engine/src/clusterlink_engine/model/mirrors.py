@@ -14,7 +14,13 @@ from clusterlink_engine.model.links import EARLIEST, Direction, Link
 from clusterlink_engine.model.spans import Span, Spans
 from clusterlink_engine.model.states import MirrorError, MirrorWarning
 from clusterlink_engine.model.stored import Named, Since, Stored
-from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, FORCED, desired_settings, is_only_compacted
+from clusterlink_engine.model.topic_settings import (
+    CLEANUP_POLICY,
+    FORCED,
+    desired_settings,
+    is_only_compacted,
+    shortens_retention,
+)
 from clusterlink_proto.operations.table import Verb
 
 
@@ -371,6 +377,14 @@ class MirrorTopic(Named):
         kept = self.origin.kept_retention
         # A limit that had no effect in a compacted topic must not get one if the source changes its policy.
         return {name: "-1" for name in kept if name != CLEANUP_POLICY} if CLEANUP_POLICY in kept else kept
+
+    def is_shortened_by(self, retention_ms: int) -> bool:
+        """Return whether another value of `retention_ms` may delete records, now or when it is a mirror again."""
+        if retention_ms == self.retention_ms or self.direction is Direction.LOCAL_TO_REMOTE:
+            return False
+        origin = self.origin.model_copy(update={"kept_retention": {}})
+        after = self.model_copy(update={"retention_ms": retention_ms, "origin": origin})
+        return shortens_retention(self.own_retention, after.own_retention, self.desired)
 
     @property
     def chosen_retention_ms(self) -> int:

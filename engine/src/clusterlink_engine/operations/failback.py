@@ -8,7 +8,6 @@ from clusterlink_engine.base.aio import all_of, now_ms
 from clusterlink_engine.base.errors import ClusterlinkError, FailedPreconditionError, KafkaError, RequestError, Side
 from clusterlink_engine.base.printable import command_line, counted, printable
 from clusterlink_engine.checks.finding import MAX_TEXT, Finding, Severity
-from clusterlink_engine.checks.permissions import WITHOUT_MARKERS
 from clusterlink_engine.checks.selection import refuses
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.lifecycle.diverged_ranges import all_before_ranges
@@ -218,18 +217,16 @@ class _LinkNow:
         ]
         if direct := without_route([*stopped, *self._away], self._moving):
             is_guarded = services.descriptions.guard.method is WriteGuardMethod.ACL
-            guarded = ", and the local one refuses their writes" if is_guarded else ""
+            guarded = ", and the local one refuses their writes, unless they are super users" if is_guarded else ""
             notes.append(
                 f"The applications of {listed(names_of(direct))} have no gateway. As soon as they are stopped, the remote "
                 f"cluster becomes the source{guarded}."
             )
             if not is_guarded:
                 plan.warnings.append(
-                    "The local cluster has no write guard. A record that is written there afterwards is acknowledged, never "
-                    "reaches the remote cluster, and makes its mirror topic FAILED."
+                    "The local cluster is not known to have a write guard. A record that is written there afterwards is "
+                    "acknowledged, never reaches the remote cluster, and makes its mirror topic FAILED."
                 )
-        if plan.estimate is not None and not plan.estimate.path.has_markers:
-            plan.warnings.append(f"The remote cluster allows no markers, so {WITHOUT_MARKERS}.")
         confirmation = Confirmation(
             at=self._began_at,
             topics=frozenset(checksum(mirror.name, Direction.LOCAL_TO_REMOTE) for mirror in chain(stopped, self._away)),

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from clusterlink_engine.base.aio import now_ms
 from clusterlink_engine.base.printable import byte_size, command_line, counted, duration, some_of
 from clusterlink_engine.checks.copy_estimates import Estimated, PlannedCopy
+from clusterlink_engine.checks.permissions import WITHOUT_MARKERS
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.model import diverged, spans
 from clusterlink_engine.model.continuation import Continuation, Differences
@@ -41,6 +42,8 @@ async def describe(
     plan.notes += [*said.notes, *notes]
     plan.warnings += [*said.warnings, *_heads(operation, [(mirror, pair.found) for mirror, pair in compared])]
     if operation.topic_verb is Verb.RESTORE:
+        if plan.estimate and not plan.estimate.path.has_markers:
+            plan.warnings.append(f"The cluster of the new mirrors allows no markers, so {WITHOUT_MARKERS}.")
         for link in sorted({mirror.link for mirror, _ in compared}):
             some = [each for each in compared if each[0].link == link]
             plan.notes += await last_copies.describe_return(services.last_copies, services.state.link(link), some)

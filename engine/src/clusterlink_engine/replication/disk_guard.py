@@ -28,6 +28,9 @@ _FIRST_BYTES = 1024 * 1024
 # Time between two looks while something is written or paused, and the time limit for a broker.
 _LOOK_SECONDS, _RESPONSE_SECONDS = 2.0, 2.0
 
+# Time limit for the list of all partitions of a broker.
+_LISTING_SECONDS = 15.0
+
 # Time between two looks while only the writes in flight use up the room.
 _SOON_SECONDS = 0.05
 
@@ -55,6 +58,7 @@ class DiskGuard:
         self._look_at = inf if min_free == 0 else 0.0
         self._disks: dict[int, Sequence[Disk]] = {}
         self._silent_until: dict[int, float] = {}
+        self._unlisted: set[int] = set()  # Brokers with a full disk whose partitions are unknown.
         self._full: Collection[TopicPartition] = ()
         self._is_due = asyncio.Event()
 
@@ -91,7 +95,8 @@ class DiskGuard:
             had_to_wait, self._full = self._allowed <= 0 or full != set(self._full), full
             # A new partition can be on a full disk, and only the next look shows that.
             least = min((room if room > 0 else disk.free for room, disk in rooms), default=inf)
-            self._allowed = max(least * _SHARE_OF_ROOM, _FIRST_BYTES) - self._unseen
+            self._unlisted.intersection_update(nodes)
+            self._allowed = 0 if self._unlisted else max(least * _SHARE_OF_ROOM, _FIRST_BYTES) - self._unseen
             self._look_at = monotonic() + _LOOK_SECONDS
             self._is_due.clear()
             if had_to_wait and self._allowed > 0:
@@ -99,10 +104,13 @@ class DiskGuard:
 
     async def _read(self, node: int) -> None:
         with suppress(KafkaError, TimeoutError):  # Its last response counts.
-            async with asyncio.timeout(_RESPONSE_SECONDS):
-                found = await disks(self._cluster, node)
-                if any(disk.room(self._min_free) <= 0 for disk in found):
-                    found = await disks(self._cluster, node, with_partitions=True)
-            self._disks[node] = found
+            found = await asyncio.wait_for(disks(self._cluster, node), _RESPONSE_SECONDS)
             if not found:
                 self._silent_until[node] = monotonic() + _SILENT_SECONDS
+            if any(disk.room(self._min_free) <= 0 for disk in found):
+                if not any(disk.partitions for disk in self._disks.get(node, ())):
+                    self._allowed, self._disks[node] = 0, found
+                    self._unlisted.add(node)
+                found = await asyncio.wait_for(disks(self._cluster, node, with_partitions=True), _LISTING_SECONDS)
+            self._disks[node] = found
+            self._unlisted.discard(node)

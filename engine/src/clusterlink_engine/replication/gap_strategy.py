@@ -7,7 +7,6 @@ missing permission, they are filled with empty transactions there.
 import asyncio
 import logging
 from collections.abc import Callable, Collection, Iterable
-from contextlib import suppress
 from enum import StrEnum
 from weakref import WeakSet
 
@@ -32,8 +31,8 @@ log = logging.getLogger(__name__)
 
 _IDS_OF_A_SLOT = 3
 
-# A remote cluster that is down must not delay a takeover for long.
-_FENCE_SECONDS = 3.0
+# After this time, a remote cluster that does not respond has ended the transactions by itself.
+_FENCE_SECONDS = 25.0
 
 # Time for which the cluster must refuse markers before this process uses transactions instead. They are
 # slower, and it uses them until it ends, so a permission that is missing for a moment must not cause that.
@@ -154,6 +153,7 @@ class GapStrategy:
         self._link_id = owner if cluster.side is Side.REMOTE else ""
         self._markers: PerBroker[MarkerWriter] = PerBroker(tasks, f"filling gaps at {cluster.side} broker")
         self._transactions: TransactionWriter | None = None
+        self._choosing: asyncio.Task[None] | None = None
         self._claimed: list[TransactionalProducer] = []
         self._cursors: set[Cursor] = set()
         self._filling: MarkerFilling = MarkerFilling(gap_producers_on(self._link_id, producers.known))
@@ -185,10 +185,17 @@ class GapStrategy:
 
     async def fence(self, slot: int) -> None:
         """End the transactions that a dead process has left on a remote cluster. Otherwise their time limit does."""
-        with suppress(KafkaError, TimeoutError):
+        names, backoff = transactional_ids(self._owner, slot) if self._filling.other_ids else [], Backoff(0.1, 2.0)
+        try:
             async with asyncio.timeout(_FENCE_SECONDS):
-                for name in transactional_ids(self._owner, slot) if self._filling.other_ids else ():
-                    await init_producer(self._cluster, name)
+                while names:
+                    try:
+                        await init_producer(self._cluster, names[-1])
+                        names.pop()
+                    except KafkaError:
+                        await backoff.wait()
+        except TimeoutError:
+            log.warning("cannot end the transactions of %s on the remote cluster, so they had to expire", names[-1])
 
     async def _has_used_ids(self) -> bool:
         return bool(self._filling.other_ids) and await _may_use_transactions(self._cluster, self._link_id)
@@ -265,8 +272,13 @@ class GapStrategy:
         if now - self._forbidden_at >= _PAUSE_SECONDS:
             self._forbidden_since = now
         self._forbidden_at = now
-        if now - self._forbidden_since < _FORBIDDEN_SECONDS or self._link_id:
+        if now - self._forbidden_since < _FORBIDDEN_SECONDS:
             return  # The partitions report the error, and try again.
-        if self._settings.gap_filling == "auto" and self.method is GapFillingMethod.MARKERS:
+        if self._link_id and self._transactions is None:
+            # The link may have got the permission for transactions in the meantime.
+            self._forbidden_since = now
+            if self._choosing is None or self._choosing.done():
+                self._choosing = self._tasks.start("choosing how gaps are filled", self.run())
+        elif self._settings.gap_filling == "auto" and self.method is GapFillingMethod.MARKERS:
             log.warning("the local cluster refuses markers, because the permission ALTER on the cluster is missing now")
             self._use(GapFillingMethod.TRANSACTIONS)

@@ -343,7 +343,7 @@ def status_of(cursor: Cursor) -> PartitionStatus:
         fillers_until=core.fillers_until,
         quota=_quota(cursor),
         waits_for_disk=cursor.write.waits_for_disk,
-        is_catching_up=core.log_end < cursor.fetch.lag.first_end and not core.waits_for_transaction,
+        is_catching_up=core.log_end < cursor.fetch.lag.first_end,
     )
 
 

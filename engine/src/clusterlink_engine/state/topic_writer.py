@@ -7,6 +7,7 @@ import itertools
 import logging
 import threading
 from collections.abc import Callable, Mapping
+from time import monotonic
 from typing import Any
 
 from confluent_kafka import KafkaError as LibraryError
@@ -35,7 +36,14 @@ log = logging.getLogger(__name__)
 # The topic exists before it is written to. If brokers do not know it for this time, it was deleted,
 # and a write need not wait.
 _UNKNOWN_MS = 3_000
-_ATTEMPTS, _ATTEMPT_MS = 5, 5_000
+_ATTEMPTS = 5
+
+# By default, a broker that hangs would hold a write for the whole time of the transaction.
+_SHORT_TIMEOUTS = {**SOCKET_TIMEOUTS, "message.timeout.ms": 5_000}
+
+# If so many attempts have failed, the cluster may be slow instead. Then the default applies for some time.
+_SHORT_ATTEMPTS, _PATIENT_SECONDS = 3, 600.0
+
 _MAX_BYTES = 32 * 1024 * 1024  # Maximum size of a record before its compression.
 _UNKNOWN_RESULT_SECONDS = 0.5  # Pause before a transaction with an unknown result is repeated.
 
@@ -71,6 +79,7 @@ class TopicWriter:
         self._producer: Producer | None = None
         self._claim: Claim | None = None
         self._keyring = Keyring()
+        self._patient_since = 0.0
 
     def claim(self, claim: Claim, keyring: Keyring, timeout: float) -> None:
         """Fence all earlier processes, and write the claim. From now on secrets are encrypted with the keyring.
@@ -123,7 +132,11 @@ class TopicWriter:
             StateError: The result is unknown, and repeating is impossible.
         """
         may_be_stored = False
+        if self._patient_since and monotonic() - self._patient_since > _PATIENT_SECONDS:
+            self._patient_since, self._producer = 0.0, None
         for attempt in itertools.count(1):
+            if attempt > _SHORT_ATTEMPTS and self._settings and not self._patient_since:
+                self._patient_since, self._producer = monotonic(), None
             try:
                 self._try_to_write(changes)
             except _ReplacedError:
@@ -219,9 +232,7 @@ class TopicWriter:
                 "client.id": CLIENT_ID,
                 "transactional.id": f"clusterlink-{self._topic}",
                 "transaction.timeout.ms": int(TRANSACTION_SECONDS * 1000),
-                # By default, a broker that hangs would hold a write for the whole time of the transaction.
-                **SOCKET_TIMEOUTS,
-                "message.timeout.ms": _ATTEMPT_MS,
+                **({} if self._patient_since else _SHORT_TIMEOUTS),
                 "topic.metadata.propagation.max.ms": _UNKNOWN_MS,
                 # The backoff from a dead coordinator also delays the connection to the next one, by default for up to 10 s.
                 "reconnect.backoff.max.ms": 1000,

@@ -16,13 +16,9 @@ from clusterlink_engine.checks.facts.preview import (
 )
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
-from clusterlink_engine.model import transitions
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.links import EARLIEST
-from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.states import ONLY_COPY, MirrorTopicState
-from clusterlink_engine.model.topic_settings import shortens_retention
-from clusterlink_engine.model.transition_table import Unchanged
 from clusterlink_engine.model.unselected import excluded, excluded_text
 from clusterlink_proto.operations.table import Verb
 
@@ -40,7 +36,7 @@ def cutover_is_harmless(facts: CutoverRequest) -> Iterator[Finding]:
         yield Finding("IRREVERSIBLE", Severity.ERROR, text)
     elif facts.action is not Verb.PROMOTE:
         text = (
-            "Producers of the source are blocked. One that still writes gets a final error, and loses that record unless "
+            "Producers of the source will be blocked. One that still writes gets a final error, and loses that record unless "
             "its application keeps it. Stop them first."
         )
         yield Finding("PRODUCERS_REJECTED", Severity.ERROR, text)
@@ -182,7 +178,7 @@ def retention_is_not_shorter(facts: Retention) -> Iterator[Finding]:
     There is always a finding, so that a caller can recognize an older engine.
     """
     name = facts.before.name
-    if _is_shortened(facts.before, facts.retention_ms):
+    if facts.before.is_shortened_by(facts.retention_ms):
         yield Finding("RETENTION_SHORTENED", Severity.ERROR, f"{name} may delete old records at once.")
     else:
         yield Finding("RETENTION_NOT_SHORTENED", Severity.OK, f"{name} keeps its records at least as long.")
@@ -192,21 +188,16 @@ def retention_is_not_shorter(facts: Retention) -> Iterator[Finding]:
 def link_change_has_no_surprise(facts: LinkChange) -> Iterator[Finding]:
     """Check that another retention of a link deletes no records, and that other filters leave no topic copied."""
     before, after, mirrors = facts
-    inheriting = (mirror for mirror in mirrors if not mirror.chosen_retention_ms and mirror.stop is None)
+    inheriting = (mirror for mirror in mirrors if not mirror.chosen_retention_ms)
     if after.retention_ms != before.retention_ms and (
-        names := [mirror.name for mirror in inheriting if _is_shortened(mirror, after.retention_ms)]
+        names := [mirror.name for mirror in inheriting if mirror.is_shortened_by(after.retention_ms)]
     ):
         text = f"{counted(len(names), 'mirror topic')} may delete old records at once: {some_of(names)}."
+        if any(mirror.stop is not None for mirror in mirrors if mirror.name in names):
+            text += " A stopped one does so when it is a mirror again."
         yield Finding("RETENTION_SHORTENED", Severity.ERROR, text, subject=names)
     if after.auto_create_mirror_topics != before.auto_create_mirror_topics and (names := excluded(after, mirrors)):
         yield Finding("EXCLUDED_TOPICS", Severity.WARNING, excluded_text(after, names), subject=names)
-
-
-def _is_shortened(before: MirrorTopic, retention_ms: int) -> bool:
-    after = transitions.update(before, before.config, retention_ms)
-    return not isinstance(after, Unchanged) and shortens_retention(
-        before.own_retention, after.own_retention, before.desired
-    )
 
 
 def _topic_of(mirror: Described) -> str:

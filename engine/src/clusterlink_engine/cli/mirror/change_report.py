@@ -140,7 +140,7 @@ def summary(row: OperationSpec, results: Sequence[v1.MirrorTopicResult], before:
         seals := describe_seals({result.name: result.mirror_topic.sealed_partitions for result in done})
     ):
         text += f" {seals}"
-    if blocked := [result.mirror_topic for result in done if result.mirror_topic.stop_options.block_producers]:
+    if blocked := [result.mirror_topic for result in done if result.mirror_topic.producers_blocked]:
         command = command_line("mirror unblock-producers", link=blocked[0].link, all=True)
         text += f" Producers at the source stay blocked; `{command}` lifts the block."
     return text

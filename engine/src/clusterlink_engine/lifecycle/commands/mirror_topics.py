@@ -245,6 +245,7 @@ class MirrorTopics:
         """Give an automatic mirror topic the values of a request to create it. It keeps its records."""
         if not validate_only:
             await self.until_created(spec.name, settled=False)
+        self._require_harmless(self._state.mirror(spec.name), spec)
         fields = [*_CHANGEABLE, *(["replication_factor"] if spec.replication_factor else [])]
         outcome = await self.update(spec, fields, validate_only=validate_only)
         if validate_only:
@@ -252,6 +253,21 @@ class MirrorTopics:
         # The token comes last, so that a repeated request does what is left.
         await self._state.change_mirror(spec.name, automatic=False, client_token=client_token)
         return await self.until_created(spec.name)
+
+    def _require_harmless(self, mirror: MirrorTopic, spec: MirrorTopicSpec) -> None:
+        """Refuse a takeover that gives something up, because a plan may have shown only a new mirror topic."""
+        retention_ms = spec.retention_ms or link_of(self._state, mirror.link).retention_ms
+        why = ""
+        if self._state.failures(mirror):
+            why = "it has failed. Repair it first"
+        elif mirror.is_protected and not spec.is_protected:
+            why = "it has deletion_protection. Give the request that value too, and change it afterwards"
+        elif mirror.is_shortened_by(retention_ms):
+            why = f"it has retention_ms = {mirror.retention_ms or 'null'}, and could delete old records. "
+            why += "Give the request that value too, and change it afterwards"
+        if why:
+            text = f'The automatic mirror topic "{mirror.name}" was not taken over, because {why}.'
+            raise FailedPreconditionError(text, field="mirror_topic.source_topic", reason="MIRROR_TOPIC_EXISTS")
 
     async def pause(self, name: str, link: str, *, validate_only: bool = False) -> Outcome:
         """Pause a mirror topic, and wait until nothing is written to it. With `validate_only`, only check the request."""

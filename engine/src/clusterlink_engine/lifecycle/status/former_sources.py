@@ -191,7 +191,7 @@ class FormerSources:
             elif topic is not None and topic.error not in (Code.NONE, Code.UNKNOWN_TOPIC_OR_PARTITION):
                 reading.error = str(broker_error(topic.error, f'Reading the topic "{topic.name}"', cluster.side))
             else:
-                self._readings[_key(mirror)] = FormerSourceEnds(read_at=asked_at)
+                self._readings[_key(mirror)] = FormerSourceEnds(read_at=asked_at, is_open=True)
 
     def _note(self, mirror: MirrorTopic, reading: FormerSourceEnds, ends: Mapping[int, int]) -> None:
         """Take new log ends, and report an event if they are the first with unacknowledged records."""

@@ -13,6 +13,7 @@ from clusterlink_engine.model.lag import MAX_RECORDS, Heads
 from clusterlink_engine.model.links import EARLIEST, Link
 from clusterlink_engine.model.mirrors import MirrorTopic, Origin
 from clusterlink_engine.model.numbers import whole_number
+from clusterlink_engine.model.topic_settings import is_only_compacted
 from clusterlink_engine.runtime.flow import ReplicationFlow
 
 # The time between two reads grows with the number of topics, so that their CPU time stays small.
@@ -65,7 +66,8 @@ class LogHeads:
                 index: start if ended.get(index, 0) < 0 else max(ended.get(index, 0), firsts.get(index, 0))
                 for index, start in starts.items()
             }
-            return Heads.between(source[mirror.source_topic], starts, ends)
+            has_size_limit = whole_number(mirror.own_retention.get("retention.bytes"), -1) >= 0
+            return Heads.between(source[mirror.source_topic], starts, starts if has_size_limit else ends)
 
         whole = [
             mirror
@@ -74,7 +76,9 @@ class LogHeads:
         ]
         expired = await _expired(flow, [mirror for mirror in whole if compare(mirror, {}).deleted], seconds)
         for mirror in whole:
-            self._readings[_key(mirror)] = _Reading(compare(mirror, expired), mirror.origin, now_ms())
+            is_known = _retention_ms(mirror) < 0 or len(expired.get(mirror.source_topic, ())) >= mirror.partition_count
+            if is_known or not compare(mirror, {}).deleted:
+                self._readings[_key(mirror)] = _Reading(compare(mirror, expired), mirror.origin, now_ms())
 
 
 async def _expired(flow: ReplicationFlow, mirrors: Iterable[MirrorTopic], seconds: float) -> Offsets:
@@ -84,13 +88,19 @@ async def _expired(flow: ReplicationFlow, mirrors: Iterable[MirrorTopic], second
     """
     by_retention: defaultdict[int, list[MirrorTopic]] = defaultdict(list)
     for mirror in mirrors:
-        by_retention[whole_number((mirror.desired | mirror.own_retention).get("retention.ms"), -1)].append(mirror)
+        by_retention[_retention_ms(mirror)].append(mirror)
     reads = (
         read_offsets(flow.replication.watch, _sources(some), partial(logs.offsets_at, timestamp=now_ms() - ms), seconds)
         for ms, some in by_retention.items()
-        if 0 <= ms < now_ms()
+        if ms >= 0
     )
     return {name: offsets for found in await asyncio.gather(*reads) for name, offsets in found.items()}
+
+
+def _retention_ms(mirror: MirrorTopic) -> int:
+    """Return the age at which a mirror topic deletes records, or -1 if it has none that old."""
+    ms = whole_number((mirror.desired | mirror.own_retention).get("retention.ms"), -1)
+    return -1 if is_only_compacted(mirror.desired) or ms >= now_ms() else ms
 
 
 def _sources(mirrors: Iterable[MirrorTopic]) -> dict[str, str]:

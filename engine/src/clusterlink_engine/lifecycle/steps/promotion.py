@@ -89,6 +89,7 @@ class _Progress:
         warnings: Errors of the last syncs.
         blocked_since: Time at which producers were blocked. None if they are not.
         block_after: Earliest time at which they may be blocked again.
+        lacks_offsets: Whether the last sync has left out offsets of groups.
     """
 
     ends: Mapping[int, int] = field(default_factory=dict)
@@ -100,6 +101,7 @@ class _Progress:
     warnings: dict[MirrorWarning, str] = field(default_factory=dict)
     blocked_since: float | None = None
     block_after: float = 0.0
+    lacks_offsets: bool = False
 
     @property
     def keeps_arriving(self) -> bool:
@@ -148,7 +150,8 @@ class Promotion:
         overdue = [
             mirror
             for mirror in mirrors
-            if mirror.is_being_reversed and self._progress[mirror.name].is_blocked_for(_LONGEST_SECONDS)
+            if mirror.is_being_reversed or self._progress[mirror.name].lacks_offsets
+            if self._progress[mirror.name].is_blocked_for(_LONGEST_SECONDS)
         ]
         await this.ask(overdue, self._suspend_block)
         ends = await this.ask(mirrors, self._source_ends)
@@ -414,7 +417,8 @@ class Promotion:
                 except KafkaError as error:
                     errors = [task_error(error)]
                 lacking = [error for error in errors if task is flow.offset_sync and error.leaves_old_offsets]
-                if lacking and not mirror.stopping.options.ignores_groups:
+                progress.lacks_offsets = bool(lacking) and not mirror.stopping.options.ignores_groups
+                if progress.lacks_offsets:
                     return f"not all offsets of consumer groups can be copied. {lacking[0].message} {WITHOUT_OFFSETS}"
                 may_pass = may_pass or any(error.is_retriable for error in errors)
                 if errors:

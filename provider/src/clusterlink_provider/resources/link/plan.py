@@ -15,6 +15,7 @@ from clusterlink_provider.framework.diagnostics import DiagnosticError
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import PlanContext
 from clusterlink_provider.resources.link import convert, destroy_plan, preflight, recovery_plan, security_rules
+from clusterlink_provider.resources.mirror_topic import retention
 from clusterlink_provider.resources.recreation import SET_ASIDE_ADVICE, warn_if_recreated
 from clusterlink_provider.resources.session import Session
 
@@ -148,6 +149,7 @@ def _validate_with_engine(context: PlanContext[Session], session: Session, plann
     changes_connection = any(field.startswith("remote_cluster") for field in mask) and not context.is_applied
     if not cty.is_wholly_known({key: value for key, value in context.config.items() if key != "timeouts"}):
         _check_patterns(session, planned)
+        retention.warn_if_shortened(context.diagnostics, prior or planned, planned)
         if prior is None or changes_connection:
             preflight.report_unchecked(context.diagnostics, planned["name"], "Some values are only known after apply.")
         return

@@ -338,9 +338,6 @@ def _validate_create(context: PlanContext[Session], session: Session, planned: O
         return
     text = f"The link has created {found.link}/{found.name} already. It keeps its records, and gets these values."
     context.diagnostics.warning("Automatic mirror topic is taken over", text, ("source_topic",))
-    before = {"id": f"{found.link}/{found.name}", "retention_ms": found.retention_ms or found.link_retention_ms or None}
-    if planned["retention_ms"] is not None or found.retention_ms:
-        retention.warn_if_shortened(context.diagnostics, before, planned)
 
 
 def _plan_copy(context: PlanContext[Session], topic: Object, direction: object) -> None:

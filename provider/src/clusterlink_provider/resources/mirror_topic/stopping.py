@@ -79,7 +79,7 @@ def stop(context: ApplyContext[Session], session: Session, topic: v1.MirrorTopic
         cutover_texts.report_warnings(context.diagnostics, [topic])
     last_applied.store_unfinished(context.private, False)
     stop_history.store_stop(context.private, topic)
-    if "block_producers" in removed and topic.producers_blocked:
+    if "block_producers" in removed and (topic.producers_blocked or topic.stop_options.block_producers):
         context.state = convert.from_message(topic, {**planned, "promote": prior.get("promote")})
         topic = session.client.unblock_producers(topic.name, topic.link, seconds=durations.timeout(planned, "update"))
     context.state = convert.from_message(topic, planned)

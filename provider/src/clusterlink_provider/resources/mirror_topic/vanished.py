@@ -31,10 +31,17 @@ def plan(context: PlanContext[Session], prior: Object) -> None:
     is_stopped, was_reversed = prior["status"] in FINAL, prior["direction"] == REVERSED
     direction = REVERSED if is_stopped != was_reversed else FORWARD
     what = f"was {prior['status']}" if is_stopped else f"had the direction {prior['direction']}"
+    remedy = (
+        "If the engine has lost its state, exclude the topic from the link's filters, make the link BIDIRECTIONAL, and apply "
+        f"it with -target. Then run `clusterlink mirror create {prior['name']} --link {prior['link']} --direction {direction} "
+        "--adopt`."
+    )
     context.diagnostics.error(
         "Mirror topic has vanished",
         f"{prior['id']} {what}, and the engine does not have it any more. As a new mirror topic, it would replace the topic "
-        "that applications use. If it was deleted on purpose, remove the resource. If the engine has lost its state, first "
-        f"apply the link with -target, and then run `clusterlink mirror create {prior['name']} --link {prior['link']} "
-        f"--direction {direction} --adopt`.",
+        + (
+            f"that applications use. If it was deleted on purpose, remove the resource. {remedy}"
+            if prior["name"] == prior["source_topic"]
+            else "that applications use. Remove the resource; the topic stays."
+        ),
     )

@@ -2102,8 +2102,9 @@ class MirrorTopic(google.protobuf.message.Message):
     source_topic_id: builtins.str
     topic_id: builtins.str
     partition_count: builtins.int
+    """For a stopped topic, the number that it had as a mirror."""
     replication_factor: builtins.int
-    """Lowest current number of replicas of any partition. In a create, 0 means the link's property
+    """Lowest number of replicas of any partition, when the topic was last a mirror. In a create, 0 means the link's property
     mirror.topic.replication.factor.
     """
     state: global___MirrorTopicState.ValueType
@@ -2216,7 +2217,7 @@ class MirrorTopic(google.protobuf.message.Message):
 
     @property
     def kept_retention(self) -> google.protobuf.internal.containers.ScalarMap[builtins.str, builtins.str]:
-        """Settings retention.ms and retention.bytes that the mirror had as the source, and keeps after a reverse or
+        """Settings retention.ms and retention.bytes that the mirror had as the source, and was given at a reverse or
         restore. Empty if it does not keep them. Output only.
         """
 
@@ -6591,6 +6592,7 @@ class Failback(google.protobuf.message.Message):
     KEEP_DIVERGED_FIELD_NUMBER: builtins.int
     DISCARD_FIELD_NUMBER: builtins.int
     DIFFERENCES_FIELD_NUMBER: builtins.int
+    IGNORE_GROUPS_FIELD_NUMBER: builtins.int
     link: builtins.str
     ignore_transactions: builtins.bool
     """As in ReverseMirrorTopicRequest."""
@@ -6600,6 +6602,8 @@ class Failback(google.protobuf.message.Message):
     """As in TruncateAndRestoreMirrorTopicRequest."""
     discard: builtins.bool
     differences: builtins.str
+    ignore_groups: builtins.bool
+    """As in ReverseMirrorTopicRequest."""
     def __init__(
         self,
         *,
@@ -6609,8 +6613,9 @@ class Failback(google.protobuf.message.Message):
         keep_diverged: builtins.bool = ...,
         discard: builtins.bool = ...,
         differences: builtins.str = ...,
+        ignore_groups: builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["accept_risks", b"accept_risks", "differences", b"differences", "discard", b"discard", "ignore_transactions", b"ignore_transactions", "keep_diverged", b"keep_diverged", "link", b"link"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["accept_risks", b"accept_risks", "differences", b"differences", "discard", b"discard", "ignore_groups", b"ignore_groups", "ignore_transactions", b"ignore_transactions", "keep_diverged", b"keep_diverged", "link", b"link"]) -> None: ...
 
 global___Failback = Failback
 
