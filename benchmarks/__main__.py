@@ -16,6 +16,7 @@ from benchmarks.cases.gaps import gaps
 from benchmarks.cases.gateway import gateway
 from benchmarks.cases.grown import SHAPES, grown, grown_far, grown_replicas
 from benchmarks.cases.headline import headline
+from benchmarks.cases.life import life
 from benchmarks.cases.live import commits, latency, many
 from benchmarks.cases.peer import peer
 from benchmarks.cases.pipelining import pipelining
@@ -54,6 +55,7 @@ CASES: dict[str, Callable[[Options], Result]] = {
     "failover": failover,
     "failback": failback,
     "set_aside": set_aside,
+    "life": life,
     "remote_site": remote_site,
     "scale": scale,
     "gateway": gateway,
@@ -133,11 +135,18 @@ def _parse(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument(
         "--plans", type=_numbers, default=default.plans, help="numbers of resources in provider (default: 1,300,1000)"
     )
+    parser.add_argument("--sizes", type=_numbers, default=default.sizes, help="topics in life (default: 200,2000)")
+    parser.add_argument(
+        "--delays", type=_numbers, default=default.delays, help="round trips in life, ms (default: 0,60)"
+    )
     parser.add_argument(
         "--no-mirror-maker", action="store_false", dest="mirror_maker", help="do not measure MirrorMaker 2"
     )
     parser.add_argument(
-        "--baseline", default="", metavar="COMMIT", help="compare with this commit in headline, w* and gateway"
+        "--baseline",
+        default="",
+        metavar="COMMIT",
+        help="compare with this commit in headline, w* and gateway; life measures only it",
     )
     parser.add_argument("--shapes", nargs="+", choices=SHAPES, default=(), help="topics to copy in grown")
     parser.add_argument("--save", action="store_true", help="store the tables and the picture in docs/ and README.md")

@@ -54,6 +54,8 @@ COLUMNS = {
     "lowest_mb": Column("lowest memory MB", 0),
     "peak_mb": Column("peak memory MB", 0, False),
     "start_s": Column("start s", 1, False),
+    "took_s": Column("s", 1),
+    "engine_cpu_s": Column("engine CPU-s", 1),
     "figure": Column("", 2),
     "other": Column("compared with", 2),
     "ratio": Column("ratio", 2),

@@ -44,6 +44,8 @@ class Options:
         groups: Number of consumer groups in the offset sync.
         topics: Number of topics that are mirrored automatically, or failed over.
         plans: Numbers of resources in the Terraform plans.
+        sizes: Numbers of topics in the life of a link.
+        delays: Round trips to its source, in milliseconds.
         mirror_maker: Whether to measure MirrorMaker too.
         baseline: Commit whose engine or gateway is measured too, or empty.
         shapes: Names of the grown topics to copy. Empty for those of the case.
@@ -60,6 +62,8 @@ class Options:
     groups: int = 1_000
     topics: int = 1_000
     plans: tuple[int, ...] = (1, 300, 1_000)
+    sizes: tuple[int, ...] = (200, 2_000)
+    delays: tuple[int, ...] = (0, 60)
     mirror_maker: bool = True
     baseline: str = ""
     shapes: tuple[str, ...] = ()

@@ -18,6 +18,7 @@ EXTENDED = (
     "hosts/",
     "integration/test_comparison.py",
     "integration/test_link_check.py",
+    "integration/test_many_topics.py",
     "integration/test_monitoring.py",
     "integration/test_operations.py",
     "integration/test_rebuilding.py",

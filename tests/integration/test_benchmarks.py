@@ -35,6 +35,8 @@ _TINY = Options(
     groups=5,
     topics=5,
     plans=(1,),
+    sizes=(5,),
+    delays=(60,),
     mirror_maker=False,
 )
 
@@ -101,7 +103,7 @@ def test_topics_that_are_created_for_mirror_maker_count_in_rows_of_their_own(mon
 @pytest.mark.slow
 @pytest.mark.benchmark
 @pytest.mark.kafka
-@pytest.mark.parametrize("case", ["w8", "alone", "gaps", "syncs", "gateway", "switchover", "provider"])
+@pytest.mark.parametrize("case", ["w8", "alone", "gaps", "syncs", "gateway", "switchover", "provider", "life"])
 def test_a_case_of_the_engine_runs(case: str) -> None:
     result = CASES[case](_TINY)
     assert result.runs

@@ -12,7 +12,7 @@ import pytest
 from confluent_kafka import Producer
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
-from clusterlink_engine.verify.reading import UNCOMMITTED, Topic
+from clusterlink_engine.verify.reading import UNCOMMITTED, Clients, Topic
 from clusterlink_proto import v1
 from tests.support import aging, produce, sources, topics
 from tests.support.engine import EngineProcess
@@ -127,7 +127,7 @@ def test_only_damage_is_found_under_load(
 def test_a_partition_is_read_after_its_leader_epoch_has_risen(source_cluster: KafkaCluster, topic_name: str) -> None:
     """The same broker leads again, so it refuses only the epoch that the client remembers."""
     topics.create(source_cluster.bootstrap_servers, topic_name)
-    topic = Topic("source", topic_name, {"bootstrap.servers": source_cluster.bootstrap_servers})
+    topic = Topic("source", topic_name, Clients({"bootstrap.servers": source_cluster.bootstrap_servers}))
     assert topic.partitions() == [0]
     before = topic.bounds(0, UNCOMMITTED)
     aging.raise_leader_epochs(source_cluster, topic_name, 2)

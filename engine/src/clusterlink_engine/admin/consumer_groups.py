@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 from kafka.protocol.admin import DescribeGroupsRequest, DescribeGroupsResponse, ListGroupsRequest, ListGroupsResponse
 
+from clusterlink_engine.admin.joint_requests import shared
 from clusterlink_engine.wire.cluster import Cluster, as_many
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.protocol.messages import ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse
@@ -101,12 +102,14 @@ async def groups_with_members(cluster: Cluster, topic: str) -> dict[str, bool]:
     Raises:
         KafkaError: See `assigned_topics`.
     """
-    found: dict[str, bool] = {}
+    return {name: topic in (topics or ()) for name, topics in (await shared(_assignments, cluster)).items()}
+
+
+async def _assignments(cluster: Cluster) -> dict[str, Assigned]:
+    found: dict[str, Assigned] = {}
     for node in sorted((await cluster.metadata([])).brokers):
         groups = [group for group in await describe_listed(cluster, node) if group.type != SHARE]
-        found |= {
-            name: topic in (topics or ()) for name, topics in (await assigned_topics(cluster, node, groups)).items()
-        }
+        found |= await assigned_topics(cluster, node, groups)
     return found
 
 

@@ -1,12 +1,15 @@
 """Joint requests: combine what many tasks ask a cluster at the same time into few requests.
 
-When hundreds of mirror topics take the same step, each one would otherwise wait for the requests of all others.
+When hundreds of mirror topics take the same step, each one would otherwise wait for the requests of all others. So a
+step is written for one topic, and the functions that it calls use `jointly` or `shared`.
 """
 
 import asyncio
-from collections.abc import Callable, Collection, Coroutine, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Hashable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Generic, TypeVar
+from weakref import WeakValueDictionary
 
 from clusterlink_engine.base.errors import ClusterlinkError
 
@@ -31,15 +34,18 @@ class JointRequests(Generic[Item, Response]):
     """
 
     def __init__(
-        self, send: Callable[[Mapping[str, Item]], Coroutine[Any, Any, Mapping[str, Response | ClusterlinkError]]]
+        self,
+        send: Callable[[Mapping[str, Item]], Coroutine[Any, Any, Mapping[str, Response | ClusterlinkError]]],
+        most: float = _TOGETHER,
     ) -> None:
         """Configure the requests.
 
         Args:
             send: Sends one request for several resources, by name. Returns the response or the error for each of them,
                 and raises if the whole request failed.
+            most: Maximum number of resources. Use `inf` if a request costs the same for any number.
         """
-        self._send = send
+        self._send, self._most = send, most
         self._waiting: list[_Call[Item, Response]] = []
         # Calls of the request that is being sent, and its task.
         self._current: Collection[_Call[Item, Response]] = ()
@@ -76,7 +82,7 @@ class JointRequests(Generic[Item, Response]):
                 if call.response.done():
                     continue  # The caller was cancelled.
                 same, may_go = calls.get(call.name), call.name not in postponed
-                if may_go and same is None and len(calls) < _TOGETHER:
+                if may_go and same is None and len(calls) < self._most:
                     calls[call.name] = [call]
                 elif may_go and same is not None and same[0].item == call.item:
                     same.append(call)
@@ -112,6 +118,30 @@ class JointRequests(Generic[Item, Response]):
                 _fail(response, result)
             elif not response.done():
                 response.set_result(result)
+
+
+# Only those that have callers.
+_IN_USE: WeakValueDictionary[Hashable, JointRequests[Any, Any]] = WeakValueDictionary()
+
+
+def jointly(
+    send: Callable[..., Coroutine[Any, Any, Mapping[str, Response | ClusterlinkError]]],
+    *arguments: Hashable,
+    most: float = _TOGETHER,
+) -> JointRequests[Any, Response]:
+    """Return the requests that all callers share who name this function and its first arguments, such as the cluster."""
+    key = send, *arguments
+    return _IN_USE.get(key) or _IN_USE.setdefault(key, JointRequests(partial(send, *arguments), most))
+
+
+async def shared(read: Callable[..., Awaitable[Response]], *arguments: Hashable) -> Response:
+    """Call a function once for all who ask at the same time. The call begins after each of them has asked."""
+    found: Response = await jointly(_once, read, *arguments).ask("", None)
+    return found
+
+
+async def _once(read: Callable[..., Awaitable[Any]], *arguments: Any) -> dict[str, Any]:
+    return {"": await read(*arguments[:-1])}  # The last argument has the names of the callers.
 
 
 def _fail(response: "asyncio.Future[Response]", error: Exception) -> None:

@@ -5,7 +5,7 @@ from collections.abc import Collection
 from typing import NamedTuple
 
 from clusterlink_engine.admin.log_reader import committed_in
-from clusterlink_engine.admin.single_batches import LogOffset, records_at
+from clusterlink_engine.admin.single_batches import LogOffset, records_jointly
 from clusterlink_engine.base.aio import both
 from clusterlink_engine.base.errors import ProtocolViolationError
 from clusterlink_engine.core.memory import NO_EPOCH, Epochs, epoch_before
@@ -19,7 +19,6 @@ from clusterlink_engine.wire.protocol import fetch
 from clusterlink_engine.wire.records import batch, old_formats
 from clusterlink_engine.wire.records.contents import records_of
 
-# The requests share a connection with others, which saves the round trips of a login for each partition.
 _FETCH_BYTES = 128 * 1024
 
 
@@ -95,9 +94,8 @@ async def has_records(log: ComparedLog, index: int, window: range) -> bool:
 
 async def _page(log: ComparedLog, index: int, window: range) -> _Page:
     cluster, topic, _ = log
-    connection = await cluster.controlled(topic.partitions[index].leader, fetch.API_KEY)
     at = LogOffset(topic.name, topic.topic_id, index, window.start)
-    entry = await records_at(connection, at, _FETCH_BYTES, fetch.READ_COMMITTED)
+    entry = await records_jointly(cluster, topic.partitions[index].leader, at, _FETCH_BYTES, fetch.READ_COMMITTED)
     if entry.last_stable_offset < window.stop:  # A new leader does not know it yet.
         raise broker_error(Code.LEADER_NOT_AVAILABLE, f"Fetch of {topic.name}-{index}", cluster.side)
     try:

@@ -5,7 +5,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Seque
 from contextlib import aclosing
 from itertools import chain
 
-from clusterlink_engine.admin.single_batches import LogOffset, fetch_one
+from clusterlink_engine.admin.single_batches import LogOffset, fetch_jointly, fetch_one
 from clusterlink_engine.base.errors import ClusterTimeoutError
 from clusterlink_engine.core.copy_plan import Copy, Recode, read
 from clusterlink_engine.wire.cluster import Cluster
@@ -14,7 +14,7 @@ from clusterlink_engine.wire.protocol import fetch
 from clusterlink_engine.wire.records import batch, old_formats
 from clusterlink_engine.wire.records.portions import Portions
 
-_BYTES = 1024 * 1024
+_BYTES, _FIRST_BYTES = 1024 * 1024, 64 * 1024
 
 # A broker returns no records if a quota is exceeded (KIP-219), or if it has just become the leader
 # and does not know the committed end yet. A log that ends in a gap also returns no records. So the
@@ -61,6 +61,16 @@ async def portions_between(
         TornBatchError: A batch is damaged.
     """
     loop = asyncio.get_running_loop()
+    # Most spans are short. So the first page comes with those of other callers, and only the rest needs a connection.
+    if at.offset < end:
+        code, entry = await fetch_jointly(cluster, node, at, _FIRST_BYTES, isolation)
+        if not code and entry is not None and not batch.is_old(entry.records):
+            await obey(len(entry.records), 0)
+            for batches, offset in committed_in(entry, at.offset):
+                yield batches, offset
+                at = at._replace(offset=offset)
+    if at.offset >= end:
+        return
     connection = await cluster.open(node)
     try:
         empty, moved_at = 0, loop.time()

@@ -3,16 +3,15 @@
 from collections.abc import AsyncGenerator, Container, Mapping
 from contextlib import aclosing, closing
 
-from clusterlink_engine.admin.single_batches import LogOffset, records_at
+from clusterlink_engine.admin.single_batches import LogOffset, records_at, records_jointly
 from clusterlink_engine.base.errors import BrokerRefusedError
 from clusterlink_engine.core.batch_header import BatchHeader, has_records
 from clusterlink_engine.wire.cluster import Cluster
-from clusterlink_engine.wire.connection import Connection
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.metadata import TopicInfo
 from clusterlink_engine.wire.records import batch
 
-_FETCH_BYTES = 1024 * 1024
+_FETCH_BYTES, _BATCH_BYTES = 1024 * 1024, 16 * 1024
 
 
 async def headers_between(cluster: Cluster, node: int, at: LogOffset, end: int) -> AsyncGenerator[BatchHeader, None]:
@@ -58,7 +57,7 @@ async def written_between(
     return False
 
 
-async def own_end(connection: Connection, at: LogOffset, end: int, own_ids: Container[int]) -> int:
+async def own_end(cluster: Cluster, node: int, at: LogOffset, end: int, own_ids: Container[int]) -> int:
     """Return the offset between `at` and `end` at which the batches of other clients begin. No own batch may follow them.
 
     This takes one request if there are none, and a binary search otherwise.
@@ -69,9 +68,11 @@ async def own_end(connection: Connection, at: LogOffset, end: int, own_ids: Cont
     low, offset = at.offset, end - 1
     while low < end:
         try:
-            header = batch.peek((await records_at(connection, at._replace(offset=offset), 1)).records)
+            header = batch.peek(
+                (await records_jointly(cluster, node, at._replace(offset=offset), _BATCH_BYTES)).records
+            )
             if header is None:  # It is not replicated yet.
-                raise broker_error(Code.LEADER_NOT_AVAILABLE, f"Fetch of {at.topic}-{at.partition}", connection.side)
+                raise broker_error(Code.LEADER_NOT_AVAILABLE, f"Fetch of {at.topic}-{at.partition}", cluster.side)
             is_below = header.producer_id in own_ids
         except BrokerRefusedError as error:
             if error.code != Code.OFFSET_OUT_OF_RANGE:

@@ -15,6 +15,7 @@ from kafka.protocol.admin.transactions import (
     ListTransactionsResponse,
 )
 
+from clusterlink_engine.admin.joint_requests import shared
 from clusterlink_engine.admin.permission_probe import attempt, verdict
 from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.model.acls import AclOperation, AclResourceType
@@ -37,7 +38,7 @@ async def sees_all_transactions(cluster: Cluster) -> bool:
     Raises:
         KafkaError: The request failed.
     """
-    codes = await attempt(cluster, AclResourceType.TRANSACTIONAL_ID, AclOperation.DESCRIBE, ["*"])
+    codes = await shared(attempt, cluster, AclResourceType.TRANSACTIONAL_ID, AclOperation.DESCRIBE, ("*",))
     return all(verdict(code) is not False for code in codes.values())
 
 
@@ -50,6 +51,10 @@ async def open_transactions(cluster: Cluster) -> dict[str, list[str]]:
         KafkaError: The request failed, for example with COORDINATOR_LOAD_IN_PROGRESS soon after a
             broker has started.
     """
+    return await shared(_open_transactions, cluster)
+
+
+async def _open_transactions(cluster: Cluster) -> dict[str, list[str]]:
     found: dict[str, list[str]] = {}
     for node in (await cluster.metadata([])).brokers:
         request = ListTransactionsRequest(state_filters=list(UNFINISHED), producer_id_filters=[])

@@ -1,10 +1,12 @@
 """Read the offsets that all consumer groups have on one topic."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
+from math import inf
 from typing import Any
 
 from clusterlink_engine.admin.consumer_groups import list_groups
 from clusterlink_engine.admin.group_offsets import Committed, fetch_offsets
+from clusterlink_engine.admin.joint_requests import jointly
 from clusterlink_engine.admin.loading import when_loaded
 from clusterlink_engine.base.errors import ClusterUnavailableError, KafkaError
 from clusterlink_engine.model.names import OFFSETS_TOPIC
@@ -28,13 +30,16 @@ async def committed_offsets(
         KafkaError: The cluster does not respond, or a retry may succeed, for example because a group
             coordinator is still loading.
     """
-    return await when_loaded(
-        lambda: _committed_offsets(cluster, topic, with_undecided=with_undecided), _LOADING_SECONDS
-    )
+    requests = jointly(_committed_offsets, cluster, with_undecided, most=inf)
+    return await when_loaded(lambda: requests.ask(topic, None), _LOADING_SECONDS)
 
 
-async def _committed_offsets(cluster: Cluster, topic: str, *, with_undecided: bool) -> dict[str, dict[int, Committed]]:
-    found: dict[str, dict[int, Committed]] = {}
+async def _committed_offsets(
+    cluster: Cluster,
+    with_undecided: bool,
+    topics: Collection[str],
+) -> dict[str, dict[str, dict[int, Committed]]]:
+    found: dict[str, dict[str, dict[int, Committed]]] = {topic: {} for topic in topics}
     offsets_topic = (await cluster.topics([OFFSETS_TOPIC])).get(OFFSETS_TOPIC)
     lost = [info for info in offsets_topic.partitions.values() if info.leader < 0] if offsets_topic is not None else []
     if lost:  # No broker lists the groups that are stored there.
@@ -45,12 +50,12 @@ async def _committed_offsets(cluster: Cluster, topic: str, *, with_undecided: bo
         )
     for node in (await cluster.metadata([])).brokers:
         groups = await list_groups(cluster, node)
-        offsets, refusals = await fetch_offsets(cluster, node, groups, {topic}, with_undecided=with_undecided)
+        offsets, refusals = await fetch_offsets(cluster, node, groups, topics, with_undecided=with_undecided)
         for error in retriable_errors(refusals, "Reading the offsets of consumer groups", cluster):
             raise error
         for group, committed in offsets.items():
-            if committed:
-                found[group] = {index: value for (_, index), value in committed.items()}
+            for (topic, index), value in committed.items():
+                found[topic].setdefault(group, {})[index] = value
     return found
 
 

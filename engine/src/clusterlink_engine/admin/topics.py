@@ -5,12 +5,11 @@ import logging
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
-from weakref import WeakValueDictionary
+from functools import lru_cache, partial
 
 from clusterlink_engine.admin import destruction, topic_creation
 from clusterlink_engine.admin import partitions as logs
-from clusterlink_engine.admin.joint_requests import JointRequests
+from clusterlink_engine.admin.joint_requests import JointRequests, jointly, shared
 from clusterlink_engine.admin.loading import when_loaded
 from clusterlink_engine.admin.open_transactions import open_transactions
 from clusterlink_engine.admin.reassignments import after_moves
@@ -90,11 +89,7 @@ class Topics:
         self._second_descriptions = JointRequests(self._describe_again)
         self._creations = JointRequests(self._create_all)
         self._checks = JointRequests(partial(self._create_all, validate_only=True))
-        self._transactions = JointRequests(self._in_transactions)
         self._size_tests = JointRequests(partial(refuses_size, cluster))
-        # Only those in use, by the kind of offset and the node id of the broker that is asked.
-        self._offsets: WeakValueDictionary[tuple[OffsetReader, int], JointRequests[_Partitions, _LogEnds]]
-        self._offsets = WeakValueDictionary()
 
     async def _describe(self, names: Mapping[str, None]) -> dict[str, TopicInfo | None]:
         found = await self.cluster.topics(names)
@@ -197,7 +192,7 @@ class Topics:
         """
         floor = min(source.replication_factor, _REPLICAS)
         if floor > 1:
-            floor = min(floor, len((await self.cluster.metadata([])).brokers))
+            floor = min(floor, len((await shared(self.cluster.metadata, ())).brokers))
         return floor if floor > 1 and await self._defaults.ask(name, None) < floor else -1
 
     async def _default_replicas(self, names: Mapping[str, None]) -> dict[str, int]:
@@ -338,6 +333,14 @@ class Topics:
         """
         return await self._read_jointly(topic, logs.log_starts)
 
+    async def offsets_at(self, topic: TopicInfo, timestamp: int) -> dict[int, int]:
+        """Return the offset of the first record at or after a time in each partition, or -1 if there is none.
+
+        Raises:
+            KafkaError: A request failed.
+        """
+        return await self._read_jointly(topic, _at_time(timestamp))
+
     async def stable_ends(self, topic: TopicInfo) -> dict[int, int]:
         """Return the last stable offset of each partition.
 
@@ -352,11 +355,7 @@ class Topics:
         Raises:
             KafkaError: A request failed.
         """
-        return await self._transactions.ask(name, None)
-
-    async def _in_transactions(self, names: Mapping[str, None]) -> dict[str, bool]:
-        found = await when_loaded(partial(open_transactions, self.cluster), _LOADING_SECONDS)
-        return {name: name in found for name in names}
+        return name in await when_loaded(partial(open_transactions, self.cluster), _LOADING_SECONDS)
 
     async def refuses_size(self, topic: TopicInfo, size: int) -> Mapping[int, bool]:
         """Return for each partition whether its leader rejects batches of a size. See `size_limits`.
@@ -373,12 +372,7 @@ class Topics:
         return await read_offsets(self.cluster, topic, ask)
 
     async def _ask_jointly(self, reader: OffsetReader, node: int, topic: str, partitions: _Partitions) -> _LogEnds:
-        requests = self._offsets.setdefault((reader, node), JointRequests(partial(self._read_at, reader, node)))
-        return await requests.ask(topic, partitions)
-
-    async def _read_at(self, reader: OffsetReader, node: int, topics: Mapping[str, _Partitions]) -> dict[str, _LogEnds]:
-        found = await reader(self.cluster, node, [key for partitions in topics.values() for key in partitions])
-        return {name: {key: found[key] for key in partitions} for name, partitions in topics.items()}
+        return await jointly(_read_at, self.cluster, reader, node).ask(topic, partitions)
 
     async def reachable_log_ends(self, topic: TopicInfo) -> dict[int, int]:
         """Return the log end offset of each partition whose leader responds. Others are missing."""
@@ -389,7 +383,7 @@ class Topics:
         ends: dict[int, int] = {}
         for leader, partitions in by_leader.items():
             with suppress(KafkaError):
-                found = await logs.log_ends(self.cluster, leader, partitions)
+                found = await self._ask_jointly(logs.log_ends, leader, topic.name, partitions)
                 ends |= {index: end.offset for (_, index), end in found.items() if not end.error}
         return ends
 
@@ -428,7 +422,7 @@ class Topics:
             KafkaError: The request failed.
         """
         if not self._known:
-            names = [self._example] if self._example else (await self.cluster.topic_names())[:1]
+            names = [self._example] if self._example else (await shared(self.cluster.topic_names))[:1]
             if not names:
                 return COMMON
             self._known = frozenset((await self._admin.settings(names))[names[0]])
@@ -467,6 +461,19 @@ class Topics:
         except TimeoutError as error:
             text = f'The topic "{name}" still {reason} after {_VISIBLE_SECONDS:g} s; check the brokers.'
             raise ClusterTimeoutError(text, side=self.cluster.side, waited=_VISIBLE_SECONDS) from error
+
+
+@lru_cache(maxsize=64)
+def _at_time(timestamp: int) -> OffsetReader:
+    """Return the same reader for the same time, so that its callers share their requests."""
+    return partial(logs.offsets_at, timestamp=timestamp)
+
+
+async def _read_at(
+    cluster: Cluster, reader: OffsetReader, node: int, topics: Mapping[str, _Partitions]
+) -> dict[str, _LogEnds]:
+    found = await reader(cluster, node, [key for partitions in topics.values() for key in partitions])
+    return {name: {key: found[key] for key in partitions} for name, partitions in topics.items()}
 
 
 def _new(mirror: MirrorTopic, settings: Mapping[str, str]) -> NewTopic:

@@ -90,6 +90,7 @@ class OverviewMethods:
         response.operations.extend(
             map(convert_operations.summary, self._leader.operations.unfinished()[:_MAX_OPERATIONS])
         )
+        _wait_for_operations(response)
         sets = [each for each in self._leader.sets.list() if not each.is_replayed]
         response.record_sets.extend(record_sets.messages(self._leader.sets, sets[::-1][:_MAX_RECORD_SETS]))
         response.record_set_count = len(sets)
@@ -288,3 +289,15 @@ def _failover(link: LinkNow) -> v1.FailoverSummary | None:
     )
     summary.time.FromMilliseconds(sources[0][1].failed_over_at)
     return summary
+
+
+def _wait_for_operations(status: v1.Status) -> None:
+    """Replace the advice for links on which an operation is running. That is true only for one of its moments."""
+    for running in (each for each in status.operations if each.state == v1.OPERATION_STATE_RUNNING):
+        step = v1.NextStep(text=f"Wait. This is running: {running.title}.")
+        for link in (link for link in status.links if link.name == running.link and link.HasField("recovery")):
+            link.recovery.CopyFrom(v1.Recovery(stage=link.recovery.stage, text=link.recovery.text, next_step=step))
+            link.not_ready_reason = ""
+            if link.HasField("failover"):
+                del link.failover.next_steps[:]
+                link.failover.next_steps.append(step)

@@ -65,6 +65,7 @@ class PlannedCopy(NamedTuple):
         with_automatic: Whether to add the topics that the link would begin to mirror by itself.
         copied: Log ends at which topics continue, by the id of their source.
         replicas: Replication factor of the mirrors. 0 for that of a new mirror topic.
+        passes: See `CopyPath`.
     """
 
     link: Link
@@ -74,6 +75,7 @@ class PlannedCopy(NamedTuple):
     with_automatic: bool = False
     copied: Mapping[str, Mapping[int, int]] = {}
     replicas: int = 0
+    passes: int = 1
 
 
 class Estimated(NamedTuple):
@@ -132,6 +134,7 @@ class CopyEstimates:
     ) -> Estimated | None:
         link, is_inbound = copy.link, copy.direction is Direction.REMOTE_TO_LOCAL
         path = await asyncio.wait_for(self._path(link, source, destination), _CONNECT_SECONDS)
+        path = path._replace(passes=copy.passes)
         names = {*copy.topics, *(await self._automatic(link, source) if copy.with_automatic and is_inbound else ())}
         if not names:
             return None

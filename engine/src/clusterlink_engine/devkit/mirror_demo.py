@@ -11,7 +11,7 @@ from clusterlink_engine.devkit.engine import EngineApi
 from clusterlink_engine.devkit.stage import PARTITIONS, TOPIC, DemoError, DemoStage
 from clusterlink_engine.devkit.terraform import Terraform, TerraformResult
 from clusterlink_engine.verify.comparing import Options, compare
-from clusterlink_engine.verify.reading import Topic
+from clusterlink_engine.verify.reading import Clients, Topic
 from clusterlink_proto import v1
 
 _RECORDS = 100_000
@@ -97,7 +97,7 @@ class MirrorDemo:
 
     def _compare(self) -> None:
         source, mirror = (
-            Topic(side, TOPIC, {"bootstrap.servers": cluster.bootstrap_servers})
+            Topic(side, TOPIC, Clients({"bootstrap.servers": cluster.bootstrap_servers}))
             for side, cluster in (("source", self._stage.source), ("mirror", self._stage.destination))
         )
         options = Options(at_rest=True)

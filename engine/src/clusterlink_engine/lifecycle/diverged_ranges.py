@@ -7,6 +7,7 @@ from contextlib import suppress
 
 from clusterlink_engine.admin.consumer_groups import SHARE, describe_listed
 from clusterlink_engine.admin.group_offsets import Committed
+from clusterlink_engine.admin.joint_requests import shared
 from clusterlink_engine.admin.log_comparison import ComparedLog, has_records
 from clusterlink_engine.admin.share_offsets import started
 from clusterlink_engine.admin.topic_groups import committed_offsets
@@ -55,9 +56,9 @@ async def groups_before_range(context: LeaderContext, mirror: MirrorTopic, *, ha
 async def _start_offsets(cluster: Cluster, topic: str) -> dict[str, dict[int, Committed]]:
     """Return where share groups are on a topic. The offset sync reports those that cannot be read, and does not copy them."""
     found = {}
-    for node in (await cluster.metadata([])).brokers:
-        if shared := [group.group_id for group in await describe_listed(cluster, node) if group.type == SHARE]:
-            starts, _ = await read_share_groups(cluster, node, shared, {topic}, is_source=True)
+    for node in (await shared(cluster.metadata, ())).brokers:
+        if names := [group.group_id for group in await shared(describe_listed, cluster, node) if group.type == SHARE]:
+            starts, _ = await read_share_groups(cluster, node, names, {topic}, is_source=True)
             for group, offsets in starts.items():
                 found[group] = {index: start for (_, index), start in started(offsets).items()}
     return found
@@ -77,11 +78,14 @@ async def forget_deleted(context: LeaderContext) -> None:
     """Remove the ranges that lie below the log starts of both topics, again and again."""
     while True:
         await asyncio.sleep(_LOOK_SECONDS)
-        for mirror in [mirror for mirror in context.state.mirrors.values() if mirror.diverged]:
-            runtime = context.local_worker.find(mirror.link)
-            if runtime is not None and runtime.error is None and mirror.phase in (Phase.ACTIVE, Phase.STOPPED):
-                with suppress(ClusterlinkError):  # The state of the link shows it.
-                    await _forget(context, mirror)
+        await all_of([_try_to_forget(context, mirror) for mirror in context.state.mirrors.values() if mirror.diverged])
+
+
+async def _try_to_forget(context: LeaderContext, mirror: MirrorTopic) -> None:
+    runtime = context.local_worker.find(mirror.link)
+    if runtime is not None and runtime.error is None and mirror.phase in (Phase.ACTIVE, Phase.STOPPED):
+        with suppress(ClusterlinkError):  # The state of the link shows it.
+            await _forget(context, mirror)
 
 
 async def _forget(context: LeaderContext, mirror: MirrorTopic) -> None:

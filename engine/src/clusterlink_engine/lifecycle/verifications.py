@@ -25,12 +25,12 @@ from clusterlink_engine.base.printable import counted
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.events.journal import Add
 from clusterlink_engine.model.events import MAX_NAMES, Event, EventKind
-from clusterlink_engine.model.mirrors import Phase
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.properties import MAX_BYTES_PER_SECOND, value_of
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.verify.comparing import Options
-from clusterlink_engine.verify.job import CHANGED, Job, has_changed, obstacle
+from clusterlink_engine.verify.job import CHANGED, Job, ahead_of, has_changed, obstacle
 
 log = logging.getLogger(__name__)
 
@@ -283,9 +283,12 @@ class Verifications:
     async def _compare_all(self, verification: Verification) -> None:
         unreadable = 0
         async with _comparing() as process:
-            for name in verification.names:
+            for number, name in enumerate(verification.names):
                 verification.current, verification.records_before = name, verification.records
-                if await self._compare(verification, process, name):
+                ahead = ahead_of(
+                    number, lambda some: filter(None, map(self._state.mirrors.get, verification.names[some]))
+                )
+                if await self._compare(verification, process, name, ahead):
                     unreadable = 0
                     continue
                 unreadable += 1
@@ -293,7 +296,9 @@ class Verifications:
                     verification.detail = f"{unreadable} mirror topics in a row are unreadable."
                     return
 
-    async def _compare(self, verification: Verification, process: "_Process", name: str) -> bool:
+    async def _compare(
+        self, verification: Verification, process: "_Process", name: str, ahead: tuple[MirrorTopic, ...]
+    ) -> bool:
         """Compare a mirror topic as it is now, and return whether it was readable."""
         mirror, link = self._state.mirrors.get(name), self._state.links.get(verification.wanted.link)
         reason = None
@@ -307,6 +312,7 @@ class Verifications:
             aws_role_arns=self._settings.limits.aws_role_arns,
             link=link,
             mirror=mirror,
+            ahead=ahead,
             options=Options(
                 sample=wanted.sample,
                 seed=secrets.randbelow(2**32),

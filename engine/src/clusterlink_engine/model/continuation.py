@@ -62,6 +62,7 @@ class LogPair:
         expected: Offset up to which both were equal according to the stored state.
         common: Where they part.
         expired: Offset below which the retention that the owners of both topics have chosen has ended.
+        source_expired: The same in the log of the source, if that starts earlier.
     """
 
     start: int
@@ -71,6 +72,7 @@ class LogPair:
     expected: int
     common: Common
     expired: int = 0
+    source_expired: int = 0
 
     @classmethod
     def equal_to(cls, end: int) -> "LogPair":
@@ -90,7 +92,7 @@ class LogPair:
     @property
     def head(self) -> int:
         """Number of older offsets that only the source has, and that have not expired."""
-        return max(min(self.start, self.source_end) - max(self.source_start, self.expired), 0)
+        return max(min(self.start, self.source_end) - max(self.source_start, self.source_expired), 0)
 
     @property
     def is_contradicted(self) -> bool:

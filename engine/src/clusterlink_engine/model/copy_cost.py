@@ -7,7 +7,7 @@ brokers and bandwidth. A copy takes as long as its slowest partition or its busi
 from collections import defaultdict
 from collections.abc import Sequence
 from enum import StrEnum
-from math import inf
+from math import ceil, inf
 from typing import NamedTuple
 
 from clusterlink_engine.model.filler_sizes import SEPARATE_FILLER_BYTES, embedded_filler_bytes, max_embedded_gap
@@ -19,6 +19,10 @@ _PARTITION_FILLERS, _BROKER_FILLERS = 5.5e6, 11e6  # One core of a broker, and t
 _BROKER_APPENDS = 10_000  # Markers or batches.
 _WRITE_SECONDS = 0.001  # Time of a broker for one write.
 _START_SECONDS, _START_ROUND_TRIPS = 0.5, 25  # Creation of the topic, and the first requests.
+_TOPIC_SECONDS, _TOPICS_TOGETHER = (
+    0.012,
+    250,
+)  # Own time of each topic in such a pass, and topics that share its requests.
 _HEAD_CLEANUP_SECONDS, _GAP_CLEANUP_SECONDS = 15.0, 30.0  # Time until brokers have removed fillers.
 _CLEANED_FILLERS = 1e6  # The log cleaner of a broker has one thread by default, and reads each filler twice.
 
@@ -99,7 +103,10 @@ class SourceLog(NamedTuple):
 
 
 class CopyPath(NamedTuple):
-    """Way from the source to the mirrors. Round trips are in seconds, and a bandwidth of 0 is unlimited."""
+    """Way from the source to the mirrors. Round trips are in seconds, and a bandwidth of 0 is unlimited.
+
+    `passes` says how often the steps of the operation take as long as the start of a new mirror topic.
+    """
 
     source_round_trip: float = 0.0
     destination_round_trip: float = 0.0
@@ -110,6 +117,7 @@ class CopyPath(NamedTuple):
     bandwidth: int = 0
     merges: bool = True
     has_markers: bool = True
+    passes: int = 1
 
 
 class Bottleneck(NamedTuple):
@@ -163,13 +171,22 @@ def estimate(logs: Sequence[SourceLog], path: CopyPath) -> Estimate:
     return min(choices, key=lambda found: (found.catch_up_seconds, max(found.load, 1), found.seconds))
 
 
+def step_seconds(topics: int, path: CopyPath) -> float:
+    """Return the time that an operation takes for its steps, even if it has nothing to copy."""
+    round_trip = max(path.destination_round_trip, path.source_round_trip if path.passes > 1 else 0)
+    waves = max(ceil(topics / _TOPICS_TOGETHER), 1)
+    return path.passes * (
+        waves * (_START_SECONDS + _START_ROUND_TRIPS * round_trip) + max(topics - 1, 0) * _TOPIC_SECONDS
+    )
+
+
 def _estimate(logs: Sequence[SourceLog], path: CopyPath) -> Estimate:
     heads, holes = sum(log.head for log in logs), sum(map(_holes, logs))
     # Nothing is copied before the head of a topic is gone.
     head = max(_filler_seconds(max((log.head for log in logs), default=0), path), _shared_filler_seconds(heads, path))
     cleanup = (_HEAD_CLEANUP_SECONDS if heads else 0) + (_GAP_CLEANUP_SECONDS if holes else 0)
     cleanup += max(holes / path.destination_brokers, *map(_holes, logs), 0.0) / _CLEANED_FILLERS
-    before = _START_SECONDS + _START_ROUND_TRIPS * path.destination_round_trip + head + cleanup
+    before = step_seconds(len({log.topic for log in logs}), path) + head + cleanup
     backlog = _bottlenecks(logs, [_backlog(log, path) for log in logs], path)
     arriving = _bottlenecks(logs, [_work(log.rate, log.new_density or log.density, 0, path) for log in logs], path)
     slowest, busiest = max(backlog), max(arriving)

@@ -6,6 +6,7 @@ from clusterlink_engine.base.aio import now_ms
 from clusterlink_engine.base.printable import byte_size, counted, duration, some_of
 from clusterlink_engine.checks.copy_estimates import PlannedCopy
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
+from clusterlink_engine.model.copy_cost import step_seconds
 from clusterlink_engine.model.links import EARLIEST, Direction
 from clusterlink_engine.model.mirrors import STARTING, Phase, TopicDisposal
 from clusterlink_engine.model.operations import Confirmation, Operation, checksum
@@ -44,13 +45,12 @@ class Adoptions:
         if new:
             link = services.state.link(self._operation.link)
             whole = await services.estimates.of(
-                PlannedCopy(link, [name.removeprefix(link.topic_prefix) for name in new], start=EARLIEST)
+                PlannedCopy(link, [name.removeprefix(link.topic_prefix) for name in new], start=EARLIEST, passes=2)
             )
             size = whole.cost.size if whole and whole.cost else None
+            steps = max(step_seconds(len(new), whole.path), 1) if whole else 0
             cost = (
-                ""
-                if size is None
-                else f": up to {byte_size(size)}, about {duration(max(size / _BYTES_PER_SECOND, len(new)))}"
+                "" if size is None else f": up to {byte_size(size)}, about {duration(size / _BYTES_PER_SECOND + steps)}"
             )
             plan.notes = [
                 f"All records of {counted(len(new), 'topic')} ({some_of(new, 3)}) are compared with the source{cost}.",

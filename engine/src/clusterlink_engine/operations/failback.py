@@ -323,7 +323,8 @@ class _LinkNow:
                 services, operation, None if self._is_open else operation.confirmation, self._stopped
             )
         if plan.steps:
-            plan.text = f"restoring {counted(len(self._stopped), 'mirror topic')}"
+            done = f"; {plan.done:,} of {plan.done + len(self._stopped):,} are restored" if plan.done else ""
+            plan.text = f"restoring {counted(len(self._stopped), 'mirror topic')}{done}"
         elif errors and not plan.discards:
             plan.text = f"waiting: {errors[0]}"
         elif not plan.discards:

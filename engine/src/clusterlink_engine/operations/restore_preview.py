@@ -53,6 +53,8 @@ async def _copies(
     services: LeaderServices, operation: Operation, topics: _Topics, fate: last_copies.Fate | None
 ) -> tuple[list[str], Estimated | None]:
     differences, verb = operation.differences, operation.topic_verb
+    # Each topic is compared and started. A failback also reverses it, which stops it and starts it again.
+    passes = 4 if operation.kind is Verb.FAILBACK else 2
     is_alike = len(by_flow(mirror for mirror, _ in topics)) == 1
     way = topics[0][0].direction.reversed if verb is Verb.RESTORE else topics[0][0].direction
     source, own = (
@@ -67,7 +69,7 @@ async def _copies(
             if not found.is_copied_again(chosen)
         }
         names, link = [mirror.source_topic for mirror, _ in some], services.state.link(topics[0][0].link)
-        planned = PlannedCopy(link, names, way, operation.start or EARLIEST, copied=copied)
+        planned = PlannedCopy(link, names, way, operation.start or EARLIEST, copied=copied, passes=passes)
         return await services.estimates.of(planned) if is_alike else None
 
     kept = [each for each in topics if not each[1].why_not(differences)]

@@ -13,8 +13,8 @@ from clusterlink_engine.model.operations import Accepted, Confirmation, Operatio
 from clusterlink_engine.operations.plan import SAVE_RECORDS, OperationPlan, OperationStage, Saved, listed
 from clusterlink_engine.operations.services import LeaderServices
 
-AT_ONCE = 20
-"""Restores in one plan. Each is checked on both clusters, and a plan should be quick."""
+AT_ONCE = 250
+"""Restores in one plan. They share their requests, and until their plan the user can still cancel the others."""
 
 
 def confirming(confirmation: Confirmation, operation: Operation, outcomes: Iterable[Outcome]) -> Confirmation:

@@ -11,7 +11,7 @@ from math import inf
 from secrets import token_hex
 from time import monotonic
 
-from clusterlink_engine.base.aio import Tasks, now_ms, wait_for
+from clusterlink_engine.base.aio import Tasks, all_of, now_ms, wait_for
 from clusterlink_engine.base.errors import ClusterlinkError, FailedPreconditionError, NotFoundError, is_retriable
 from clusterlink_engine.lifecycle.reconciler import Reconciler
 from clusterlink_engine.lifecycle.step import alone
@@ -35,7 +35,7 @@ from clusterlink_engine.operations.plan import (
 )
 from clusterlink_engine.operations.replay import Replay
 from clusterlink_engine.operations.services import LeaderServices
-from clusterlink_engine.operations.steps import Step, Taken, moves_applications, take
+from clusterlink_engine.operations.steps import Step, Taken, moves_applications, side_by_side, take
 from clusterlink_engine.operations.topics import TopicChanges
 from clusterlink_engine.state.records import key_of
 from clusterlink_proto.operations.table import Planning, Verb
@@ -46,6 +46,9 @@ _WATCHED_SECONDS = 5.0
 # Times between two looks: without a client, also while it waits for its user, and for each mirror topic.
 _LOOK_SECONDS, _WAITING_SECONDS, _SECONDS_PER_TOPIC = 1.0, 10.0, 0.0005
 _ERROR_SECONDS = 5.0
+
+# A shorter time says little about the speed of a stage.
+_MEASURED_SECONDS = 3.0
 
 # Times for which a call waits for a new look.
 _START_SECONDS, _WATCH_SECONDS = 20.0, 0.3
@@ -77,6 +80,7 @@ class OperationRun:
         looked_at: Time at which the last look ended.
         looked: Set when a look has ended that has a result for clients.
         lock: Held during a look and its steps.
+        stage_began: Current stage, the time of its first look, and the topics that were done then.
     """
 
     operation: Operation
@@ -89,6 +93,15 @@ class OperationRun:
     looked_at: float = -inf
     looked: asyncio.Event = field(default_factory=asyncio.Event)
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+    stage_began: tuple[OperationStage | None, float, int] = (None, -inf, 0)
+
+    def seconds_left(self, plan: OperationPlan) -> float | None:
+        """Return how long the stage of a new plan takes at its speed so far. None until that speed is known."""
+        if plan.stage is not self.stage_began[0]:
+            self.stage_began = plan.stage, monotonic(), plan.done
+        _, began, before = self.stage_began
+        is_known = before < plan.done < plan.total and _MEASURED_SECONDS < monotonic() - began < inf
+        return (monotonic() - began) * (plan.total - plan.done) / (plan.done - before) if is_known else None
 
     @property
     def name(self) -> str:
@@ -288,9 +301,9 @@ class Operations:
             plan = await self._plan(run)
             if is_current():
                 await self._show(run, plan)
-            for step in plan.steps:
-                if is_current() and isinstance(taken := await self._take(run, step), list):
-                    planner.took(taken)
+            for steps in side_by_side(plan.steps):
+                results = await all_of(self._take(run, step) for step in steps) if is_current() else ()
+                planner.took([outcome for taken in results if isinstance(taken, list) for outcome in taken])
         except Exception as error:
             if isinstance(error, ClusterlinkError) and not is_retriable(error):
                 state, reason, text = OperationState.FAILED, error.reason, str(error)
@@ -337,6 +350,8 @@ class Operations:
             links = (await self._services.overview.look()).links
             copy = next((link.copy for link in links if link.link.name == operation.link), None)
             plan.seconds_left = copy.seconds_left if copy else None
+        if plan.seconds_left is None and plan.state is OperationState.RUNNING:
+            plan.seconds_left = run.seconds_left(plan)
         return plan
 
     async def _show(self, run: OperationRun, plan: OperationPlan) -> None:

@@ -39,9 +39,13 @@ class LinkScope(NamedTuple):
         return names_of(without_route(waiting, self.routes))
 
 
+# Mirror topics that are asked what they wait for.
+_ASKED = 50
+
+
 async def waiting_text(services: LeaderServices, mirrors: Sequence[MirrorTopic], what: str) -> str:
     """Say that a plan waits for mirror topics, with the first reason that one of them gives."""
-    topics = (await services.descriptions.of(names_of(mirrors))).values()
+    topics = (await services.descriptions.of(names_of(mirrors[:_ASKED]))).values()
     details = (f"{topic.name}: {topic.state_detail}" for topic in topics if topic.state_detail)
     return "; ".join(filter(None, [f"{what} {counted(len(mirrors), 'mirror topic')}", next(details, "")]))
 

@@ -1,6 +1,7 @@
 """Steps of operations. Each is a command that users can also give alone, and that changes nothing if it is repeated."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable, Iterator
+from itertools import groupby
 from typing import NamedTuple
 
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
@@ -54,6 +55,13 @@ def moves_applications(step: Step) -> bool:
     if isinstance(step, Operation):
         return step.kind.is_stop or step.kind is Verb.UNBLOCK
     return isinstance(step, SwitchOver | FailRouteOver)
+
+
+def side_by_side(steps: Iterable[Step]) -> Iterator[list[Step]]:
+    """Yield the steps of a plan in their order. Neighbouring restores, undos and repairs are independent, and come together."""
+    for is_restore, some in groupby(steps, lambda step: isinstance(step, Operation) and bool(step.row.differences)):
+        run = list(some)
+        yield from [run] if is_restore else ([step] for step in run)
 
 
 async def take(services: LeaderServices, step: Step) -> Taken:

@@ -56,13 +56,13 @@ def fills_gaps(transactional_id: str) -> bool:
     return transactional_id.startswith("clusterlink-") and transactional_id.rstrip("0123456789").endswith("-gaps-")
 
 
-async def may_fill_gaps(remote: Cluster, link_id: str, topic: str) -> bool:
+async def may_fill_gaps(remote: Cluster, link_id: str) -> bool:
     """Return whether a link may fill gaps on its remote cluster in any way.
 
     Raises:
         KafkaError: The cluster does not respond.
     """
-    return await may_write_markers(remote, topic) or await _may_use_transactions(remote, link_id)
+    return await may_write_markers(remote, link_id) or await _may_use_transactions(remote, link_id)
 
 
 async def _may_use_transactions(remote: Cluster, link_id: str) -> bool:

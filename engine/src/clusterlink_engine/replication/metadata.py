@@ -13,8 +13,8 @@ from clusterlink_engine.wire.metadata import Metadata, PartitionInfo
 
 log = logging.getLogger(__name__)
 
-# Minimum seconds between two requests, also if leaders have changed.
-_SHORTEST_SECONDS = 0.1
+# Minimum seconds between two requests, also if leaders have changed. A response about many topics takes long to decode.
+_SHORTEST_SECONDS, _SECONDS_PER_TOPIC = 0.1, 0.0005
 
 # Seconds after which another broker is asked, if a broker has reported a former leader.
 _ASK_ANOTHER_SECONDS = 1.0
@@ -104,7 +104,7 @@ class MetadataWatch:
             self.error = None
             backoff.reset()
             self._listener(self.latest)
-            await asyncio.sleep(_SHORTEST_SECONDS)
+            await asyncio.sleep(max(_SHORTEST_SECONDS, min(_SECONDS_PER_TOPIC * len(self._topics), 1.0)))
             await wait_for(self._is_wanted, self.max_age)
 
 

@@ -27,7 +27,7 @@ _SAMPLE_BYTES = 1024 * 1024
 _HEADER_BYTES = 8
 
 # Spans that are counted at the same time. Each holds one response.
-_AT_ONCE = 16
+_AT_ONCE = 100
 
 
 class TopicLog(NamedTuple):

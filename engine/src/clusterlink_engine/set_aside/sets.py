@@ -44,6 +44,9 @@ NO_ROOM = "NO_ROOM_TO_SET_ASIDE"
 # Sets that are written at the same time. Each holds one response, and one batch of it without compression.
 _AT_ONCE = 4
 
+# The same for sets of few offsets. They take the time of their round trips, and share these.
+_SHORT_AT_ONCE, _SHORT_OFFSETS = 50, 100
+
 _LOOK_SECONDS = 30.0
 
 # After a failover, applications write to the same disks.
@@ -78,7 +81,7 @@ class RecordSets:
 
     def __init__(self, state: StateStore, topic: SetTopic, journal: Journal) -> None:
         self.topic, self._state, self._journal = topic, state, journal
-        self._slots = asyncio.Semaphore(_AT_ONCE)
+        self._slots, self._short_slots = asyncio.Semaphore(_AT_ONCE), asyncio.Semaphore(_SHORT_AT_ONCE)
         self._filling: Counter[str] = Counter()
 
     def list(self, link: str = "") -> Sequence[RecordSet]:
@@ -107,8 +110,9 @@ class RecordSets:
         """
         if not wanted:
             return {}
+        slots = self._short_slots if spans.size(wanted) <= _SHORT_OFFSETS else self._slots
         # A replay changes the same record.
-        async with self._state.locked("set", occasion.log.topic.topic_id), self._slots:
+        async with self._state.locked("set", occasion.log.topic.topic_id), slots:
             before = await self._open(occasion)
             self._filling[before.name] += 1
             try:

@@ -6,6 +6,7 @@ from contextlib import aclosing, suppress
 from typing import NamedTuple
 
 from clusterlink_engine.admin import destruction
+from clusterlink_engine.admin.joint_requests import shared
 from clusterlink_engine.admin.log_dirs import free_bytes
 from clusterlink_engine.admin.log_reader import committed_batches
 from clusterlink_engine.admin.log_writer import LogWriter
@@ -77,7 +78,7 @@ class SetTopic:
         )
 
     async def _may(self, operation: AclOperation) -> bool:
-        codes = await attempt(self._cluster, AclResourceType.TOPIC, operation, [self.name])
+        codes = await shared(attempt, self._cluster, AclResourceType.TOPIC, operation, (self.name,))
         return verdict(codes[self.name]) is not False
 
     async def _wrong_settings(self, contents: Contents) -> str:
@@ -110,11 +111,11 @@ class SetTopic:
     async def free_bytes(self) -> int | None:
         """Return the free disk space of the fullest broker that has or may get a replica. None if no broker reports it."""
         topic = await self._topics.find(self.name)
-        nodes = topic.partitions[0].replicas if topic else (await self._cluster.metadata([])).brokers
+        nodes = topic.partitions[0].replicas if topic else (await shared(self._cluster.metadata, ())).brokers
 
         async def of(node: int) -> int | None:
             with suppress(KafkaError):  # A broker that is down is not written to.
-                return await free_bytes(self._cluster, node, (self.name, 0))
+                return await shared(free_bytes, self._cluster, node, (self.name, 0))
             return None
 
         return min((free for free in await all_of(map(of, nodes)) if free is not None), default=None)

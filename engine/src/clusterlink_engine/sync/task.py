@@ -6,6 +6,7 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from math import inf
 
 from clusterlink_engine.admin.joint_requests import JointRequests
 from clusterlink_engine.base.aio import Tasks, wait_for
@@ -234,7 +235,7 @@ class MirrorSyncTask(SyncTask):
     def __init__(self, link: Callable[[], Link]) -> None:
         """Configure the task. See `SyncTask`."""
         super().__init__(link)
-        self._last = JointRequests(self._sync_last)
+        self._last = JointRequests(self._sync_last, inf)
 
     @abstractmethod
     async def sync(self, mirrors: Sequence[MirrorTopic]) -> list[TaskError]:
@@ -249,7 +250,7 @@ class MirrorSyncTask(SyncTask):
         """Synchronize a mirror topic for the last time, and return the errors that matter to a normal topic.
 
         Mirror topics for which this is called at the same time are synchronized together, because a run takes about as
-        long for a hundred as for one.
+        long for a thousand as for one.
 
         Raises:
             ClusterlinkError: See `sync`.

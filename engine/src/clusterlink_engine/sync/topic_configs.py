@@ -40,6 +40,9 @@ _COMPACTED_SECONDS = 10.0
 # again.
 _KNOWN_SECONDS = 2.0
 
+# Most seconds that each topic adds to the time between two slow runs.
+_REST_PER_TOPIC = 0.01
+
 _IN_SYNC = "min.insync.replicas"
 
 
@@ -143,7 +146,11 @@ class TopicConfigSyncTask(MirrorSyncTask):
         self._whole_due_at = now + self.interval_ms / 1000
         for gone in self._memories.keys() - {mirror.name for mirror in mirrors}:
             del self._memories[gone]
-        return await self.sync(mirrors) if mirrors else []
+        errors = await self.sync(mirrors) if mirrors else []
+        # While thousands of topics change, each response must be decoded anew, and that must not use up the process.
+        ended = asyncio.get_running_loop().time()
+        self._whole_due_at = max(self._whole_due_at, now + min(5 * (ended - now), _REST_PER_TOPIC * len(mirrors)))
+        return errors
 
     async def sync(self, mirrors: Sequence[MirrorTopic]) -> list[TaskError]:
         """Synchronize the settings of mirror topics now, and return the errors. An error does not stop the others.

@@ -16,7 +16,7 @@ import threading
 import time
 from queue import SimpleQueue
 
-from clusterlink_engine.verify.job import Job, run
+from clusterlink_engine.verify.job import Job, Verifier
 from clusterlink_engine.verify.reading import UnreadableError
 
 # Mirroring has priority if there is not enough CPU time for both.
@@ -59,12 +59,12 @@ def main() -> None:
     os.nice(_NICENESS)
     lines: SimpleQueue[bytes] = SimpleQueue()
     threading.Thread(target=_read, args=(lines,), daemon=True).start()
-    progress = _Progress()
+    progress, verifier = _Progress(), Verifier()
     while True:
         job = Job.model_validate_json(lines.get())
         problem = ""
         try:
-            for report in run(job, progress):
+            for report in verifier.run(job, progress):
                 progress.tell()
                 report.ranges.clear()  # A sample of a large partition has very many.
                 _write({"report": report.as_json()})

@@ -1,6 +1,7 @@
 """Verification of one mirror topic against its source topic, as the command line and the engine run it."""
 
-from collections.abc import Iterator
+import time
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import partial
 
@@ -13,7 +14,11 @@ from clusterlink_engine.security import msk_iam
 from clusterlink_engine.security.librdkafka import connection_problem, librdkafka_settings
 from clusterlink_engine.settings import LocalCluster
 from clusterlink_engine.verify.comparing import Options, PartitionReport, Progress, compare, compare_absent
-from clusterlink_engine.verify.reading import Topic, UnreadableError
+from clusterlink_engine.verify.read_ahead import KnownTopic, read_ahead
+from clusterlink_engine.verify.reading import Clients, Topic, UnreadableError
+
+_TOGETHER = 250
+_RENEW_SECONDS = 600.0
 
 PROMOTED = "is a normal topic since its promotion or failover, so it may have records of other clients"
 NOT_YET = "is being created, promoted or reversed; try again later"
@@ -35,6 +40,13 @@ class Job(BaseModel):
     """Limit for reading from the remote cluster. 0 for no limit."""
     aws_role_arns: tuple[str, ...] = ()
     """AWS roles that links may assume."""
+    ahead: tuple[MirrorTopic, ...] = ()
+    """Mirror topics of this job and the next ones, which are read together. See `ahead_of`."""
+
+
+def ahead_of(number: int, mirrors: Callable[[slice], Iterable[MirrorTopic]]) -> tuple[MirrorTopic, ...]:
+    """Return the value of `Job.ahead` for a job, by its place. `mirrors` returns those of some places."""
+    return () if number % _TOGETHER else tuple(mirrors(slice(number, number + _TOGETHER)))
 
 
 def obstacle(mirror: MirrorTopic) -> str | None:
@@ -55,30 +67,66 @@ def has_changed(before: MirrorTopic, now: object) -> bool:
     )
 
 
-def run(job: Job, progress: Progress) -> Iterator[PartitionReport]:
-    """Compare a mirror topic, and yield the report of each partition as soon as it is complete.
+class Verifier:
+    """Runs the jobs of one verification, which share their clients. Close it afterwards."""
 
-    Raises:
-        UnreadableError: One of the topics is unreadable.
-    """
-    msk_iam.allow_for_links(job.aws_role_arns)
-    try:
-        yield from _reports(job, progress)
-    except UnreadableError as error:
-        causes = filter(None, map(connection_problem, (job.link.remote.security, job.local)))
-        raise UnreadableError(" ".join([str(error), *causes])) from error
+    def __init__(self) -> None:
+        self._access: object = None
+        self._renew_at = 0.0
+        self._clients: tuple[Clients, ...] = ()
+        self._known: dict[str, tuple[MirrorTopic, tuple[Topic, Topic]]] = {}
+
+    def run(self, job: Job, progress: Progress) -> Iterator[PartitionReport]:
+        """Compare a mirror topic, and yield the report of each partition as soon as it is complete.
+
+        Raises:
+            UnreadableError: One of the topics is unreadable.
+        """
+        msk_iam.allow_for_links(job.aws_role_arns)
+        self._connect(job)
+        if len(job.ahead) > 1:
+            self._known.clear()
+            for direction in Direction:
+                some = [mirror for mirror in job.ahead if mirror.direction is direction and not obstacle(mirror)]
+                if pairs := [self._topics(job, mirror) for mirror in some]:
+                    read_ahead(pairs)
+                    self._known |= {mirror.name: (mirror, pair) for mirror, pair in zip(some, pairs, strict=True)}
+        read_as, pair = self._known.pop(job.mirror.name, (None, None))
+        source, copy = pair if pair and read_as == job.mirror else self._topics(job, job.mirror)
+        try:
+            yield from _reports(job, source, copy, progress)
+        except UnreadableError as error:
+            causes = filter(None, map(connection_problem, (job.link.remote.security, job.local)))
+            raise UnreadableError(" ".join([str(error), *causes])) from error
+
+    def close(self) -> None:
+        """Close the clients."""
+        for clients in self._clients:
+            clients.close()
+
+    def _connect(self, job: Job) -> None:
+        local, remote = job.local, job.link.remote
+        # Files with certificates can be renewed during a long verification.
+        if self._access != (local, remote) or time.monotonic() > self._renew_at:
+            self.close()
+            here = Clients(librdkafka_settings(local.bootstrap_servers, local))
+            self._clients = here, Clients(librdkafka_settings(remote.bootstrap_servers, remote.security))
+            self._access, self._known, self._renew_at = (local, remote), {}, time.monotonic() + _RENEW_SECONDS
+
+    def _topics(self, job: Job, mirror: MirrorTopic) -> tuple[KnownTopic, KnownTopic]:
+        """Return the source and the mirror."""
+        here, there = self._clients
+        if mirror.direction is Direction.REMOTE_TO_LOCAL:
+            return KnownTopic("source", mirror.source_topic, there, job.bytes_per_second), KnownTopic(
+                "mirror", mirror.name, here
+            )
+        return KnownTopic("source", mirror.source_topic, here), KnownTopic(
+            "mirror", mirror.name, there, job.bytes_per_second
+        )
 
 
-def _reports(job: Job, progress: Progress) -> Iterator[PartitionReport]:
-    local, remote, mirror = job.local, job.link.remote, job.mirror
-    here = librdkafka_settings(local.bootstrap_servers, local)
-    there = librdkafka_settings(remote.bootstrap_servers, remote.security)
-    if mirror.direction is Direction.REMOTE_TO_LOCAL:
-        source = Topic("source", mirror.source_topic, there, job.bytes_per_second)
-        copy = Topic("mirror", mirror.name, here)
-    else:
-        source = Topic("source", mirror.source_topic, here)
-        copy = Topic("mirror", mirror.name, there, job.bytes_per_second)
+def _reports(job: Job, source: Topic, copy: Topic, progress: Progress) -> Iterator[PartitionReport]:
+    mirror = job.mirror
     # The mirror is asked first, because it gets a new partition after its source.
     mirrored, partitions = copy.partitions(), source.partitions()
     if missing := (job.partitions or set(mirrored)) - set(partitions):

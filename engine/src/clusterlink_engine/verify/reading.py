@@ -2,6 +2,8 @@
 
 import time
 from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from functools import cached_property
 from typing import Any, NamedTuple
 
 from confluent_kafka import (
@@ -12,6 +14,7 @@ from confluent_kafka import (
     IsolationLevel,
     KafkaError,
     KafkaException,
+    Message,
     TopicPartition,
 )
 from confluent_kafka.admin import AdminClient, ConfigResource, ResourceType
@@ -42,6 +45,17 @@ _SLOW_LUMP = 200
 # Limits for the records that a consumer has read ahead.
 _AHEAD_KILOBYTES, _AHEAD_RECORDS = 16 << 10, 20_000
 
+_CONSUMER = {
+    "group.id": "clusterlink-verify",  # The library requires a group id, but no offsets are committed.
+    "enable.auto.commit": False,
+    "enable.partition.eof": True,
+    "auto.offset.reset": "earliest",
+    "check.crcs": True,
+    "fetch.wait.max.ms": 50,
+    "queued.max.messages.kbytes": _AHEAD_KILOBYTES,
+    "queued.min.messages": _AHEAD_RECORDS,
+}
+
 # Key, value, headers, timestamp type, timestamp in milliseconds.
 Content = tuple[bytes | None, bytes | None, tuple[tuple[str, bytes | None], ...], int, int]
 
@@ -57,23 +71,56 @@ class Bounds(NamedTuple):
     end: int
 
 
+class Clients:
+    """Clients of one cluster, which its topics share. A new client takes several round trips until it can read."""
+
+    def __init__(self, settings: Mapping[str, Any]) -> None:
+        """Take the settings of a librdkafka client. Nothing is contacted yet."""
+        self._settings = {**settings, "log_level": 0}
+        self._idle: dict[str, Consumer] = {}
+
+    @cached_property
+    def admin(self) -> AdminClient:
+        """Client for everything but records."""
+        return AdminClient(dict(self._settings))
+
+    @contextmanager
+    def consumer(self, isolation: str, starts: list[TopicPartition]) -> Iterator[Consumer]:
+        """Provide a consumer that reads from some offsets on. One that has met an error is not used again."""
+        consumer = self._idle.pop(isolation, None)
+        if consumer is None:
+            consumer = Consumer({**self._settings, **_CONSUMER, "isolation.level": isolation})
+        try:
+            consumer.assign(starts)
+            yield consumer
+            consumer.unassign()
+            self._idle.setdefault(isolation, consumer)
+        finally:
+            if self._idle.get(isolation) is not consumer:
+                consumer.close()
+
+    def close(self) -> None:
+        """Close the consumers."""
+        while self._idle:
+            self._idle.popitem()[1].close()
+
+
 class Topic:
     """Topic on one cluster, as its consumers see it."""
 
-    def __init__(self, side: str, name: str, settings: Mapping[str, Any], bytes_per_second: int = 0) -> None:
+    def __init__(self, side: str, name: str, clients: Clients, bytes_per_second: int = 0) -> None:
         """Configure the topic. Nothing is contacted yet.
 
         Args:
             side: "source" or "mirror", for messages.
             name: Name of the topic.
-            settings: Settings of a librdkafka client.
+            clients: Clients of its cluster.
             bytes_per_second: Limit for the values of the records that are read. 0 for no limit.
         """
         self.side = side
         self.name = name
-        self._settings = {**settings, "log_level": 0}
-        self._bytes_per_second = bytes_per_second
-        self._admin = AdminClient(dict(self._settings))
+        self.clients = clients
+        self.bytes_per_second = bytes_per_second
 
     def partitions(self) -> list[int]:
         """Return the numbers of the partitions.
@@ -82,7 +129,7 @@ class Topic:
             UnreadableError: The cluster does not respond, or the topic does not exist.
         """
         try:
-            found = self._admin.list_topics(self.name, timeout=_CALL_SECONDS).topics[self.name]
+            found = self.clients.admin.list_topics(self.name, timeout=_CALL_SECONDS).topics[self.name]
         except KafkaException as error:
             raise UnreadableError(f"The {self.side} cluster does not respond: {error.args[0].str()}.") from error
         if found.error is not None:
@@ -103,7 +150,7 @@ class Topic:
         where, deadline = TopicPartition(self.name, partition), time.monotonic() + _LEADER_SECONDS
         while True:
             try:
-                future = self._admin.list_offsets({where: spec}, isolation_level=level)[where]
+                future = self.clients.admin.list_offsets({where: spec}, isolation_level=level)[where]
                 return int(future.result(_CALL_SECONDS).offset)
             except KafkaException as error:
                 if error.args[0].code() not in _NO_LEADER or time.monotonic() > deadline:
@@ -121,7 +168,7 @@ class Topic:
         """
         resource = ConfigResource(ResourceType.TOPIC, self.name)
         try:
-            settings = self._admin.describe_configs([resource])[resource].result(_CALL_SECONDS)
+            settings = self.clients.admin.describe_configs([resource])[resource].result(_CALL_SECONDS)
         except KafkaException as error:
             raise UnreadableError(
                 f'Cannot read the settings of the {self.side} topic "{self.name}": {error.args[0].str()}.'
@@ -140,29 +187,12 @@ class Topic:
         """
         if start >= end:
             return
-        consumer = Consumer(
-            {
-                **self._settings,
-                "group.id": "clusterlink-verify",  # The library requires a group id, but no offsets are committed.
-                "isolation.level": isolation,
-                "enable.auto.commit": False,
-                "enable.partition.eof": True,
-                "auto.offset.reset": "earliest",
-                "check.crcs": True,
-                "fetch.wait.max.ms": 50,
-                "queued.max.messages.kbytes": _AHEAD_KILOBYTES,
-                "queued.min.messages": _AHEAD_RECORDS,
-            }
-        )
-        try:
-            consumer.assign([TopicPartition(self.name, partition, start)])
+        with self.clients.consumer(isolation, [TopicPartition(self.name, partition, start)]) as consumer:
             yield from self._consumed(consumer, partition, end)
-        finally:
-            consumer.close()
 
     def _consumed(self, consumer: Consumer, partition: int, end: int) -> Iterator[tuple[int, Content]]:
         heard_at = time.monotonic()
-        limit = self._bytes_per_second
+        limit = self.bytes_per_second
         while True:
             lump = consumer.consume(_SLOW_LUMP if limit else _LUMP, _LUMP_SECONDS)
             if lump:
@@ -179,11 +209,7 @@ class Topic:
                     offset = int(message.offset() or 0)
                     if offset >= end:
                         return
-                    headers = message.headers()
-                    yield (
-                        offset,
-                        (message.key(), message.value(), tuple(headers) if headers else (), *message.timestamp()),  # type: ignore[arg-type] # a list of pairs
-                    )
+                    yield offset, content_of(message)
                 elif error.code() == KafkaError._PARTITION_EOF:  # noqa: SLF001 - the library's public constant
                     return
                 elif not error.retriable():
@@ -191,6 +217,12 @@ class Topic:
 
     def _unreadable(self, partition: int, error: KafkaError) -> UnreadableError:
         return UnreadableError(f"Cannot read {self.name}-{partition} of the {self.side} cluster: {error.str()}.")
+
+
+def content_of(message: Message) -> Content:
+    """Return what is compared of a record."""
+    headers = message.headers()
+    return message.key(), message.value(), tuple(headers) if headers else (), *message.timestamp()  # type: ignore[arg-type] # a list of pairs
 
 
 def as_mirrored(content: Content) -> Content:

@@ -97,9 +97,7 @@ class Survey:
         parts[source.side, "groups"] = partial(_groups, source, sources)
         if runtime.outbound is not None:
             remote = runtime.inbound.source.cluster
-            parts[Side.REMOTE, "failback"] = partial(
-                _failback_needs, remote, link.link_id, min(sources, default="topic")
-            )
+            parts[Side.REMOTE, "failback"] = partial(_failback_needs, remote, link.link_id)
             _, measured_at = self._values.get((Side.REMOTE, "commits"), (None, -inf))
             if source.side is Side.REMOTE and time.monotonic() - measured_at > _COMMITS_FRESH_SECONDS:
                 parts[Side.REMOTE, "commits"] = partial(_commits, link, sources)
@@ -250,9 +248,9 @@ async def _groups(cluster: Cluster, topics: frozenset[str]) -> SourceGroups:
     return SourceGroups(topics, found, gap)
 
 
-async def _failback_needs(cluster: Cluster, link_id: str, topic: str) -> Sequence[str]:
+async def _failback_needs(cluster: Cluster, link_id: str) -> Sequence[str]:
     (await cluster.capabilities()).require(ClusterRole.FAILBACK)
-    needs = [] if await may_fill_gaps(cluster, link_id, topic) else ["ALTER on the cluster"]
+    needs = [] if await may_fill_gaps(cluster, link_id) else ["ALTER on the cluster"]
     return needs if await sees_all_transactions(cluster) else [*needs, "DESCRIBE on the transactional id *"]
 
 

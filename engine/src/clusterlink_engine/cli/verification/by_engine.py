@@ -47,8 +47,15 @@ def run(channel: grpc.Channel, options: argparse.Namespace) -> int:
     try:
         found = _wait(channel, found, options.sample)
     except KeyboardInterrupt:
-        ask(channel, v1.CancelVerificationRequest(id=found.id))
+        _show(options, ask(channel, v1.CancelVerificationRequest(id=found.id)))
         raise
+    _show(options, found)
+    if found.state == v1.VERIFICATION_STATE_EQUAL:
+        return 0
+    return EXIT_DIFFERENCE if found.difference_count else EXIT_NOT_COMPARED
+
+
+def _show(options: argparse.Namespace, found: v1.Verification) -> None:
     rows = [
         (
             difference.mirror_topic,
@@ -65,9 +72,6 @@ def run(channel: grpc.Channel, options: argparse.Namespace) -> int:
         print(summary(found))
     for skipped in found.not_compared:
         print(f"not compared: {printable(skipped.mirror_topic)}: {printable(skipped.reason)}", file=sys.stderr)
-    if found.state == v1.VERIFICATION_STATE_EQUAL:
-        return 0
-    return EXIT_DIFFERENCE if found.difference_count else EXIT_NOT_COMPARED
 
 
 def _wait(channel: grpc.Channel, found: v1.Verification, sample: float) -> v1.Verification:

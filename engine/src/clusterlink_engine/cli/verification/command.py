@@ -6,7 +6,8 @@ import os
 import secrets
 import sys
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import closing, suppress
 from pathlib import Path
 
 from clusterlink_engine import settings
@@ -21,14 +22,15 @@ from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.state.topic import StateTopic
 from clusterlink_engine.verify.comparing import Options, PartitionReport
-from clusterlink_engine.verify.job import CHANGED, NOT_YET, Job, has_changed, obstacle
-from clusterlink_engine.verify.job import run as run_job
+from clusterlink_engine.verify.job import CHANGED, NOT_YET, Job, Verifier, ahead_of, has_changed, obstacle
 from clusterlink_engine.verify.reading import UnreadableError
 from clusterlink_proto import v1
 
 _STATE_SECONDS = 30.0
 
 _PROGRESS_SECONDS = 0.5
+
+_INTERRUPTED = "was not compared, because the command was interrupted"
 
 
 def add(parser: Parser) -> None:
@@ -112,19 +114,21 @@ def run(options: argparse.Namespace) -> int:
             key_passes=options.key_passes,
         )
         partitions = frozenset(options.partition or ())
-        reports = {
-            mirror.name: _compare(
-                Job(
-                    local=loaded.local_cluster,
-                    link=link,
-                    mirror=mirror,
-                    options=chosen,
-                    partitions=partitions,
-                    aws_role_arns=loaded.limits.aws_role_arns,
-                )
+        jobs = (
+            Job(
+                local=loaded.local_cluster,
+                link=link,
+                mirror=mirror,
+                options=chosen,
+                partitions=partitions,
+                aws_role_arns=loaded.limits.aws_role_arns,
+                ahead=ahead_of(number, mirrors.__getitem__),
             )
-            for mirror in mirrors
-        }
+            for number, mirror in enumerate(mirrors)
+        )
+        reports = _compare_all(jobs)
+        skipped |= {mirror.name: _INTERRUPTED for mirror in mirrors if mirror.name not in reports}
+        mirrors = [mirror for mirror in mirrors if mirror.name in reports]
         for name in _changed(
             loaded, [mirror for mirror in mirrors if any(report.count for report in reports[mirror.name])]
         ):
@@ -140,7 +144,9 @@ def run(options: argparse.Namespace) -> int:
         return EXIT_NOT_COMPARED
     equal = not any(report.count for partitions in reports.values() for report in partitions)
     if is_for_scripts(options):
-        report = _as_json(link, mirrors, reports, seed, equal, time.monotonic() - began)
+        report = _as_json(
+            link, mirrors, reports, seed, equal and _INTERRUPTED not in skipped.values(), time.monotonic() - began
+        )
         for_scripts(options, {**report, "skipped": skipped})
     else:
         _print_table(mirrors, reports, seed if options.sample < 100 else None)
@@ -153,6 +159,8 @@ def run(options: argparse.Namespace) -> int:
             difference_count=sum(report.count for report in parts),
         )
         print(by_engine.summary(total), file=sys.stderr)  # Scripts read the rows of the table.
+    if _INTERRUPTED in skipped.values():
+        raise KeyboardInterrupt
     if not equal:
         return EXIT_DIFFERENCE
     return EXIT_NOT_COMPARED if {NOT_YET, CHANGED} & set(skipped.values()) else 0
@@ -209,10 +217,14 @@ def _comparable(mirrors: Sequence[MirrorTopic], named: str | None) -> tuple[list
     return [mirror for mirror in mirrors if mirror.name not in skipped], skipped
 
 
-def _compare(job: Job) -> list[PartitionReport]:
-    progress = _Progress(job.mirror.name)
-    reports = list(run_job(job, progress))
-    progress.end()
+def _compare_all(jobs: Iterable[Job]) -> dict[str, list[PartitionReport]]:
+    """Return the reports by mirror topic. After Ctrl-C, return those that are complete."""
+    reports = {}
+    with suppress(KeyboardInterrupt), closing(Verifier()) as verifier:
+        for job in jobs:
+            progress = _Progress(job.mirror.name)
+            reports[job.mirror.name] = list(verifier.run(job, progress))
+            progress.end()
     return reports
 
 

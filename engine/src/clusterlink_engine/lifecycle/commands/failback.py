@@ -1,6 +1,7 @@
 """Check that a link can write to the cluster on which a reverse, a restore or a new mirror topic puts the mirror."""
 
 from clusterlink_engine.admin import own_producer
+from clusterlink_engine.admin.joint_requests import shared
 from clusterlink_engine.admin.open_transactions import sees_all_transactions
 from clusterlink_engine.base.errors import FailedPreconditionError, UnsupportedClusterError
 from clusterlink_engine.base.printable import command_line
@@ -24,7 +25,7 @@ async def prepare_failback(
     """
     link = context.state.link(mirror.link, "link")
     if mirror.direction is Direction.REMOTE_TO_LOCAL:  # The link has written to the local cluster before.
-        await prepare_outbound(context, link, mirror.source_topic, validate_only=validate_only)
+        await prepare_outbound(context, link, validate_only=validate_only)
     cluster = context.local_worker.flow(mirror).source.cluster
     if not ignores_transactions and not await sees_all_transactions(cluster):
         raise FailedPreconditionError(
@@ -37,7 +38,7 @@ async def prepare_failback(
         )
 
 
-async def prepare_outbound(context: LeaderContext, link: Link, topic: str, *, validate_only: bool) -> None:
+async def prepare_outbound(context: LeaderContext, link: Link, *, validate_only: bool) -> None:
     """Check that a link can write mirrors to its remote cluster, and store the producer id that it needs there.
 
     Raises:
@@ -60,7 +61,7 @@ async def prepare_outbound(context: LeaderContext, link: Link, topic: str, *, va
     cluster = context.local_worker[link.name].inbound.source.cluster
     if refusal := (await cluster.capabilities()).refusal(ClusterRole.FAILBACK):
         raise FailedPreconditionError(refusal, field="name", reason=UnsupportedClusterError.reason)
-    if not await may_fill_gaps(cluster, link.link_id, topic):
+    if not await shared(may_fill_gaps, cluster, link.link_id):
         raise FailedPreconditionError(
             "The link has no permission to fill gaps on the remote cluster. Grant ALTER on the cluster, and DESCRIBE, READ, "
             "WRITE, DELETE, ALTER, ALTER_CONFIGS and DESCRIBE_CONFIGS on the source topics. If the cluster allows no "
@@ -69,7 +70,7 @@ async def prepare_outbound(context: LeaderContext, link: Link, topic: str, *, va
             reason="CLUSTER_AUTHORIZATION_FAILED",
         )
     if link.remote_producer_id < 0 and not validate_only:
-        producer_id = await own_producer.init_producer_id(cluster)
+        producer_id = await shared(own_producer.init_producer_id, cluster)
         await context.state.change(
             context.state.links,
             link.name,

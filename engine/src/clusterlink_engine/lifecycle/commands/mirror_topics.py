@@ -122,7 +122,7 @@ class MirrorTopics:
             else:
                 self._check_link(link, spec)  # It may have changed while this request waited for the lock.
                 if spec.direction is Direction.LOCAL_TO_REMOTE:
-                    await prepare_outbound(self._context, link, name, validate_only=validate_only)
+                    await prepare_outbound(self._context, link, validate_only=validate_only)
                 source = await source_of(self._local_worker[link.name].flow(spec.direction).source, spec.source_topic)
                 if spec.automatic:
                     self._check_partitions(link, len(source.partitions))

@@ -3,12 +3,11 @@
 import asyncio
 from collections.abc import Hashable, Mapping
 from dataclasses import replace
-from functools import partial
 from typing import NamedTuple
 
 from clusterlink_engine.admin.log_comparison import ComparedLog, find_common
 from clusterlink_engine.admin.open_transactions import sees_all_transactions
-from clusterlink_engine.admin.partitions import high_watermarks, offsets_at
+from clusterlink_engine.admin.partitions import high_watermarks
 from clusterlink_engine.admin.topics import read_offsets
 from clusterlink_engine.base.aio import all_of, both, now_ms
 from clusterlink_engine.base.errors import FailedPreconditionError
@@ -26,7 +25,7 @@ from clusterlink_engine.wire.metadata import TopicInfo
 from clusterlink_proto.operations.table import Verb
 
 # Partitions that are compared at the same time. Each holds one response of both clusters.
-_AT_ONCE = 32
+_AT_ONCE = 200
 
 # A preview, the check of the plan and the command itself ask for the same partitions.
 _MAX_KEPT = 100_000
@@ -161,7 +160,7 @@ class Continuations:
         """Compare the partitions that `expected` names, which were equal up to these offsets. None stands for the log end."""
         ours, theirs = await both(_offsets(own), _offsets(source))
         is_compacted = has_policy(ours.settings, "compact") or has_policy(theirs.settings, "compact")
-        expired = await _expired(own, ours, theirs)
+        expired, source_expired = await both(_expired(own, ours, theirs), _expired(source, theirs, ours))
 
         def pair(index: int, expected_end: int, common: Common) -> LogPair:
             return LogPair(
@@ -172,6 +171,7 @@ class Continuations:
                 expected=expected_end,
                 common=common,
                 expired=expired.get(index, 0),
+                source_expired=source_expired.get(index, 0),
             )
 
         def working(index: int) -> LogPair:
@@ -277,17 +277,16 @@ class Continuations:
 
 
 async def _expired(own: ClusterTopic, ours: _Offsets, theirs: _Offsets) -> dict[int, int]:
-    """Return the offsets below which the retention of both topics has ended, if a log starts before its source."""
+    """Return the offsets below which the retention of both topics has ended, if a log starts before the other one."""
     limits = [
         -1 if is_only_compacted(settings) else whole_number(retention_of(settings).get("retention.ms"), -1)
         for settings in (ours.settings, theirs.settings)
     ]
     if min(limits) < 0 or all(start >= theirs.starts.get(index, 0) for index, start in ours.starts.items()):
         return {}
-    first_timed, first_live = await all_of(
-        read_offsets(own.site.cluster, own.topic, partial(offsets_at, timestamp=time))
-        for time in (0, max(now_ms() - max(limits), 0))
-    )
+    # In whole seconds, so that topics with the same retention share a request.
+    times = (0, max(now_ms() // 1000 * 1000 - max(limits), 0))
+    first_timed, first_live = await all_of(own.site.topics.offsets_at(own.topic, time) for time in times)
     # Records without timestamps expire only with a later one that has.
     timed = [index for index, offset in first_timed.items() if 0 <= offset != first_live[index]]
     return {index: ours.ends[index] if first_live[index] < 0 else first_live[index] for index in timed}

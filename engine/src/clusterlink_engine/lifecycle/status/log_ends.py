@@ -5,11 +5,14 @@ The state of the link shows why a cluster does not respond, and the lag shows it
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
-from contextlib import closing, suppress
+from contextlib import suppress
+from math import inf
 
 from clusterlink_engine.admin import partitions as logs
+from clusterlink_engine.admin.joint_requests import jointly
 from clusterlink_engine.admin.log_tails import own_end
 from clusterlink_engine.admin.single_batches import LogOffset
+from clusterlink_engine.base.aio import all_of
 from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.replication.metadata import MetadataWatch
@@ -61,7 +64,8 @@ async def copied_ends(
     topics: Mapping[str, TopicInfo] = {}
     if names := [name for name, ends in log_ends.items() if ends]:
         with suppress(KafkaError, TimeoutError):
-            topics = await asyncio.wait_for(cluster.topics(names), seconds)
+            described = all_of(jointly(_described, cluster, most=inf).ask(name, None) for name in names)
+            topics = {topic.name: topic for topic in await asyncio.wait_for(described, seconds) if topic}
     by_leader: dict[int, list[tuple[MirrorTopic, int]]] = {}
     for mirror in filter(None, map((mirrors or view.mirrors).get, topics)):
         for index, partition in topics[mirror.name].partitions.items():
@@ -72,15 +76,16 @@ async def copied_ends(
         {each for some in by_leader.values() for mirror, _ in some for each in view.writers_of(mirror)},
     )
 
-    async def ask(leader: int) -> None:
+    async def ask(leader: int, mirror: MirrorTopic, index: int) -> None:
+        at = LogOffset(mirror.name, mirror.topic_id, index, mirror.origin.start_offsets.get(index, 0))
         with suppress(KafkaError, TimeoutError):
-            async with asyncio.timeout(seconds):
-                with closing(await cluster.open(leader)) as connection:
-                    for mirror, index in by_leader[leader]:
-                        at = LogOffset(mirror.name, mirror.topic_id, index, mirror.origin.start_offsets.get(index, 0))
-                        with suppress(KafkaError):
-                            end = await own_end(connection, at, log_ends[mirror.name][index], own)
-                            found.setdefault(mirror.name, {})[index] = end
+            end = await asyncio.wait_for(own_end(cluster, leader, at, log_ends[mirror.name][index], own), seconds)
+            found.setdefault(mirror.name, {})[index] = end
 
-    await asyncio.gather(*(ask(leader) for leader in by_leader if leader >= 0))
+    await asyncio.gather(*(ask(leader, *each) for leader, some in by_leader.items() if leader >= 0 for each in some))
     return found
+
+
+async def _described(cluster: Cluster, names: Collection[str]) -> dict[str, TopicInfo | None]:
+    found = await cluster.topics(names)
+    return {name: found.get(name) for name in names}

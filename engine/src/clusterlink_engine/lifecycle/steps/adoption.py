@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 from time import monotonic
 from typing import NamedTuple
 
+from clusterlink_engine.base.aio import all_of
 from clusterlink_engine.base.errors import AlreadyExistsError
 from clusterlink_engine.base.printable import counted
 from clusterlink_engine.lifecycle.context import LeaderContext
@@ -58,9 +59,10 @@ class Adoption:
         link = mirrors[0].link
         running = self._running.get(link)
         waits: dict[str, str | Exception | None] = {}
-        for mirror in mirrors:
-            if running is not None and running.mirrors.get(mirror.name) is mirror:
-                waits[mirror.name] = await self._judge(mirror, running.verification)
+        if running is not None:
+            own = [mirror for mirror in mirrors if running.mirrors.get(mirror.name) is mirror]
+            found = await all_of(self._judge(mirror, running.verification) for mirror in own)
+            waits = dict(zip((mirror.name for mirror in own), found, strict=True))
         waiting = [mirror for mirror in mirrors if isinstance(waits.get(mirror.name, ""), str)]
         if running is not None and running.verification.is_active:
             self._verifications.get(running.verification.id)  # Otherwise it counts as abandoned.

@@ -7,6 +7,7 @@ from time import monotonic
 
 from clusterlink_engine.admin.brokers import topic_settings
 from clusterlink_engine.admin.destruction import OwnerChose, require_copies
+from clusterlink_engine.admin.joint_requests import jointly
 from clusterlink_engine.base.aio import all_of, both
 from clusterlink_engine.base.errors import FailedPreconditionError
 from clusterlink_engine.lifecycle.context import LeaderContext
@@ -22,6 +23,7 @@ from clusterlink_engine.model.record_sets import Cause
 from clusterlink_engine.model.topic_settings import differing, kept_retention, mirror_settings, retention_of
 from clusterlink_engine.runtime.flow import ClusterHandle, ReplicationFlow
 from clusterlink_engine.state.records import key_of
+from clusterlink_engine.wire.cluster import Cluster
 
 log = logging.getLogger(__name__)
 
@@ -141,5 +143,10 @@ async def settings_to_continue(
 
 async def _is_applied(site: ClusterHandle, name: str, wanted: Mapping[str, str]) -> bool:
     leaders = {partition.leader for partition in (await site.topics.visible(name)).partitions.values()}
-    found = await all_of(topic_settings(site.cluster, [name], wanted, leader) for leader in leaders)
-    return not any(differing(wanted, settings.get(name, {})) for settings in found)
+    found = await all_of(jointly(_decisive_at, site.cluster, leader).ask(name, None) for leader in leaders)
+    return not any(differing(wanted, settings) for settings in found)
+
+
+async def _decisive_at(cluster: Cluster, node: int, names: Collection[str]) -> dict[str, Mapping[str, str]]:
+    found = await topic_settings(cluster, names, _DECISIVE, node)
+    return {name: found.get(name, {}) for name in names}

@@ -64,6 +64,9 @@ _FORGET_SECONDS = 60.0
 
 WITHOUT_OFFSETS = "To go on without them, repeat the command with --ignore-groups."
 
+_BLOCKED_AT_ONCE = 250
+_WAITS_FOR_TURN = f"it waits for its turn, because the producers of {_BLOCKED_AT_ONCE} topics are blocked"
+
 _BLOCKING = "producers at the source are being blocked"
 _WRITING = "producers are still writing to the source"
 
@@ -367,6 +370,19 @@ class Promotion:
         this.delay_if(
             lambda mirror: _BLOCKING if _now() < self._progress[mirror.name].block_after else None, blocking()
         )
+        # A round takes longer the more topics it has, and their producers wait for its end.
+        has_turn = [
+            mirror
+            for mirror in blocking()
+            if mirror.producer_block or mirror.joint_stop or mirror.stopping.options.is_held
+        ]
+        turning = sum(
+            (each.is_being_reversed and each.phase is not Phase.PROMOTING) or each.phase is Phase.REVERSING
+            for each in self._state.mirrors.values()
+        )
+        names = {mirror.name for mirror in has_turn}
+        waiting = [mirror for mirror in blocking() if mirror.name not in names]
+        this.delay_if(lambda _: _WAITS_FOR_TURN, waiting[max(_BLOCKED_AT_ONCE - len(has_turn) - turning, 0) :])
         # Whatever can be done or can fail before producers have to wait, happens before.
         unblocked = [mirror for mirror in blocking() if not mirror.producer_block]
         this.delay(await this.ask(unblocked, self._last_syncs, waits_for_all=True))
