@@ -89,6 +89,12 @@ class RealEngine:
         """Delete what the test has created, on the engine and on both clusters."""
         client = EngineClient(self.endpoint)
         for link in client.list_links():
+            if link.deletion_protection:
+                client.update_link(v1.Link(name=link.name), ["deletion_protection"], seconds=60)
+            for topic in filter(lambda topic: topic.deletion_protection, client.list_mirror_topics(link.name)):
+                client.update_mirror_topic(
+                    v1.MirrorTopic(name=topic.name, link=link.name), ["deletion_protection"], seconds=60
+                )
             for name in [topic.name for topic in client.list_mirror_topics(link.name)]:
                 state = wait_until(lambda name=name: _settled_state(client, name), f"{name} to be settled")  # type: ignore[misc]
                 # The topic of a STOPPED one is deleted below.

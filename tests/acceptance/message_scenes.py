@@ -1,6 +1,7 @@
 """Situations in which Terraform prints messages of the provider, for `test_messages`."""
 
 from collections.abc import Callable
+from functools import partial
 
 import grpc
 
@@ -232,7 +233,7 @@ def _(s: Scene) -> None:
     s.make(link())
     s.write(link("paused = true"))
     s.terraform.run("plan", "-out=gone.tfplan", "-input=false")
-    s.engine.inject("GetLink", Fault(grpc.StatusCode.NOT_FOUND))
+    s.engine.inject("GetLink", Fault(), Fault(grpc.StatusCode.NOT_FOUND))
     s.show("apply", "gone.tfplan")
     s.make(link("paused = true"))
     s.engine.always["GetLink"] = Fault(
@@ -842,3 +843,40 @@ def _(s: Scene) -> None:
     s.show("plan")
     routes.end("apps", v1.Switchover(result=v1.SWITCHOVER_RESULT_COMPLETED))
     s.show("plan")
+
+
+@scene("Changes between a plan and its apply")
+def _(s: Scene) -> None:
+    s.engine.create_source_topic("orders")
+    declared = partial(mirror, link_name="clusterlink_link.x.name")
+    s.make(link() + declared())
+    s.write(link() + declared("retention_ms = -1"))
+    s.terraform.run("plan", "-out=later.tfplan", "-input=false")
+    s.engine.topics["orders"].retention_ms = 5000
+    s.show("apply", "later.tfplan")
+
+
+@scene("A protected link, and the mirror topics of another state")
+def _(s: Scene) -> None:
+    s.engine.create_source_topic("orders")
+    s.make(link("deletion_protection = true"))
+    s.write("")
+    s.show("plan")
+    s.make(link())
+    theirs = v1.MirrorTopic(link="from-primary", name="orders", source_topic="orders", is_managed_by_terraform=True)
+    theirs.state = v1.MIRROR_TOPIC_STATE_ACTIVE
+    s.engine.topics["orders"] = theirs
+    s.write("")
+    s.show("plan")
+    s.write(link() + mirror())
+    s.show("plan")
+
+
+@scene("A mirror topic that has vanished after a failover")
+def _(s: Scene) -> None:
+    s.engine.create_source_topic("orders")
+    declared = partial(mirror, link_name="clusterlink_link.x.name")
+    s.make(link() + declared())
+    s.make(link() + declared('status = "FAILED_OVER"'))
+    del s.engine.topics["orders"]
+    s.show("apply")

@@ -53,6 +53,7 @@ LINK_UPDATES: Values = {
     "auto_create_mirror_topics.filters": [_SOME],
     "auto_create_mirror_topics.enable": True,
     "config": {"replica.fetch.max.bytes": "5242880"},
+    "retention_ms": -1,
     "on_destroy": "FAILOVER",
     "timeouts.create": "3m",
     "timeouts.update": "4m",
@@ -118,6 +119,8 @@ LINK_REPLACEMENTS: Values = {
 }
 # It needs a cluster that was built again; see test_recovery.py.
 LINK_ELSEWHERE = {"remote_cluster.cluster_id"}
+# It prevents the destroy; see test_saved_plans.py.
+LINK_ELSEWHERE |= {"deletion_protection"}
 MIRROR_REPLACEMENTS = ("link", "source_topic", "name")
 # Only an operator can change it, on the cluster; see `test_replicas_are_moved_by_an_operator`.
 MIRROR_ELSEWHERE = {"replication_factor"}
@@ -127,6 +130,8 @@ MIRROR_ELSEWHERE |= {"promote.quiet_for", "promote.block_producers", "promote.ig
 MIRROR_ELSEWHERE |= {"initial_direction"}
 # The same; see test_in_place.py.
 MIRROR_ELSEWHERE |= {"adopt"}
+# As for a link.
+MIRROR_ELSEWHERE |= {"deletion_protection"}
 ROUTE_UPDATES: Values = {
     "topics": ["orders"],
     "max_pause": "9s",

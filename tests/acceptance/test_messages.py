@@ -36,6 +36,10 @@ NOT_PRINTED = {
     "Object is destroyed and created again": "the place depends on the order of planning; see test_changes_around_a_plan.py",
     "Switchover was not started": "only after an interrupt at the right moment; see test_route_resource.py",
     "Link cannot be destroyed": "only if Terraform has started the provider; see test_many_resources.py",
+    "Mirror topic was not failed over": "only if the engine refuses between two calls of a destroy",
+    "Link is not the one in the state": "only with the state of an earlier provider; see test_states.py",
+    "Automatic mirror topic is taken over": "has the text of the real engine; see test_problems.py",
+    " needs attention": "has the text of the real engine; see test_problems.py",
     "Not all objects are listed": "Terraform 1.11 has no `terraform query`; see test_server.py",
 }
 

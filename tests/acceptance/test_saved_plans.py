@@ -183,7 +183,7 @@ def test_deletion_protection_outlives_the_resource(repository, topic_name, tool)
     repo.apply()
     repo.declare(None, None)
     repo.plan().error("deletion protection", "The link link")
-    advice = repo.engine.run("link", "delete", "link", "--yes", code=1).stderr
+    advice = repo.engine.run("link", "delete", "link", code=1).stderr
     repo.engine.run(*advice.split("`")[1].split()[1:])
     repo.apply()
     assert repo.state == {}

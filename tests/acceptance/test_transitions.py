@@ -82,9 +82,9 @@ def test_a_failed_mirror_topic_is_rebuilt_in_place(
     applied.write(link(engine, SOON) + mirror(REBUILD))
     planned = applied.plan()
     assert (planned.code, planned.actions) == (2, {ORDERS: "update"})
-    (warning,) = planned.diagnostics("warning")
-    assert warning["summary"] == "Mirror topic from-primary/orders will be rebuilt"
-    assert "FOREIGN_WRITE" in warning["detail"]
+    warnings = {each["summary"]: each["detail"] for each in planned.diagnostics("warning")}
+    assert "FOREIGN_WRITE" in warnings.pop("Mirror topic from-primary/orders will be rebuilt")
+    assert warnings.keys() <= {"Link from-primary needs attention"}
     applied.step(link(engine, SOON) + mirror(REBUILD), {ORDERS: "update"})
     assert _id(client, "orders") != before
     has_everything("orders")

@@ -28,6 +28,7 @@ COMMANDS_LEFT_OUT = {
     **dict.fromkeys(("link group list", "link configuration list", "set-aside list", "set-aside save"), _READS),
     **dict.fromkeys(("token new", "state-key new", "convert", "demo", "completion", "help"), _NO_ENGINE),
     **dict.fromkeys(("failback", "cancel"), "only takes the steps of commands that are played"),
+    "replay": "appends records as an application does; see `test_replay`",
     "set-aside drop": "changes no topic of a user; see `test_last_copies`",
     **dict.fromkeys(("serve", "gateway serve"), "is started by the stage"),
 }
@@ -44,6 +45,8 @@ FLAGS_LEFT_OUT = {
     "--dead-gateway": "needs a gateway that has been silent for long; see the tests of switchovers",
 }
 ATTRIBUTES_LEFT_OUT = {
+    "deletion.protection": "only refuses commands; see `test_saved_plans`",
+    "mirror.topic.retention.ms": "is the default of --retention, which is played",
     "bootstrap.servers": "is --remote-bootstrap-server",
     **dict.fromkeys(("security.protocol", "sasl.", "ssl.", "https.", "aws.", "proxy."), _LOGIN),
 }

@@ -86,6 +86,12 @@ class _Run:
             assert plan.action == "no-op", (plan.action, plan.prior.value, plan.planned, config, plan.diagnostics)
             self.counts["imported"] += 1
 
+    def unprotect(self, stored: dict) -> None:
+        """Check that deletion protection refuses a destroy, and lift it."""
+        if self.stored.value is not None and self.stored.value["deletion_protection"]:
+            assert self.core.plan(self.stored, None).action == "error"
+            stored[self.stored.value["name"]].deletion_protection = False
+
     @staticmethod
     def _refused(diagnostics: list[pb.Diagnostic]) -> bool:
         errors = [item for item in diagnostics if item.severity == pb.Diagnostic.ERROR]
@@ -105,7 +111,9 @@ def _check_counts(counts: Counter[str], *, least: int) -> None:
 def test_links(engine: FakeEngine, examples: int) -> None:
     counts: Counter[str] = Counter()
 
-    @settings(max_examples=examples, derandomize=examples < 100, deadline=None, suppress_health_check=list(HealthCheck))
+    @settings(
+        max_examples=2 * examples, derandomize=examples < 100, deadline=None, suppress_health_check=list(HealthCheck)
+    )
     @given(sequences(_LINK, mend_link), st.booleans(), st.booleans())
     def run(configs: list[tuple[Object, Object]], has_mirror_topic: bool, fails_over: bool) -> None:
         engine.links.clear()
@@ -115,6 +123,7 @@ def test_links(engine: FakeEngine, examples: int) -> None:
         wish = {"on_destroy": "FAILOVER"} if fails_over else {}
         for config, seen in configs:
             resource.change_to(config | wish, seen | wish)
+        resource.unprotect(engine.links)
         value = resource.stored.value
         if has_mirror_topic and value is not None:
             active = v1.MIRROR_TOPIC_STATE_ACTIVE
@@ -163,6 +172,7 @@ def test_mirror_topics(engine: FakeEngine, examples: int) -> None:
                     config, seen = config | wish, seen | wish
             resource.change_to(config, seen)
         counts["rebuilt"] += engine.calls.count("RebuildMirrorTopic")
+        resource.unprotect(engine.topics)
         value = resource.stored.value
         if (
             value is not None

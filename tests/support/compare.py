@@ -19,6 +19,8 @@ _TIMEOUT = 30.0
 # Differences kept for each partition; all are counted.
 _SHOWN = 10
 
+_TINY_BYTES = 2048
+
 T = TypeVar("T")
 
 
@@ -247,10 +249,13 @@ def _grouped(batches: Iterable[memoryview], ends: Mapping[int, int]) -> Iterator
 
 def _comparable(group: Sequence[memoryview], batch: memoryview) -> tuple[bytes, bytes]:
     """Return the expected and the actual bytes of a batch. A merged one has a codec of its parts, and is decompressed."""
-    if len(group) == 1:
+    # Tiny batches are merged without a look at each, so the bounds of merging can leave one alone.
+    if len(group) == 1 and (len(group[0]) > _TINY_BYTES or len(group[0]) == len(batch)):
         return raw_batches.comparable(group[0]), raw_batches.comparable(batch)
     codec, *codecs = (raw_batches.attributes(each) & raw_batches.CODEC for each in (batch, *group))
-    wanted = bytes([codec if codec in codecs else codecs[0]]) + raw_batches.comparable(raw_batches.merged(group))
+    wanted = bytes([codec if codec in codecs or len(group) == 1 else codecs[0]]) + raw_batches.comparable(
+        raw_batches.merged(group)
+    )
     return wanted, bytes([codec]) + raw_batches.comparable(raw_batches.uncompressed(batch))
 
 

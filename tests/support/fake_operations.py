@@ -138,10 +138,14 @@ class FakeOperations:
         return self._engine.topics[name].state == v1.MIRROR_TOPIC_STATE_FAILED
 
     def _validate(self, wanted, names):
-        response = self._send(wanted, names, wanted.direction, validate_only=True)
-        return response, {
-            one.name: progress.foreseen(wanted, self._facts(one.name), _result(one)) for one in response.results
-        }
+        due = [name for name in names if not ((facts := self._facts(name)) and progress.awaits_copy(wanted, facts))]
+        response = (
+            self._send(wanted, due, wanted.direction, validate_only=True)
+            if due or not names
+            else v1.ChangeMirrorTopicsResponse()
+        )
+        found = {one.name: progress.foreseen(wanted, self._facts(one.name), _result(one)) for one in response.results}
+        return response, {name: found.get(name, TopicResult()) for name in names}
 
     def _send(self, wanted, names, direction, *, validate_only=False):
         request = messages.preview_request(wanted.row, wanted.link, names, {}).change

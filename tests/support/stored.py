@@ -3,6 +3,7 @@
 # mypy: ignore-errors
 
 import asyncio
+from types import SimpleNamespace
 from unittest.mock import Mock
 
 from clusterlink_engine.lifecycle.context import LeaderContext
@@ -53,4 +54,4 @@ def state_of(*mirrors, link=LINK, routes=()):
 
 def parts_of(state, local_worker=None, coordinator=None):
     """Return the parts for a command or a step, with stand-ins for those that it uses."""
-    return LeaderContext(state, local_worker, coordinator)
+    return LeaderContext(state, local_worker or SimpleNamespace(find=lambda _: None), coordinator)

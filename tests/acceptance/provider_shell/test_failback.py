@@ -182,7 +182,7 @@ def test_reversed_direction_causes_no_change(applied: Terraform, fake_engine: Fa
     fake_engine.topics["orders"].source_topic_id = "another"
     applied.expect_no_changes()
     shown = applied.run("plan", "-refresh-only", "-no-color").output
-    assert '~ direction          = "REMOTE_TO_LOCAL" -> "LOCAL_TO_REMOTE"' in shown
+    assert '~ direction = "REMOTE_TO_LOCAL" -> "LOCAL_TO_REMOTE"' in " ".join(shown.split())
     applied.step(config("PAUSED", extra="replication_factor = 1"), {ORDERS: "update"})
     assert (applied.state[ORDERS]["status"], applied.state[ORDERS]["direction"]) == ("PAUSED", "LOCAL_TO_REMOTE")
     applied.step(config(extra="replication_factor = 1"), {ORDERS: "update"})

@@ -143,7 +143,7 @@ resource "clusterlink_mirror_topic" "x" {
     )  # one for the plan, and one for the apply, which plans each create again
     fake_engine.calls.clear()
     terraform.expect_no_changes()
-    assert sorted(fake_engine.calls) == ["GetEngine", "ListLinks", "ListMirrorTopics"]
+    assert sorted(fake_engine.calls) == ["GetEngine", "GetStatus", "ListLinks", "ListMirrorTopics"]
 
 
 def test_plugin_imports_nothing_heavy(shell_terraform: Terraform, fake_engine: FakeEngine) -> None:

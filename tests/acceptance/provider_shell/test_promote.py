@@ -53,11 +53,11 @@ def test_a_promote_waits_while_the_mirror_topic_is_seeded(applied, fake_engine, 
     monkeypatch.setattr(follow, "_LOOK_SECONDS", 0.02)
     topic = fake_engine.topics["orders"]
     topic.state = v1.MIRROR_TOPIC_STATE_SEEDING
-    applied.write(config(timeout="5m"))
+    applied.write(config(timeout="1m"))
     fake_engine.calls.clear()
     with ThreadPoolExecutor(1) as pool:
         apply = pool.submit(applied.apply, check=False)
-        wait_until(lambda: apply.done() or fake_engine.calls.count("GetMirrorTopic") > 20, "apply to poll")
+        wait_until(lambda: apply.done() or fake_engine.calls.count("WatchOperation") > 5, "apply to poll")
         assert not topic.stop
         if end == "seeded":
             topic.state = v1.MIRROR_TOPIC_STATE_ACTIVE
@@ -90,7 +90,9 @@ def test_a_promote_that_waits_follows_the_configuration(applied: Terraform, fake
         applied.write(config(options, timeout="500ms"))
         applied.apply(check=False).error("not stopped yet", "billing")
         assert (topic.stop_options, fake_engine.calls.count("CancelPromoteMirrorTopic")) == (expected, cancels)
-    assert fake_engine.calls.count("PromoteMirrorTopic") == 3
+    assert [change.action for change in fake_engine.changes].count(
+        v1.MIRROR_TOPIC_ACTION_PROMOTE
+    ) == 4  # A repeated one changes nothing.
     fake_engine.waits_for = ""
     applied.step(config("ignore_groups = true", timeout="1m"), {ORDERS: "update"})
     assert topic.state == v1.MIRROR_TOPIC_STATE_STOPPED

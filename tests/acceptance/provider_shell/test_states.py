@@ -73,9 +73,20 @@ def made(fake_engine: FakeEngine) -> EngineClient:
     return client
 
 
-def test_the_state_of_version_0_plans_clean_and_becomes_today_s(terraform: Terraform, made: EngineClient) -> None:
+def _use_state(terraform: Terraform, engine: FakeEngine, name: str) -> None:
+    """Give Terraform an old state, and the links of the engine the ids that they had then."""
+    shutil.copy(_STATES / name, terraform.directory / "terraform.tfstate")
+    for resource in json.loads((_STATES / name).read_text())["resources"]:
+        values = resource["instances"][0]["attributes"]
+        if "link_id" in values and values["name"] in engine.links:
+            engine.links[values["name"]].link_id = values["link_id"]
+
+
+def test_the_state_of_version_0_plans_clean_and_becomes_today_s(
+    terraform: Terraform, made: EngineClient, fake_engine: FakeEngine
+) -> None:
     """The first version of the provider wrote this state, without the attributes that came later."""
-    shutil.copy(_STATES / "version_0.tfstate", terraform.directory / "terraform.tfstate")
+    _use_state(terraform, fake_engine, "version_0.tfstate")
     terraform.write(CONFIG)
     assert terraform.plan("-refresh=false").code == 0
     terraform.expect_no_changes()
@@ -89,9 +100,11 @@ def test_the_state_of_version_0_plans_clean_and_becomes_today_s(terraform: Terra
 
 @pytest.mark.slow_except("d84a2196")
 @pytest.mark.parametrize("commit", ["f1aec15", "d84a2196"])
-def test_the_states_of_released_commits_plan_clean(terraform: Terraform, made: EngineClient, commit: str) -> None:
+def test_the_states_of_released_commits_plan_clean(
+    terraform: Terraform, made: EngineClient, fake_engine: FakeEngine, commit: str
+) -> None:
     """The providers of these commits wrote the states. They have neither `promote` nor `producers_blocked`."""
-    shutil.copy(_STATES / f"version_1_{commit}.tfstate", terraform.directory / "terraform.tfstate")
+    _use_state(terraform, fake_engine, f"version_1_{commit}.tfstate")
     terraform.write(CONFIG)
     if commit != "f1aec15":  # It stored the default of `topic_config_sync.include`, which only a refresh removes.
         assert terraform.plan("-refresh=false").code == 0
@@ -109,14 +122,16 @@ def test_the_state_of_bfc934bc_with_a_route_plans_clean(
     route.active, route.phase = v1.ROUTE_SIDE_REMOTE, v1.ROUTE_PHASE_READY
     route.broker_ports[1] = 9193
     FakeRoutes(fake_engine).routes["apps"] = route
-    shutil.copy(_STATES / "version_1_bfc934bc.tfstate", terraform.directory / "terraform.tfstate")
+    _use_state(terraform, fake_engine, "version_1_bfc934bc.tfstate")
     terraform.write(CONFIG + _ROUTE)
     assert terraform.plan("-refresh=false").code == 0
     assert not terraform.step(CONFIG + _ROUTE, {}).diagnostics("warning")
     assert terraform.state["clusterlink_route.apps"]["max_pause"] == "20s"
 
 
-def test_the_state_of_a_newer_provider_is_refused(terraform: Terraform, made: EngineClient) -> None:
+def test_the_state_of_a_newer_provider_is_refused(
+    terraform: Terraform, made: EngineClient, fake_engine: FakeEngine
+) -> None:
     text = (_STATES / "version_0.tfstate").read_text().replace('"schema_version": 0', '"schema_version": 99')
     terraform.write(CONFIG)
     (terraform.directory / "terraform.tfstate").write_text(text)
@@ -126,8 +141,10 @@ def test_the_state_of_a_newer_provider_is_refused(terraform: Terraform, made: En
     assert (terraform.directory / "terraform.tfstate").read_text() == text
 
 
-def test_a_move_within_a_type_changes_nothing(terraform: Terraform, made: EngineClient) -> None:
-    shutil.copy(_STATES / "version_0.tfstate", terraform.directory / "terraform.tfstate")
+def test_a_move_within_a_type_changes_nothing(
+    terraform: Terraform, made: EngineClient, fake_engine: FakeEngine
+) -> None:
+    _use_state(terraform, fake_engine, "version_0.tfstate")
     terraform.write(CONFIG)
     terraform.apply()
     moved = CONFIG.replace('"primary" {', '"main" {').replace("link.primary", "link.main")
@@ -154,8 +171,10 @@ moved {{
 
 
 @pytest.mark.parametrize("source", ["terraform_data.other", "clusterlink_mirror_topic.orders"])
-def test_a_move_from_another_type_is_refused(terraform: Terraform, made: EngineClient, source: str) -> None:
-    shutil.copy(_STATES / "version_0.tfstate", terraform.directory / "terraform.tfstate")
+def test_a_move_from_another_type_is_refused(
+    terraform: Terraform, made: EngineClient, fake_engine: FakeEngine, source: str
+) -> None:
+    _use_state(terraform, fake_engine, "version_0.tfstate")
     terraform.write(CONFIG + 'resource "terraform_data" "other" {}\n')
     terraform.apply()
     before = terraform.state
@@ -277,7 +296,9 @@ def test_plan_and_apply_tell_the_identity(wire: Wire) -> None:
 
 
 @pytest.mark.slow
-def test_a_link_that_a_failed_replacement_set_aside_is_kept(terraform: Terraform, made: EngineClient) -> None:
+def test_a_link_that_a_failed_replacement_set_aside_is_kept(
+    terraform: Terraform, made: EngineClient, fake_engine: FakeEngine
+) -> None:
     """Before Terraform 1.16, the state then no longer has the link as a current object. The message says how to return."""
     if tells_apply_from_plan():
         pytest.skip("not applicable: Terraform 1.16 restores the link")
@@ -294,3 +315,9 @@ def test_a_link_that_a_failed_replacement_set_aside_is_kept(terraform: Terraform
     terraform.apply()
     terraform.expect_no_changes()
     assert made.get_mirror_topic("primary.orders", "from-primary") is not None
+
+
+def test_an_old_state_refuses_another_link_of_its_name(terraform: Terraform, made: EngineClient) -> None:
+    shutil.copy(_STATES / "version_1_d84a2196.tfstate", terraform.directory / "terraform.tfstate")
+    terraform.write(CONFIG)
+    assert terraform.plan().error("Link is not the one in the state", "endpoint")

@@ -47,13 +47,10 @@ def test_a_stopped_mirror_topic_is_not_created_again(terraform: Terraform, fake_
     client = EngineClient(fake_engine.endpoint)
     client.delete_mirror_topic("orders", "from-primary", v1.TOPIC_DISPOSAL_KEEP_TOPIC, seconds=5)
     planned = terraform.plan()
-    assert (planned.code, planned.actions) == (2, {ORDERS: "create"})
+    assert (planned.code, planned.actions) == (2, {ORDERS: "update"})
     (warning,) = planned.diagnostics("warning")
-    assert warning["detail"].endswith(
-        "remove the resource: the topic is a normal topic. Apply will refuse to create it."
-    )
-    refused = terraform.apply(check=False)
-    assert refused.error("Mirror topic does not exist yet", "ACTIVE or PAUSED")["address"] == ORDERS
+    assert "If it was deleted on purpose, remove the resource." in warning["detail"]
+    assert terraform.apply(check=False).error("Mirror topic has vanished", "not created again")["address"] == ORDERS
     assert not fake_engine.topics
 
 

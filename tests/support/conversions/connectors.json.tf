@@ -32,6 +32,8 @@ variable "msk_to_new_password" {
 # * config.properties.exclude cannot exclude what a link always copies:
 #   message.timestamp.difference.max.ms, message.timestamp.type.
 # * ACLs are not copied, because a link with a topic prefix cannot do that. Create them yourself.
+# * The copies had 2 replicas. Mirror topics get those of their sources, or
+#   mirror.topic.replication.factor.
 resource "clusterlink_link" "msk_to_new" {
   name         = "msk-to-new"
   topic_prefix = "msk."

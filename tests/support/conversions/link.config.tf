@@ -22,9 +22,13 @@ variable "link_password" {
 # * The file does not have the name of the link, its mirror topics, or what `link create` got as
 #   options. Add them.
 # * These settings are not carried over: num.cluster.link.fetchers.
+# * The retention of the source was not synced, so the copies had their own. retention_ms = -1 keeps
+#   all records. Set the time that you need. Without retention_ms, mirror topics delete records when
+#   their sources do.
 resource "clusterlink_link" "link" {
-  name = "link"
-  mode = "BIDIRECTIONAL"
+  name         = "link"
+  mode         = "BIDIRECTIONAL"
+  retention_ms = -1
   remote_cluster = {
     bootstrap_servers = ["broker-1.example:9092"]
     security_protocol = "SASL_SSL"

@@ -105,6 +105,8 @@ resource "clusterlink_link" "east_to_west" {
 #   not, and also what a topic has from the defaults of its brokers. Choose the settings with
 #   topic_config_sync.include.
 # * ACLs are not copied, because a link with a topic prefix cannot do that. Create them yourself.
+# * The copies had 2 replicas. Mirror topics get those of their sources, or
+#   mirror.topic.replication.factor.
 resource "clusterlink_link" "north_to_west" {
   name                = "north-to-west"
   topic_prefix        = "north_"
@@ -142,6 +144,8 @@ resource "clusterlink_link" "north_to_west" {
 #   not, and also what a topic has from the defaults of its brokers. Choose the settings with
 #   topic_config_sync.include.
 # * ACLs are not copied, because a link with a topic prefix cannot do that. Create them yourself.
+# * The copies had 2 replicas. Mirror topics get those of their sources, or
+#   mirror.topic.replication.factor.
 resource "clusterlink_link" "south_to_west" {
   name         = "south-to-west"
   topic_prefix = var.south_to_west_topic_prefix

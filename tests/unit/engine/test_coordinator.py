@@ -60,7 +60,8 @@ class _Scene:
     def lead(self, name: str, membership: _Membership) -> Coordinator:
         """Let a process lead."""
         local_worker = SimpleNamespace(
-            gaps=SimpleNamespace(claimed=()),
+            gaps=SimpleNamespace(producers=SimpleNamespace(claimed=())),
+            fence_remote=lambda _: asyncio.sleep(0),
             number=1,
             undrained=(),
             outranked_by=0,

@@ -37,6 +37,8 @@ VALUES = {
     "cluster.link.prefix": "p.",
     "cluster.link.paused": "true",
     "link.mode": "BIDIRECTIONAL",
+    "deletion.protection": "true",
+    "mirror.topic.retention.ms": "-1",
     "acl.sync.enable": "true",
     "acl.sync.ms": "6000",
     "acl.filters": ACLS,
@@ -58,9 +60,10 @@ def test_every_property_comes_out_as_it_went_in() -> None:
     link = v1.Link(name="x")
     fields = put(link, VALUES)
     assert fields == [
-        *("acl_sync", "auto_create_mirror_topics", "config", "consumer_offset_sync", "mirror_start_offset", "mode"),
+        *("acl_sync", "auto_create_mirror_topics", "config", "consumer_offset_sync", "deletion_protection"),
+        *("mirror_start_offset", "mode"),
         *("paused", "remote_cluster.bootstrap_servers", "remote_cluster.proxy", "remote_cluster.sasl"),
-        *("remote_cluster.security_protocol", "remote_cluster.tls"),
+        *("remote_cluster.security_protocol", "remote_cluster.tls", "retention_ms"),
         *("topic_config_sync", "topic_prefix"),
     ]
     found = {entry.name: entry.value for entry in read(link)}

@@ -16,7 +16,7 @@ from clusterlink_engine.model.continuation import Continuation
 from clusterlink_engine.model.links import Direction, LinkMode
 from clusterlink_engine.model.mirrors import Phase, SourceAtFailover, Stopping
 from clusterlink_engine.model.operations import Confirmation, Operation, checksum
-from clusterlink_engine.model.states import MirrorTopicState
+from clusterlink_engine.model.states import MirrorTopicState, WriteGuardMethod
 from clusterlink_engine.operations.failback import Failback
 from clusterlink_engine.operations.failover import LinkFailover
 from clusterlink_engine.operations.previews import Preview
@@ -83,7 +83,7 @@ def _services(mirror, *routes, refusal=None, mode=LinkMode.BIDIRECTIONAL):
         links=SimpleNamespace(update=AsyncMock()),
         changes=changes,
         launch=None,
-        descriptions=SimpleNamespace(of=clusters.described),
+        descriptions=SimpleNamespace(of=clusters.described, guard=SimpleNamespace(method=WriteGuardMethod.ACL)),
         previews=clusters,
         estimates=SimpleNamespace(of=clusters.estimate),
         lags=None,

@@ -27,5 +27,7 @@ def test_only_a_harmless_retention_is_set_without_consent(monkeypatch, consequen
     monkeypatch.setattr(mirror_commands, "ask", update)
     monkeypatch.setattr(mirror_commands, "is_confirmed", lambda *_: False)
     monkeypatch.setattr(mirror_commands, "show_mirror", lambda *_: 0)
-    mirror_commands._update(None, SimpleNamespace(name="orders", link="", retention=retention))
+    mirror_commands._update(
+        None, SimpleNamespace(name="orders", link="", retention=retention, deletion_protection=None)
+    )
     assert any(changes) is is_changed

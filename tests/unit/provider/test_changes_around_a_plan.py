@@ -114,5 +114,5 @@ def test_an_apply_does_not_replace_a_retention_that_its_plan_has_not_seen(engine
     core, plan, wanted = _saved(engine, {"retention_ms": 1000}, {"retention_ms": 2000, "status": "PAUSED"})
     engine.topics["orders"].retention_ms = -1
     _, messages = core.apply(plan, wanted)
-    assert [message.summary for message in messages] == ["Retention was changed after the plan"]
+    assert [message.summary for message in messages] == ["Object was changed after the plan"]
     assert (engine.topics["orders"].retention_ms, engine.topics["orders"].paused) == (-1, False)

@@ -1,5 +1,6 @@
 """Links that `create_before_destroy` replaces at the limit, with the calls of old and new versions of Terraform."""
 
+import json
 from collections.abc import Iterator
 
 import pytest
@@ -41,14 +42,17 @@ def test_replacement_at_the_limit(engine: FakeEngine, returns_plans: bool) -> No
         return
     assert messages == []
     assert set(engine.links) == {"new"}
-    assert stored.private == b"", "the next replacement would be counted twice"
+    assert json.loads(stored.private).keys() == {"place"}, "the next replacement would be counted twice"
     assert core.plan(stored, new).action == "no-op"
     refused = core.plan(Stored(), _link(core, "other"))
     assert [message.summary for message in refused.diagnostics] == ["Too many cluster links"]
 
 
-@pytest.mark.parametrize(("is_managed", "warnings"), [(True, []), (False, ["Link has live mirror topics"])])
-def test_destroy_warns_only_of_mirror_topics_outside_terraform(
+@pytest.mark.parametrize(
+    ("is_managed", "warnings"),
+    [(True, ["Link has mirror topics of another state"]), (False, ["Link has live mirror topics"])],
+)
+def test_destroy_says_who_has_created_the_mirror_topics_outside_its_state(
     engine: FakeEngine, is_managed: bool, warnings: list[str]
 ) -> None:
     core = TerraformCore(ProviderCalls(ClusterlinkProvider({})), "clusterlink_link", engine.endpoint)

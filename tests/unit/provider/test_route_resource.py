@@ -95,7 +95,7 @@ def test_after_an_abort_the_state_has_the_old_side_and_the_other_changes(work: _
 
 def test_a_completed_switchover_is_in_the_state_although_the_last_read_fails(work: _Workspace) -> None:
     plan = work.core.plan(work.stored, work.config(active="LOCAL"))
-    work.engine.inject("GetRoute", Fault())
+    work.engine.inject("GetRoute", Fault(), Fault())
     work.engine.always["GetRoute"] = Fault(grpc.StatusCode.INTERNAL)
     work.stored, diagnostics = work.core.apply(plan, work.config(active="LOCAL"))
     assert _titles(diagnostics) == ["Cannot read the route apps"]

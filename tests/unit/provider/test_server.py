@@ -88,7 +88,7 @@ class Thing:
         return {"name": identity["name"]}
 
     def identify(self, session: str, state: Object) -> Object:
-        return {"place": session, "name": state["name"]}
+        return {"place": session, "name": state.get("name")}
 
     def chosen(self, _session: str | None, _state: Object) -> Object:
         return {}
@@ -289,7 +289,7 @@ def test_apply_is_told_from_a_plan(caller: Caller) -> None:
 def test_no_state_contains_the_mark_of_a_plan(caller: Caller) -> None:
     request = {"type_name": "test_thing", "planned_state": value(PRIOR), "config": value(PRIOR)}
     created = caller.call("ApplyResourceChange", **request, planned_private=b'{"count": 1, "planned": true}')
-    assert created.private == b'{"count": 1}'
+    assert created.private == b'{"count": 1, "place": {"place": "u"}}'
 
 
 def test_plan_of_a_destroy(caller: Caller) -> None:
@@ -303,7 +303,7 @@ def test_plan_of_a_destroy(caller: Caller) -> None:
 def test_apply(caller: Caller) -> None:
     response = caller.apply(None, {**PRIOR, "id": UNKNOWN})
     assert state_of(response.new_state) == PRIOR
-    assert response.private == b'{"count": 1}'
+    assert response.private == b'{"count": 1, "place": {"place": "u"}}'
     assert state_of(caller.apply(PRIOR, None).new_state) is None
 
 

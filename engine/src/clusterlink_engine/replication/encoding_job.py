@@ -6,14 +6,16 @@ from clusterlink_engine.core.batch_header import has_holes
 from clusterlink_engine.core.copy_plan import Filler, Gap
 from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.model.filler_sizes import PLAIN_FILLER_BYTES, max_embedded_gap
-from clusterlink_engine.replication.merging import Merging
-from clusterlink_engine.replication.write_queue import Waiting, WriteQueue
+from clusterlink_engine.replication.merging import MAX_RECORDS, MAX_SPAN_MS, Merging
+from clusterlink_engine.replication.write_queue import MERGEABLE, Waiting, WriteQueue
 from clusterlink_engine.wire.records.batch import CODEC_BITS, peek
 
 MAX_PLAIN_BYTES: Final = 1_800_000
 """Expected uncompressed size of a job. It gives two batches, and takes some milliseconds."""
 
 _MAX_BATCHES: Final = 2000
+
+_BASE_TIMESTAMP: Final = slice(27, 35)
 
 
 class Job:
@@ -70,7 +72,34 @@ def job_at(index: int, queue: WriteQueue, core: Partition, merging: Merging, now
             break
         job.batches.append(piece)
         job.end, job.plain_bytes = piece.end, size
+    if (count := _before_lone_batch(job.batches)) < len(job.batches):
+        del job.batches[count:]
+        job.end, job.plain_bytes = (
+            job.batches[-1].end,
+            sum(merging.plain_bytes(each.batch.header) for each in job.batches),
+        )
     return job
+
+
+def _before_lone_batch(batches: list[Waiting]) -> int:
+    """Return how many batches to encode. One that the bounds of merging leave alone is sent as it is, in a job of its own."""
+    begin = records = 0
+    for index, waiting in enumerate(batches):
+        header = waiting.batch.header
+        if header.batches > 1 or waiting.stage != MERGEABLE:
+            return len(batches)
+        records += header.records
+        if index > begin and (
+            records > MAX_RECORDS or abs(header.max_timestamp - _first_time(batches[begin])) > MAX_SPAN_MS
+        ):
+            if index == begin + 1:
+                return max(begin, 1)
+            begin, records = index, header.records
+    return max(begin, 1) if begin == len(batches) - 1 else len(batches)
+
+
+def _first_time(waiting: Waiting) -> int:
+    return int.from_bytes(waiting.batch.view[_BASE_TIMESTAMP], signed=True)
 
 
 def _may_join(waiting: Waiting, core: Partition, max_bytes: int) -> bool:

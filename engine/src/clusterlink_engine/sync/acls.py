@@ -118,7 +118,7 @@ def is_left_alone(acl: Acl, stopped: Collection[str], *, is_new: bool) -> bool:
 class AclSyncTask(SyncTask):
     """ACL sync of one link."""
 
-    name = "AclSyncTask"
+    name = "AclSync"
 
     def __init__(
         self,

@@ -36,7 +36,7 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
         ages: Age of the copied offsets, on the clock of the event loop.
     """
 
-    name = "ConsumerOffsetSyncTask"
+    name = "ConsumerOffsetSync"
     overlap_seconds = 1.0
 
     def __init__(

@@ -199,7 +199,9 @@ class Sealing:
         wanted = own_settings({**following, **mirror.desired, **latest}, present)
         kept = await self._retention_of_source(mirror, [name for name in RETENTION if wanted.get(name, "") is None])
         defaults = await self._defaults(mirror)
-        wanted |= {name: None for name, value in wanted.items() if _repeats(mirror, name, value, defaults)}
+        wanted |= {
+            name: None for name, value in {**explicit, **wanted}.items() if _repeats(mirror, name, value, defaults)
+        }
         changes = {name: value for name, value in (wanted | kept).items() if explicit.get(name) != value}
         refusals = await admin.alter_what_is_allowed(mirror.name, changes, OwnerChose(mirror, kept, defaults))
         # A cluster also rejects a setting that cannot be edited if the topic has the wanted value already.

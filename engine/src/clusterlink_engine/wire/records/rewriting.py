@@ -35,7 +35,7 @@ class Rules(NamedTuple):
         divides: Whether a full run ends inside a source batch. Otherwise only one with fillers does, so that a mirror has
             all or nothing of a producer's batch. The failover of a route relies on that.
         max_records: A source batch begins a new run if the run would have more records with it, apart from fillers.
-        max_span_ms: It also does if its newest timestamp is further from the first one of the run.
+        max_span_ms: It also does if its newest timestamp is further from the first one of the run. -1 means no limit.
     """
 
     first: int
@@ -45,7 +45,7 @@ class Rules(NamedTuple):
     max_gap: int = 0
     divides: bool = False
     max_records: int = 2**62
-    max_span_ms: int = 2**62
+    max_span_ms: int = -1
 
 
 class Rewritten(NamedTuple):
@@ -97,7 +97,7 @@ class _Writer:
         rules, run = self._rules, self._open
         if run is not None and (
             run.count - run.fillers + batch.header.records > rules.max_records
-            or abs(batch.header.max_timestamp - run.base_timestamp) > rules.max_span_ms
+            or 0 <= rules.max_span_ms < abs(batch.header.max_timestamp - run.base_timestamp)
         ):
             self._open = None
         self._make_room(len(records) + RECORD_OVERHEAD * batch.header.records)

@@ -5,9 +5,12 @@ from typing import Any
 from clusterlink_proto.generated import tfplugin6_pb2 as pb
 from clusterlink_provider.framework import convert, cty, planning
 from clusterlink_provider.framework.paths import show
-from clusterlink_provider.framework.provider import ApplyContext, PlanContext
+from clusterlink_provider.framework.planning import Object
+from clusterlink_provider.framework.provider import ApplyContext, PlanContext, Resource, StateContext
 from clusterlink_provider.framework.server.core import Core, run_and_report
 from clusterlink_provider.framework.server.resource_identity import identify, remember_place, require_same_identity
+
+_REFRESHED = "refreshed"  # Key in the private data of a destroy.
 
 
 def plan(core: Core[Any], request: pb.PlanResourceChange.Request) -> pb.PlanResourceChange.Response:
@@ -32,6 +35,8 @@ def plan(core: Core[Any], request: pb.PlanResourceChange.Request) -> pb.PlanReso
         context.planned, context.replace = planned.state, set(planned.replace)
     if prior is not None:
         require_same_identity(resource, core.session, prior, context.private)
+    if prior is not None and proposed is None and not earlier:
+        _refresh(resource, context, prior)
     run_and_report(context.diagnostics, lambda: resource.plan(context))
     if context.is_destroying and proposed is not None:
         # Terraform plans the configuration only to refresh the state, and makes none of these changes.
@@ -44,6 +49,16 @@ def plan(core: Core[Any], request: pb.PlanResourceChange.Request) -> pb.PlanReso
         planned_identity=request.prior_identity if is_kept else identify(resource, core.session, context.planned),
         diagnostics=core.messages(request, context.diagnostics),
     )
+
+
+def _refresh(resource: Resource[Any], context: PlanContext[Any], prior: Object) -> None:
+    """Read an object for its destroy. For one that has left the configuration, Terraform sends the state before its refresh."""
+    if context.session is not None:
+        read = StateContext(context.session, state=dict(prior), private=context.private, knows_place=True)
+        run_and_report(read.diagnostics, lambda: resource.read(read))
+        found = {name: value for name, value in (read.state or {}).items() if isinstance(value, str | int | None)}
+        if changed := {name: value for name, value in found.items() if value != prior[name]}:
+            context.private[_REFRESHED], context.prior = changed, prior | changed
 
 
 def apply(core: Core[Any], request: pb.ApplyResourceChange.Request) -> pb.ApplyResourceChange.Response:
@@ -60,6 +75,8 @@ def apply(core: Core[Any], request: pb.ApplyResourceChange.Request) -> pb.ApplyR
         state=prior,
         private=convert.private_from_pb(request.planned_private),
     )
+    if (refreshed := context.private.pop(_REFRESHED, None)) and prior is not None:
+        context.prior = prior | refreshed
     step = resource.delete if planned is None else resource.create if prior is None else resource.update
     if prior is not None:
         require_same_identity(resource, core.session, prior, context.private)

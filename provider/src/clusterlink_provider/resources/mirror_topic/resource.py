@@ -125,6 +125,9 @@ class MirrorTopicResource(identities.Importable):
         if postponed.is_postponed(prior := context.prior or {}):
             context.state = postponed.state_of(context.planned, prior["error"])
             return
+        if vanished.is_missing(prior):
+            context.state = prior
+            raise vanished.refusal(prior)
         self._update(context)
         drift.hide_later_changes(context, SCHEMA)
         # The planned status may be that of an operator.

@@ -67,6 +67,8 @@ def stop(context: ApplyContext[Session], session: Session, topic: v1.MirrorTopic
             )
         topic = result.mirror_topic
         if result.reason or topic.state != _STOPPED:
+            context.state = convert.from_message(topic, base)
+            _require_possible(context, topic)
             options = topic.stop_options
             has_planned_options = topic.stop and stop_options.are_included(wanted, options)
             if has_planned_options and not ("block_producers" in removed and options.block_producers):

@@ -5,6 +5,8 @@ Applications write to such a topic on the local cluster. If Terraform forgot it,
 
 from typing import Final
 
+from clusterlink_provider.framework.cty import UNKNOWN
+from clusterlink_provider.framework.diagnostics import DiagnosticError
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import PlanContext
 from clusterlink_provider.resources.mirror_topic.convert import FINAL, FORWARD, REVERSED
@@ -36,7 +38,11 @@ def plan(context: PlanContext[Session], prior: Object) -> None:
         f"it with -target. Then run `clusterlink mirror create {prior['name']} --link {prior['link']} --direction {direction} "
         "--adopt`."
     )
-    context.diagnostics.error(
+    report = context.diagnostics.error
+    if context.config.get("status") in FINAL:
+        # Terraform plans the configuration before a destroy, and this one asks for no mirror.
+        report, context.planned["observed_status"] = context.diagnostics.warning, UNKNOWN
+    report(
         "Mirror topic has vanished",
         f"{prior['id']} {what}, and the engine does not have it any more. As a new mirror topic, it would replace the topic "
         + (
@@ -44,4 +50,11 @@ def plan(context: PlanContext[Session], prior: Object) -> None:
             if prior["name"] == prior["source_topic"]
             else "that applications use. Remove the resource; the topic stays."
         ),
+    )
+
+
+def refusal(prior: Object) -> DiagnosticError:
+    """Return the error of an apply whose plan has only warned."""
+    return DiagnosticError.of(
+        "Mirror topic has vanished", f"{prior['id']} was not created again. Remove the resource; the topic stays."
     )

@@ -26,7 +26,8 @@ export function recordSetSection({ status, role, refresh, query }, link = undefi
   const button = (label, onclick) => h("button", { type: "button", onclick }, `${label}\u00a0…`);
   const commands = (one) => [
     one.has_lost_records && [button("Replay", () => replay(one, refresh)), " "],
-    may(role, "admin") && [button("Download", () => downloadSet(one)), " ", button("Drop", () => dropSet(one, refresh))],
+    may(role, "admin") &&
+      [button("Download", () => downloadSet(one)), " ", button("Drop", () => dropSet(one, refresh))],
   ];
   const columns = [
     { title: "Mirror topic", cell: (one) => one.mirror_topic },
