@@ -14,7 +14,7 @@ from benchmarks.cases.failback import failback, set_aside
 from benchmarks.cases.failover import failover
 from benchmarks.cases.gaps import gaps
 from benchmarks.cases.gateway import gateway
-from benchmarks.cases.grown import SHAPES, grown, grown_far, grown_replicas
+from benchmarks.cases.grown import SHAPES, grown, grown_far, grown_far_replicas, grown_replicas
 from benchmarks.cases.headline import headline
 from benchmarks.cases.life import life
 from benchmarks.cases.live import commits, latency, many
@@ -46,6 +46,7 @@ CASES: dict[str, Callable[[Options], Result]] = {
     "grown": grown,
     "grown_far": grown_far,
     "grown_replicas": grown_replicas,
+    "grown_far_replicas": grown_far_replicas,
     "peer": peer,
     "alone": alone,
     "clients": clients,

@@ -1,16 +1,19 @@
-"""The limits that a broker sets for any copier with equal offsets: its rate for fillers, and its round trips."""
+"""The limits that a broker sets for any copier with equal offsets: its rate for fillers, and for transactions."""
 
 import asyncio
 import time
+from collections import deque
 
 from benchmarks import subprocess_jobs
 from benchmarks.baseline import Topic, write
 from clusterlink_engine.admin.own_producer import init_producer_id
-from clusterlink_engine.wire.connection import choose_version
+from clusterlink_engine.admin.single_batches import LogOffset
+from clusterlink_engine.replication.chain_requests import ChainRequests, Response
 from clusterlink_engine.wire.protocol import produce, write_txn_markers
+from clusterlink_engine.wire.records.batch import split
 from clusterlink_engine.wire.records.record import tombstones
 
-_FILLERS = 100_000
+_FILLERS, _WINDOW = 100_000, 256
 _KEY = bytes(range(16))
 
 
@@ -32,7 +35,7 @@ def _fillers(bootstrap: str, name: str, count: int) -> float:
 
 
 def transactions_per_second(bootstrap: str, topic: str, batch: bytes, seconds: float) -> float:
-    """Write a batch and a marker to all partitions in turn, with two prepared requests. Return the rate of one partition."""
+    """Write a prepared batch, its marker and a Fetch that waits for it to one partition, in a chain. Return the rate."""
     return subprocess_jobs.call(_transactions, bootstrap, topic, batch, seconds)
 
 
@@ -40,21 +43,20 @@ def _transactions(bootstrap: str, name: str, batch: bytes, seconds: float) -> fl
     async def measure() -> float:
         topic = Topic(bootstrap, name)
         connection = await topic.open()
-        version, marker_version = (
-            choose_version(connection, api.API_KEY, api.LOWEST, api.HIGHEST) for api in (produce, write_txn_markers)
-        )
-        keys = [(name, index) for index in topic.partitions]
-        entries = [produce.ProducePartition(name, topic.topic_id, index, memoryview(batch)) for _, index in keys]
-        records = produce.encode(version, entries, timeout_ms=30_000)
-        marker = write_txn_markers.Marker(await init_producer_id(topic.cluster), 0, 0, tuple(keys))
-        markers = [write_txn_markers.encode([marker])]
-        began, count = time.monotonic(), 0
+        requests = ChainRequests(connection, LogOffset(name, topic.topic_id, 0, 0), 30.0)
+        entry = produce.ProducePartition(name, topic.topic_id, 0, memoryview(batch))
+        marker = write_txn_markers.Marker(await init_producer_id(topic.cluster), 0, 0, ((name, 0),))
+        records = split(memoryview(batch))[0].header.records
+        awaited: deque[Response] = deque()
+        began, sent = time.monotonic(), 0
         while time.monotonic() - began < seconds:
-            response = await connection.send(produce.API_KEY, version, records, flexible=True)
-            assert not any(result.error for result in produce.decode(version, response, len(keys)).partitions)
-            response = await connection.send(write_txn_markers.API_KEY, marker_version, markers, flexible=True)
-            assert not any(write_txn_markers.decode(response, keys, len(keys)).values())
-            count += 1
-        return count / (time.monotonic() - began)
+            while len(awaited) < _WINDOW:
+                requests.batches([entry])
+                requests.markers(marker, 1)
+                awaited.append(requests.guard(sent * (records + 1) + records, 1))
+                sent += 1
+            connection.flush()
+            assert requests.read(await awaited.popleft())[1]
+        return (sent - len(awaited)) / (time.monotonic() - began)
 
     return asyncio.run(measure())

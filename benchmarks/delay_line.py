@@ -8,7 +8,7 @@ import socket
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from mmap import MAP_PRIVATE, mmap
 from queue import Queue
 from threading import Thread
@@ -17,6 +17,7 @@ from typing import NamedTuple
 from benchmarks import subprocess_jobs
 from benchmarks.clusters import wait
 from clusterlink_engine.devkit import ports
+from clusterlink_engine.devkit.kafka import KafkaCluster
 
 _CHUNK = 1 << 20
 # Limit of delayed bytes in one direction of a connection. No copier requests that much at once.
@@ -28,6 +29,21 @@ def running(port: int, target: int, round_trip_seconds: float) -> Iterator[None]
     """Run the proxy from one port of the loopback interface to another, in its own process."""
     with subprocess_jobs.running(serve, port, target, round_trip_seconds):
         wait(lambda: not ports.is_free(port), "the line is there")
+        yield
+
+
+def far_addresses(nodes: int) -> str:
+    """Return free addresses for `Listener.advertised`."""
+    return ",".join(f"127.0.0.1:{ports.free_port()}" for _ in range(nodes))
+
+
+@contextmanager
+def before(cluster: KafkaCluster, listener: str, addresses: str, round_trip_seconds: float) -> Iterator[None]:
+    """Run a proxy for each broker, whose listener advertises one of `far_addresses`."""
+    own = [int(address.rpartition(":")[2]) for address in addresses.split(",")]
+    with ExitStack() as stack:
+        for node in cluster.nodes:
+            stack.enter_context(running(own[node.node_id % len(own)], node.ports[listener], round_trip_seconds))
         yield
 
 

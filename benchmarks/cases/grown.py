@@ -14,9 +14,9 @@ from benchmarks.contenders.franz_go import franz_go
 from benchmarks.contenders.mirror_maker import TUNED, mirror_maker
 from benchmarks.results import BROKER_LIMIT, ENGINE, FRANZ_GO, MM2_TUNED, Result
 from benchmarks.running import Job, Options, Rows, rounds
-from clusterlink_engine.devkit import ports
 from clusterlink_engine.devkit.settings import Listener
 from clusterlink_engine.lifecycle.steps.tail_release import LIVE_TAIL
+from clusterlink_engine.model.properties import CHAINED_WRITES
 from clusterlink_proto import v1
 from tests.support.segments import Shape, batches, plant
 
@@ -28,12 +28,14 @@ SHAPES: Mapping[str, tuple[str, Shape]] = {
     "sparse": ("compacted to a thousandth", Shape(records=80_000, stride=1000, batch=5)),
     "old": ("starts at 5 billion", Shape(records=200_000, start=5_000_000_000)),
     "transactions": ("transactions of five", Shape(records=400_000, batch=5, is_transactional=True)),
+    "narrow": ("the same in one partition", Shape(records=100_000, batch=5, is_transactional=True, partitions=1)),
     "wide": ("the same in 100 partitions", Shape(records=400_000, batch=5, is_transactional=True, partitions=100)),
 }
 """Title and logs by the name of the topic."""
 
 _LISTENER = "FAR"
 _PAUSE = 0.05
+_WAITING = f"{ENGINE}, without chains"
 
 
 def grown(options: Options) -> Result:
@@ -47,27 +49,36 @@ def grown_far(options: Options) -> Result:
 
 
 def grown_replicas(options: Options) -> Result:
-    """Measure small batches and a compacted topic with three replicas."""
-    options = replace(options, mirror_maker=False, shapes=options.shapes or ("fifty", "single", "half"))
-    return _case(options, "grown_replicas", "three brokers with three replicas", replicas=3)
+    """Measure small batches, a compacted topic and transactions with three replicas."""
+    options = replace(options, mirror_maker=False, shapes=options.shapes or ("fifty", "single", "half", "narrow"))
+    return _case(
+        options, "grown_replicas", "three brokers with three replicas, 2 ms away", round_trip=0.002, replicas=3
+    )
+
+
+def grown_far_replicas(options: Options) -> Result:
+    """Measure transactions with three replicas, 60 ms away."""
+    options = replace(options, mirror_maker=False, shapes=options.shapes or ("narrow", "transactions"))
+    return _case(
+        options, "grown_far_replicas", "three brokers with three replicas, 60 ms away", round_trip=0.06, replicas=3
+    )
 
 
 def _case(options: Options, case: str, destination: str, *, round_trip: float = 0.0, replicas: int = 1) -> Result:
     what = f"records of 330 B with lz4, to {destination}; the engine is extrapolated after {options.seconds:.0f} s"
     result = options.result(case, f"Grown topics, {destination}", what)
     shapes = {name: SHAPES[name][1] for name in options.shapes or SHAPES}
-    port = ports.free_port()
-    listeners = {_LISTENER: Listener("PLAINTEXT", advertised=f"127.0.0.1:{port}")} if round_trip else None
+    far = delay_line.far_addresses(replicas)
+    listeners = {_LISTENER: Listener("PLAINTEXT", advertised=far)} if round_trip else None
     # Kafka's defaults. Those of the tests would fence busy brokers, and keep the log cleaner busy.
     settings = {"broker.session.timeout.ms": 9000, "log.cleaner.backoff.ms": 15_000}
     with pair.running(options.kafka, listeners=listeners, settings=settings, destination_nodes=replicas) as clusters:
         for name, shape in shapes.items():
             clusters.create(clusters.source, {name: shape.partitions}, shape.config)
         plant(clusters.source, shapes)
-        address = f"127.0.0.1:{port}" if round_trip else clusters.destination.bootstrap_servers
+        address = far if round_trip else clusters.destination.bootstrap_servers
         endpoints = Endpoints(clusters.source.bootstrap_servers, address, replicas=replicas)
-        broker = clusters.destination.nodes[0]
-        with delay_line.running(port, broker.ports[_LISTENER], round_trip) if round_trip else nullcontext():
+        with delay_line.before(clusters.destination, _LISTENER, far, round_trip) if round_trip else nullcontext():
             for name, shape in shapes.items():
                 topic = _Topic(clusters, endpoints, name, shape, options)
                 jobs = topic.jobs()
@@ -96,7 +107,11 @@ class _Topic:
         if self.options.mirror_maker:
             tuned = mirror_maker({**TUNED, "producer.compression.type": shape.codec}, self.options.kafka)
             ways[MM2_TUNED] = partial(self._by_copier, tuned, counts_start=False)
-        if self.endpoints.replicas == 1 and (shape.is_transactional or shape.end > shape.records):
+        if shape.is_transactional:
+            ways[_WAITING] = partial(self._by_engine, config={CHAINED_WRITES: "0"})
+        if shape.partitions == 1 or (
+            self.endpoints.replicas == 1 and shape.end > shape.records and not shape.is_transactional
+        ):
             ways[BROKER_LIMIT] = self._limit
         rows = {f"{SHAPES[self.name][0]}: {who}": way for who, way in ways.items()}
         return {row: partial(self._run, row, way) for row, way in rows.items()}
@@ -116,9 +131,9 @@ class _Topic:
         finally:
             self.clusters.delete(self.clusters.destination, self._topics)
 
-    def _by_engine(self, *, with_tail: bool = False) -> dict[str, float]:
+    def _by_engine(self, *, with_tail: bool = False, config: Mapping[str, str] | None = None) -> dict[str, float]:
         tail = LIVE_TAIL if self.shape.stride > 1 and not with_tail else 0
-        with engine.linked(self.endpoints, self.clusters.new_directory()) as (api, pid):
+        with engine.linked(self.endpoints, self.clusters.new_directory(), config) as (api, pid):
             asked = v1.EstimateCopyRequest(link=engine.LINK, source_topics=[self.name])
             estimate = {} if tail else {"estimate_s": api.links.EstimateCopy(asked, timeout=TIMEOUT).seconds}
             began, used = time.monotonic(), measuring.usage(self.clusters, pid)
@@ -163,7 +178,7 @@ class _Topic:
 
     def _limit(self) -> dict[str, float]:
         shape, address, seconds = self.shape, self.endpoints.destination, self.options.seconds / 2
-        self.clusters.create(self.clusters.destination, self._topics)
+        self.clusters.create(self.clusters.destination, self._topics, replicas=self.endpoints.replicas)
         if shape.is_transactional:
             batch = next(batches(replace(shape, is_transactional=False)))
             return {"copy_s": shape.batches / broker_limits.transactions_per_second(address, self.name, batch, seconds)}

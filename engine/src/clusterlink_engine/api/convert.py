@@ -179,6 +179,7 @@ def link(
         message.topic_config_sync.include_is_default = True
     if runtime is not None and entered is not None:
         message.gap_filling = _GAP_FILLING[runtime.gap_filling]
+        message.gap_writes = runtime.gap_writes
         message.write_guard = v1.WriteGuard.Value(f"WRITE_GUARD_{write_guard or 'UNSPECIFIED'}")
         state = entered.state
         message.state = v1.LinkState.Value(f"LINK_STATE_{state}")

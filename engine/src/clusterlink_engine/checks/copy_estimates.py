@@ -28,8 +28,8 @@ from clusterlink_engine.model.disks import Space
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.links import EARLIEST, Direction, Link
 from clusterlink_engine.model.names import is_internal
-from clusterlink_engine.model.properties import MAX_BYTES_PER_SECOND, REPLICATION_FACTOR, value_of
-from clusterlink_engine.replication.gap_strategy import GapFillingMethod
+from clusterlink_engine.model.properties import CHAINED_WRITES, MAX_BYTES_PER_SECOND, REPLICATION_FACTOR, value_of
+from clusterlink_engine.replication.gap_strategy import GapFillingMethod, GapStrategy
 from clusterlink_engine.runtime.link import open_remote
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.wire.cluster import Cluster
@@ -183,8 +183,10 @@ class CopyEstimates:
         (to_source, _), (to_destination, brokers) = await all_of(map(ping, (source, destination)))
         settings = self._settings.replication
         limits = settings.max_bytes_per_second, value_of(link.config, MAX_BYTES_PER_SECOND)
+        gaps: GapStrategy | None = self._local_worker.gaps
         has_markers = self._local_worker.gaps.method is not GapFillingMethod.TRANSACTIONS
         if destination.side is Side.REMOTE:
+            gaps = runtime.remote_gaps if (runtime := self._local_worker.find(link.name)) else None
             has_markers = await may_write_markers(destination, "topic")
         return CopyPath(
             source_round_trip=to_source,
@@ -196,6 +198,7 @@ class CopyEstimates:
             bandwidth=min(filter(None, limits), default=0),
             merges=settings.merge_batches != "off",
             has_markers=has_markers,
+            may_chain=bool(value_of(link.config, CHAINED_WRITES)) and not (gaps and gaps.chain_obstacle),
         )
 
 

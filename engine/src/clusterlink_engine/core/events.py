@@ -68,6 +68,8 @@ class ProbeResult(NamedTuple):
         marker_ids: Producer ids of the markers from `Partition.markers_from` to `log_end`. They include
             NO_MARKER if an offset has anything else, or nothing. None if these offsets were not read.
         run_start: First of the consecutive markers at the log end, but at least `Partition.run_from`. None if that is None.
+        is_still: Whether the log was replicated when the grace period began, and has not grown since.
+        chained: Batches from `Partition.chain_from` to `log_end`. None if they were not read.
     """
 
     log_end: int
@@ -79,6 +81,8 @@ class ProbeResult(NamedTuple):
     refused_for_good: bool = False
     marker_ids: frozenset[int] | None = None
     run_start: int | None = None
+    is_still: bool = True
+    chained: Sequence[BatchHeader] | None = None
 
 
 class Fetched(NamedTuple):

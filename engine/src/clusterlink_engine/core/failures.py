@@ -50,6 +50,16 @@ def foreign_records_in_gap(name: str, first: int, end: int) -> FailureReason:
     )
 
 
+def chain_displaced(name: str, offset: int) -> FailureReason:
+    """Return the reason for an offset that has something else than a chain has sent for it."""
+    return FailureReason(
+        MirrorError.FOREIGN_WRITE,
+        f"{name} has a batch at offset {offset} that the link has not sent for it. Another client wrote to it, or the broker "
+        f"went on after it had refused a chained write. The mirror is exact below that offset. {_repair(name)}",
+        offset,
+    )
+
+
 def or_marker_written_twice(foreign: FailureReason) -> FailureReason:
     """Add the other possible cause of a foreign write on a link that fills gaps with empty transactions."""
     return foreign._replace(

@@ -13,6 +13,7 @@ depends on another one:
 
 * `SourcePosition`: where the next fetch starts, and the plan for what was fetched,
 * `SendWindow`: batches in flight, with their epochs and sequences,
+* `Chain`: batches and gaps in flight that do not wait for each other,
 * `LogOwnership`: who wrote the end of the mirror's log,
 * `LateBatches`: whether a batch without a response could still be appended,
 * `LogStart`: where the mirror's log starts, and what has to be deleted,
@@ -23,9 +24,10 @@ The caller must follow these rules:
 
 1. Carry out the `PartitionStep` that an event returns before the next event.
 2. Write the planned items in their order. Send a batch while `may_send` is true, with the result of
-   `begin_send`. Fill a gap while `may_fill` is true, with the result of `begin_fill`.
-3. Call `acknowledged` for each batch in the order of sending, and `filled` for each filled gap. If
-   the responses will never arrive, call `lost` once.
+   `begin_send`. Fill a gap while `may_fill` is true, with the result of `begin_fill`. Or send batches and
+   their gap together while `may_chain` is true, with the result of `begin_segment`.
+3. Call `acknowledged` for each batch in the order of sending, `filled` for each filled gap, and `proven`
+   for each segment. If the responses will never arrive, call `lost` once.
 4. Start a probe only when no request is in flight (`may_probe`). Read in the order that
    `ProbeResult` describes.
 5. Store `memory` while `unstored` is true, then call `stored`. The next owner of the partition
@@ -36,12 +38,13 @@ from collections.abc import Sequence
 
 from clusterlink_engine.core import failures
 from clusterlink_engine.core.batch_header import CONTROL_BIT, BatchHeader, FailureReason
+from clusterlink_engine.core.chain import Chain, Segment
 from clusterlink_engine.core.copy_plan import Filler, Gap, PlanStep, with_gaps_in_order
 from clusterlink_engine.core.events import AppendError, Fetched, LogState, PartitionStep, Probe, ProbeResult, Producer
 from clusterlink_engine.core.gap_division import GapDivision
 from clusterlink_engine.core.gap_filling import MarkerFilling
 from clusterlink_engine.core.late_batches import LateBatches
-from clusterlink_engine.core.log_ownership import Certainty, Fill, LogOwnership
+from clusterlink_engine.core.log_ownership import LAST_EPOCH, Certainty, Fill, LogOwnership
 from clusterlink_engine.core.log_start import LogStart
 from clusterlink_engine.core.lost_tombstones import LostTombstones
 from clusterlink_engine.core.memory import Epochs, Memory, StoreRequest
@@ -125,6 +128,7 @@ class Partition:
         self._store_request = StoreRequest()
         self._source = SourcePosition(memory.source_epochs, self._store_request, diverged)
         self._window = SendWindow()
+        self._chain = Chain(producer_id)
         self._late = LateBatches(is_settled=settled)
         self._fill: Fill | None = None  # In flight.
         # From here to `LogOwnership.inherited_end`, an earlier owner has left markers that the source must confirm.
@@ -180,7 +184,20 @@ class Partition:
         may = self._may_write(end) and not self._window.flights
         return may and (self.is_sealing or not self.lost_tombstones.is_sought)
 
+    def may_chain(self, end: int) -> bool:
+        """Return whether the next batches and their gap, which ends at the offset `end`, may be sent as a segment.
+
+        The first marker in a new epoch is never chained. It fences earlier chains, and resets the sequence.
+        """
+        window = self._window
+        is_fenced = 0 < window.epoch == window.marker_epoch < LAST_EPOCH and self._ownership.filling.leaves_producer
+        is_usual = not (self.is_sealing or self.is_in_tail or self.lost_tombstones.is_sought)
+        return is_fenced and is_usual and not window.flights and self._is_writable(end)
+
     def _may_write(self, end: int) -> bool:
+        return not self._chain.in_flight and self._is_writable(end)
+
+    def _is_writable(self, end: int) -> bool:
         may = self.log_state is LogState.COPYING and not self._store_request.blocks_writes and self._fill is None
         return may and not self.must_wait(end)
 
@@ -206,12 +223,17 @@ class Partition:
     @property
     def may_probe(self) -> bool:
         """Whether a probe can start, because no request of this partition is in flight."""
-        return self.log_state is LogState.PROBING and not self._window.flights and self._fill is None
+        return self.log_state is LogState.PROBING and not self.has_flights
 
     @property
     def is_idle(self) -> bool:
         """Whether the mirror's log end must not change, because nothing is in flight."""
-        return self.log_state is LogState.COPYING and not self._window.flights and self._fill is None
+        return self.log_state is LogState.COPYING and not self.has_flights
+
+    @property
+    def has_flights(self) -> bool:
+        """Whether a batch or a gap waits for its response."""
+        return bool(self._window.flights or self._chain.in_flight) or self._fill is not None
 
     @property
     def may_seal(self) -> bool:
@@ -474,6 +496,35 @@ class Partition:
         self.next_offset = gap.end
         return self._fill.epoch
 
+    def begin_segment(self, batches: Sequence[BatchHeader], gap: Gap) -> tuple[int, Segment]:
+        """Register that the next batches and their gap are being sent in a chain. Return the epoch, and the segment."""
+        first, window = self.next_offset, self._window
+        assert self.may_chain(gap.end), self  # noqa: S101 - the invariant itself
+        for batch in batches:
+            assert batch.base_offset == self.next_offset, (self, batch)  # noqa: S101 - the invariant itself
+            self.next_offset += batch.records
+        assert gap.first == self.next_offset, (self, gap)  # noqa: S101 - the invariant itself
+        segment = Segment(first, window.next_sequence, batches, gap.first, gap.end)
+        self._chain.in_flight.append(segment)
+        self.next_offset, window.next_sequence = gap.end, segment.sequence_at(gap.end)
+        return window.epoch, segment
+
+    def is_proven_by(self, markers: Sequence[BatchHeader]) -> bool:
+        """Return whether `proven` may be called with what a fetch at the gap of the oldest segment has returned."""
+        return self._chain.is_proven_by(markers)
+
+    def proven(self) -> PartitionStep | None:
+        """Process the proof of the oldest segment."""
+        segment = self._chain.in_flight.popleft()
+        if self.log_state is LogState.FAILED:
+            return None
+        if segment.batches and segment.gap > self.gaps.bulk_until:
+            self._newest_timestamp = segment.batches[-1].max_timestamp
+        self.log_end, self.batch_refusal = segment.end, None
+        self._ownership.certain = Certainty(segment.end, self._window.epoch, segment.sequence_at(segment.end))
+        self._late.log_seen(self.log_end, self._newest_timestamp, has_appended=bool(segment.batches))
+        return self._settle_refusal() or self._trim_if_due()
+
     def seal(self) -> PartitionStep | None:
         """Stop mirroring permanently. The caller has discarded everything that was planned and not sent.
 
@@ -557,8 +608,9 @@ class Partition:
 
     def lost(self) -> PartitionStep | None:
         """Give up all requests in flight, because the connection broke or a response is overdue."""
-        in_doubt = bool(self._window.flights) or self._fill is not None
+        in_doubt = self.has_flights
         self._window.flights.clear()
+        self._chain.give_up()
         self._ownership.doubtful_fill, self._fill = self._fill or self._ownership.doubtful_fill, None
         if self.log_state is LogState.FAILED:
             return None
@@ -602,11 +654,34 @@ class Partition:
         """Return the offset down to which a probe has to search for `run_start`, or None. See `LogOwnership`."""
         return self._ownership.run_from(result.last_batch, result.log_start)
 
+    def chain_from(self, result: ProbeResult) -> int | None:
+        """Return the offset from which a probe has to read `chained`, or None if no chain has left anything in doubt."""
+        chain = self._chain.in_doubt
+        return max(chain[0].first, result.log_start) if chain and chain[0].first < result.log_end else None
+
+    def _judge(self, result: ProbeResult) -> Certainty | Probe | FailureReason:
+        """Decide how to continue after a probe. See `LogOwnership.judge`."""
+        end, producer = result.log_end, result.producer
+        if self.chain_from(result) is None:
+            found = self._ownership.judge(result, in_doubt=self.in_doubt)
+        elif not result.settled or result.high_watermark < end or result.chained is None:
+            found = Probe(settle=True, later=True)
+        elif (differing := self._chain.first_difference(result.chained)) is not None:
+            found = failures.chain_displaced(self.name, differing)
+        elif (sequence := self._chain.sequence_at(end)) is None:
+            found = failures.chain_displaced(self.name, self._chain.in_doubt[0].first)
+        elif producer is not None and producer.epoch != self._window.epoch:
+            found = self._ownership.judge(result, in_doubt=True)  # Another owner has continued it.
+        else:
+            found = Certainty(end, self._window.epoch, sequence)
+        # A broker can still be working through a chain, of this owner or of an earlier one.
+        return Probe(settle=True) if self.in_doubt and not result.is_still and isinstance(found, Certainty) else found
+
     def probed(self, result: ProbeResult) -> PartitionStep | None:
         """Process the result of a probe. Continue at the log end if this link wrote everything before it."""
         if not self.may_probe:
             return None
-        found = self._ownership.judge(result, in_doubt=self.in_doubt)
+        found = self._judge(result)
         if isinstance(found, Probe):
             return PartitionStep(probe=found)
         if isinstance(found, FailureReason):
@@ -639,6 +714,7 @@ class Partition:
         in_doubt = is_inherited or self.in_doubt or self._ownership.doubtful_fill is not None
         self._window.continue_after_probe(position, result.producer, in_doubt=in_doubt)
         self._ownership.certain, self._ownership.doubtful_fill = position, None
+        self._chain.in_doubt.clear()
         self._log_start.at, self._log_start.is_moving = result.log_start, False
         if not self.source_epochs:
             # Nothing was copied yet. The existing records of the topic can start later than those

@@ -22,7 +22,7 @@ class Listener:
         key: Private key of the certificate in PEM format.
         client_ca: CA in PEM format. If it is set, clients must present a
             certificate signed by it.
-        advertised: Advertised address, if it differs from the real one.
+        advertised: Advertised address, if it differs from the real one. Several nodes take turns with those of a list.
     """
 
     protocol: str
@@ -112,7 +112,7 @@ def listening(address: Address, listeners: Mapping[str, Listener]) -> dict[str, 
     open_to = [f"PLAINTEXT://127.0.0.1:{address.port}"]
     open_to += [f"{name}://127.0.0.1:{address.ports[name]}" for name in listeners]
     advertised = [
-        f"{name}://{listener.advertised}" if listener.advertised else way
+        f"{name}://{_of_node(listener.advertised, address)}" if listener.advertised else way
         for (name, listener), way in zip(listeners.items(), open_to[1:], strict=True)
     ]
     protocols = {"PLAINTEXT": "PLAINTEXT", "CONTROLLER": "PLAINTEXT"}
@@ -180,3 +180,8 @@ def render(settings: Mapping[str, Value]) -> str:
         escaped = text.replace("\\", "\\\\").replace("\n", "\\n")
         lines.append(f"{key}={escaped}\n")
     return "".join(lines)
+
+
+def _of_node(addresses: str, node: Address) -> str:
+    found = addresses.split(",")
+    return found[node.node_id % len(found)]

@@ -35,6 +35,18 @@ _TRANSACTION_ROUND_TRIPS = 5  # An empty transaction fills one offset.
 
 _LONG_SECONDS = 3600
 
+CHAINS = 8
+"""Chains that a process writes to one broker at the same time."""
+
+# Gaps that a broker takes in chains in a second, and the same for one partition whose markers wait for replicas.
+_CHAINED_GAPS, _REPLICATED_GAPS = 1500, 120
+_MIN_CHAIN_ROUND_TRIP = 0.0015
+
+
+def chains_pay(partitions: int, round_trip: float) -> bool:
+    """Return whether chains are faster for so many partitions of a broker. Otherwise these share two round trips for a gap."""
+    return round_trip >= _MIN_CHAIN_ROUND_TRIP and partitions < 2 * round_trip * _CHAINED_GAPS
+
 
 class Limit(StrEnum):
     """What limits the speed of a copy."""
@@ -117,6 +129,7 @@ class CopyPath(NamedTuple):
     bandwidth: int = 0
     merges: bool = True
     has_markers: bool = True
+    may_chain: bool = False
     passes: int = 1
 
 
@@ -166,8 +179,14 @@ class Estimate(NamedTuple):
 
 def estimate(logs: Sequence[SourceLog], path: CopyPath) -> Estimate:
     """Return the cost of copying these partitions at the same time."""
-    # The engine merges only while that helps.
-    choices = [_estimate(logs, path._replace(merges=merges)) for merges in dict.fromkeys((path.merges, False))]
+    with_gaps = sum(bool(log.density.gaps or (log.new_density or log.density).gaps) for log in logs)
+    pays = chains_pay(ceil(with_gaps / path.destination_brokers / path.processes), path.destination_round_trip)
+    # The engine merges and chains only while that helps.
+    choices = [
+        _estimate(logs, path._replace(merges=merges, may_chain=chains))
+        for merges in dict.fromkeys((path.merges, False))
+        for chains in dict.fromkeys((path.may_chain and path.has_markers and pays, False))
+    ]
     return min(choices, key=lambda found: (found.catch_up_seconds, max(found.load, 1), found.seconds))
 
 
@@ -273,6 +292,7 @@ def _bottlenecks(logs: Sequence[SourceLog], works: Sequence[_Work], path: CopyPa
     batches, markers = sum(work.batches for work in works), sum(work.markers for work in works)
     in_flight = brokers * path.processes * path.produce_connections * _IN_FLIGHT * _REQUEST_BYTES
     fetches = max(fetched.values(), default=0) / _FETCH_BYTES / path.processes
+    chained = min(_CHAINED_GAPS, CHAINS * path.processes * _chain_rate(path))
     appends = Limit.GAPS if 2 * markers > batches else Limit.DESTINATION
     return [
         Bottleneck(size / path.bandwidth if path.bandwidth else 0, Limit.BANDWIDTH_LIMIT),
@@ -280,6 +300,7 @@ def _bottlenecks(logs: Sequence[SourceLog], works: Sequence[_Work], path: CopyPa
         Bottleneck(fetches * path.source_round_trip, Limit.SOURCE),
         Bottleneck(size / in_flight * _write_seconds(path), Limit.ROUND_TRIPS),
         Bottleneck((batches + markers) / _BROKER_APPENDS / brokers, appends),
+        Bottleneck(sum(work.gaps for work in works) / chained / brokers if path.may_chain else 0, Limit.GAPS),
         Bottleneck(_shared_filler_seconds(sum(work.fillers for work in works), path), Limit.FILLERS),
         *(_of_partition(log.topic, work, path) for log, work in zip(logs, works, strict=True)),
     ]
@@ -291,14 +312,24 @@ def _of_partition(topic: str, work: _Work, path: CopyPath) -> Bottleneck:
         filling = max(work.gaps, work.markers / _ROUND_TRIP_MARKERS) * write + work.markers / _BROKER_APPENDS
     else:
         filling = work.markers * _TRANSACTION_ROUND_TRIPS * write
+    # Outside a chain, a gap waits for the response to the batch before it.
+    gaps = (
+        work.gaps / _chain_rate(path) + work.markers / _BROKER_APPENDS
+        if path.may_chain
+        else work.gaps * write + filling
+    )
     steps = (
-        (work.gaps * write + filling, Limit.GAPS),  # A gap waits for the response to the batch before it.
+        (gaps, Limit.GAPS),
         ((work.batches - work.gaps) / _IN_FLIGHT * write, Limit.ROUND_TRIPS),
         (_filler_seconds(work.fillers, path), Limit.FILLERS),
     )
     writing = sum(seconds for seconds, _ in steps), max(steps)[1]
     fetching = work.size / _FETCH_BYTES * path.source_round_trip, Limit.SOURCE
     return Bottleneck(*max(writing, fetching, (work.cpu_seconds, Limit.CPU)), topic)
+
+
+def _chain_rate(path: CopyPath) -> float:
+    return _REPLICATED_GAPS if path.destination_brokers > 1 else _CHAINED_GAPS
 
 
 def _write_seconds(path: CopyPath) -> float:

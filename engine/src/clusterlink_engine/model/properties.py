@@ -39,6 +39,7 @@ OFFSET_WAIT_MS = "consumer.offset.sync.max.wait.ms"
 REPLICATION_FACTOR = "mirror.topic.replication.factor"
 ADOPT = "mirror.topic.adopt"
 AUTO_REPAIR = "mirror.topic.auto.repair"
+CHAINED_WRITES = "destination.chained.writes"
 MAX_FAILOVER_MS = "failover.max.unprotected.ms"
 
 _INT32 = 2**31 - 1
@@ -119,6 +120,14 @@ PROPERTIES: Mapping[str, Property] = {
             "milliseconds that a destination broker may take for a write before a backlog is slowed down for its clients",
             is_live=True,
             since=12,
+        ),
+        Property(
+            CHAINED_WRITES,
+            1,
+            0,
+            1,
+            "1 sends transactions and other gaps to a distant destination without waiting for each; 0 always waits",
+            since=14,
         ),
         Property(
             REPLICATION_FACTOR,

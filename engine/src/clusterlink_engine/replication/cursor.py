@@ -7,6 +7,7 @@ It carries out the decisions of the core. The state of the fetches is in `FetchS
 * The encoder replaces batches in `write.queue`, and calls `queue_changed`.
 * The sink takes `write.next_batch`, and calls `acknowledged` for each response.
 * The gap writer takes `write.next_gap`, and calls `filled` with the log end that proves it.
+* A chain takes `write.next_segment` instead of both, and calls `proven`.
 * After any doubt, the prober reads the mirror's log and calls `probed`. Then everything starts again
   from the end of that log.
 """
@@ -233,7 +234,17 @@ class Cursor:
         if self.write.filled(log_end):
             self.probe.written()
             self.fetch.changed()
-        self._carry_out(self.core.filled(log_end))
+        self._after_gap(self.core.filled(log_end))
+
+    def proven(self) -> None:
+        """Process the proof of the oldest segment of a chain."""
+        self.write.proven()
+        self.probe.written()
+        self.fetch.changed()
+        self._after_gap(self.core.proven())
+
+    def _after_gap(self, step: PartitionStep | None) -> None:
+        self._carry_out(step)
         self.continue_sealing()
         self.write.offer()
         self._probe_if_it_can()
@@ -456,3 +467,5 @@ class Cursor:
     def _drop_queue(self) -> None:
         self.write.queue.drop()
         self.fetch.changed()
+        if self.write.chain is not None:
+            self.write.chain.ready(self)

@@ -20,6 +20,7 @@ from clusterlink_engine.core.gap_filling import MarkerFilling, TransactionFillin
 from clusterlink_engine.model.acls import AclOperation, AclResourceType
 from clusterlink_engine.model.shards import gap_producer_on, gap_producers_on
 from clusterlink_engine.replication.broker_writer import ReadyQueue
+from clusterlink_engine.replication.chain_writer import Chains
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.gap_writers import MarkerWriter, TransactionWriter
 from clusterlink_engine.replication.per_broker import PerBroker
@@ -217,9 +218,28 @@ class GapStrategy:
 
         def make() -> MarkerWriter:
             timeout = self._settings.request_timeout_ms / 1000
-            return MarkerWriter(self._cluster, node, timeout, on_moved=self._moved, on_forbidden=self._forbidden)
+            chains = Chains(self._cluster, node, timeout, self._tasks)
+            return MarkerWriter(
+                self._cluster, node, timeout, on_moved=self._moved, on_forbidden=self._forbidden, chains=chains
+            )
 
         return self._markers.get(node, make) if self.method is GapFillingMethod.MARKERS else self._transactions
+
+    @property
+    def chain_obstacle(self) -> str | None:
+        """Why gaps cannot be chained. Empty if a broker has passed the test, and None if none has needed it yet."""
+        if self.method is GapFillingMethod.TRANSACTIONS:
+            return "the cluster allows no markers"
+        tested = {writer.node: writer.chains.obstacle for writer in self._markers if writer.chains is not None}
+        failed = (f"broker {node} has failed their test: {found}" for node, found in tested.items() if found)
+        return next(failed, "" if "" in tested.values() else None)
+
+    @property
+    def chain_text(self) -> str:
+        """The same in words for users."""
+        if (obstacle := self.chain_obstacle) is None:
+            return "each waits for the one before, as no backlog at a distant broker has needed a chain"
+        return f"each waits for the one before, because {obstacle}" if obstacle else "chained while they have a backlog"
 
     def pending(self, node: int) -> set[TopicPartition]:
         """Return the partitions to which a broker can still append a marker, even if their cursors have given it up.

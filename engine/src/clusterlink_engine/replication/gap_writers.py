@@ -20,6 +20,7 @@ from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.base.retries import Backoff
 from clusterlink_engine.core.copy_plan import Gap
 from clusterlink_engine.replication.broker_writer import BrokerWriter, ReadyQueue
+from clusterlink_engine.replication.chain_writer import Chains
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection, choose_version
@@ -108,6 +109,7 @@ class MarkerWriter(BrokerWriter):
         *,
         on_moved: Callable[[], None],
         on_forbidden: Callable[[], None],
+        chains: Chains | None = None,
     ) -> None:
         """Create the writer of one broker.
 
@@ -117,8 +119,10 @@ class MarkerWriter(BrokerWriter):
             timeout: Timeout of a request in seconds.
             on_moved: Called when the broker may have lost the leadership of a partition.
             on_forbidden: Called when the cluster refuses markers because of a missing permission.
+            chains: Chains to this broker. They may take a partition over after each gap.
         """
         super().__init__(cluster, node, timeout, on_moved)
+        self.chains = chains
         self.pending: list[TopicPartition] = []
         self._on_forbidden = on_forbidden
         self._sent_at = 0.0
@@ -212,6 +216,8 @@ class MarkerWriter(BrokerWriter):
                     self._on_forbidden()
             else:
                 filling.cursor.filled(ends[key].offset)
+                if self.chains is not None:
+                    self.chains.offer(filling.cursor)
         self._linger(fillings)
 
 

@@ -21,15 +21,22 @@ class ProbeSchedule:
     Attributes:
         wanted: Requested probe, or None.
         settled_at: Time after which the probe counts as settled. None until the leader has responded.
+        replicated_to: High watermark at the beginning of that grace period.
     """
 
     def __init__(self, first: Probe, backoff: Backoff) -> None:
         """Request the first probe. `backoff` delays later ones until a write has succeeded."""
         self.wanted: Probe | None = first
         self.settled_at: float | None = None
+        self.replicated_to = -1
         self._not_before = 0.0
         self._moved = 0
         self._backoff = backoff
+
+    @property
+    def awaits_grace(self) -> bool:
+        """Whether the probe needs a grace period that has not begun yet."""
+        return self.wanted is not None and self.wanted.settle and self.settled_at is None
 
     @property
     def due_at(self) -> float:

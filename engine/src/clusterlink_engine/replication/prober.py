@@ -12,6 +12,7 @@ from time import monotonic
 
 from clusterlink_engine.admin import destruction, own_producer, partitions, single_batches
 from clusterlink_engine.admin.brokers import topic_settings
+from clusterlink_engine.admin.log_tails import headers_between
 from clusterlink_engine.admin.markers import marker_ids, run_starts
 from clusterlink_engine.base.aio import wait_for
 from clusterlink_engine.base.errors import BrokerRefusedError, KafkaError
@@ -158,13 +159,8 @@ class Prober:
         # A cursor may have moved to another broker in the meantime.
         refused = [cursor.probe for cursor in cursors if is_moved(first[cursor.key].error) and cursor.prober is self]
         self._retry.responded([cursor.probe for cursor in cursors], refused, loop.time())
-        settled = []
-        for cursor in readable:
-            probe = cursor.probe
-            if probe.wanted is not None and probe.wanted.settle and probe.settled_at is None:
-                probe.settled_at = loop.time() + self._grace
-            else:
-                settled.append(cursor)
+        settled = [cursor for cursor in readable if not cursor.probe.awaits_grace]
+        await self._begin_grace(loop, [cursor for cursor in readable if cursor.probe.awaits_grace])
         if not settled:
             return
         keys = [cursor.key for cursor in settled]
@@ -196,8 +192,18 @@ class Prober:
             else:
                 is_settled = cursor.probe.settled_at is not None
                 result = ProbeResult(end, watermarks[key].offset, starts[key].offset, producer, None, is_settled)
-                steady.append((cursor, result))
+                steady.append((cursor, result._replace(is_still=not is_settled or cursor.probe.replicated_to == end)))
         await self._read(steady)
+
+    async def _begin_grace(self, loop: asyncio.AbstractEventLoop, cursors: Collection[Cursor]) -> None:
+        keys = [cursor.key for cursor in cursors]
+        watermarks = await partitions.high_watermarks(self._cluster, self.node, keys) if keys else {}
+        for cursor in cursors:
+            if cursor.prober is self and self._readable(cursor, watermarks[cursor.key]):
+                cursor.probe.settled_at, cursor.probe.replicated_to = (
+                    loop.time() + self._grace,
+                    watermarks[cursor.key].offset,
+                )
 
     async def _log_starts(self, keys: list[TopicPartition]) -> dict[TopicPartition, partitions.LogEnd]:
         began = monotonic()
@@ -238,6 +244,7 @@ class Prober:
         }
         runs = await run_starts(self._cluster, self.node, lowest)
         markers = {cursor: await self._marker_ids(cursor, result) for cursor, result in readings}
+        chains = {cursor: await self._chained(cursor, result) for cursor, result in readings}
         for_good = await self._refused_for_good(
             [cursor for cursor, _ in readings if cursor.core.batch_refusal is not None]
         )
@@ -253,13 +260,26 @@ class Prober:
                 cursor.unreadable(f"Fetch for {cursor.core.name} does not return its last markers.")
             else:
                 read = result._replace(last_batch=last, marker_ids=ids, run_start=runs.get(cursor.key))
-                cursor.probed(read._replace(refused_for_good=cursor in for_good))
+                cursor.probed(read._replace(refused_for_good=cursor in for_good, chained=chains[cursor]))
 
     async def _marker_ids(self, cursor: Cursor, result: ProbeResult) -> frozenset[int] | int | None:
         first = cursor.core.markers_from(result)
         if first is None:
             return None
         return await marker_ids(self._cluster, self.node, _at(cursor, first), result.log_end)
+
+    async def _chained(self, cursor: Cursor, result: ProbeResult) -> list[BatchHeader] | None:
+        first = cursor.core.chain_from(result)
+        if first is None:
+            return None
+        try:
+            found = [
+                each async for each in headers_between(self._cluster, self.node, _at(cursor, first), result.log_end)
+            ]
+        except BrokerRefusedError as error:
+            cursor.write.backoff.failed(str(error))
+            return None
+        return found if (found[-1].last_offset + 1 if found else first) >= result.log_end else None
 
     async def _refused_for_good(self, cursors: Collection[Cursor]) -> set[Cursor]:
         """Return the cursors whose last batch was refused although the leader's settings have allowed it for some time."""

@@ -12,7 +12,7 @@ from clusterlink_engine.model.applications import purge_delay_ms
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic, PartitionProgress, Phase
 from clusterlink_engine.model.numbers import whole_number
-from clusterlink_engine.model.properties import value_of
+from clusterlink_engine.model.properties import CHAINED_WRITES, value_of
 from clusterlink_engine.model.setting_limits import MAX_BYTES
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.replication import merging
@@ -172,6 +172,7 @@ class Replicator:
             self._cursors.setdefault(mirror.name, {})[index] = cursor
             cursor.repairs = mirror.origin.repairs.get(index, 0)
             cursor.write.encoder, cursor.write.throttle = self._encoder, self._throttle
+            cursor.write.may_chain = bool(value_of(self._link.config, CHAINED_WRITES))
             self._destination.add(cursor)
             progress = self._progress(mirror.name, mirror.topic_id, index)
             if MirrorWarning.DELETED_KEYS_MAY_REMAIN in progress.warnings:

@@ -23,6 +23,9 @@ MERGED: Final = 1  # Ready too, but the source's own batches may be accepted if 
 MERGEABLE: Final = 2  # It is sent unchanged, unless the encoder takes it first.
 UNENCODED: Final = 3  # It cannot be sent.
 
+# Most batches before the gap of a segment. A longer run takes few round trips anyway.
+_SEGMENT_BATCHES: Final = 16
+
 _UNCLAIMED: Final = -1
 
 
@@ -112,6 +115,16 @@ class WriteQueue:
         """Offset after the next gap. None if the queue is empty, or something else is next."""
         piece = self._waiting[0] if self._waiting else None
         return piece.end if isinstance(piece, Gap) else None
+
+    @property
+    def segment_gap(self) -> Gap | None:
+        """The next gap, if only a few batches are before it, and all of them can be sent."""
+        for piece in islice(self._waiting, _SEGMENT_BATCHES + 1):
+            if isinstance(piece, Gap):
+                return piece
+            if not isinstance(piece, Waiting) or piece.stage == UNENCODED or piece.first == self._claimed:
+                break
+        return None
 
     @property
     def has_small_batch(self) -> bool:

@@ -38,6 +38,8 @@ class WriteState(Generic[C]):
         grant: Right to write to the partition's shard.
         sink: Writer of batches. Set by the destination.
         gap_writer: Loop that fills gaps. Set by the destination.
+        chain: Writer that takes both batches and gaps for now, in place of those two. Set by itself.
+        may_chain: Whether the link allows that. Set by the replicator.
         encoder: Loop that encodes batches. Set by the replicator.
         throttle: Throttle of the link. Set by the replicator.
         generation: Number that increases when all requests in flight are given up. Responses to
@@ -64,6 +66,8 @@ class WriteState(Generic[C]):
         self.sink: BatchWriter[C] | None = None
         self.disks: DiskGuard | None = None
         self.gap_writer: Writer[C] | None = None
+        self.chain: Writer[C] | None = None
+        self.may_chain = False
         self.encoder: Writer[C] | None = None
         self.throttle: Throttle | None = None
         self.generation = 0
@@ -79,6 +83,7 @@ class WriteState(Generic[C]):
         self._usage = BufferUsage()
         self._in_flight: deque[Waiting] = deque()
         self._filling: Gap | None = None
+        self._segments: deque[tuple[int, int]] = deque()  # Batches and markers of each one in flight.
 
     def part_of(self, frame: Frame) -> Part:
         """Return the part of a frame that counts for this partition and its broker."""
@@ -101,11 +106,17 @@ class WriteState(Generic[C]):
     @property
     def may_send(self) -> bool:
         """Whether `next_batch` can return a batch."""
-        return (
-            self._has_batch_to_send
-            and self.grant.is_valid()
-            and (self.disks is None or self.disks.allows((self._topic, self._index)))
-        )
+        return self._has_batch_to_send and self._has_right
+
+    @property
+    def has_segment(self) -> bool:
+        """Whether `next_segment` can return one."""
+        gap = self.queue.segment_gap if self.may_chain and not self.is_stopping else None
+        return gap is not None and self._core.may_chain(gap.end) and self._has_right
+
+    @property
+    def _has_right(self) -> bool:
+        return self.grant.is_valid() and (self.disks is None or self.disks.allows((self._topic, self._index)))
 
     @property
     def bytes_in_flight(self) -> int:
@@ -121,12 +132,12 @@ class WriteState(Generic[C]):
     def _has_batch_to_send(self) -> bool:
         """Whether a batch may be sent if the write lease is valid. The sink checks the lease when it sends."""
         end = self.queue.next_batch_end
-        return end is not None and not self.is_stopping and self._core.may_send(end)
+        return end is not None and not self.is_stopping and self.chain is None and self._core.may_send(end)
 
     @property
     def may_fill(self) -> bool:
         """Whether `next_gap` can return a gap."""
-        is_next = self.queue.next_gap_end is not None and not self.is_stopping
+        is_next = self.queue.next_gap_end is not None and not self.is_stopping and self.chain is None
         return is_next and self._core.may_fill(self._core.next_offset + 1) and self.grant.is_valid()
 
     @property
@@ -162,7 +173,9 @@ class WriteState(Generic[C]):
         """Notify the loops that have work for this partition."""
         if self.encoder is not None and self.next_to_encode >= 0:
             self.encoder.ready(self._cursor)
-        if self.sink is not None and self._has_batch_to_send:
+        if self.chain is not None:
+            self.chain.ready(self._cursor)
+        elif self.sink is not None and self._has_batch_to_send:
             self.sink.ready(self._cursor)
         elif self.gap_writer is not None and self.may_fill:
             self.gap_writer.ready(self._cursor)
@@ -170,8 +183,30 @@ class WriteState(Generic[C]):
     def next_batch(self) -> ProducePartition:
         """Return the next batch to send, with the link's producer id, epoch and sequence. Requires `may_send`."""
         waiting = self.queue.pop_batch()
+        return self._sent(waiting, *self._core.begin_send(waiting.batch.header))
+
+    def next_segment(self, most: int) -> tuple[list[ProducePartition], Gap, int]:
+        """Return the next batches, at most `most` offsets of their gap, and the epoch. Requires `has_segment`."""
+        batches = []
+        while self.queue.next_gap_end is None:
+            batches.append(self.queue.pop_batch())
+        gap = self.queue.pop_gap(most)
+        epoch, segment = self._core.begin_segment([each.batch.header for each in batches], gap)
+        self._segments.append((len(batches), gap.end - gap.first))
+        self.written.attempts += 1
+        return [self._sent(each, epoch, segment.sequence_at(each.first)) for each in batches], gap, epoch
+
+    def proven(self) -> None:
+        """Count the oldest segment, and free its memory."""
+        batches, markers = self._segments.popleft()
+        self.written.offsets_filled += markers
+        for _ in range(batches):
+            self.appended(sent := self.pop_sent())
+            if sent.part is not None:
+                sent.part.release()
+
+    def _sent(self, waiting: Waiting, epoch: int, sequence: int) -> ProducePartition:
         batch = waiting.batch
-        epoch, sequence = self._core.begin_send(batch.header)
         patch(batch.view, self.producer_id, epoch, sequence)
         self._in_flight.append(waiting)
         if self.disks is not None:
@@ -196,7 +231,7 @@ class WriteState(Generic[C]):
     @property
     def is_drained(self) -> bool:
         """Whether the partition is being given up, and nothing is in flight."""
-        return self.is_stopping and not self._in_flight and self._filling is None
+        return self.is_stopping and not (self._in_flight or self._segments) and self._filling is None
 
     def pop_sent(self) -> Waiting:
         """Remove and return the oldest batch in flight, whose response has arrived."""
@@ -256,4 +291,7 @@ class WriteState(Generic[C]):
             if sent.part is not None:
                 sent.part.abandon()
         self._in_flight.clear()
+        self._segments.clear()
+        if self.chain is not None:
+            self.chain.remove(self._cursor)
         self._filling = None

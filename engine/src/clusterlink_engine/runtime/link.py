@@ -15,6 +15,7 @@ from clusterlink_engine.model.acls import Acl
 from clusterlink_engine.model.links import Direction, Link, LinkMode, RemoteCluster
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Phase
 from clusterlink_engine.model.properties import (
+    CHAINED_WRITES,
     CLIENT_BUDGET_MS,
     CLIENTS_FIRST,
     MAX_BYTES_PER_SECOND,
@@ -363,6 +364,14 @@ class LinkRuntime:
     def gap_filling(self) -> GapFillingMethod | None:
         """How gaps are filled on the local cluster. None while that is unknown."""
         return self._local.gaps.method
+
+    @property
+    def gap_writes(self) -> str:
+        """Whether this process writes gaps in chains, and why."""
+        if not value_of(self._link.config, CHAINED_WRITES):
+            return f"each waits for the one before, because {CHAINED_WRITES} is 0"
+        ways = [("local", self._local.gaps), ("remote", self.remote_gaps)]
+        return "; ".join(f"{side} cluster: {gaps.chain_text}" for side, gaps in ways if gaps and gaps.method)
 
     @property
     def error(self) -> KafkaError | None:

@@ -300,6 +300,19 @@ class Connection:
         Raises:
             KafkaError: The connection is closed.
         """
+        position = self.post(api_key, api_version, body, flexible=flexible)
+        future: asyncio.Future[memoryview] = asyncio.Future()
+        most = _MAX_FIRST_BYTES if api_key in _FIRST_CALLS else most
+        pending = _Pending(api_key, self._correlation, timeout or self._timeout, most, position, future)
+        self._pending.append(pending)
+        if self._timer is None or pending.deadline < self._timer_at:
+            self._watch_deadlines()
+        if flush:
+            self.flush()
+        return future
+
+    def post(self, api_key: int, api_version: int, body: Sequence[Buffer], *, flexible: bool) -> int:
+        """Add a request that gets no response to the output, and return the position behind it. See `send`."""
         assert self._renewing is None or api_key in _AUTHENTICATING, "not drained"  # noqa: S101
         if self.output is None or self._error is not None:
             closed = ClusterUnavailableError(f"{self.address}: the connection is closed.", side=self.side)
@@ -310,15 +323,7 @@ class Connection:
         for part in body:
             size += len(part)
         self.output.add([_HEADER.pack(size, api_key, api_version, self._correlation) + client, *body])
-        future: asyncio.Future[memoryview] = asyncio.Future()
-        most = _MAX_FIRST_BYTES if api_key in _FIRST_CALLS else most
-        pending = _Pending(api_key, self._correlation, timeout or self._timeout, most, self.output.position, future)
-        self._pending.append(pending)
-        if self._timer is None or pending.deadline < self._timer_at:
-            self._watch_deadlines()
-        if flush:
-            self.flush()
-        return future
+        return self.output.position
 
     def throttled(self, throttle_ms: int) -> None:
         """Let the time limits begin after a throttle time, because the broker reads no request until then (KIP-219)."""

@@ -335,6 +335,7 @@ def _show(options: argparse.Namespace, link: v1.Link) -> int:
         ("topic prefix", link.topic_prefix),
         ("mirror topics", str(link.mirror_topic_count)),
         ("foreign writes", _WRITE_GUARD[link.write_guard]),
+        ("gaps", link.gap_writes),
         *((task.name, name_of(v1.TaskState, task.state)) for task in link.tasks),
     ]
     return show(options, link, None, [row for row in rows if row[1]])

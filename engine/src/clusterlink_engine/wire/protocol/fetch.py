@@ -33,6 +33,8 @@ _MIN_ABORTED_BYTES = 78 + 68
 _MAX_OPEN = 50_000
 
 _CONSUMER = -1
+UP_TO_LOG_END = -3
+"""Replica id with which a broker reads beyond the high watermark, and waits there too."""
 
 # Replica id, max wait, min bytes, max bytes, isolation level, session id, session epoch.
 _HEAD = struct.Struct(">iiiibii")
@@ -122,6 +124,7 @@ def encode(
     isolation: int = READ_COMMITTED,
     session: Session = NO_SESSION,
     forgotten: Iterable[FetchPartition] = (),
+    replica_id: int = _CONSUMER,
 ) -> bytes:
     """Encode the body of a request. Adjacent partitions of a topic share an entry.
 
@@ -134,8 +137,9 @@ def encode(
         isolation: READ_COMMITTED or READ_UNCOMMITTED.
         session: Fetch session of the request.
         forgotten: Partitions to remove from the session.
+        replica_id: That of a consumer, or UP_TO_LOG_END.
     """
-    parts = [_HEAD.pack(_CONSUMER, max_wait_ms, min_bytes, max_bytes, isolation, *session)]
+    parts = [_HEAD.pack(replica_id, max_wait_ms, min_bytes, max_bytes, isolation, *session)]
     if version < FLEXIBLE:
         parts += _old_topics(partitions, _old_partition)
         parts += _old_topics(forgotten, lambda entry: _INT32.pack(entry.partition))

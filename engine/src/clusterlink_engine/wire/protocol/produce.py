@@ -63,7 +63,9 @@ class Acknowledgement:
         self.message = message
 
 
-def encode(version: int, partitions: Sequence[ProducePartition], *, timeout_ms: int) -> list[bytes | memoryview]:
+def encode(
+    version: int, partitions: Sequence[ProducePartition], *, timeout_ms: int, acks: int = _ALL_REPLICAS
+) -> list[bytes | memoryview]:
     """Encode the body of a request as a list of buffers. The batches are not copied."""
     topics: list[list[ProducePartition]] = []
     for entry in partitions:
@@ -72,7 +74,7 @@ def encode(version: int, partitions: Sequence[ProducePartition], *, timeout_ms: 
         else:
             topics.append([entry])
     buffers: list[bytes | memoryview] = []
-    head = b"\0" + struct.pack(">hi", _ALL_REPLICAS, timeout_ms) + varint(len(topics) + 1)  # No transactional id.
+    head = b"\0" + struct.pack(">hi", acks, timeout_ms) + varint(len(topics) + 1)  # No transactional id.
     for group in topics:
         head += bytes.fromhex(group[0].topic_id) if version >= _BY_ID else compact_string(group[0].topic)
         head += varint(len(group) + 1)

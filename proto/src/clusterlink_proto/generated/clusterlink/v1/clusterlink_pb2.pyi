@@ -940,6 +940,7 @@ class Link(google.protobuf.message.Message):
     CONSEQUENCES_FIELD_NUMBER: builtins.int
     RETENTION_MS_FIELD_NUMBER: builtins.int
     DELETION_PROTECTION_FIELD_NUMBER: builtins.int
+    GAP_WRITES_FIELD_NUMBER: builtins.int
     name: builtins.str
     link_id: builtins.str
     """Assigned by the engine and never reused."""
@@ -975,6 +976,8 @@ class Link(google.protobuf.message.Message):
     """Retention of the mirror topics that have no `retention_ms`, as in MirrorTopic. 0 means that they follow their sources."""
     deletion_protection: builtins.bool
     """Whether DeleteLink is refused (DELETION_PROTECTED)."""
+    gap_writes: builtins.str
+    """Whether gaps are written in chains, and why, in words for users. Output only."""
     @property
     def remote_cluster(self) -> global___RemoteCluster: ...
     @property
@@ -1036,9 +1039,10 @@ class Link(google.protobuf.message.Message):
         consequences: collections.abc.Iterable[global___Consequence] | None = ...,
         retention_ms: builtins.int = ...,
         deletion_protection: builtins.bool = ...,
+        gap_writes: builtins.str = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["acl_sync", b"acl_sync", "auto_create_mirror_topics", b"auto_create_mirror_topics", "consumer_offset_sync", b"consumer_offset_sync", "remote_cluster", b"remote_cluster", "state_since", b"state_since", "topic_config_sync", b"topic_config_sync"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["acl_sync", b"acl_sync", "auto_create_mirror_topics", b"auto_create_mirror_topics", "config", b"config", "consequences", b"consequences", "consumer_offset_sync", b"consumer_offset_sync", "deletion_protection", b"deletion_protection", "error", b"error", "error_message", b"error_message", "gap_filling", b"gap_filling", "is_managed_by_terraform", b"is_managed_by_terraform", "link_id", b"link_id", "mirror_start_offset", b"mirror_start_offset", "mirror_topic_count", b"mirror_topic_count", "mode", b"mode", "name", b"name", "paused", b"paused", "property_texts", b"property_texts", "remote_cluster", b"remote_cluster", "retention_ms", b"retention_ms", "state", b"state", "state_since", b"state_since", "tasks", b"tasks", "topic_config_sync", b"topic_config_sync", "topic_prefix", b"topic_prefix", "validation_note", b"validation_note", "write_guard", b"write_guard"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["acl_sync", b"acl_sync", "auto_create_mirror_topics", b"auto_create_mirror_topics", "config", b"config", "consequences", b"consequences", "consumer_offset_sync", b"consumer_offset_sync", "deletion_protection", b"deletion_protection", "error", b"error", "error_message", b"error_message", "gap_filling", b"gap_filling", "gap_writes", b"gap_writes", "is_managed_by_terraform", b"is_managed_by_terraform", "link_id", b"link_id", "mirror_start_offset", b"mirror_start_offset", "mirror_topic_count", b"mirror_topic_count", "mode", b"mode", "name", b"name", "paused", b"paused", "property_texts", b"property_texts", "remote_cluster", b"remote_cluster", "retention_ms", b"retention_ms", "state", b"state", "state_since", b"state_since", "tasks", b"tasks", "topic_config_sync", b"topic_config_sync", "topic_prefix", b"topic_prefix", "validation_note", b"validation_note", "write_guard", b"write_guard"]) -> None: ...
 
 global___Link = Link
 
