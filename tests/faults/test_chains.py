@@ -76,7 +76,8 @@ def test_a_foreign_write_into_a_chain_fails_the_partition_at_its_offset(start_cl
         wait_until(lambda: engine.state(topic_name) == "FAILED", "the failure")
         offset = int(engine.mirror(topic_name).error_message.partition("at offset ")[2].split()[0])
         mirrored = _log(destination, topic_name, _end(destination, topic_name))
-        assert [base for base, batch in mirrored if b"foreign" in batch] == [offset]
+        (foreign,) = (base for base, batch in mirrored if b"foreign" in batch)
+        assert offset <= foreign < offset + _STEP
         _assert_beginning(source, topic_name, [each for each in mirrored if each[0] < offset])
 
 
@@ -147,6 +148,7 @@ def test_every_fault_leaves_the_log_exact(start_cluster, start_engine, topic_nam
             engines[-1].wait_for_shares(engines[-2])
             goes_on()
             engines[-2].kill()
+            engines[-1].wait_for_shares()
 
         faults = {
             "segments roll": setting("segment.bytes", "1048576"),
@@ -171,8 +173,11 @@ def test_every_fault_leaves_the_log_exact(start_cluster, start_engine, topic_nam
         goes_on()
 
         # The chain is parked at its Fetch when the failover begins.
-        too_few_replicas()
-        engines[-1].run("failover", "link", "--yes")
+        follower = brokers()[1]
+        setting("min.insync.replicas", "3")()
+        until_broken(follower.stop, lambda: engines[-1].run("mirror", "failover", name, "--yes", "--no-wait"))
+        follower.start()
+        wait_until(lambda: engines[-1].state(name) == "STOPPED", "the failover")
         end = _end(destination, name)
         produce.write(here, name, [produce.Record(b"after", b"the failover")])
         *mirrored, last = _log(destination, name, _end(destination, name))

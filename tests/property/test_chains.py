@@ -46,7 +46,7 @@ class World:
                 CONTROL_BIT * (each.sequence == MARKER),
             )
             for each in self.broker.entries
-            if first <= each.base < end
+            if first < each.base + each.size and each.base < end
         ]
 
     def write(self):
@@ -96,6 +96,7 @@ class World:
             if self.core.is_proven_by(markers):
                 self.core.proven()
             else:
+                self.core.unproven(markers)
                 self.give_up()
 
     def refuse(self):
@@ -179,3 +180,10 @@ def test_a_foreign_write_or_a_guard_that_fails_is_never_missed(steps, is_guarded
 def test_the_plays_reach_a_parked_chain():
     world = _play(["write"] * 3 + ["work", "refuse", "work"])
     assert (world.broker.end, isinstance(world.abandoned[0], range)) == (9, True)
+
+
+def test_a_shift_fails_before_the_next_owner_could_miss_it():
+    world = World()
+    for step in ["write"] * 4 + ["foreign", "work", "work", "work"]:
+        getattr(world, step)()
+    assert world.core.failure.exact_below == 7

@@ -51,9 +51,15 @@ class Chain:
 
     def is_proven_by(self, markers: Sequence[BatchHeader]) -> bool:
         """Return whether the batches at the gap of the oldest segment are all its markers."""
+        return len(markers) == self.in_flight[0].end - self.in_flight[0].gap and not self.is_refuted_by(markers)
+
+    def is_refuted_by(self, found: Sequence[BatchHeader]) -> bool:
+        """Return whether the gap of the oldest segment has something else than its markers."""
         oldest = self.in_flight[0]
-        is_there = len(markers) == oldest.end - oldest.gap
-        return is_there and all(each.producer_id == self._producer_id and oldest.has(each) for each in markers)
+        return not all(
+            each.producer_id == self._producer_id and each.attributes & CONTROL_BIT and oldest.has(each)
+            for each in found
+        )
 
     def give_up(self) -> None:
         """Register that no further response will arrive."""

@@ -54,8 +54,8 @@ def chain_displaced(name: str, offset: int) -> FailureReason:
     """Return the reason for an offset that has something else than a chain has sent for it."""
     return FailureReason(
         MirrorError.FOREIGN_WRITE,
-        f"{name} has a batch at offset {offset} that the link has not sent for it. Another client wrote to it, or the broker "
-        f"went on after it had refused a chained write. The mirror is exact below that offset. {_repair(name)}",
+        f"{name} has a batch at offset {offset} or later that the link has not sent for it. Another client wrote, or the "
+        f"broker went on after it had refused a chained write. The mirror is exact below that offset. {_repair(name)}",
         offset,
     )
 

@@ -513,6 +513,11 @@ class Partition:
         """Return whether `proven` may be called with what a fetch at the gap of the oldest segment has returned."""
         return self._chain.is_proven_by(markers)
 
+    def unproven(self, found: Sequence[BatchHeader]) -> PartitionStep | None:
+        """Process such a response that proves nothing. A shift fails at once, because the next owner could not see it."""
+        is_shifted = self._chain.is_refuted_by(found)
+        return self.condemn(failures.chain_displaced(self.name, self._chain.in_flight[0].first)) if is_shifted else None
+
     def proven(self) -> PartitionStep | None:
         """Process the proof of the oldest segment."""
         segment = self._chain.in_flight.popleft()

@@ -39,7 +39,7 @@ CHAINS = 8
 """Chains that a process writes to one broker at the same time."""
 
 # Gaps that a broker takes in chains in a second, and the same for one partition whose markers wait for replicas.
-_CHAINED_GAPS, _REPLICATED_GAPS = 1500, 120
+_CHAINED_GAPS, REPLICATED_GAPS = 1500, 120
 _MIN_CHAIN_ROUND_TRIP = 0.0015
 
 
@@ -329,7 +329,7 @@ def _of_partition(topic: str, work: _Work, path: CopyPath) -> Bottleneck:
 
 
 def _chain_rate(path: CopyPath) -> float:
-    return _REPLICATED_GAPS if path.destination_brokers > 1 else _CHAINED_GAPS
+    return REPLICATED_GAPS if path.destination_brokers > 1 else _CHAINED_GAPS
 
 
 def _write_seconds(path: CopyPath) -> float:

@@ -90,7 +90,7 @@ class ChainRequests:
         )
 
 
-async def obstacle(connection: Connection, end: LogOffset, timeout: float) -> str:
+async def obstacle(connection: Connection, end: LogOffset, timeout: float, round_trip: float = 0.0) -> str:
     """Test both guards at the end of a log, without writing, and close the connection. Return why they fail, or nothing.
 
     Raises:
@@ -108,7 +108,7 @@ async def obstacle(connection: Connection, end: LogOffset, timeout: float) -> st
         connection.flush()
         if code := requests.read(await waiting)[0]:
             return f"it refuses a Fetch up to the log end with {name_of(code)}"
-        if monotonic() - began < 0.9 * _TEST_WAIT_MS / 1000:
+        if monotonic() - began - round_trip < 0.9 * _TEST_WAIT_MS / 1000:
             return "its Fetch does not wait at the log end"
         try:
             await behind

@@ -9,6 +9,7 @@ import logging
 import struct
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 from time import monotonic
 from typing import Final, NamedTuple
 
@@ -42,7 +43,17 @@ _QUEUED_SECONDS: Final = 0.25
 # Time for which a chain without work waits for more, and for which a partition counts as having a backlog.
 _IDLE_SECONDS: Final = 1.0
 
-_RETEST_SECONDS: Final = 60.0
+# Time after which a chain ends if other partitions wait for one.
+_TURN_SECONDS: Final = 5.0
+
+# A batch with acks=0 reports no throttle time. A broker that holds the request behind it for so long has a quota.
+_HELD_SECONDS: Final = 1.0
+
+# Pause after that, and longest time for the test of the guards.
+_PAUSE_SECONDS: Final = 60.0
+
+# Segments after which a chain has worked, however it ends.
+_ENOUGH_SEGMENTS: Final = 100
 
 
 class _BrokenError(Exception):
@@ -61,21 +72,29 @@ class Chains:
         self._cluster, self._node, self._timeout, self._tasks = cluster, node, timeout, tasks
         self._running = 0
         self._offered_at: dict[Cursor, float] = {}  # In the order of these times.
-        self._not_before = 0.0
+        self._not_before = self._refused_at = 0.0
         self._delays = Delays(1.0, 60.0)
 
     def offer(self, cursor: Cursor) -> None:
         """Take over a partition that has nothing in flight, if that pays."""
         write, now = cursor.write, monotonic()
-        if len(write.queue) < _BACKLOG or not write.has_segment or not self._pays(cursor):
+        if len(write.queue) < _BACKLOG or not write.has_segment or not self._pays(cursor) or now < self._not_before:
             return
-        if self._running < CHAINS and now >= self._not_before:
-            if self.obstacle == "":
-                self._running += 1
-                self._tasks.start(f"writing a chain to {cursor.core.name}", self._run(_Chain(cursor, self._pays)))
-            else:
-                self._not_before = now + _RETEST_SECONDS
-                self._tasks.start(f"testing chains at broker {self._node}", self._test(_end_of(cursor)))
+        if self._running >= CHAINS:
+            self._refused_at = now
+        elif self.obstacle is not None and not self.obstacle:
+            self._running += 1
+            self._tasks.start(f"writing a chain to {cursor.core.name}", self._run(_Chain(cursor, self._goes_on)))
+        else:
+            self._not_before = now + _PAUSE_SECONDS
+            self._tasks.start(f"testing chains at broker {self._node}", self._test(cursor))
+
+    def _goes_on(self, chain: "_Chain") -> bool:
+        now = monotonic()
+        if chain.is_held:
+            self._not_before = now + _PAUSE_SECONDS
+        has_had_turn = now - chain.began_at > _TURN_SECONDS and now - self._refused_at < _IDLE_SECONDS
+        return self._pays(chain.cursor) and not (chain.is_held or has_had_turn)
 
     def _pays(self, cursor: Cursor) -> bool:
         now, offered = monotonic(), self._offered_at
@@ -83,14 +102,15 @@ class Chains:
         offered[cursor] = now
         while now - offered[oldest := next(iter(offered))] > _IDLE_SECONDS:
             del offered[oldest]
-        prober, sink = cursor.prober, cursor.write.sink
-        if prober is None or sink is None or sink.quota.is_tight:
+        # acks=0 ignores min.insync.replicas, on which the clients of a synchronous route rely.
+        if cursor.write.sink is None or cursor.write.sink.quota.is_tight or cursor.on_end is not None:
             return False
-        return chains_pay(len(offered), prober.round_trip)
+        return chains_pay(len(offered), _round_trip(cursor))
 
-    async def _test(self, end: LogOffset) -> None:
+    async def _test(self, cursor: Cursor) -> None:
+        end = _end_of(cursor)
         try:
-            found = await obstacle(await self._cluster.open(self._node), end, self._timeout)
+            found = await obstacle(await self._cluster.open(self._node), end, self._timeout, _round_trip(cursor))
         except KafkaError as error:
             found = f"it does not respond to their test: {error}"
         if found != self.obstacle:
@@ -103,12 +123,13 @@ class Chains:
             await chain.run(await self._cluster.open(self._node), self._timeout)
         except (KafkaError, _BrokenError) as error:
             log.info("%s: a chain has broken: %s", chain.cursor.core.name, error)
-            self._not_before = monotonic() + self._delays.next()
+            if chain.proven >= _ENOUGH_SEGMENTS:
+                self._delays.reset()
+            self._not_before = max(self._not_before, monotonic() + self._delays.next())
+            chain.is_broken = True
         finally:
             self._running -= 1
             chain.end()
-        if chain.window == _MAX_WINDOW:
-            self._delays.reset()
 
 
 class _Sent(NamedTuple):
@@ -124,9 +145,11 @@ class _Sent(NamedTuple):
 class _Chain:
     """Chain of one partition. No other writer takes anything from its queue until `end`."""
 
-    def __init__(self, cursor: Cursor, pays: Callable[[Cursor], bool]) -> None:
-        self.cursor, self.window = cursor, _FIRST_WINDOW
-        self._pays = pays
+    def __init__(self, cursor: Cursor, goes_on: Callable[["_Chain"], bool]) -> None:
+        self.cursor, self.window, self.proven = cursor, _FIRST_WINDOW, 0
+        self.is_held = self.is_broken = False
+        self.began_at = self._heard_at = self._proven_at = monotonic()
+        self._goes_on = goes_on
         self._sent: deque[_Sent] = deque()
         self._bytes = 0
         self._wake = asyncio.Event()
@@ -147,7 +170,7 @@ class _Chain:
     def end(self) -> None:
         """Give the partition back to the other writers."""
         cursor, is_mine = self.cursor, self._is_mine
-        if is_mine and self._sent:
+        if is_mine and (self._sent or self.is_broken):
             cursor.lost()
         elif is_mine:
             self.remove(cursor)
@@ -180,22 +203,23 @@ class _Chain:
             if lease.is_in_doubt and lease.is_valid():
                 await lease.confirmed()
                 continue
-            is_wanted = self._is_mine and self._pays(cursor)
-            while is_wanted and len(self._sent) < self.window and self._bytes < _MAX_BYTES and cursor.write.has_segment:
+            write, is_wanted, before = cursor.write, self._is_mine and self._goes_on(self), len(self._sent)
+            while is_wanted and len(self._sent) < self.window and self._bytes < _MAX_BYTES and write.has_segment:
                 self._send(requests)
             connection.flush()
+            if len(self._sent) > before:
+                write.offer()  # The encoder sees only the front of the queue.
+            may_come = is_wanted and not cursor.is_ending and (not write.queue or write.awaits_encoder)
             if self._sent:
                 await self._wake.wait()
-            elif (
-                not is_wanted or cursor.write.queue or cursor.is_ending or not await wait_for(self._wake, _IDLE_SECONDS)
-            ):
+            elif not may_come or not await wait_for(self._wake, _IDLE_SECONDS):
                 return
 
     def _send(self, requests: ChainRequests) -> None:
         write = self.cursor.write
         entries, gap, epoch = write.next_segment(_MAX_MARKERS)
         requests.batches(entries)
-        requests.sign_of_life()
+        requests.sign_of_life().add_done_callback(partial(self._alive, monotonic() + _round_trip(self.cursor)))
         count, size = gap.end - gap.first, sum(len(entry.batch) for entry in entries)
         marked = requests.markers(
             wire.Marker(write.producer_id, epoch, write.grant.generation, (self.cursor.key,)), count
@@ -206,7 +230,11 @@ class _Chain:
         self._sent.append(_Sent(marked, guarded, count, size, monotonic()))
         self._bytes += size
 
+    def _alive(self, due_at: float, _: Response) -> None:
+        self.is_held |= monotonic() - max(due_at, self._heard_at) > _HELD_SECONDS
+
     def _responded(self, _: Response) -> None:
+        self._heard_at = monotonic()
         self._wake.set()
 
     def _receive(self, requests: ChainRequests) -> None:
@@ -226,13 +254,20 @@ class _Chain:
                 cursor.write.failed(code, f"{request} for {cursor.core.name} ends with {name_of(code)}.")
                 raise _BrokenError(f"{request} ends with {name_of(code)}")
             if not cursor.core.is_proven_by(markers):
+                cursor.unproven(markers)
                 raise _BrokenError("a Fetch does not show its markers")
             sent.popleft()
             self._bytes -= oldest.size
-            round_trip = cursor.prober.round_trip if cursor.prober is not None else 0.0
-            is_quick = monotonic() - oldest.at < round_trip + _QUEUED_SECONDS
+            previous_at, self._proven_at, self.proven = self._proven_at, monotonic(), self.proven + 1
+            if cursor.write.sink is not None:
+                cursor.write.sink.clients.responded(oldest.at, previous_at, self._proven_at, oldest.size)
+            is_quick = self._proven_at - oldest.at < _round_trip(cursor) + _QUEUED_SECONDS
             self.window = min(self.window + 1, _MAX_WINDOW) if is_quick else max(self.window - 1, 2)
             cursor.proven()
+
+
+def _round_trip(cursor: Cursor) -> float:
+    return cursor.prober.round_trip if cursor.prober is not None else 0.0
 
 
 def _end_of(cursor: Cursor) -> LogOffset:

@@ -243,6 +243,10 @@ class Cursor:
         self.fetch.changed()
         self._after_gap(self.core.proven())
 
+    def unproven(self, found: list[BatchHeader]) -> None:
+        """Process the response that has broken a chain. See `Partition.unproven`."""
+        self._carry_out(self.core.unproven(found))
+
     def _after_gap(self, step: PartitionStep | None) -> None:
         self._carry_out(step)
         self.continue_sealing()

@@ -149,6 +149,11 @@ class WriteQueue:
         return piece.min_end if isinstance(piece, Postponed) else None
 
     @property
+    def is_claimed(self) -> bool:
+        """Whether some items are being encoded."""
+        return self._claimed != _UNCLAIMED
+
+    @property
     def has_unencoded(self) -> bool:
         """Whether any batch still has to be encoded."""
         return any(isinstance(piece, Waiting) and piece.stage == UNENCODED for piece in self._waiting)

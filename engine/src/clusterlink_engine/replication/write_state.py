@@ -169,6 +169,11 @@ class WriteState(Generic[C]):
         """Place in the queue at which the encoder has work, or -1. It merges only if more waits than can be in flight."""
         return self.queue.next_to_encode(has_backlog=len(self.queue) + len(self._in_flight) > WINDOW)
 
+    @property
+    def awaits_encoder(self) -> bool:
+        """Whether the encoder has work at the front of the queue, or is doing it."""
+        return self.queue.is_claimed or self.next_to_encode >= 0
+
     def offer(self) -> None:
         """Notify the loops that have work for this partition."""
         if self.encoder is not None and self.next_to_encode >= 0:

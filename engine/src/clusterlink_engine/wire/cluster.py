@@ -10,7 +10,6 @@ import random
 from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any, TypeVar
-from weakref import WeakSet
 
 from kafka.protocol.metadata.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kafka.protocol.metadata.metadata import MetadataRequest, MetadataResponse
@@ -114,7 +113,7 @@ class Cluster:
         self._share = Share()
         self._limits = ConnectionLimits(self._share) if side is Side.REMOTE else None
         self._control = ControlConnections(self.open)
-        self._connections: WeakSet[Connection] = WeakSet()
+        self._connections: list[Connection] = []  # The compiled class has no weak references.
         self._bootstrapped: Connection | None = None
         # Connection to the controller of a cluster with ZooKeeper. Its responses can take long, so it has its own.
         self._controller: Connection | None = None
@@ -201,7 +200,7 @@ class Cluster:
         """
         if brokers != self._brokers:
             left = {format_address(*address) for node, address in self._brokers.items() if node not in brokers}
-            for connection in list(self._connections):
+            for connection in self._connections:
                 if connection.address in left and connection.pending and connection is not witness:
                     connection.give_up("has left its cluster", 0.0)
         self._brokers = brokers
@@ -533,7 +532,7 @@ class Cluster:
             dialer=self._dialer,
             share=self._share,
         )
-        self._connections.add(connection)
+        self._connections = [connection, *(each for each in self._connections if each.is_open)]
         try:
             if tls is not None:
                 expiry.SERVERS.note(self._trust, expiry.chain_of(connection.tls), connection.address)
