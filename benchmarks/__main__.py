@@ -16,6 +16,7 @@ from benchmarks.cases.gaps import gaps
 from benchmarks.cases.gateway import gateway
 from benchmarks.cases.grown import SHAPES, grown, grown_far, grown_far_replicas, grown_replicas
 from benchmarks.cases.headline import headline
+from benchmarks.cases.inbound import inbound
 from benchmarks.cases.life import life
 from benchmarks.cases.live import commits, latency, many
 from benchmarks.cases.peer import peer
@@ -58,6 +59,7 @@ CASES: dict[str, Callable[[Options], Result]] = {
     "set_aside": set_aside,
     "life": life,
     "remote_site": remote_site,
+    "inbound": inbound,
     "scale": scale,
     "gateway": gateway,
     "pipelining": pipelining,

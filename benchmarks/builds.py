@@ -44,3 +44,9 @@ def python_path_of(commit: str) -> str:
         (compiled / ".ready").touch()
     sources = f"{root / 'engine/src'}:{root / 'proto/src'}"
     return f"{compiled}:{sources}" if has_compiled() else sources
+
+
+def checked_out() -> str:
+    """Return the commit that is measured."""
+    command = ["git", "-C", str(Path(__file__).parent), "rev-parse", "--short=8", "HEAD"]
+    return subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip() or "unknown"

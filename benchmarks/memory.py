@@ -20,7 +20,7 @@ from confluent_kafka.admin._listoffsets import OffsetSpec
 from confluent_kafka.cimpl import NewTopic
 from kafka.record.default_records import DefaultRecordBatchBuilder
 
-from benchmarks import report
+from benchmarks import builds, report
 from benchmarks.baseline import Topic
 from benchmarks.results import LONG_RUN, Result
 from clusterlink_engine.devkit import guard, kafka
@@ -91,7 +91,8 @@ class _Writer:
 
 def _empty_result(minutes: int) -> Result:
     setup = (
-        f"{time.strftime('%Y-%m-%d')}, `python -m benchmarks.memory --minutes {minutes}`: Python modules, "
+        f"{time.strftime('%Y-%m-%d')}, commit {builds.checked_out()}, `python -m benchmarks.memory --minutes {minutes}`: "
+        "Python modules, "
         f"{os.cpu_count()} cores shared by all; {_PARTITIONS} partitions with full batches of {_VALUE_BYTES} B records, "
         f"and a source that always has {_AHEAD_BYTES // 1_000_000} MB more than the mirror; resident size of the engine."
     )

@@ -19,6 +19,8 @@ BROKER_LIMIT = "limit of the broker"
 KERNEL = "kernel only"
 DIRECT = "direct consumer"
 HEADLINE = "headline"
+EXTRAPOLATED = "extrapolated"
+"""Key in a run whose `copy_s` is extrapolated. The manual shows one significant digit of that."""
 LONG_RUN = "memory"
 """Case of `benchmarks.memory`. It has a row for each minute."""
 
@@ -76,6 +78,7 @@ _SUMMARY = (
         "copy_s",
     ),
     ("the same, 60 ms away", "grown_far/transactions of five", "copy_s"),
+    ("the same, 60 ms away, with 3 replicas", "grown_far_replicas/transactions of five", "copy_s"),
     ("200,000 records in four logs that start at offset 5 billion", "grown/starts at 5 billion", "copy_s"),
 )
 _NOT_COMPARED = {FETCH_ONLY, PRODUCE_ONLY, KERNEL, DIRECT, BROKER_LIMIT}
@@ -134,7 +137,7 @@ class Result:
         """Return the one table that the manual has of this case, and the notes."""
         keys = [key for key in COLUMNS if any(key in row for row in self.runs.values()) and not _DETAILS.fullmatch(key)]
         rows = [
-            [name, *(_cell(columns.get(key, []), key, has_range=key in _WITH_RANGE) for key in keys)]
+            [name, *(_brief_cell(columns, key, has_range=key in _WITH_RANGE) for key in keys)]
             for name, columns in self.runs.items()
             if not name.endswith(DIRECT)  # the added latency says how the others differ from it
         ]
@@ -191,11 +194,11 @@ def summary(known: Mapping[str, Result]) -> list[str]:
     for title, place, key in _SUMMARY:
         case, _, group = place.partition("/")
         names = [f"{group}: {row}" if group else row for row in copiers.values()]
-        medians = [known[case].median(name, key) if case in known else None for name in names]
+        cells = [_brief_cell(known[case].runs.get(name, {}), key) if case in known else "" for name in names]
         if key == "peak_mb":
             minutes = known[LONG_RUN].runs.values() if LONG_RUN in known else ()
-            medians[0] = max((value for minute in minutes for value in minute[key]), default=None)
-        rows.append([title, *("" if median is None else _cell([median], key) for median in medians)])
+            cells[0] = _cell(sorted(value for minute in minutes for value in minute[key])[-1:], key)
+        rows.append([title, *cells])
     return _table(["", *copiers], rows)
 
 
@@ -207,6 +210,12 @@ def load(file: Path) -> dict[str, Result]:
 def save(results: Mapping[str, Result], file: Path) -> None:
     """Write the results."""
     file.write_text(json.dumps({case: asdict(result) for case, result in results.items()}, indent=1) + "\n")
+
+
+def _brief_cell(columns: Mapping[str, list[float]], key: str, *, has_range: bool = False) -> str:
+    if key == "copy_s" and EXTRAPOLATED in columns:
+        return f"about {float(f'{statistics.median(columns[key]):.1g}'):,.0f}"
+    return _cell(columns.get(key, []), key, has_range=has_range)
 
 
 def _cell(values: list[float], key: str, *, has_range: bool = True) -> str:

@@ -91,8 +91,8 @@ class Options:
         libraries += ", the compiled engine" if builds.has_compiled() else ", no compiled engine"
         machine = f"Java {java.find().version}, {os.cpu_count()} cores shared by all"
         setup = (
-            f"{time.strftime('%Y-%m-%d')}, `make bench CASE={case}`: Kafka {self.kafka}, {libraries}, {machine}; {what}; "
-            f"medians of {self.runs} runs [lowest-highest]."
+            f"{time.strftime('%Y-%m-%d')}, commit {builds.checked_out()}, `make bench CASE={case}`: "
+            f"Kafka {self.kafka}, {libraries}, {machine}; {what}; medians of {self.runs} runs [lowest-highest]."
         )
         return Result(case, title, setup)
 

@@ -12,10 +12,9 @@ from benchmarks.clusters import TIMEOUT, ClusterPair, Endpoints, Topics, Unfinis
 from benchmarks.contenders import Copier, engine
 from benchmarks.contenders.franz_go import franz_go
 from benchmarks.contenders.mirror_maker import TUNED, mirror_maker
-from benchmarks.results import BROKER_LIMIT, ENGINE, FRANZ_GO, MM2_TUNED, Result
+from benchmarks.results import BROKER_LIMIT, ENGINE, EXTRAPOLATED, FRANZ_GO, MM2_TUNED, Result
 from benchmarks.running import Job, Options, Rows, rounds
 from clusterlink_engine.devkit.settings import Listener
-from clusterlink_engine.lifecycle.steps.tail_release import LIVE_TAIL
 from clusterlink_engine.model.properties import CHAINED_WRITES
 from clusterlink_proto import v1
 from tests.support.segments import Shape, batches, plant
@@ -101,7 +100,7 @@ class _Topic:
         """Return the measurements by row."""
         shape = self.shape
         ways: dict[str, Callable[[], dict[str, float]]] = {
-            ENGINE: self._by_engine,
+            **({ENGINE: self._by_engine} if shape.stride == 1 else {}),
             FRANZ_GO: partial(self._by_copier, franz_go(self.clusters, shape.codec)),
         }
         if self.options.mirror_maker:
@@ -117,9 +116,9 @@ class _Topic:
         return {row: partial(self._run, row, way) for row, way in rows.items()}
 
     def whole_copy(self) -> dict[str, Job]:
-        """Return the measurement of a compacted topic with its tail, which waits for the log cleaner."""
-        row = f"{SHAPES[self.name][0]}: {ENGINE}, with the tail, one run"
-        return {row: partial(self._run, row, partial(self._by_engine, with_tail=True))} if self.shape.stride > 1 else {}
+        """Return the measurement of a compacted topic until it is ACTIVE. That waits for the log cleaner, so it runs once."""
+        row = f"{SHAPES[self.name][0]}: {ENGINE}"
+        return {row: partial(self._run, row, self._by_engine)} if self.shape.stride > 1 else {}
 
     @property
     def _topics(self) -> Topics:
@@ -131,19 +130,18 @@ class _Topic:
         finally:
             self.clusters.delete(self.clusters.destination, self._topics)
 
-    def _by_engine(self, *, with_tail: bool = False, config: Mapping[str, str] | None = None) -> dict[str, float]:
-        tail = LIVE_TAIL if self.shape.stride > 1 and not with_tail else 0
+    def _by_engine(self, *, config: Mapping[str, str] | None = None) -> dict[str, float]:
         with engine.linked(self.endpoints, self.clusters.new_directory(), config) as (api, pid):
             asked = v1.EstimateCopyRequest(link=engine.LINK, source_topics=[self.name])
-            estimate = {} if tail else {"estimate_s": api.links.EstimateCopy(asked, timeout=TIMEOUT).seconds}
+            estimate = {"estimate_s": api.links.EstimateCopy(asked, timeout=TIMEOUT).seconds}
             began, used = time.monotonic(), measuring.usage(self.clusters, pid)
             engine.create_mirrors(api, self._topics)
-            if with_tail:
+            if self.shape.stride > 1:
                 get = partial(
                     api.mirror_topics.GetMirrorTopic, v1.GetMirrorTopicRequest(name=self.name), timeout=TIMEOUT
                 )
                 pair.wait(lambda: get().state == v1.MIRROR_TOPIC_STATE_ACTIVE, "the fillers are gone", 600, pause=0.5)
-            return estimate | self._watch(pid, (self.shape.end - tail) * self.shape.partitions, began, used)
+            return estimate | self._watch(pid, self.shape.end * self.shape.partitions, began, used)
 
     def _by_copier(self, copier: Copier, *, counts_start: bool = True) -> dict[str, float]:
         began, used = time.monotonic(), measuring.usage(self.clusters)
@@ -169,6 +167,7 @@ class _Topic:
         rest = (offsets - arrived) * (now - middle) / (arrived - before) if arrived < offsets else 0.0
         return {
             "copy_s": now - began + rest,
+            **({EXTRAPOLATED: 1.0} if rest else {}),
             "copier_core": 100 * used.copier / (now - began),
             "destination_core": 100 * used.destination / (now - began),
         }
@@ -181,6 +180,7 @@ class _Topic:
         self.clusters.create(self.clusters.destination, self._topics, replicas=self.endpoints.replicas)
         if shape.is_transactional:
             batch = next(batches(replace(shape, is_transactional=False)))
-            return {"copy_s": shape.batches / broker_limits.transactions_per_second(address, self.name, batch, seconds)}
+            rate = broker_limits.transactions_per_second(address, self.name, batch, seconds)
+            return {"copy_s": shape.batches / rate, EXTRAPOLATED: 1.0}
         rate = broker_limits.fillers_per_second(address, self.name, int(seconds * 1e7))
-        return {"copy_s": shape.end * shape.partitions / rate}
+        return {"copy_s": shape.end * shape.partitions / rate, EXTRAPOLATED: 1.0}

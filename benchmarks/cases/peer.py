@@ -14,18 +14,18 @@ from benchmarks.writing import Backlog
 _PARTITIONS = 8
 _RANDOM_PART = 0.42  # As in W2.
 _BATCHES = {
-    "128 KB, not compressed": (131_072, "none"),
-    "16 KB, lz4": (16_384, "lz4"),
-    "128 KB, zstd": (131_072, "zstd"),
+    f"{records:,} per batch, {codec}": (records * 1030, codec)
+    for codec in ("none", "gzip", "snappy", "lz4", "zstd")
+    for records in (1, 50, 1000)
 }
-_KEYS = ("records_s", *BY_SIZE[1:4], "start_s")
+_KEYS = ("records_s", BY_SIZE[1])
 
 
 def peer(options: Options) -> Result:
-    """Measure a first copy beside a tuned copier on franz-go, for three kinds of batches."""
+    """Measure a first copy beside a tuned copier on franz-go, for each codec and batches of 1 to 1,000 records."""
     count = int(options.gigabytes * 1e6 / 2)
     what = (
-        f"{count:,} records of 1000 B in {_PARTITIONS} partitions; batch sizes before compression; each copy is timed "
+        f"{count:,} records of 1000 B in {_PARTITIONS} partitions; each copy is timed "
         "from before its topic is created, with a running engine and a copier that starts"
     )
     result = options.result("peer", "A first copy beside franz-go", what)
@@ -38,9 +38,10 @@ def peer(options: Options) -> Result:
                 row: partial(_measure, row, source, copier)
                 for row, copier in zip(rows, (None, franz_go(clusters, codec)), strict=True)
             }
-            rounds(result, options.runs, jobs, warm_up=rows * 2 if not result.runs else rows[:1])
+            rounds(result, options.runs, jobs, warm_up=() if result.runs else rows * 2)
             source.delete()
-            result.notes.append(f"{batches}: {against_peer(result, *rows)}")
+            own, other = (result.median(row, "records_s") or 0.0 for row in rows)
+            result.add(rows[0], {"ratio": own / other if other else 0.0})
     return result
 
 

@@ -10,6 +10,7 @@ from benchmarks.clusters import SCRAM, TIMEOUT, Endpoints, Topics
 from clusterlink_engine.devkit.engine import EngineApi, EngineProcess
 from clusterlink_engine.state.keyring import new_key
 from clusterlink_proto import v1
+from clusterlink_proto.channel import Tls
 
 LINK = "benchmark"
 
@@ -49,7 +50,11 @@ def engine(
 
 
 def describe(
-    endpoints: Endpoints, directory: Path, state: str = "", settings: Mapping[str, Mapping[str, object]] | None = None
+    endpoints: Endpoints,
+    directory: Path,
+    state: str = "",
+    settings: Mapping[str, Mapping[str, object]] | None = None,
+    tls: Tls | None = None,
 ) -> MeasuredEngine:
     """Return an engine that is not started yet.
 
@@ -58,6 +63,7 @@ def describe(
         directory: Directory for its files.
         state: Name of its state topic; empty for a unique name that is derived from the directory.
         settings: Additional settings by section.
+        tls: Settings of its clients, if its API has TLS.
     """
     local: dict[str, object] = {}
     if endpoints.ca_pem:
@@ -69,7 +75,7 @@ def describe(
         "state": {"topic": state or f"_state-{directory.name}", **({"key": _STATE_KEY} if endpoints.scram else {})},
         **(settings or {}),
     }
-    return MeasuredEngine(endpoints.destination, directory, settings=sections)
+    return MeasuredEngine(endpoints.destination, directory, settings=sections, tls=tls)
 
 
 def first_copy(source: SourceTopic, endpoints: Endpoints, config: Mapping[str, str] | None = None) -> Copy:

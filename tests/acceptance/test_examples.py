@@ -113,6 +113,19 @@ def _destroy(terraform: Terraform, given: list[str]) -> None:
     terraform.run("destroy", "-json", "-auto-approve", "-input=false", *given)
 
 
+@pytest.mark.slow
+def test_active_active(terraform: Terraform, engine: RealEngine) -> None:
+    engine.create_source_topic("orders", 1)
+    _use(terraform, "active-active")
+    sites = {"site": "east", "other_site": "west", "other_bootstrap_servers": [engine.remote_bootstrap]}
+    given = variables({"engine_endpoint": engine.endpoint, **sites, "topics": ["orders"], "groups": ["billing"]})
+    terraform.apply(*given)
+    assert terraform.plan(*given).code == 0
+    (moving,) = EngineClient(engine.endpoint).get_link("from-west").consumer_offset_sync.group_filters
+    assert (moving.name, moving.remote_prefix) == ("billing", "east.")
+    _destroy(terraform, given)
+
+
 def test_every_example_is_formatted_and_has_a_readme() -> None:
     listed = (EXAMPLES / "README.md").read_text()
     for example in (entry for entry in EXAMPLES.iterdir() if entry.is_dir()):

@@ -85,7 +85,7 @@ def test_an_outage_is_no_drift_and_a_forgotten_failover_is(repository, start_clu
     repo.provider_settings = STRICT + OPERATORS
     repo.create(_filters(topic_name))
     repo.source.nodes[0].kill()
-    wait_until(lambda: "does not respond" in repo.engine.run("status", code=1).stdout, "the outage")
+    wait_until(lambda: repo.engine.state(topic_name) == "SOURCE_UNAVAILABLE", "the outage")
     assert (repo.plan().code, repo.warnings(ATTENTION)) == (0, [])
     repo.engine.run("failover", "link", "--yes")
     assert (repo.plan().code, repo.warnings(ATTENTION)) == (0, [])

@@ -76,7 +76,8 @@ def _play(repo, edit, change, is_change_first):
     theirs = operate() if is_change_first else None
     planned = repo.plan("-out=saved.tfplan")
     theirs = theirs or operate()
-    is_applied = planned.code != 1 and repo.run("apply", "-json", "saved.tfplan", check=False).code == 0
+    applied = planned if planned.code == 1 else repo.run("apply", "-json", "saved.tfplan", check=False)
+    is_applied = applied.code == 0
     after = _values(repo.engine, repo.name)
     if is_change_first and planned.code != 1:
         # The plan has seen the change. It may repair drift, but never shortens a retention or undoes a move for that.
@@ -87,7 +88,7 @@ def _play(repo, edit, change, is_change_first):
         assert (after, is_applied) == ((theirs, False) if change in _DECISIVE or planned.code == 1 else ({}, True))
     else:
         assert after[changed] == theirs[changed] or (edit, change) == ("promote", "pause")
-        assert is_applied or after == theirs
+        assert is_applied or after == theirs, applied.diagnostics()
 
 
 @pytest.mark.timeout(1800)
@@ -109,7 +110,14 @@ def test_no_change_between_plan_and_apply_is_undone(repository, start_engine, to
 
 @pytest.mark.slow_except("remove topic/failover")
 @pytest.mark.parametrize(
-    "case", ["remove topic/failover", "remove all/reverse", "property/limit", "link retention/link retention"]
+    "case",
+    [
+        "remove topic/failover",
+        "remove all/reverse",
+        "property/limit",
+        "link retention/link retention",
+        "link retention/limit",
+    ],
 )
 def test_the_worst_orders(repository, case):
     _play(repository(), *case.split("/"), is_change_first=False)
@@ -200,7 +208,10 @@ def test_the_advice_for_a_retention_works(repository, topic_name, settings, owne
         repo.engine.run("link", "update", "link", "--config", "mirror.topic.retention.ms=2592000000")
     else:
         repo.engine.run("mirror", "update", topic_name, "--retention", "30d")
-    advice = repo.plan().error("a shorter retention deletes records", "and then change them back")["detail"]
+    if settings and owner == "link":  # Operators own the values of a link.
+        (advice,) = (each["detail"] for each in repo.plan().diagnostics("warning"))
+    else:
+        advice = repo.plan().error("a shorter retention deletes records", "and then change them back")["detail"]
     for attributes in ({owner: re.search(r"retention_ms = \d+", advice)[0]}, week):
         repo.declare(**attributes)
         repo.apply()

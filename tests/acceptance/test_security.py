@@ -9,12 +9,14 @@ import pytest
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
+from clusterlink_proto.channel import Tls
 from clusterlink_provider.engine_client import EngineClient
 from tests.acceptance.engine import RealEngine
 from tests.acceptance.resident import ResidentProvider
 from tests.acceptance.terraform import Terraform, blamed
 from tests.support import produce, topics, ways
 from tests.support.compare import assert_mirrors
+from tests.support.connectors import Inbound
 from tests.support.engine import EngineProcess
 from tests.support.token_server import TokenServer
 from tests.support.tunnel_proxy import TunnelProxy
@@ -256,11 +258,12 @@ def test_the_example_with_tokens(
 
 
 @pytest.mark.slow
-def test_the_example_with_a_proxy(terraform: Terraform, secured: KafkaCluster, engine: RealEngine) -> None:
-    """The example is applied, gets another proxy, and fails over without one."""
-    name = "by-proxy"
+def test_the_example_of_an_inbound_link(start_engine, resident, secured, tmp_path) -> None:
+    """The example is applied before its connector has started, and fails over without it."""
+    name, inbound, servers = "inbound", Inbound(tmp_path), secured.servers("SASL_SSL")
+    engine = start_engine(settings={"api": inbound.api}, tls=Tls(ways.AUTHORITY.pem))
+    terraform = Terraform(tmp_path / "work", tmp_path / "no-plugins", engine.endpoint, resident.reattach)
     topics.create(secured.bootstrap_servers, name)
-    engine.source_topics.append(name)
     produce.write(secured.bootstrap_servers, name, produce.varied(100))
     for file in (Path(__file__).parents[2] / "examples" / "terraform" / "hybrid-cloud").glob("*.tf"):
         shutil.copy(file, terraform.directory)
@@ -268,22 +271,27 @@ def test_the_example_with_a_proxy(terraform: Terraform, secured: KafkaCluster, e
     terraform.environment["TF_VAR_password"] = RIGHT
     values = {
         "engine_endpoint": engine.endpoint,
-        "source_bootstrap_servers": json.dumps([secured.servers("SASL_SSL")]),
+        "engine_ca_pem": ways.AUTHORITY.pem,
+        "connector_token_sha256": inbound.sha256,
+        "source_bootstrap_servers": json.dumps([servers]),
         "source_ca_pem": ways.AUTHORITY.pem,
         "topics": json.dumps([name]),
     }
-    given = [f"-var={key}={value}" for key, value in values.items()]
-    port = secured.nodes[0].ports["SASL_SSL"]
-    with TunnelProxy({("127.0.0.1", port): port}) as proxy:
-        terraform.apply(*given, f"-var=proxy_url={proxy.url('socks5')}")
-        _wait_until_caught_up(secured, engine, name)
-        given.append(f"-var=proxy_url={proxy.url('http')}")
-        assert terraform.apply(*given).actions == {"clusterlink_link.data_center": "update"}
+    given, address = (
+        [f"-var={key}={value}" for key, value in values.items()],
+        f'clusterlink_mirror_topic.mirrored["{name}"]',
+    )
+    assert "has not connected yet" in terraform.apply(*given).output
+    assert terraform.plan(*given).code == 0
+    with inbound.connector(servers, link="from-data-center"):
+        wait_until(lambda: terraform.plan(*given).actions.get(address) == "create", "the first contact")
+        terraform.apply(*given)
+        engine.wait_until_caught_up(name, secured)
+        terraform.refresh(*given)
         assert terraform.plan(*given).code == 0
-        assert proxy.asked
     given.append("-var=data_center_is_lost=true")
     terraform.apply(*given)
-    assert terraform.state[f'clusterlink_mirror_topic.mirrored["{name}"]']["observed_status"] == "STOPPED"
+    assert terraform.state[address]["observed_status"] == "STOPPED"
     terraform.run("destroy", "-json", "-auto-approve", "-input=false", *given)
 
 

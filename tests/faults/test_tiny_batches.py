@@ -35,7 +35,7 @@ def _written(bootstrap: str, topic: str) -> Iterator[None]:
             produce.write(
                 bootstrap,
                 topic,
-                produce.varied(400, _PARTITIONS, seed),
+                produce.random_bytes(400, 100, _PARTITIONS, seed),
                 settings={"batch.num.messages": 1, "linger.ms": 0},
             )
 

@@ -219,6 +219,7 @@ def test_an_adoption_compares_everything_and_deletes_nothing(
     engine.create_link("link", old.bootstrap_servers)
 
     assert "adopt it (--adopt" in engine.run("mirror", "create", first, "--link", "link", code=1).stderr
+    assert "removed" not in engine.run("mirror", "create", first, "--link", "link", "--adopt", "--dry-run").stderr
     assert "ACTIVE" in engine.run("mirror", "create", first, "--link", "link", "--adopt").stdout
     assert "differs at offset 0" in engine.run("mirror", "create", shifted, "--link", "link", "--adopt", code=1).stderr
     assert "at offset 9 (value)" in engine.run("mirror", "create", inside, "--link", "link", "--adopt", code=1).stderr

@@ -196,7 +196,7 @@ def _stop(command, before, now, scene):
         return
     if (now.state == "FAILED" and command.printed.code != 0) or before.is_stopped:
         return
-    if command.options.direction == ("LOCAL_TO_REMOTE" if before.is_reversed else "REMOTE_TO_LOCAL"):
+    if vars(command.options).get("direction") == ("LOCAL_TO_REMOTE" if before.is_reversed else "REMOTE_TO_LOCAL"):
         yield from ["it was reversed again"] * (now.source != before.source and not before.is_pending)
         return
     if command.name == "mirror promote":

@@ -50,7 +50,7 @@ _VALUES: Mapping[str, "st.SearchStrategy[Any]"] = {
     "mirror_start_offset": st.sampled_from(["earliest", "latest", "2026-01-31T00:00:00Z"]),
     "interval_ms": st.sampled_from([1000, 5000, 30_000, 2**40]),
     "include": _set(st.sampled_from(["retention.ms", "cleanup.policy", "max.message.bytes"])),
-    "group_filters": _set(_FILTER),
+    "group_filters": _set(_FILTER.map(lambda entry: entry | {"remote_prefix": None})),
     "auto_create_mirror_topics.filters": _set(_FILTER),
     "acl_sync.filters": _set(_ACL_FILTER),
     "config": st.dictionaries(

@@ -78,8 +78,6 @@ PROGRAMS: dict[str, Debian | Conda | Library] = {
     "prometheus": Debian("prometheus"),
     "promtool": Debian("prometheus"),
     "ps": Debian("procps"),
-    "ssh": Debian("openssh-client"),
-    "sshd": Debian("openssh-server"),
     "systemd-analyze": Debian("systemd"),
     "conftest": Conda("conftest", "0.68.0"),
     "docker-compose": Conda("docker-compose", "5.5.1"),

@@ -19,13 +19,13 @@ from clusterlink_engine.state import records
 from clusterlink_proto import v1
 from clusterlink_proto.link.field import Field, Kind
 from clusterlink_proto.link.security import SASL_MECHANISMS, SECURITY_PROTOCOLS
-from clusterlink_proto.link.table import FIELDS, LINK, REMOTE_CLUSTER, SASL
+from clusterlink_proto.link.table import FIELDS, GROUP_FILTER, LINK, NAME_FILTER, REMOTE_CLUSTER, SASL
 
 # Fields of the messages that only the engine fills.
 _REPORTED = {
     "Link": {
         *("link_id", "state", "state_since", "error", "error_message", "mirror_topic_count", "tasks"),
-        *("gap_filling", "write_guard", "validation_note", "consequences", "is_managed_by_terraform"),
+        *("gap_filling", "gap_writes", "write_guard", "validation_note", "consequences", "is_managed_by_terraform"),
     },
     "TopicConfigSync": {"include_is_default"},
 }
@@ -62,6 +62,11 @@ def _groups(fields: tuple[Field, ...], message: Any, model: type[BaseModel]) -> 
             yield from _groups(field.fields, message.fields_by_name[field.name].message_type, inner)
 
 
+def _with_shared(fields):
+    """Return the fields of a message. Filters of topics share theirs with those of groups."""
+    return GROUP_FILTER if fields is NAME_FILTER else fields
+
+
 _for_each_group = pytest.mark.parametrize(
     ("fields", "message", "model"), list(_groups(LINK, v1.Link.DESCRIPTOR, LinkSpec))
 )
@@ -73,12 +78,12 @@ def test_the_message_has_the_fields_of_the_table(
 ) -> None:
     chosen = (field for field in message.fields if field.name not in _REPORTED.get(message.name, ()))
     found = {field.name: (field.type, field.is_repeated) for field in chosen}
-    assert found == {field.name: _TYPES[field.kind] for field in fields}
+    assert found == {field.name: _TYPES[field.kind] for field in _with_shared(fields)}
 
 
 @_for_each_group
 def test_the_model_has_the_fields_of_the_table(fields: tuple[Field, ...], message: Any, model: type[BaseModel]) -> None:
-    assert model.model_fields.keys() == {stored_path(field.name) for field in fields}
+    assert model.model_fields.keys() == {stored_path(field.name) for field in _with_shared(fields)}
     for field in fields:
         declared = model.model_fields[stored_path(field.name)]
         assert declared.repr != field.secret, field.name

@@ -76,6 +76,9 @@ api:
   clientCaSecret: ""
   # Callers. `clusterlink token new NAME --role ROLE` prints a token and the entry for this list.
   tokens: []
+  # Whether `clusterlink connect` can reach the pods, at port 7174 of the Service. INBOUND links
+  # need that.
+  connectors: false
 
 # Service for the API and the console. It exists if the API has a certificate.
 service:

@@ -155,6 +155,9 @@ class Api(Values):
     tokens: tuple[Token, ...] = ()
     """Callers. `clusterlink token new NAME --role ROLE` prints a token and the entry for this list."""
 
+    connectors: bool = False
+    """Whether `clusterlink connect` can reach the pods, at port 7174 of the Service. INBOUND links need that."""
+
 
 class Service(Values):
     """Service for the API and the console. It exists if the API has a certificate."""

@@ -1,4 +1,4 @@
-# Mirrors topics from a data center that accepts no connections, through a tunnel that it opens.
+# Mirrors topics from a data center that accepts no connections, through `clusterlink connect`.
 
 terraform {
   required_version = ">= 1.11"
@@ -12,16 +12,18 @@ terraform {
 
 provider "clusterlink" {
   endpoint = var.engine_endpoint
+  tls      = { ca_pem = var.engine_ca_pem }
 }
 
 resource "clusterlink_link" "data_center" {
-  name = "from-data-center"
+  name            = "from-data-center"
+  connection_mode = "INBOUND"
 
   remote_cluster = {
-    bootstrap_servers = var.source_bootstrap_servers
-    security_protocol = "SASL_SSL"
-    proxy             = { url = var.proxy_url }
-    tls               = { ca_pem = var.source_ca_pem }
+    connector_token_sha256 = var.connector_token_sha256
+    bootstrap_servers      = var.source_bootstrap_servers
+    security_protocol      = "SASL_SSL"
+    tls                    = { ca_pem = var.source_ca_pem }
 
     sasl = {
       mechanism           = "SCRAM-SHA-512"

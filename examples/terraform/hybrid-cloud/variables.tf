@@ -4,14 +4,19 @@ variable "engine_endpoint" {
   default     = "127.0.0.1:7171"
 }
 
-variable "proxy_url" {
-  description = "Proxy to the data center, as the engine reaches it."
+variable "engine_ca_pem" {
+  description = "CA certificates (PEM) of the engine; null for the CAs that this machine trusts."
   type        = string
-  default     = "socks5://127.0.0.1:1080"
+  default     = null
+}
+
+variable "connector_token_sha256" {
+  description = "Hash that `clusterlink token new NAME --connector` prints."
+  type        = string
 }
 
 variable "source_bootstrap_servers" {
-  description = "Broker addresses (host:port) of a SASL_SSL listener, as the proxy reaches them."
+  description = "Broker addresses (host:port) of a SASL_SSL listener, as `clusterlink connect` reaches them."
   type        = set(string)
 }
 

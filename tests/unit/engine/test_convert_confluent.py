@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from clusterlink_engine.convert import files
+from clusterlink_engine.convert import files, terraform
 from clusterlink_engine.convert.draft import ConvertError, Draft, MirrorTopicDraft
 from clusterlink_proto import v1
 from tests.support import commands
@@ -97,7 +97,18 @@ def test_the_halves_of_a_source_initiated_link_become_one() -> None:
     )
     (draft,) = _drafts(source, _resource("Destination", mirrorTopics=[{"name": "orders"}]))
     assert draft.link.remote_cluster == v1.RemoteCluster(bootstrap_servers=["a.example:9093"], security_protocol="SSL")
-    assert draft.topics == [MirrorTopicDraft("orders")]
+    assert (draft.topics, draft.link.connection_mode) == ([MirrorTopicDraft("orders")], "INBOUND")
+    assert "remote_cluster.connector_token_sha256" in draft.inputs
+
+
+def test_a_link_between_two_active_sites_lets_its_groups_move() -> None:
+    lines = "bootstrap.servers=w.example:9092", "link.mode=BIDIRECTIONAL", "cluster.link.prefix=west."
+    filters = json.dumps({"groupFilters": [{"name": "*", "patternType": "LITERAL", "filterType": "INCLUDE"}]})
+    (draft,) = _drafts(
+        "\n".join([*lines, "consumer.offset.sync.enable=true", f"consumer.offset.group.filters={filters}"])
+    )
+    assert (draft.link.topic_prefix, draft.link.mode) == ("west.", v1.LINK_MODE_UNSPECIFIED)
+    assert "remote_prefix = var.file0_remote_prefix" in " ".join(terraform.render([draft]).split())
 
 
 def test_each_half_of_a_bidirectional_link_with_topics_gets_its_engine() -> None:

@@ -4,7 +4,7 @@ from collections.abc import Collection
 from contextlib import nullcontext
 from types import SimpleNamespace
 from typing import Any, cast
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -153,7 +153,7 @@ async def test_groups_are_not_read_while_some_of_them_have_no_coordinator() -> N
         return {name: TopicInfo(name, "1", partitions, 0) for name in names}
 
     with pytest.raises(ClusterUnavailableError, match="1 partitions of __consumer_offsets on the remote cluster"):
-        await committed_offsets(cast("Any", SimpleNamespace(side=Side.REMOTE, topics=topics)), "t")
+        await committed_offsets(cast("Any", Mock(side=Side.REMOTE, topics=topics)), "t")
 
 
 async def test_a_source_that_has_just_returned_loads_its_groups_first(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -169,7 +169,7 @@ async def test_a_source_that_has_just_returned_loads_its_groups_first(monkeypatc
         topic_groups, "fetch_offsets", AsyncMock(return_value=({"g": {("t", 0): Committed(5, "")}}, {}))
     )
     metadata = AsyncMock(return_value=SimpleNamespace(brokers={1: None}))
-    cluster: Any = SimpleNamespace(side=Side.REMOTE, topics=AsyncMock(return_value={}), metadata=metadata)
+    cluster: Any = Mock(side=Side.REMOTE, topics=AsyncMock(return_value={}), metadata=metadata)
     assert await committed_offsets(cluster, "t") == {"g": {0: Committed(5, "")}}
 
 

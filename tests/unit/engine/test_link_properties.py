@@ -37,6 +37,8 @@ VALUES = {
     "cluster.link.prefix": "p.",
     "cluster.link.paused": "true",
     "link.mode": "BIDIRECTIONAL",
+    "connection.mode": "INBOUND",
+    "connector.token.sha256": "ab" * 32,
     "deletion.protection": "true",
     "mirror.topic.retention.ms": "-1",
     "acl.sync.enable": "true",
@@ -60,9 +62,10 @@ def test_every_property_comes_out_as_it_went_in() -> None:
     link = v1.Link(name="x")
     fields = put(link, VALUES)
     assert fields == [
-        *("acl_sync", "auto_create_mirror_topics", "config", "consumer_offset_sync", "deletion_protection"),
-        *("mirror_start_offset", "mode"),
-        *("paused", "remote_cluster.bootstrap_servers", "remote_cluster.proxy", "remote_cluster.sasl"),
+        *("acl_sync", "auto_create_mirror_topics", "config", "connection_mode", "consumer_offset_sync"),
+        *("deletion_protection", "mirror_start_offset", "mode"),
+        *("paused", "remote_cluster.bootstrap_servers", "remote_cluster.connector_token_sha256"),
+        *("remote_cluster.proxy", "remote_cluster.sasl"),
         *("remote_cluster.security_protocol", "remote_cluster.tls", "retention_ms"),
         *("topic_config_sync", "topic_prefix"),
     ]

@@ -328,12 +328,11 @@ async def test_no_file_is_opened_and_no_variable_is_read(tmp_path: Path, monkeyp
         ({"configs": configs({"acl.sync.enable": SECRET})}, "expected true or false"),
         ({"configs": configs({"ssl.key.password": SECRET})}, "does not decrypt"),
         ({"configs": configs({"link.mode": "SOURCE"})}, "SOURCE is not supported"),
-        ({"configs": configs({"connection.mode": "INBOUND"})}, "INBOUND is not supported"),
         ({"destination_cluster_id": "west"}, "Source-initiated"),
         ({"configs": configs({"acl.filters": '{"aclFilters": []}' + " " * 200_000})}, "at most 196,608"),
         (b" " * 600_000, "api.max_message_bytes"),
     ],
-    ids=range(14),
+    ids=range(13),
 )
 async def test_bad_input_gets_an_error_without_its_values(body: Any, said: str) -> None:
     async with served() as rest:
@@ -431,3 +430,11 @@ async def test_a_new_mirror_topic_has_the_name_and_the_retention_of_the_request(
             )
         ]
         assert (await rest("POST /links/dr/mirrors", body, Content_Type="text/plain")).status == 400
+
+
+async def test_an_inbound_link_is_created() -> None:
+    async with served() as rest:
+        given = configs({"connection.mode": "inbound", "connector.token.sha256": "ab" * 32})
+        assert (await rest("POST /links?link_name=dr", {"configs": given})).status == 201
+        (link,) = (one.link for one in rest.commands)
+        assert (link.connection_mode, link.remote_cluster.connector_token_sha256) == ("INBOUND", "ab" * 32)

@@ -56,7 +56,7 @@ class _Topics:
     """The topics of a cluster that responds to deletions, and questions for log ends, with an error while there is one."""
 
     limits = None
-    cluster = SimpleNamespace(topics=AsyncMock(return_value={}))
+    cluster = Mock(topics=AsyncMock(return_value={}))
 
     def __init__(self, error: Exception | None) -> None:
         self.error = error

@@ -46,6 +46,7 @@ def remote(protocol: Any, sasl: Any = None, tls: Any = None) -> Object:
         "sasl": sasl,
         "tls": tls,
         "proxy": None,
+        "connector_token_sha256": None,
     }
 
 

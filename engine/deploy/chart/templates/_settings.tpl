@@ -39,6 +39,9 @@ The settings of the engine: those that follow from the values, and over them `se
 {{- $_ := set $files "client_ca_file" (printf "%s/api-clients/ca.crt" $place) }}
 {{- end }}
 {{- $_ := set $all "api" (dict "listen" (printf "%s:7171" .Values.listenAddress) "tls" $files "tokens" .Values.api.tokens) }}
+{{- if .Values.api.connectors }}
+{{- $_ := set $all.api "connector_listen" (printf "%s:7174" .Values.listenAddress) }}
+{{- end }}
 {{- end }}
 {{- if include "clusterlink.peersSecret" . }}
 {{- $files := dict "certificate_file" (printf "%s/peers/tls.crt" $place) "key_file" (printf "%s/peers/tls.key" $place) "ca_file" (printf "%s/peers/ca.crt" $place) }}

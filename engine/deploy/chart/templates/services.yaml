@@ -41,6 +41,10 @@ spec:
     - name: api
       port: 7171
       targetPort: api
+    {{- if .Values.api.connectors }}
+    - name: connectors
+      port: 7174
+    {{- end }}
     - name: http
       port: 7172
       targetPort: http

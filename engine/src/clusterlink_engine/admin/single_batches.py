@@ -25,9 +25,9 @@ _SCAN_BYTES = 1024 * 1024
 # Bytes of a partition in a joint request, and the same if only one batch is wanted. A larger batch takes its own request.
 _JOINT_BYTES, _HEADER_BYTES = 128 * 1024, 16 * 1024
 
-# Such requests of a cluster at the same time.
+# Such requests to a broker at the same time.
 _ALONE = 32
-_alone: WeakKeyDictionary[Cluster, asyncio.Semaphore] = WeakKeyDictionary()
+_alone: WeakKeyDictionary[Cluster, dict[int, asyncio.Semaphore]] = WeakKeyDictionary()
 
 # Offset and length, with which each batch begins in every format.
 _LOG_OVERHEAD = 12
@@ -78,7 +78,7 @@ async def fetch_jointly(
     if (entry := await requests.ask(f"{at.topic}/{at.partition}", (at, min(size, _JOINT_BYTES)))) is not None:
         return entry.error, entry
     # Only the first batch of a response may exceed the size limit.
-    async with _alone.setdefault(cluster, asyncio.Semaphore(_ALONE)):
+    async with _alone.setdefault(cluster, {}).setdefault(node, asyncio.Semaphore(_ALONE)):
         return await _fetch_at(await cluster.controlled(node, fetch.API_KEY), at, size, isolation)
 
 

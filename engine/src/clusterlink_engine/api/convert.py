@@ -101,9 +101,14 @@ def _wanted(field: Field, value: Any, at: str) -> Any:
     if field.kind is Kind.FILTERS:
         of_topics = at == "link.auto_create_mirror_topics.filters"
         found = {
-            make_filter(entry.name, entry.pattern_type, entry.filter_type, at, of_topics=of_topics) for entry in value
+            make_filter(entry.name, entry.pattern_type, entry.filter_type, at, of_topics=of_topics).model_copy(
+                update={"remote_prefix": entry.remote_prefix}
+            )
+            for entry in value
         }
-        return sorted(found, key=attrgetter("name", "pattern_type", "filter_type"))
+        if of_topics and any(entry.remote_prefix for entry in found):
+            raise InvalidArgumentError("Only filters for groups have `remote_prefix`; remove it.", field=at)
+        return sorted(found, key=attrgetter("name", "pattern_type", "filter_type", "remote_prefix"))
     if field.kind is Kind.TEXTS:
         return sorted(value)
     if field.kind is Kind.MAP:

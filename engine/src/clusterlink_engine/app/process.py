@@ -18,6 +18,7 @@ from clusterlink_engine.admin.topic_admin import TopicAdmin
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.api.audit import current_caller
 from clusterlink_engine.api.calls import LeaseStatus
+from clusterlink_engine.api.certificates import Certificates
 from clusterlink_engine.api.listeners import is_taken
 from clusterlink_engine.api.peers.service import Following, Peers
 from clusterlink_engine.api.peers.transport import PeerTransport
@@ -36,6 +37,7 @@ from clusterlink_engine.coordination.takeover_watch import TakeoverWatch
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.events.topic import EventTopic
+from clusterlink_engine.inbound.hub import Hub
 from clusterlink_engine.leader.access import LeaderAccess
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.lifecycle.topic_watcher import TopicWatcher
@@ -213,6 +215,10 @@ class Process:
         )
         site = Site(settings, self._server.calls.execute, self._metrics, self._is_ready, self._journal.add)
         self._web = web_server(settings, site.app)
+        self._hub: Hub | None = None
+        if settings.api.connector_listen and settings.api.tls is not None and not self._site:
+            tls = Certificates(settings.api.tls.model_copy(update={"client_ca_file": None}), "api.tls")
+            self._hub = Hub(settings.api.connector_listen, tls.server_context, lambda: self._local_worker.view.links)
 
     async def start(self) -> None:
         """Start the process. Return when it leads or follows the leader."""
@@ -234,6 +240,8 @@ class Process:
         if not self._site:
             await self._retries.repeat(self._provisioner.ensure)
         await self._server.start()
+        if self._hub is not None:
+            await self._hub.start()
         if not self._site:  # The state has the secrets of all links.
             records = await self._retries.repeat(lambda: self._state_topic.read(_STATE_SECONDS))
             await remove_dead_members(records, self._membership)
@@ -455,5 +463,7 @@ class Process:
         await self._membership.leave()  # Now other processes may take over.
         await self._server.stop()
         await self._web.stop()
+        if self._hub is not None:
+            self._hub.close()
         await self._state_topic.close()  # Last, because the other parts may have stored their state until now.
         self._cluster.close()

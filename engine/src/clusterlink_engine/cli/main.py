@@ -167,6 +167,7 @@ _COMMANDS = (
     ("health", "check whether the engine responds", _of("health")),
     ("serve", "run the engine", _of("serve")),
     ("gateway", "run a gateway, through which the clients of a route reach its cluster", _of("route.gateway")),
+    ("connect", "open the connections of an INBOUND link, from the site of its source", _of("connect")),
     ("token", "create API tokens", _of("token")),
     ("state-key", "create keys that encrypt the secrets in the state topic", _state_key),
     ("convert", "print Terraform for the files of MirrorMaker 2 or Cluster Linking", _of("convert")),

@@ -26,6 +26,7 @@ def add(parser: Parser) -> None:
     )
     new.add_argument("name", help="name of the caller that will use the token")
     new.add_argument("--role", choices=list(Role), default=Role.VIEWER, help="role of the caller (default: viewer)")
+    new.add_argument("--connector", action="store_true", help="make the token for `clusterlink connect` instead")
     new.set_defaults(run=run)
 
 
@@ -38,6 +39,12 @@ def run(options: argparse.Namespace) -> int:
         print_error(f'"{options.name}" is not a valid name; use up to 100 letters, digits and the characters _ . @ -')
         return 2
     print(text)
+    if options.connector:
+        print(
+            f'Store the token now. Give the link this value:\n\nconnector_token_sha256 = "{token.sha256}"',
+            file=sys.stderr,
+        )
+        return 0
     entry = token.model_dump(mode="json")
     fields = ", ".join(f"{key} = {json.dumps(value)}" for key, value in entry.items())
     print(

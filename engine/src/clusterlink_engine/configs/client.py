@@ -23,12 +23,14 @@ _FILES = (*_TRUST_FILES, *_KEY_FILES, _SEPARATE_KEY_FILE, logins.KEYTAB_FILE)
 _OF_STORES = frozenset(
     {_KEY_PASSWORD, *(f"ssl.{kind}store.{part}" for kind in ("trust", "key") for part in ("password", "type"))}
 )
-_JUDGED = frozenset({*_HANDLERS, *names.UNSAFE_TO_IGNORE, "connection.mode", "ssl.enabled.protocols"})
+_JUDGED = frozenset({*_HANDLERS, *names.UNSAFE_TO_IGNORE, "ssl.enabled.protocols"})
 _TAKEN = frozenset({*NAMES, *_FILES, *_OF_STORES, jaas.KEY})
 
 _MAX_PROBLEMS = 20
 _MSK_REGION = re.compile(r"\.kafka(?:-serverless)?\.([a-z0-9-]{1,40})\.amazonaws\.com")
-_SOURCE_INITIATED = "links are opened by the destination; for a source behind a firewall, set proxy.url"
+_SOURCE_INITIATED = (
+    "`clusterlink connect` replaces that half of a link; create the other half with connection.mode=INBOUND"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,7 +139,7 @@ def _sorted_out(given: Mapping[str, str], result: Translation) -> dict[str, str]
 def _objection(name: str, value: str) -> str | None:
     """Return why a known setting cannot be used with this value, or None if it can."""
     mode = as_meant(value).upper()
-    if (name, mode) in (("connection.mode", "INBOUND"), ("link.mode", "SOURCE")):
+    if (name, mode) == ("link.mode", "SOURCE"):
         return f"{mode} is not supported, because {_SOURCE_INITIATED}"
     if not value:
         return None

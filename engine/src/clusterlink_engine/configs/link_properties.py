@@ -33,7 +33,7 @@ _EXAMPLES = {
     TOPIC_FILTERS: '{"topicFilters": [{"name": "shop.", "patternType": "PREFIXED", "filterType": "INCLUDE"}]}',
     ACL_FILTERS: '{"aclFilters": [{"resourceFilter": {"resourceType": "TOPIC"}, "accessFilter": {"operation": "READ"}}]}',
 }
-_FILTER = {"name": "name", "patternType": "pattern_type", "filterType": "filter_type"}
+_FILTER = {"name": "name", "patternType": "pattern_type", "filterType": "filter_type", "remotePrefix": "remote_prefix"}
 _ACL_FILTER = {
     "resourceFilter": {"resourceType": "resource_type", "patternType": "pattern_type", "name": "resource_name"},
     "accessFilter": {
@@ -259,7 +259,14 @@ def _object(value: Any, keys: Iterable[str]) -> dict[str, Any]:
 
 def _filters_text(name: str, filters: Iterable[Any]) -> str:
     if name != ACL_FILTERS:
-        entries = [{key: getattr(entry, field) for key, field in _FILTER.items()} for entry in filters]
+        entries = [
+            {
+                key: getattr(entry, field)
+                for key, field in _FILTER.items()
+                if key != "remotePrefix" or entry.remote_prefix
+            }
+            for entry in filters
+        ]
     else:
         entries = [
             {part: {key: getattr(entry, field) for key, field in names.items()} for part, names in _ACL_FILTER.items()}

@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 
 from clusterlink_engine.configs import link_properties
 from clusterlink_engine.convert import link_settings, placeholders
-from clusterlink_engine.convert.draft import Draft, MirrorTopicDraft, Setting, Settings, link_name
+from clusterlink_engine.convert.draft import Draft, Input, MirrorTopicDraft, Setting, Settings, link_name
 from clusterlink_engine.convert.tree import Node
 from clusterlink_engine.model.names import is_topic_name
 from clusterlink_proto import v1
@@ -39,6 +39,13 @@ TOPICS = Feature(
 ACLS = Feature("acl.sync.enable", link_properties.ACL_FILTERS, "aclFilters", "--acl-filters-json-file", "acl_sync")
 FEATURES = (GROUPS, TOPICS, ACLS)
 
+_TOKEN = "remote_cluster.connector_token_sha256"  # noqa: S105 - the name of the attribute
+_OTHER_PREFIX = "other-site."
+_TWO_SITES = (
+    "This link copies to this site. Give the other site an engine with a link in the opposite direction. Its topic_prefix "
+    "is the remote_prefix of the group filters here."
+)
+
 
 def new_draft(name: str, target: str) -> Draft:
     """Return the draft for a link whose mirror topics exist already."""
@@ -64,9 +71,22 @@ def filters_setting(feature: Feature, entries: Node) -> Setting:
 
 def apply(draft: Draft, settings: Settings, defaults: Mapping[str, str]) -> list[str]:
     """Do what `link_settings.apply` does, and keep features off that select nothing in Cluster Linking."""
+    # Confluent's form of two active sites. Here each of them has a link of its own.
+    texts = {key: setting.text for key, setting in settings.items()}
+    if has_two_sites := texts.get("link.mode", "").upper() == "BIDIRECTIONAL" and bool(
+        texts.get("cluster.link.prefix")
+    ):
+        settings = {key: setting for key, setting in settings.items() if key != "link.mode"}
+        draft.notes.append(_TWO_SITES)
     if GROUPS.filters in settings:
-        settings = settings | {GROUPS.filters: _without_topic_types(draft, settings[GROUPS.filters])}
+        settings = settings | {
+            GROUPS.filters: _without_topic_types(draft, settings[GROUPS.filters], has_two_sites=has_two_sites)
+        }
     ignored = link_settings.apply(draft, settings, defaults)
+    for entry in draft.link.consumer_offset_sync.group_filters:
+        if entry.remote_prefix == _OTHER_PREFIX:
+            entry.remote_prefix = "<remote_prefix>"  # A placeholder becomes a variable.
+    _complete_inbound(draft)
     for feature in FEATURES:
         part = getattr(draft.link, feature.attribute)
         filters = part.group_filters if feature is GROUPS else part.filters
@@ -82,18 +102,36 @@ def apply(draft: Draft, settings: Settings, defaults: Mapping[str, str]) -> list
     return ignored
 
 
-def _without_topic_types(draft: Draft, setting: Setting) -> Setting:
+def _complete_inbound(draft: Draft) -> None:
+    if draft.link.connection_mode == "OUTBOUND":
+        draft.link.connection_mode = ""
+    if (
+        draft.link.connection_mode
+        and not draft.link.remote_cluster.connector_token_sha256
+        and _TOKEN not in draft.inputs
+    ):
+        draft.inputs[_TOKEN] = Input("Hash that `clusterlink token new NAME --connector` prints.")
+        draft.notes.append("Run `clusterlink connect` at the source, in place of the link's other half.")
+
+
+def _without_topic_types(draft: Draft, setting: Setting, *, has_two_sites: bool) -> Setting:
     """Keep the filters for groups that apply to the mirror topics of the destination, as all filters do here."""
     try:
         document = json.loads(setting.text)
         entries = document[GROUPS.json_key]
-        types = [entry.pop("topicTypes", None) or ["LOCAL"] for entry in entries]
-        kept = [entry for entry, own in zip(entries, types, strict=True) if "LOCAL" in "".join(own).upper()]
+        types = [entry.pop("topicTypes", None) or ["LOCAL", *["REMOTE"] * has_two_sites] for entry in entries]
+        kept = []
+        for entry, own in zip(entries, types, strict=True):
+            moves = (
+                has_two_sites and "REMOTE" in "".join(own).upper() and str(entry.get("filterType")).upper() != "EXCLUDE"
+            )
+            if moves or "LOCAL" in "".join(own).upper():
+                kept.append(entry | {"remotePrefix": _OTHER_PREFIX} if moves else entry)
     except (ValueError, RecursionError, LookupError, TypeError, AttributeError):
         return setting  # `link_settings` says what is wrong with it.
     if placeholders.find(str(types)):
         raise setting.unresolved()
-    if any(own != ["LOCAL"] for own in types):
+    if not has_two_sites and any(own != ["LOCAL"] for own in types):
         draft.notes.append(
             "Filters for groups have no topicTypes here. Those that applied only to remote mirror topics are left out."
         )
@@ -103,9 +141,8 @@ def _without_topic_types(draft: Draft, setting: Setting) -> Setting:
 def set_mode(draft: Draft, modes: Collection[str]) -> None:
     """Set the mode of a link from the values of `link.mode` and `connection.mode` that its halves have."""
     if "SOURCE" in modes or "INBOUND" in modes:
-        draft.notes.append(
-            "The source opened the connections of this link. Now the engine does, directly or by a proxy."
-        )
+        draft.link.connection_mode = "INBOUND"
+        _complete_inbound(draft)
     if "BIDIRECTIONAL" in modes and draft.link.topic_prefix:
         draft.notes.append("The link is not BIDIRECTIONAL, because such a link cannot have a topic prefix.")
     elif "BIDIRECTIONAL" in modes:

@@ -244,6 +244,8 @@ def _probe(draft: Draft) -> v1.Link:
     json_format.ParseDict(_filled(json_format.MessageToDict(link)), probe)
     # The connection is incomplete without its variables. `link_settings` has checked it.
     probe.remote_cluster.CopyFrom(v1.RemoteCluster(bootstrap_servers=["source:9092"]))
+    if link.connection_mode == "INBOUND":
+        probe.ClearField("connection_mode")
     if placeholders.find(link.mirror_start_offset):
         probe.ClearField("mirror_start_offset")
     for key, value in link.config.items():

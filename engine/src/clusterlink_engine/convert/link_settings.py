@@ -111,7 +111,12 @@ def _without_placeholders(draft: Draft, properties: Mapping[str, str], settings:
             continue
         kind = FIELDS[_PATHS[key]].kind
         structure = _FREE_PARTS[kind].sub("", text) if kind in _FREE_PARTS else ""
-        if placeholders.find(structure) or key in (_PROTOCOL, _MECHANISM, link_properties.SERVER_NAME):
+        if placeholders.find(structure) or key in (
+            _PROTOCOL,
+            _MECHANISM,
+            link_properties.SERVER_NAME,
+            "connection.mode",
+        ):
             parts = [name for name, value in _JSON_PAIR.findall(structure) if placeholders.find(value)]
             raise settings[key]._replace(name=": ".join([settings[key].name, *parts[:1]])).unresolved()
         if kind in _TYPES:

@@ -305,6 +305,7 @@ class Leader:
         self.status.start(self._tasks)
         self._tasks.start("comparing the clusters of links", self.readiness.run())
         self._tasks.start("listing older source topics", older_sources.add_missing(self.state))
+        self._tasks.start("identifying the clusters of inbound links", self.commands.links.identify_clusters())
         self._tasks.start("repairing mirror topics", self.commands.bulk_changes.repairs.keep())
         self._tasks.start("forgetting expired sets", self.sets.forget_gone())
         self._tasks.start("permissions", self.permissions.run())

@@ -39,7 +39,7 @@ async def groups_before_range(context: LeaderContext, mirror: MirrorTopic, *, ha
     topic = await source.topics.visible(mirror.source_topic)
     starts, ends = await both(source.topics.log_starts(topic), source.topics.stable_ends(topic))
     committed = await committed_offsets(source.cluster, topic.name, with_undecided=False)
-    committed |= await _start_offsets(source.cluster, topic.name)
+    committed = {**committed, **await _start_offsets(source.cluster, topic.name)}  # Other callers have the same result.
     groups = list(committed) if has_gateways else select(sync.group_filters, committed)
     for index, (*_, last) in sorted(mirror.diverged.items()):
         where = f"offset {last.end} of {mirror.name}-{index}, where a diverged range ends"

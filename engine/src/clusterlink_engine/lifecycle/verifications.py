@@ -282,13 +282,17 @@ class Verifications:
 
     async def _compare_all(self, verification: Verification) -> None:
         unreadable = 0
+        ahead: tuple[MirrorTopic, ...] = ()
         async with _comparing() as process:
             for number, name in enumerate(verification.names):
                 verification.current, verification.records_before = name, verification.records
-                ahead = ahead_of(
-                    number, lambda some: filter(None, map(self._state.mirrors.get, verification.names[some]))
+                ahead = (
+                    ahead_of(number, lambda some: filter(None, map(self._state.mirrors.get, verification.names[some])))
+                    or ahead
                 )
-                if await self._compare(verification, process, name, ahead):
+                is_readable = await self._compare(verification, process, name, ahead)
+                ahead = ahead if is_readable and name in verification.uncompared else ()  # The process has not got it.
+                if is_readable:
                     unreadable = 0
                     continue
                 unreadable += 1
@@ -310,7 +314,8 @@ class Verifications:
         job = Job(
             local=self._settings.local_cluster,
             aws_role_arns=self._settings.limits.aws_role_arns,
-            link=link,
+            # The other process has no hub of its own.
+            link=link.model_copy(update={"remote": link.remote.model_copy(update={"proxy": link.remote.security.via})}),
             mirror=mirror,
             ahead=ahead,
             options=Options(

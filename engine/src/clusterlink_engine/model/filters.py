@@ -3,6 +3,8 @@
 from collections.abc import Callable, Collection, Iterable
 from typing import Literal, NamedTuple
 
+from pydantic import SerializerFunctionWrapHandler, model_serializer
+
 from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.model.patterns import matcher
 from clusterlink_engine.model.stored import Stored
@@ -15,6 +17,12 @@ class Filter(Stored):
     name: str
     pattern_type: Literal["LITERAL", "PREFIXED", "REGEX"] = "LITERAL"
     filter_type: Literal["INCLUDE", "EXCLUDE"] = "INCLUDE"
+    remote_prefix: str = ""
+    """Only for groups that move between two active sites. See `sync.two_sites`."""
+
+    @model_serializer(mode="wrap")
+    def _as_earlier_engines_read_it(self, dump: SerializerFunctionWrapHandler) -> dict[str, str]:
+        return {name: value for name, value in dump(self).items() if value or name != "remote_prefix"}
 
 
 def select(filters: Collection[Filter], names: Iterable[str]) -> list[str]:
@@ -50,6 +58,17 @@ def named(filters: Collection[Filter]) -> set[str]:
     """Return the names that the filters select literally."""
     names = (entry.name for entry in filters if entry.pattern_type == "LITERAL" and entry.name != ANY)
     return set(select(filters, names))
+
+
+def remote_prefixes(filters: Collection[Filter], groups: Collection[str]) -> dict[str, str]:
+    """Return those of some groups that move between two sites, with the prefix that local topics have at the other one."""
+    excludes = [entry for entry in filters if entry.filter_type == "EXCLUDE"]
+    return {
+        name: entry.remote_prefix
+        for entry in filters
+        if entry.remote_prefix
+        for name in select([entry, *excludes], groups)
+    }
 
 
 def patterns_of(filters: Iterable[Filter]) -> list[str]:

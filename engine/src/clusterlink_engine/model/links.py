@@ -9,7 +9,7 @@ from clusterlink_engine.model.acls import AclFilter
 from clusterlink_engine.model.filters import Filter
 from clusterlink_engine.model.stored import Named, Stored
 from clusterlink_engine.security.connection import RemoteSecurity, Security, Tls
-from clusterlink_engine.security.proxy import Proxy
+from clusterlink_engine.security.proxy import Proxy, to_connectors
 from clusterlink_engine.security.sasl import Sasl
 from clusterlink_proto.link.table import FIELDS
 
@@ -50,13 +50,16 @@ class RemoteCluster(Stored):
     sasl: Sasl | None = None
     tls: Tls | None = None
     proxy: Proxy | None = None
+    connector_token_sha256: str = ""
+    """Set if and only if the link is INBOUND."""
 
     @property
     def security(self) -> Security:
         """Security settings for connections."""
-        if self.proxy is None:
+        proxy = self.proxy or to_connectors(self.connector_token_sha256)
+        if proxy is None:
             return Security(security_protocol=self.security_protocol, sasl=self.sasl, tls=self.tls)
-        return RemoteSecurity(security_protocol=self.security_protocol, sasl=self.sasl, tls=self.tls, proxy=self.proxy)
+        return RemoteSecurity(security_protocol=self.security_protocol, sasl=self.sasl, tls=self.tls, proxy=proxy)
 
 
 class TopicConfigSync(Stored):
@@ -103,6 +106,7 @@ class LinkSpec(Named):
 
     mode: LinkMode = LinkMode.DESTINATION
     """It can only change from DESTINATION to BIDIRECTIONAL."""
+    connection_mode: Literal["OUTBOUND", "INBOUND"] = "OUTBOUND"
     remote: RemoteCluster
     topic_prefix: str = ""
     """Immutable, and unique among the links unless it is empty. Empty if the mode is BIDIRECTIONAL."""

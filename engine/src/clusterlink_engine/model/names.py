@@ -69,3 +69,8 @@ def mirror_topic_name(prefix: str, source_topic: str, field: str) -> str:
 def is_internal(topic: str) -> bool:
     """Return whether a topic is internal to its cluster. By convention, the names of such topics begin with "_"."""
     return topic.startswith("_")
+
+
+def holds_schemas(topic: str) -> bool:
+    """Return whether a topic has the usual name of a schema registry's log, also with a prefix or a suffix."""
+    return "_schemas" in topic and (topic.startswith("_") or topic.endswith("._schemas"))

@@ -61,6 +61,7 @@ def _errors(spec: LinkSpec, limits: Limits) -> Iterator[_Invalid]:
     checks = [
         partial(names.check_name, "link name", spec.name, "link.name"),
         partial(_check_remote, spec.remote),
+        partial(_check_inbound, spec),
         partial(_check_role, spec.remote, limits),
         partial(check_start_offset, spec.mirror_start_offset, "link.mirror_start_offset"),
         partial(_check_prefix, spec),
@@ -108,6 +109,21 @@ def _check_prefix(spec: LinkSpec) -> None:
                 "remove `topic_prefix`.",
                 field="link.topic_prefix",
             )
+
+
+def _check_inbound(spec: LinkSpec) -> None:
+    hashed, at = spec.remote.connector_token_sha256, "link.remote_cluster.connector_token_sha256"
+    if spec.connection_mode != "INBOUND":
+        if hashed:
+            raise InvalidArgumentError("`connector_token_sha256` needs the connection mode INBOUND.", field=at)
+    elif not re.fullmatch(r"[0-9a-f]{64}", hashed):
+        raise InvalidArgumentError(
+            "An INBOUND link needs `connector_token_sha256` (connector.token.sha256), with 64 hexadecimal digits in lower "
+            "case; `clusterlink token new NAME --connector` prints a token and its hash.",
+            field=at,
+        )
+    elif spec.remote.proxy is not None:
+        raise InvalidArgumentError("An INBOUND link cannot have a proxy; remove it.", field="link.remote_cluster.proxy")
 
 
 def check_certificates(spec: LinkSpec) -> None:
@@ -167,6 +183,14 @@ def _check_consumer_offset_sync(spec: LinkSpec) -> None:
             "`group_prefix` requires a topic prefix; set `topic_prefix` of the link or remove `group_prefix`.",
             field=f"{at}.group_prefix",
         )
+    for entry in (entry for entry in sync.group_filters if entry.remote_prefix):
+        names.check_prefix(entry.remote_prefix, f"{at}.group_filters")
+        if sync.group_prefix or not spec.topic_prefix or entry.filter_type != "INCLUDE":
+            raise InvalidArgumentError(
+                "`remote_prefix` is for groups with the same name at two active sites. It needs a filter of the type "
+                "INCLUDE, and a link with `topic_prefix` and without `group_prefix`.",
+                field=f"{at}.group_filters",
+            )
     check_patterns(patterns_of(sync.group_filters), f"{at}.group_filters")
     if sync.enable:
         check_filters(sync.group_filters, f"{at}.group_filters")
@@ -188,6 +212,8 @@ def _check_auto_create(auto: AutoCreateMirrorTopics) -> None:
     at = "link.auto_create_mirror_topics.filters"
     check_patterns(patterns_of(auto.filters), at)
     for entry in auto.filters:
+        if entry.remote_prefix:
+            raise InvalidArgumentError("`remote_prefix` is only for filters of groups; remove it.", field=at)
         if objection := inclusion_of_internal_topics(entry.name, entry.pattern_type, entry.filter_type):
             raise InvalidArgumentError(objection, field=at)
     if auto.enable:

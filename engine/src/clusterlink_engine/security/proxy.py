@@ -13,6 +13,11 @@ _URL = re.compile(r"(?P<scheme>socks5h?|http)://(?P<address>[^\s/,@]+)/?")
 # SOCKS5 has one byte for the length (RFC 1929), and proxies do not agree on a character set.
 _LOGIN = re.compile(r"[\x20-\x7e]{0,255}")
 
+HUB_USER = "connector-"
+"""Beginning of the user names at the hub of inbound links."""
+
+_hub: dict[str, str] = {}
+
 
 class Proxy(Section):
     """SOCKS5 proxy, or HTTP proxy that allows CONNECT. The proxy resolves host names."""
@@ -63,3 +68,18 @@ class Proxy(Section):
     def address(self) -> tuple[str, int]:
         """Host and port of the proxy."""
         return parse_address(self.url.partition("://")[2].removesuffix("/"))
+
+    @property
+    def is_hub(self) -> bool:
+        """Whether it leads to the connectors of an inbound link."""
+        return self.username.startswith(HUB_USER) and self.address[0] == "127.0.0.1"
+
+
+def use_hub(port: int, password: str) -> None:
+    """Register the hub of this process."""
+    _hub.update(url=f"http://127.0.0.1:{port}", password=password)
+
+
+def to_connectors(token_sha256: str) -> Proxy | None:
+    """Return the way to the connectors of a token. None in a process without a hub, which may run at the remote site."""
+    return Proxy(**_hub, username=HUB_USER + token_sha256) if _hub and token_sha256 else None

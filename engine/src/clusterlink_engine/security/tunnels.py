@@ -2,7 +2,7 @@
 
 import re
 import socket
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from http import HTTPStatus
 from typing import Any
@@ -16,12 +16,19 @@ from clusterlink_engine.security.proxy import Proxy
 # A broker chooses the names that it advertises. With a line break, it could add lines to an HTTP request.
 _HOST = re.compile(r"[A-Za-z0-9._:-]{1,253}")
 
+_OF_HUB: Mapping[object, str] = {
+    HTTPStatus.FORBIDDEN: "does not allow this address; add it with --allow",
+    HTTPStatus.TOO_MANY_REQUESTS: "has too many connections",
+    HTTPStatus.BAD_GATEWAY: "cannot reach it",
+}
+_NO_CONNECTOR = "is not connected; start it at the source, because the link is INBOUND"
+
 
 class TunnelError(OSError):
     """The proxy is unreachable, or did not connect to the server. The message contains no secret."""
 
     def __init__(self, proxy: Proxy, what: str) -> None:
-        super().__init__(0, f"the proxy {proxy.url} {what}")
+        super().__init__(0, f"`clusterlink connect` {what}" if proxy.is_hub else f"the proxy {proxy.url} {what}")
 
 
 def connect_now(proxy: Proxy | None, host: str, port: int, timeout: float) -> socket.socket:
@@ -79,6 +86,8 @@ def _explained(proxy: Proxy, host: str) -> Iterator[None]:
 
 def _refusal(proxy: Proxy, error: Exception) -> str:
     code = getattr(error, "error_code", None)
+    if proxy.is_hub:
+        return _OF_HUB.get(code, _NO_CONNECTOR)
     if code == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED if proxy.is_http else "authentication" in str(error).lower():
         return f'rejected the user "{proxy.username}"' if proxy.username else "requires a login"
     if code is None:

@@ -45,7 +45,7 @@ NO_ROOM = "NO_ROOM_TO_SET_ASIDE"
 _AT_ONCE = 4
 
 # The same for sets of few offsets. They take the time of their round trips, and share these.
-_SHORT_AT_ONCE, _SHORT_OFFSETS = 50, 100
+_SHORT_AT_ONCE, _SHORT_OFFSETS = 25, 100
 
 _LOOK_SECONDS = 30.0
 

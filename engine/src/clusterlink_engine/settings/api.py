@@ -102,6 +102,10 @@ class Api(Section):
     creates a socket that only the user of the engine can open (mode 0600). An address other than
     loopback or a socket requires `tls`, and `tokens` or `certificates`."""
 
+    connector_listen: ListenAddress = ""
+    """Address `host:port` at which `clusterlink connect` reaches this process, usually with port 7174. It needs `tls`.
+    Default: none, so no link can be INBOUND."""
+
     peer_directory: str = ""
     """Directory in which the processes of one engine find each other. They use the subdirectory
     `clusterlink-<user id>`, which only this user can open. All processes that share the work need
@@ -135,6 +139,13 @@ class Api(Section):
         for what in ("name", "sha256"):
             if len({getattr(token, what) for token in value}) < len(value):
                 raise ValueError(f"two tokens have the same {what}")
+        return value
+
+    @field_validator("connector_listen")
+    @classmethod
+    def _encrypted(cls, value: str, info: ValidationInfo) -> str:
+        if value and info.data.get("tls") is None:
+            raise ValueError("connectors send their tokens, so TLS is required; set api.tls")
         return value
 
     @field_validator("certificates")

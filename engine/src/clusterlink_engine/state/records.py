@@ -239,6 +239,8 @@ def _shorten_link(link: Link, content: dict[str, Any]) -> list[int]:
     filters = (*link.auto_create_mirror_topics.filters, *link.consumer_offset_sync.group_filters)
     if len(link.topic_prefix) > _MAX_PLAIN_PREFIX or patterns_of(filters):
         versions.append(10)
+    if any(entry.remote_prefix for entry in filters):
+        versions.append(14)
     return versions
 
 

@@ -23,6 +23,7 @@ from clusterlink_engine.sync.offset_writer import Mirrors, OffsetWriter
 from clusterlink_engine.sync.output_gate import OutputGate, OutputLostError
 from clusterlink_engine.sync.source_offsets import SourceOffsets, SourceOffsetSnapshot, group_prefix
 from clusterlink_engine.sync.task import NOTHING_SELECTED, OFFSETS_AHEAD, MirrorSyncTask, TaskError, task_error
+from clusterlink_engine.sync.two_sites import ReturnedOffsets
 from clusterlink_engine.wire.cluster import Cluster
 
 Part = Callable[[], Awaitable[list[TaskError]]]
@@ -64,6 +65,7 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
         self._gate = OutputGate(source, mirrors.copying, mirrors.logs)
         self._writer = OffsetWriter(destination, link, mirrors, self.ages, may_write)
         self._settings = GroupSettingsSync(source, destination, may_write)
+        self._returned = ReturnedOffsets(source, destination, may_write)
         # Parts that are running, and the errors of each part when it last ended. A key begins with the coordinator at
         # the source, or with None.
         self._running: set[tuple[Hashable, ...]] = set()
@@ -81,6 +83,10 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
     def interval_ms(self) -> int:
         """Interval between two runs in milliseconds."""
         return self._link().consumer_offset_sync.interval_ms
+
+    @property
+    def _has_two_sites(self) -> bool:
+        return any(entry.remote_prefix for entry in self._link().consumer_offset_sync.group_filters)
 
     def is_idle(self, group: str, topic: str) -> bool:
         """Return whether one of the last runs has seen that a group does not work on the source of a mirror topic."""
@@ -122,7 +128,7 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
     async def work(self) -> list[TaskError] | None:
         """Synchronize the groups on all mirror topics."""
         mirrors = self._mirrors.all()
-        if not mirrors:
+        if not mirrors and not self._has_two_sites:
             self._results.clear()
             self.ages.keep(self._mirrors.following(), None, ())
             return []
@@ -141,7 +147,8 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
             if not any(await all_of([self._copy(node, mirrors) for node in nodes])):
                 return None
             await self._once((None, "rest"), partial(self._finish, nodes, mirrors))
-        return [error for errors in self._results.values() for error in errors] if self._is_active else []
+        errors = dict.fromkeys(error for errors in self._results.values() for error in errors)
+        return list(errors) if self._is_active else []
 
     async def _once(self, key: tuple[Hashable, ...], part: Part) -> bool:
         """Run a part and keep its errors, unless an earlier run still works on it. Return whether it ran."""
@@ -165,6 +172,8 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
             self._selected[node] = snapshot.types.keys()
             self._topics[node] = {name: {topic for topic, _ in offsets} for name, offsets in snapshot.offsets.items()}
             parts[node, "settings"] = partial(self._settings.sync, snapshot.types, group_prefix(link))
+            if self._has_two_sites:
+                parts[node, "returned"] = partial(self._returned.sync, node, link)
             parts[node, "skipped"] = partial(self._count_skipped, snapshot, mirrors)
             try:
                 late = await self._await_output(snapshot, mirrors)

@@ -160,6 +160,15 @@ def known_commits(
     return SyncedGroup(name=f"{mirror.name}/{group}", topic_id=mirror.topic_id, written=written)
 
 
+def replaceable(record: SyncedGroup, present: Mapping[int, Committed], partitions: Collection[int]) -> SyncedGroup:
+    """Return a record by which the engine may replace the present offsets in some partitions."""
+    written = {
+        index: (mark_of(present[index]),) for index in partitions if index in present and present[index].offset >= 0
+    }
+    lacking = {index: marks for index, marks in written.items() if marks[0] not in record.written.get(index, ())}
+    return record.model_copy(update={"written": {**record.written, **lacking}}) if lacking else record
+
+
 def with_changes(
     record: SyncedGroup,
     source: Mapping[int, Committed],

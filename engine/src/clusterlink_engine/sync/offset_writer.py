@@ -31,6 +31,7 @@ from clusterlink_engine.admin.share_offsets import alter_start_offsets, read_sta
 from clusterlink_engine.base.aio import Turns
 from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.base.printable import some_of
+from clusterlink_engine.model.filters import remote_prefixes
 from clusterlink_engine.model.links import Link, LinkMode
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.synced import SyncedGroup
@@ -40,6 +41,7 @@ from clusterlink_engine.sync.group_offsets import (
     known_commits,
     past_ranges,
     plan,
+    replaceable,
     with_changes,
     with_restored,
 )
@@ -57,6 +59,7 @@ from clusterlink_engine.sync.task import (
     TaskError,
     task_error,
 )
+from clusterlink_engine.sync.two_sites import Following, at_both_sites
 from clusterlink_engine.sync.unused_groups import UnusedGroups
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection
@@ -152,6 +155,7 @@ class OffsetWriter:
         self._ages = ages
         self._may_write = may_write
         self._unused = UnusedGroups(destination)
+        self._following = Following()
         self._forgetting = asyncio.Lock()
         self._turns: defaultdict[int, asyncio.Lock] = defaultdict(asyncio.Lock)  # By coordinator.
         self._in_flight: set[asyncio.Future[None]] = set()
@@ -215,9 +219,7 @@ class OffsetWriter:
                 wanted = {name: offsets for name, offsets in wanted.items() if offsets}
             used = {topic for offsets in wanted.values() for topic, _ in offsets}
             logs = {(topic, index): log for topic in used for index, log in self._mirrors.logs(topic).items()}
-            groups = await self._plan(
-                node, wanted, snapshot.shared, {mirror.name: mirror for mirror in mirrors}, logs, errors
-            )
+            groups = await self._plan(node, wanted, snapshot, {mirror.name: mirror for mirror in mirrors}, logs, errors)
             await self._store(groups)
             await self._carry_out(node, groups, logs, errors)
             for group in groups:
@@ -290,12 +292,14 @@ class OffsetWriter:
         self,
         node: int,
         wanted: Mapping[str, Offsets],
-        shared: Collection[str],
+        snapshot: SourceOffsetSnapshot,
         mirrors: Mapping[str, MirrorTopic],
         logs: Mapping[TopicPartition, LogRange],
         errors: list[TaskError],
     ) -> list[_Group]:
         """Plan the commits for the groups of one coordinator, and report the groups that are not changed."""
+        shared = snapshot.shared
+        moving = remote_prefixes(self._link().consumer_offset_sync.group_filters, wanted.keys() - shared)
         listed = {group.group_id: group for group in await describe_listed(self._destination, node)}
         present, refusals = await fetch_offsets(self._destination, node, wanted.keys() - shared, with_undecided=True)
         errors.extend(reading_errors(self._destination, refusals))
@@ -307,10 +311,10 @@ class OffsetWriter:
         turns = Turns()
         for name, offsets in sorted(present.items()):
             await turns.share()
-            source, there = (
-                by_topic(self._acceptable(name, past_ranges(wanted[name], mirrors), errors)),
-                by_topic(offsets),
-            )
+            theirs = self._acceptable(name, past_ranges(wanted[name], mirrors), errors)
+            if name in moving:
+                theirs = self._following.taken(name, theirs, offsets, has_members_there=name in snapshot.working)
+            source, there = by_topic(theirs), by_topic(offsets)
             at_rest = listed.get(name)
             records = {
                 topic: known_commits(
@@ -324,10 +328,18 @@ class OffsetWriter:
                 )
                 for topic, committed in source.items()
             }
+            if name in moving:  # Whichever site has committed these offsets.
+                records = {
+                    topic: replaceable(record, there.get(topic, {}), source[topic]) for topic, record in records.items()
+                }
             group = _Group(name, source, records, PlannedCommits(), is_shared=name in shared)
             group.plan = self._planned(group, offsets, logs)
             if at_rest is not None and at_rest.has_members:
-                errors.extend([self._in_use(name)] if group.plan.changes else [])
+                if name in moving:
+                    errors.extend([at_both_sites(name)] if name in snapshot.working else [])
+                    group.records = {}  # Its own commits are not worth storing.
+                elif group.plan.changes:
+                    errors.append(self._in_use(name))
                 group.plan = PlannedCommits(
                     kept=group.plan.kept
                 )  # Remember only that the group is in use on this cluster.

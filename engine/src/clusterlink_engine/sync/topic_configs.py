@@ -147,7 +147,7 @@ class TopicConfigSyncTask(MirrorSyncTask):
         for gone in self._memories.keys() - {mirror.name for mirror in mirrors}:
             del self._memories[gone]
         errors = await self.sync(mirrors) if mirrors else []
-        # While thousands of topics change, each response must be decoded anew, and that must not use up the process.
+        # While thousands of topics change, each response must be decoded again, and that must not use up the process.
         ended = asyncio.get_running_loop().time()
         self._whole_due_at = max(self._whole_due_at, now + min(5 * (ended - now), _REST_PER_TOPIC * len(mirrors)))
         return errors

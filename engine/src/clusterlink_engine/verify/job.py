@@ -74,6 +74,7 @@ class Verifier:
         self._access: object = None
         self._renew_at = 0.0
         self._clients: tuple[Clients, ...] = ()
+        self._unread: dict[str, MirrorTopic] = {}
         self._known: dict[str, tuple[MirrorTopic, tuple[Topic, Topic]]] = {}
 
     def run(self, job: Job, progress: Progress) -> Iterator[PartitionReport]:
@@ -84,13 +85,12 @@ class Verifier:
         """
         msk_iam.allow_for_links(job.aws_role_arns)
         self._connect(job)
-        if len(job.ahead) > 1:
-            self._known.clear()
-            for direction in Direction:
-                some = [mirror for mirror in job.ahead if mirror.direction is direction and not obstacle(mirror)]
-                if pairs := [self._topics(job, mirror) for mirror in some]:
-                    read_ahead(pairs)
-                    self._known |= {mirror.name: (mirror, pair) for mirror, pair in zip(some, pairs, strict=True)}
+        self._unread = {mirror.name: mirror for mirror in job.ahead if not obstacle(mirror)} or self._unread
+        if job.mirror.name in self._unread and len(self._unread) > 1:
+            some = [mirror for mirror in self._unread.values() if mirror.direction is job.mirror.direction]
+            pairs = [self._topics(job, mirror) for mirror in some]
+            for mirror, both in zip(some[: read_ahead(pairs)], pairs, strict=False):
+                self._known[mirror.name] = self._unread.pop(mirror.name), both
         read_as, pair = self._known.pop(job.mirror.name, (None, None))
         source, copy = pair if pair and read_as == job.mirror else self._topics(job, job.mirror)
         try:
@@ -111,6 +111,7 @@ class Verifier:
             self.close()
             here = Clients(librdkafka_settings(local.bootstrap_servers, local))
             self._clients = here, Clients(librdkafka_settings(remote.bootstrap_servers, remote.security))
+            self._unread = {name: mirror for name, (mirror, _) in self._known.items()} | self._unread
             self._access, self._known, self._renew_at = (local, remote), {}, time.monotonic() + _RENEW_SECONDS
 
     def _topics(self, job: Job, mirror: MirrorTopic) -> tuple[KnownTopic, KnownTopic]:

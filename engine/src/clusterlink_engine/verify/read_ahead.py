@@ -57,8 +57,12 @@ class KnownTopic(Topic):
         return (record for record in known if start <= record[0] < end)
 
 
-def read_ahead(pairs: Sequence[tuple[KnownTopic, KnownTopic]]) -> None:
-    """Read pairs of a source and its mirror, all of one link and direction. As in a comparison, mirrors are asked first."""
+def read_ahead(pairs: Sequence[tuple[KnownTopic, KnownTopic]]) -> int:
+    """Read pairs of a source and its mirror, all of one link and direction, and return for how many there was room.
+
+    As in a comparison, mirrors are asked first.
+    """
+    count = len(pairs)
     sources, mirrors = ([pair[side] for pair in pairs] for side in (0, 1))
     with suppress(KafkaException):
         _describe(mirrors)
@@ -70,7 +74,10 @@ def read_ahead(pairs: Sequence[tuple[KnownTopic, KnownTopic]]) -> None:
         )
         small: list[tuple[KnownTopic, KnownTopic, int]] = []
         left = _ALL_OFFSETS
-        for source, mirror in pairs:
+        for number, (source, mirror) in enumerate(pairs):
+            if left < _MAX_OFFSETS:
+                count = number
+                break
             for index in mirror.known_partitions:
                 there, here = theirs.get((source.name, index)), ours.get((mirror.name, index))
                 # The bounds of a large partition could be hours old at its turn.
@@ -84,6 +91,7 @@ def read_ahead(pairs: Sequence[tuple[KnownTopic, KnownTopic]]) -> None:
         _read_records([(source, index) for source, _, index in small], COMMITTED)
         for isolation in (COMMITTED, UNCOMMITTED):
             _read_records([(mirror, index) for _, mirror, index in small], isolation)
+    return count
 
 
 def _results(futures: Mapping[Key, "Future[Any]"]) -> dict[Key, Any]:

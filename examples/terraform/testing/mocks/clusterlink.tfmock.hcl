@@ -5,6 +5,7 @@ mock_resource "clusterlink_link" {
     acl_sync                  = { enable = false, interval_ms = 5000 }
     auto_create_mirror_topics = { enable = false }
     config                    = null
+    connection_mode           = "OUTBOUND"
     consumer_offset_sync      = { enable = false, interval_ms = 30000, group_prefix = false }
     deletion_protection       = false
     error                     = null
@@ -90,6 +91,7 @@ mock_data "clusterlink_link" {
     acl_sync                  = { enable = false, interval_ms = 5000, filters = null }
     auto_create_mirror_topics = { enable = false, filters = null }
     config                    = null
+    connection_mode           = "OUTBOUND"
     consumer_offset_sync      = { enable = false, interval_ms = 30000, group_prefix = false, group_filters = null }
     deletion_protection       = false
     error                     = null
@@ -98,7 +100,7 @@ mock_data "clusterlink_link" {
     mirror_topic_count        = 1
     mode                      = "DESTINATION"
     paused                    = false
-    remote_cluster            = { bootstrap_servers = [], cluster_id = "mock-cluster-id", security_protocol = "PLAINTEXT", sasl = null, tls = null, proxy = null }
+    remote_cluster            = { bootstrap_servers = [], cluster_id = "mock-cluster-id", security_protocol = "PLAINTEXT", sasl = null, tls = null, proxy = null, connector_token_sha256 = null }
     retention_ms              = null
     state                     = "ACTIVE"
     tasks                     = []

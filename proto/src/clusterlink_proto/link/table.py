@@ -263,6 +263,13 @@ REMOTE_CLUSTER = (
         _PROXY,
         since=10,
     ),
+    Field(
+        "connector_token_sha256",
+        "SHA-256 hash, in hexadecimal digits, of the token of `clusterlink connect`. Required with the connection mode "
+        "`INBOUND`.",
+        kafka_name="connector.token.sha256",
+        since=14,
+    ),
 )
 
 NAME_FILTER = (
@@ -276,6 +283,16 @@ NAME_FILTER = (
     ),
     Field(
         "filter_type", "`INCLUDE` or `EXCLUDE`. `EXCLUDE` takes precedence.", default="INCLUDE", choices=FILTER_TYPES
+    ),
+)
+
+GROUP_FILTER = (
+    *NAME_FILTER,
+    Field(
+        "remote_prefix",
+        "For groups that move between two active sites: the `topic_prefix` of the other site's link from this cluster. Their "
+        "offsets on those mirrors are copied back, and they follow the site that has their members.",
+        since=14,
     ),
 )
 
@@ -332,7 +349,7 @@ _CONSUMER_OFFSET_SYNC = (
         "consumer.group.prefix.enable",
         kept="groups with the previous names",
     ),
-    _filters("group_filters", "Consumer groups to copy.", "consumer.offset.group.filters"),
+    _filters("group_filters", "Consumer groups to copy.", "consumer.offset.group.filters", GROUP_FILTER),
 )
 
 _ACL_SYNC = (
@@ -380,6 +397,15 @@ LINK = (
         "the link.",
         kafka_name="link.mode",
         label="Mode",
+    ),
+    Field(
+        "connection_mode",
+        "Who opens the connections to the remote cluster: the engine (`OUTBOUND`), or `clusterlink connect` at the site of "
+        "that cluster (`INBOUND`).",
+        default="OUTBOUND",
+        choices=("OUTBOUND", "INBOUND"),
+        kafka_name="connection.mode",
+        since=14,
     ),
     Field("remote_cluster", "The remote Kafka cluster.", Kind.GROUP, REMOTE_CLUSTER, required=True),
     Field(

@@ -56,6 +56,7 @@ async def test_thousands_of_topics_cost_few_samples_and_none_if_nearby(monkeypat
 
     remote = Mock(spec=["topics", "close"], topics=AsyncMock(return_value=info))
     monkeypatch.setattr(survey, "open_remote", lambda *_: remote)
+    monkeypatch.setattr(survey, "may_write_markers", AsyncMock(return_value=False))
     monkeypatch.setattr(survey, "ping", AsyncMock(return_value=(round_trip, 1)))
     monkeypatch.setattr(source.SourceFacts, "_read_offsets", read_offsets)
     monkeypatch.setattr(source.SourceFacts, "_read_samples", read_samples)

@@ -44,9 +44,7 @@ def test_a_file_works_however_it_was_saved(engine, tmp_path, capsys, encoding, l
     assert (link.remote_cluster.security_protocol, link.remote_cluster.sasl.username) == ("SASL_SSL", "zoë")
     assert engine.passwords["new"] == [SECRET]
     assert (link.consumer_offset_sync.enable, link.consumer_offset_sync.group_filters[0].name) == (True, "*")
-    assert (
-        capsys.readouterr().err == "clusterlink: warning: These settings have no effect here: acks, connection.mode.\n"
-    )
+    assert capsys.readouterr().err == "clusterlink: warning: These settings have no effect here: acks.\n"
 
 
 @pytest.mark.parametrize(
@@ -78,7 +76,7 @@ def test_a_file_works_however_it_was_saved(engine, tmp_path, capsys, encoding, l
         ),
         (f"sasl.password={SECRET}", "the password has no effect"),
         ("ssl.truststore.certificates=x", "certificates have no effect without TLS"),
-        ("connection.mode=inbound", "proxy.url"),
+        ("link.mode=source", "clusterlink connect"),
         ("clusters=a,b", "clusterlink convert"),
         pytest.param("#" * text.MAX_BYTES, "is larger than 4 MiB", id="large"),
     ],
@@ -222,10 +220,10 @@ def test_a_comment_that_becomes_a_part_of_a_name_gets_a_warning():
     assert client.translate({"sasl.username": "app#1"}).warnings == []
 
 
-@pytest.mark.parametrize("value", ['"INBOUND"', "inbound # from there"])
+@pytest.mark.parametrize("value", ['"SOURCE"', "source # from there"])
 def test_quotes_and_comments_do_not_hide_a_refusal(value):
-    with pytest.raises(ConfigError, match="INBOUND is not supported"):
-        client.translate({"connection.mode": value})
+    with pytest.raises(ConfigError, match="SOURCE is not supported"):
+        client.translate({"link.mode": value})
 
 
 def test_a_setting_that_cannot_be_applied_gets_no_hint_at_quotes(engine, tmp_path, capsys):

@@ -9,6 +9,7 @@ from clusterlink_engine.base.errors import Side
 from clusterlink_engine.checks.facts.known import Known
 from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup
 from clusterlink_engine.model.acls import Acl
+from clusterlink_engine.model.copy_cost import REPLICATED_GAPS
 from clusterlink_engine.model.lag import TopicLag
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic
@@ -34,15 +35,19 @@ class Commits(NamedTuple):
     Attributes:
         round_trip: Seconds from the engine to the remote cluster and back.
         rates: Commits a second in the busiest partition, by source topic. Only busy topics are measured.
+        may_chain: Whether writes to the remote cluster would be chained.
     """
 
     round_trip: float = 0.0
     rates: Mapping[str, float] = {}
+    may_chain: bool = False
 
     @property
     def limit(self) -> float:
-        """Commits a second that a partition can copy. Each takes two round trips."""
-        return 1 / (2 * self.round_trip) if self.round_trip >= _NEARBY_SECONDS else inf
+        """Commits a second that a partition can copy. Outside a chain, each takes two round trips."""
+        if self.round_trip < _NEARBY_SECONDS:
+            return inf
+        return max(1 / (2 * self.round_trip), REPLICATED_GAPS * self.may_chain)
 
 
 class ClusterAccess(NamedTuple):

@@ -13,6 +13,7 @@ from clusterlink_engine.admin import clients
 from clusterlink_engine.admin.acls import describe_acls
 from clusterlink_engine.admin.consumer_groups import SHARE, chunks, describe_listed
 from clusterlink_engine.admin.group_offsets import fetch_offsets
+from clusterlink_engine.admin.markers import may_write_markers
 from clusterlink_engine.admin.open_transactions import sees_all_transactions
 from clusterlink_engine.admin.permission_probe import cluster_operations
 from clusterlink_engine.base.aio import all_of, both
@@ -25,6 +26,7 @@ from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic
 from clusterlink_engine.model.names import is_internal
+from clusterlink_engine.model.properties import CHAINED_WRITES, value_of
 from clusterlink_engine.model.topic_settings import is_mirror
 from clusterlink_engine.replication.gap_strategy import may_fill_gaps
 from clusterlink_engine.runtime.flow import ReplicationFlow
@@ -257,7 +259,8 @@ async def _failback_needs(cluster: Cluster, link_id: str) -> Sequence[str]:
 async def _commits(link: Link, topics: Collection[str]) -> Commits:
     # On the link's connections, other requests would distort the round trip, and would wait behind the samples.
     with closing(open_remote(link.remote, link.config)) as remote:
-        found = Commits((await ping(remote))[0])
+        may_chain = bool(value_of(link.config, CHAINED_WRITES)) and await may_write_markers(remote, link.link_id)
+        found = Commits((await ping(remote))[0], may_chain=may_chain)
         if found.limit == inf or not topics:
             return found
         rates = CommitRates(remote, topics, found.limit)

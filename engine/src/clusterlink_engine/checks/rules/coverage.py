@@ -80,7 +80,7 @@ def schemas(facts: Cutover) -> Iterator[Finding]:
     if known.value is not None and _SCHEMAS in known.value.names and _SCHEMAS not in coverage.mirrored:
         text = (
             f"The topic {_SCHEMAS} of a schema registry has no mirror. Consumers can only read records with schemas if a "
-            f"registry on the {coverage.to} cluster has the same ids."
+            f"registry on the {coverage.to} cluster has the same ids. Without the mirror, it gives an id out twice."
         )
         yield dated(Finding("SCHEMAS", Severity.WARNING, text, _create(coverage, _SCHEMAS), [_SCHEMAS]), known)
 

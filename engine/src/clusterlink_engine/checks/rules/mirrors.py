@@ -13,6 +13,7 @@ from clusterlink_engine.model.lag import combined
 from clusterlink_engine.model.lag_text import SOURCE_IS_MIRROR, counted_apart
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MIRRORED, Phase
+from clusterlink_engine.model.names import holds_schemas
 from clusterlink_proto.operations.table import Verb
 
 
@@ -55,6 +56,15 @@ def older_records(facts: Failover) -> Iterator[Finding]:
     names = [topic.mirror.name for topic in facts.topics if topic.lag.deleted]
     text = "They lack older records that their sources still have, and need a new copy"
     yield from _named("STARTS_LATER", Severity.ERROR, text, names, command_line("mirror rebuild", names[:1]))
+
+
+@rule(Failover, "SCHEMAS_BEHIND")
+def newest_schemas(facts: Failover) -> Iterator[Finding]:
+    """Check that the mirror of a schema registry's topic has all its records."""
+    schemas = (topic for topic in facts.topics if holds_schemas(topic.mirror.source_topic))
+    names = [each.mirror.name for each in schemas if each.lag.records or each.has_failed or each.mirror.paused]
+    text = "The newest schemas may be missing. After a failover, the registry gives their ids out a second time"
+    yield from _named("SCHEMAS_BEHIND", Severity.WARNING, text, names, command_line("mirror describe", names[:1]))
 
 
 @rule(Failover, "DEGRADED_TOPICS", "REVERSED_TOPICS")

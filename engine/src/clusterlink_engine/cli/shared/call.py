@@ -83,7 +83,7 @@ def connect(options: argparse.Namespace) -> grpc.Channel:
     all_options = (*_OPTIONS, *getattr(options, "channel_options", ()))
     # A gateway connects again after a renewal of its certificates. A new token may not be valid yet then.
     if not hasattr(options, "first_token"):
-        options.first_token = _token(options)
+        options.first_token = token_of(options)
     return open_channel(endpoint(options), token=options.first_token, tls=_tls(options), options=all_options)
 
 
@@ -170,7 +170,8 @@ def reason_of(error: grpc.RpcError) -> tuple[str, dict[str, str]]:
     return info.reason, dict(info.metadata)
 
 
-def _token(options: argparse.Namespace) -> str:
+def token_of(options: argparse.Namespace) -> str:
+    """Return the token in --token-file or in the environment, or nothing."""
     if options.token_file is not None:
         return text.read(options.token_file).strip()
     return os.environ.get(TOKEN_VARIABLE, "")

@@ -121,6 +121,9 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
         "clusterlink gateway serve --route apps --listen 0.0.0.0:9192 --workers 4 --http-listen 0.0.0.0:9191",
     ),
     "token new": ("clusterlink token new terraform --role admin", "clusterlink token new gateways --role gateway"),
+    "connect": (
+        "clusterlink connect --link dc --engine engine.example.com --token-file token --allow 'broker-*.internal:9092'",
+    ),
     "state-key new": ("clusterlink state-key new",),
     "convert": (
         "clusterlink convert mm2.properties > main.tf",

@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Collection, Mapping
+from contextlib import suppress
 from typing import Any
 from uuid import uuid4
 
@@ -13,6 +14,7 @@ from clusterlink_engine.base.errors import (
     FailedPreconditionError,
     InvalidArgumentError,
     LimitExceededError,
+    StateUnavailableError,
 )
 from clusterlink_engine.base.printable import command_line, counted, some_of
 from clusterlink_engine.lifecycle.commands.mirror_topics import check_not_protected
@@ -30,6 +32,7 @@ from clusterlink_engine.model.secret_fields import secrets_of
 from clusterlink_engine.model.specs import check_certificates, check_link
 from clusterlink_engine.model.start_offsets import record_name
 from clusterlink_engine.model.topic_settings import synced_names
+from clusterlink_engine.security.proxy import to_connectors
 from clusterlink_engine.settings import Limits
 from clusterlink_engine.state.keyring import HOW_TO_MAKE_ONE
 from clusterlink_engine.state.records import key_of
@@ -43,6 +46,10 @@ _NOT_CONTACTED = (
     "The remote cluster was not contacted, because the connection does not change. Permissions were not checked."
 )
 _NOT_REACHED = "The remote cluster could not be reached, so credentials and permissions were not checked."
+
+_NOT_CONNECTED = "The remote cluster was not contacted, because `clusterlink connect` cannot have connected yet."
+
+_IDENTIFY_SECONDS = 0.5
 
 _SASL, _TLS, _PROXY = "remote_cluster.sasl", "remote_cluster.tls", "remote_cluster.proxy"
 
@@ -77,17 +84,20 @@ class Links:
             if existing is not None and client_token and existing.client_token == client_token:
                 return existing
             self._check_available(spec, replaces)
+            self._check_connector(spec)
             self._check_secrets(wanted)
             if validate_only:
                 return wanted
+            is_inbound = spec.connection_mode == "INBOUND"
             link = _link(
                 spec,
-                remote=await self._contact.with_cluster_id(spec),
+                # A connector is refused until its link exists.
+                remote=spec.remote if is_inbound else await self._contact.with_cluster_id(spec),
                 link_id=uuid4().hex,
                 client_token=client_token,
                 producer_id=await own_producer.init_producer_id(self._local),
             )
-            older = [await list_older(link)] if link.mirror_start_offset == LATEST else []
+            older = [await list_older(link)] if link.mirror_start_offset == LATEST and not is_inbound else []
             await self._state.write(link, *older, guard=lambda: self._check_available(spec, replaces))
         log.info("link %s to cluster %s created", link.name, link.remote.cluster_id)
         return link
@@ -125,6 +135,7 @@ class Links:
             check_link_change(link, changed, self._state.routes.values())
             self._check_overrides(changed)
             check_acl_sync(changed, self._state.mirrors_of(link.name))
+            self._check_connector(changed, link)
             self._check_secrets(changed, fields)
             if _SASL not in fields:
                 _check_recipient(link, changed.remote)
@@ -167,11 +178,43 @@ class Links:
             FailedPreconditionError: The cluster cannot be reached, refuses the credentials, or is the wrong one.
             KafkaError: The cluster rejects a request.
         """
+        hashed = link.remote.connector_token_sha256
+        if hashed and (stored is None or hashed != stored.remote.connector_token_sha256 or not link.remote.cluster_id):
+            return link, _NOT_CONNECTED
         if stored is None or link.remote != stored.remote:
             return link.model_copy(update={"remote": await self._contact.with_cluster_id(link)}), _CONTACTED
         if not {_SASL, _TLS, _PROXY}.intersection(fields):
             return link, _NOT_CONTACTED
         return link, _CONTACTED if await self._contact.try_credentials(link) else _NOT_REACHED
+
+    async def identify_clusters(self) -> None:
+        """Store the id of the remote cluster of each INBOUND link at its first contact. Run until cancelled."""
+        while True:
+            await asyncio.sleep(_IDENTIFY_SECONDS)
+            for link in [link for link in self._state.links.values() if not link.remote.cluster_id]:
+                if (runtime := self._local_worker.find(link.name)) is not None and (
+                    seen := runtime.inbound.replication.watch.latest
+                ):
+                    known = link.model_copy(
+                        update={"remote": link.remote.model_copy(update={"cluster_id": seen.cluster_id})}
+                    )
+                    with suppress(StateUnavailableError):
+                        async with self._state.locked("link", link.name):
+                            if self._state.links.get(link.name) == link:
+                                await self._state.write(known)
+
+    def _check_connector(self, spec: LinkSpec, stored: Link | None = None) -> None:
+        """Raise RequestError if a new token of a link could not be used, or would also work for another link."""
+        hashed, at = spec.remote.connector_token_sha256, "link.remote_cluster.connector_token_sha256"
+        if not hashed or (stored is not None and stored.remote.connector_token_sha256 == hashed):
+            return
+        if to_connectors(hashed) is None:
+            text = "The engine accepts no connectors, so the link cannot be INBOUND; set api.connector_listen in its settings."
+            raise FailedPreconditionError(text, field="link.connection_mode", reason="NO_CONNECTOR_LISTENER")
+        for other in self._state.links.values():
+            if other.name != spec.name and other.remote.connector_token_sha256 == hashed:
+                text = f'The link "{other.name}" has this token already; make another one.'
+                raise FailedPreconditionError(text, field=at, reason="TOKEN_IN_USE")
 
     async def set_paused(self, name: str, *, paused: bool) -> Link:
         """Pause or resume all mirror topics of a link. This has no effect if the link is in that state."""

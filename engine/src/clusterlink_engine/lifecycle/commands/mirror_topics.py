@@ -12,6 +12,7 @@ from dataclasses import replace
 from functools import partial
 
 from clusterlink_engine.admin import reassignments
+from clusterlink_engine.admin.registries import require_no_registry
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.base.errors import (
     AlreadyExistsError,
@@ -126,6 +127,10 @@ class MirrorTopics:
                 source = await source_of(self._local_worker[link.name].flow(spec.direction).source, spec.source_topic)
                 if spec.automatic:
                     self._check_partitions(link, len(source.partitions))
+                if name == spec.source_topic:  # Otherwise the registry of that cluster has a topic of its own.
+                    await require_no_registry(
+                        self._local_worker[link.name].flow(spec.direction).destination.cluster, name
+                    )
                 mirror, exists = await self._plan(spec, name, client_token, link, source)
                 if validate_only:
                     if not exists:

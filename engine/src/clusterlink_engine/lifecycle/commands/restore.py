@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection, Mapping
 
 from clusterlink_engine.admin.consumer_groups import groups_with_members
 from clusterlink_engine.admin.group_offsets import UNDECIDED, Committed
+from clusterlink_engine.admin.registries import require_no_registry
 from clusterlink_engine.admin.topic_groups import committed_offsets
 from clusterlink_engine.base.aio import now_ms
 from clusterlink_engine.base.errors import FailedPreconditionError, InvalidArgumentError
@@ -99,6 +100,7 @@ class Restores:
             await self._check(mirror, wanted, validate_only=validate_only)
             pair = await self._compare(mirror, wanted)
             site, own, _, found = pair
+            await require_no_registry(site.cluster, name)
             truncations, is_deleted = losses(wanted, found), found.is_copied_again(wanted.differences)
             if is_deleted:
                 await require_creation(site, name)
@@ -143,6 +145,7 @@ class Restores:
         """Check that no client writes to the topic that becomes the mirror. See `Writers.require_stopped`."""
         flow = self._local_worker.flow(mirror)
         site = flow.source if verb is Verb.RESTORE else flow.destination
+        await require_no_registry(site.cluster, mirror.name)
         if (topic := await site.topics.find(mirror.name)) is not None:
             await self._writers.require_stopped(site.cluster, topic, site.topics.log_ends, accepted)
 

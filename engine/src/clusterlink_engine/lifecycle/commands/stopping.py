@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from uuid import uuid4
 
+from clusterlink_engine.admin.registries import require_no_registry
 from clusterlink_engine.base.aio import now_ms
 from clusterlink_engine.base.errors import ClusterlinkError, FailedPreconditionError, InvalidArgumentError
 from clusterlink_engine.lifecycle.commands.failback import prepare_failback
@@ -19,6 +20,7 @@ from clusterlink_engine.lifecycle.steps.promotion import WITHOUT_OFFSETS
 from clusterlink_engine.model import failovers, transitions
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import JointStop, MirrorTopic, Phase, SourceAtFailover, StopOptions
+from clusterlink_engine.model.names import holds_schemas
 from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.route_rules import check_not_in_use, check_not_switching, check_not_turned_away
 from clusterlink_engine.model.routes import Route
@@ -107,6 +109,10 @@ class StopCommands:
             options = {"ignores_transactions": wanted.ignores_transactions, "validate_only": validate_only}
             try:
                 await prepare_failback(self._context, mirrors[0], **options)
+                for mirror in (mirror for mirror in mirrors if holds_schemas(mirror.source_topic)):
+                    await require_no_registry(
+                        self._context.local_worker.flow(mirror).source.cluster, mirror.source_topic
+                    )
             except ClusterlinkError as error:
                 return {mirror.name: error for mirror in mirrors}
             return {}

@@ -11,6 +11,7 @@ from clusterlink_engine.admin.log_reader import committed_batches
 from clusterlink_engine.admin.share_offsets import fetch_positions, has_share_groups
 from clusterlink_engine.admin.single_batches import LogOffset
 from clusterlink_engine.admin.topics import Topics
+from clusterlink_engine.base.aio import all_of
 from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.model.applications import WorkingGroup
 from clusterlink_engine.model.filters import Filter, select
@@ -101,17 +102,18 @@ class Backlogs:
             rough: Log ends of other topics. One offset is taken for a marker there.
         """
         self._earlier, self._has_records = self._has_records, {}
-        found = []
-        for name, positions in sorted(groups.items()):
-            backlog = {}
-            for topic, offsets in positions.items():
-                ends = exact.get(topic) or rough.get(topic, {})
-                left = [_Range(topic, index, max(offsets.get(index, 0), 0), end) for index, end in ends.items()]
-                left = [span for span in left if span.end - span.start > (topic not in exact)]
-                if left and (count := await self._count(left) if topic in exact else _size(left)):
-                    backlog[topic] = count
-            found.append(WorkingGroup(name, positions, backlog))
-        return found
+
+        async def backlog(topic: str, offsets: Mapping[int, int]) -> tuple[str, int]:
+            ends = exact.get(topic) or rough.get(topic, {})
+            left = [_Range(topic, index, max(offsets.get(index, 0), 0), end) for index, end in ends.items()]
+            left = [span for span in left if span.end - span.start > (topic not in exact)]
+            return topic, (await self._count(left) if left and topic in exact else _size(left))
+
+        async def activity(name: str) -> WorkingGroup:
+            counts = await all_of(backlog(*entry) for entry in groups[name].items())
+            return WorkingGroup(name, groups[name], {topic: count for topic, count in counts if count})
+
+        return await all_of(map(activity, sorted(groups)))
 
     async def _count(self, ranges: list[_Range]) -> int:
         """Return the number of offsets in ranges of one topic, or 0 if they have no record."""

@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from clusterlink_engine.admin.open_transactions import described, open_transactions
+from clusterlink_engine.base.aio import all_of
 from clusterlink_engine.base.errors import KafkaError, NotLeadingError
 from clusterlink_engine.base.printable import duration, some_of
 from clusterlink_engine.lifecycle.context import LeaderContext
@@ -29,6 +30,7 @@ from clusterlink_engine.model import transitions
 from clusterlink_engine.model.applications import GroupVerdict, GroupWatch
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Phase
+from clusterlink_engine.model.names import holds_schemas
 from clusterlink_engine.model.properties import GROUP_WAIT_MS, OFFSET_WAIT_MS, value_of
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.model.stored import Stored
@@ -64,7 +66,7 @@ _FORGET_SECONDS = 60.0
 
 WITHOUT_OFFSETS = "To go on without them, repeat the command with --ignore-groups."
 
-_BLOCKED_AT_ONCE = 250
+_BLOCKED_AT_ONCE, _TURN_SECONDS = 250, 5.0
 _WAITS_FOR_TURN = f"it waits for its turn, because the producers of {_BLOCKED_AT_ONCE} topics are blocked"
 
 _BLOCKING = "producers at the source are being blocked"
@@ -168,6 +170,7 @@ class Promotion:
         verdict = await self._judge_groups(this, mirrors, ends)
         this.delay_if(lambda mirror: self._working_group(mirror, verdict, may_block=mirror.needs_block))
         self._await_output(this, mirrors, ends)
+        await self._await_schemas(this, mirrors[0])
         await self._block_producers(this)
         this.delay_if(lambda mirror: self._missing(mirror, ends) or self._working_group(mirror, verdict))
         await self._await_transactions(this)
@@ -229,6 +232,21 @@ class Promotion:
         statuses = self._coordinator.statuses(mirror.name)
         text, count = missing_offsets(mirror.partition_count, statuses, ends[mirror.name])
         return None if may_block and 0 < count <= _BLOCK_OFFSETS else text
+
+    async def _await_schemas(self, this: Round, example: MirrorTopic) -> None:
+        """Delay all until the link has the schemas of their records. These were registered before the ends were read."""
+        for schemas in self._state.mirrors_of(example.link) if this.ready else ():
+            if (
+                holds_schemas(schemas.source_topic)
+                and schemas.direction is example.direction
+                and schemas.phase in MIRRORED
+            ):
+                topics = self._local_worker.flow(schemas).source.topics
+                if (topic := await topics.find(schemas.source_topic)) is not None:
+                    statuses, ends = self._coordinator.statuses(schemas.name), await topics.log_ends(topic)
+                    if lacking := missing_offsets(schemas.partition_count, statuses, ends)[0]:
+                        text = f'"{schemas.name}" may lack the schemas of its records: {lacking}'
+                        this.delay({mirror.name: text for mirror in this.ready if mirror.name != schemas.name})
 
     def _too_recent(self, mirror: MirrorTopic) -> str | None:
         """Return why the source has not been quiet for as long as the user wants."""
@@ -294,9 +312,8 @@ class Promotion:
         ):
             groups = self._groups[link.link_id, flow.direction] = _Groups(Backlogs(flow.source.topics))
         exact = {mirror.source_topic: ends[mirror.name] for mirror in mirrors if mirror.name in ends}
-        rough = {
-            topic: await self._rough_ends(followed[topic]) for topic in set().union(*positions.values()) - exact.keys()
-        }
+        others = list(set().union(*positions.values()) - exact.keys())
+        rough = dict(zip(others, await all_of(self._rough_ends(followed[topic]) for topic in others), strict=True))
         timeout = value_of(link.config, GROUP_WAIT_MS) / 1000
         activities, groups.judged_at = await groups.backlogs.of(positions, exact, rough), _now()
         return groups.watch.judge(
@@ -370,19 +387,13 @@ class Promotion:
         this.delay_if(
             lambda mirror: _BLOCKING if _now() < self._progress[mirror.name].block_after else None, blocking()
         )
-        # A round takes longer the more topics it has, and their producers wait for its end.
-        has_turn = [
-            mirror
-            for mirror in blocking()
-            if mirror.producer_block or mirror.joint_stop or mirror.stopping.options.is_held
+        # A round takes longer the more topics it has, and their producers wait for its end. Those that have waited long
+        # do not count, because they may wait for a group that still reads the other topics.
+        waiting = [
+            each for each in blocking() if not (each.producer_block or each.joint_stop or each.stopping.options.is_held)
         ]
-        turning = sum(
-            (each.is_being_reversed and each.phase is not Phase.PROMOTING) or each.phase is Phase.REVERSING
-            for each in self._state.mirrors.values()
-        )
-        names = {mirror.name for mirror in has_turn}
-        waiting = [mirror for mirror in blocking() if mirror.name not in names]
-        this.delay_if(lambda _: _WAITS_FOR_TURN, waiting[max(_BLOCKED_AT_ONCE - len(has_turn) - turning, 0) :])
+        blocked = sum(map(self._has_turn, self._state.mirrors_of(waiting[0].link))) if waiting else 0
+        this.delay_if(lambda _: _WAITS_FOR_TURN, waiting[max(_BLOCKED_AT_ONCE - blocked, 0) :])
         # Whatever can be done or can fail before producers have to wait, happens before.
         unblocked = [mirror for mirror in blocking() if not mirror.producer_block]
         this.delay(await this.ask(unblocked, self._last_syncs, waits_for_all=True))
@@ -396,6 +407,11 @@ class Promotion:
             return None if await self._blocks.block(mirror, present[mirror.name]) else _BLOCKING
 
         this.delay(await this.ask(blocking(), block))
+
+    def _has_turn(self, mirror: MirrorTopic) -> bool:
+        if mirror.phase is Phase.PROMOTING:
+            return bool(mirror.producer_block) and not self._progress[mirror.name].is_blocked_for(_TURN_SECONDS)
+        return mirror.is_being_reversed or mirror.phase is Phase.REVERSING
 
     async def _suspend_block(self, mirror: MirrorTopic) -> None:
         """Release producers for a while. An open transaction may need them to end."""

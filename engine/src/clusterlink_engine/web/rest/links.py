@@ -50,8 +50,8 @@ async def create(call: Call) -> HTTPStatus:
     wanted = await call.body(bodies.NewLink)
     if wanted.destination_cluster_id:
         raise InvalidArgumentError(
-            "Source-initiated links are not supported; run the engine where it reaches both clusters, and create one "
-            "DESTINATION link with source_cluster_id."
+            "Source-initiated links have no half at the source here, because `clusterlink connect` replaces it. Create only "
+            "the DESTINATION link, with connection.mode=INBOUND."
         )
     link = v1.Link(name=call.query.get("link_name", ""))
     link.remote_cluster.cluster_id = wanted.source_cluster_id or wanted.remote_cluster_id or ""

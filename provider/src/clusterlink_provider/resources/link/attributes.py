@@ -101,7 +101,14 @@ def _validators(field: Field) -> tuple[Validator, ...]:
 
 
 def _of_filter(part: Field) -> Attribute:
-    """Return a part of a filter. All are required, because objects in a set cannot have defaults."""
+    """Return a part of a filter. Those with a default are required, because objects in a set cannot have one."""
+    if part.since:
+        return Attribute(
+            description=f"{part.meaning} Default: none. {_IN_PLACE}",
+            type=cty.STRING,
+            optional=True,
+            validators=_validators(part),
+        )
     of_acl = (validators.kafka_name,) if part.default else ()
     checks = of_acl if part in ACL_FILTER else _validators(part)
     return Attribute(description=f"{part.meaning} {_IN_PLACE}", type=cty.STRING, required=True, validators=checks)

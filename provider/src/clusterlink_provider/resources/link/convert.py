@@ -108,7 +108,10 @@ def _from_value(field: Field, message: Any, base: Value) -> Value:
     if not value and not field.required:
         return field.default
     if field.kind is Kind.FILTERS:
-        return SetValue({part.name: getattr(entry, part.name) for part in field.fields} for entry in value)
+        return SetValue(
+            {part.name: getattr(entry, part.name) or (None if part.since else "") for part in field.fields}
+            for entry in value
+        )
     if field.kind is Kind.TEXTS:
         return SetValue(value)
     return dict(value) if field.kind is Kind.MAP else value

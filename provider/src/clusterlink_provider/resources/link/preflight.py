@@ -36,6 +36,11 @@ FOLLOWS_CLUSTER = "LINK_FOLLOWS_CLUSTER"
 
 def check_new_link(context: PlanContext[Session], session: Session, link: v1.Link) -> None:
     """Ask the engine to check the requirements of a new link."""
+    if link.connection_mode == "INBOUND":
+        report_unchecked(
+            context.diagnostics, link.name, "It is INBOUND, so `clusterlink connect` can only connect after apply."
+        )
+        return
     try:
         checks = session.client.check_new_link(link, seconds=_SECONDS, response_seconds=_RESPONSE_SECONDS)
     except EngineError as error:

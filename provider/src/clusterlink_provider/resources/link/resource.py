@@ -113,8 +113,7 @@ class LinkResource(identities.Importable):
                 f"Another client deleted the link {message.name} during apply. Plan again to re-create it.",
             )
         context.state = convert.from_message(link, planned)
-        if operators.are_in_charge(context.session):
-            drift.hide_later_changes(context, SCHEMA)
+        drift.hide_later_changes(context, SCHEMA)
         drift.clear(context.private)
         session.links.record_apply(link.name)
 

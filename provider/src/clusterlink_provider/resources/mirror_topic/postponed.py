@@ -1,4 +1,4 @@
-"""New mirror topics that cannot be created during a disaster, if operators own failover and failback.
+"""New mirror topics that cannot be created during a disaster that operators handle, or before an inbound link has connected.
 
 Such a resource is in the state, but not in the engine. A refresh removes it as soon as the mirror topic can be created, or
 the disaster is over. Then the plan creates it as usual.
@@ -21,6 +21,7 @@ POSTPONED: Final = "POSTPONED"
 
 _CHECK_SECONDS: Final = 3.0
 _TOPIC_EXISTS: Final = "TOPIC_EXISTS"
+_NOT_CONNECTED: Final = "`clusterlink connect` has not connected yet."
 
 
 def is_postponed(state: Object | None) -> bool:
@@ -28,10 +29,14 @@ def is_postponed(state: Object | None) -> bool:
     return state is not None and state.get("observed_status") == POSTPONED
 
 
-def reason(session: Session, wanted: Object) -> str | None:
+def reason(session: Session, wanted: Object, *, may_be_new: bool = False) -> str | None:
     """Return why a mirror topic has to wait. None if it can be created, or if a disaster is not the obstacle."""
-    link = session.links.existing().get(wanted["link"]) if session.has_operators else None
-    if link is None or not isinstance(wanted["name"], str):
+    link = session.links.existing().get(wanted["link"])
+    if link is None and may_be_new and isinstance(wanted["link"], str):
+        link = session.client.get_link(wanted["link"])
+    if link is not None and link.connection_mode == "INBOUND" and not link.remote_cluster.cluster_id:
+        return _NOT_CONNECTED
+    if not session.has_operators or link is None or not isinstance(wanted["name"], str):
         return None
     topics = session.mirror_topics_of(link.name)
     if any(topic.source_topic == wanted["source_topic"] for topic in topics):
@@ -75,10 +80,12 @@ def state_of(planned: Object, why: str | None) -> Object:
 def warn(diagnostics: Diagnostics, wanted: Object, why: str) -> None:
     """Say that a topic has no mirror, and when it will have one."""
     link, topic = wanted["link"], wanted["source_topic"]
+    advice = (
+        f" If the topic was created on the local cluster, copy it back with `clusterlink mirror create {topic} --link {link} "
+        "--direction LOCAL_TO_REMOTE`, and reverse it when its applications have moved."
+    )
     diagnostics.warning(
         f"New mirror topics of the link {link} are postponed",
-        f"{why} So {topic} has no mirror yet. The first apply that can create one does so. If the topic was created on the "
-        f"local cluster, copy it back with `clusterlink mirror create {topic} --link {link} --direction LOCAL_TO_REMOTE`, and "
-        "reverse it when its applications have moved.",
+        f"{why} So {topic} has no mirror yet. The first apply that can create one does so.{advice * (why != _NOT_CONNECTED)}",
         ("source_topic",),
     )

@@ -94,7 +94,9 @@ class MirrorTopicResource(identities.Importable):
         stop_history.clear(context.private)
         drift.clear(context.private)
         last_applied.store_unfinished(context.private, False)
-        if why := postponed.reason(session, planned):
+        if why := postponed.reason(session, planned, may_be_new=True):
+            if not session.has_operators:  # The plan of a new link has not said it.
+                postponed.warn(context.diagnostics, planned, why)
             context.state = postponed.state_of(planned, why)
             return
         try:

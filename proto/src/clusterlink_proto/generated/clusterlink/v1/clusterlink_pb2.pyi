@@ -941,6 +941,7 @@ class Link(google.protobuf.message.Message):
     RETENTION_MS_FIELD_NUMBER: builtins.int
     DELETION_PROTECTION_FIELD_NUMBER: builtins.int
     GAP_WRITES_FIELD_NUMBER: builtins.int
+    CONNECTION_MODE_FIELD_NUMBER: builtins.int
     name: builtins.str
     link_id: builtins.str
     """Assigned by the engine and never reused."""
@@ -978,6 +979,10 @@ class Link(google.protobuf.message.Message):
     """Whether DeleteLink is refused (DELETION_PROTECTED)."""
     gap_writes: builtins.str
     """Whether gaps are written in chains, and why, in words for users. Output only."""
+    connection_mode: builtins.str
+    """OUTBOUND (the default), or INBOUND if `clusterlink connect` opens the connections to the remote cluster. Then a
+    create does not contact that cluster, and `cluster_id` is empty until the first contact.
+    """
     @property
     def remote_cluster(self) -> global___RemoteCluster: ...
     @property
@@ -1040,9 +1045,10 @@ class Link(google.protobuf.message.Message):
         retention_ms: builtins.int = ...,
         deletion_protection: builtins.bool = ...,
         gap_writes: builtins.str = ...,
+        connection_mode: builtins.str = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["acl_sync", b"acl_sync", "auto_create_mirror_topics", b"auto_create_mirror_topics", "consumer_offset_sync", b"consumer_offset_sync", "remote_cluster", b"remote_cluster", "state_since", b"state_since", "topic_config_sync", b"topic_config_sync"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["acl_sync", b"acl_sync", "auto_create_mirror_topics", b"auto_create_mirror_topics", "config", b"config", "consequences", b"consequences", "consumer_offset_sync", b"consumer_offset_sync", "deletion_protection", b"deletion_protection", "error", b"error", "error_message", b"error_message", "gap_filling", b"gap_filling", "gap_writes", b"gap_writes", "is_managed_by_terraform", b"is_managed_by_terraform", "link_id", b"link_id", "mirror_start_offset", b"mirror_start_offset", "mirror_topic_count", b"mirror_topic_count", "mode", b"mode", "name", b"name", "paused", b"paused", "property_texts", b"property_texts", "remote_cluster", b"remote_cluster", "retention_ms", b"retention_ms", "state", b"state", "state_since", b"state_since", "tasks", b"tasks", "topic_config_sync", b"topic_config_sync", "topic_prefix", b"topic_prefix", "validation_note", b"validation_note", "write_guard", b"write_guard"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["acl_sync", b"acl_sync", "auto_create_mirror_topics", b"auto_create_mirror_topics", "config", b"config", "connection_mode", b"connection_mode", "consequences", b"consequences", "consumer_offset_sync", b"consumer_offset_sync", "deletion_protection", b"deletion_protection", "error", b"error", "error_message", b"error_message", "gap_filling", b"gap_filling", "gap_writes", b"gap_writes", "is_managed_by_terraform", b"is_managed_by_terraform", "link_id", b"link_id", "mirror_start_offset", b"mirror_start_offset", "mirror_topic_count", b"mirror_topic_count", "mode", b"mode", "name", b"name", "paused", b"paused", "property_texts", b"property_texts", "remote_cluster", b"remote_cluster", "retention_ms", b"retention_ms", "state", b"state", "state_since", b"state_since", "tasks", b"tasks", "topic_config_sync", b"topic_config_sync", "topic_prefix", b"topic_prefix", "validation_note", b"validation_note", "write_guard", b"write_guard"]) -> None: ...
 
 global___Link = Link
 
@@ -1183,20 +1189,24 @@ class Filter(google.protobuf.message.Message):
     NAME_FIELD_NUMBER: builtins.int
     PATTERN_TYPE_FIELD_NUMBER: builtins.int
     FILTER_TYPE_FIELD_NUMBER: builtins.int
+    REMOTE_PREFIX_FIELD_NUMBER: builtins.int
     name: builtins.str
     """"*" with LITERAL matches every name."""
     pattern_type: builtins.str
     """LITERAL (the default), PREFIXED or REGEX. A REGEX has the syntax of RE2, and must match the whole name."""
     filter_type: builtins.str
     """INCLUDE (the default) or EXCLUDE."""
+    remote_prefix: builtins.str
+    """Only for groups that move between two active sites: the topic prefix of the other site's link from this cluster."""
     def __init__(
         self,
         *,
         name: builtins.str = ...,
         pattern_type: builtins.str = ...,
         filter_type: builtins.str = ...,
+        remote_prefix: builtins.str = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["filter_type", b"filter_type", "name", b"name", "pattern_type", b"pattern_type"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["filter_type", b"filter_type", "name", b"name", "pattern_type", b"pattern_type", "remote_prefix", b"remote_prefix"]) -> None: ...
 
 global___Filter = Filter
 
@@ -1254,10 +1264,13 @@ class RemoteCluster(google.protobuf.message.Message):
     SASL_FIELD_NUMBER: builtins.int
     TLS_FIELD_NUMBER: builtins.int
     PROXY_FIELD_NUMBER: builtins.int
+    CONNECTOR_TOKEN_SHA256_FIELD_NUMBER: builtins.int
     cluster_id: builtins.str
     """Id of the remote cluster. If it is set in a create, the engine refuses any other cluster."""
     security_protocol: builtins.str
     """PLAINTEXT (the default), SSL, SASL_PLAINTEXT or SASL_SSL."""
+    connector_token_sha256: builtins.str
+    """Hash of the token of `clusterlink connect`, in hexadecimal digits. Set if and only if the link is INBOUND."""
     @property
     def bootstrap_servers(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]: ...
     @property
@@ -1283,9 +1296,10 @@ class RemoteCluster(google.protobuf.message.Message):
         sasl: global___Sasl | None = ...,
         tls: global___Tls | None = ...,
         proxy: global___Proxy | None = ...,
+        connector_token_sha256: builtins.str = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["proxy", b"proxy", "sasl", b"sasl", "tls", b"tls"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["bootstrap_servers", b"bootstrap_servers", "cluster_id", b"cluster_id", "proxy", b"proxy", "sasl", b"sasl", "security_protocol", b"security_protocol", "tls", b"tls"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["bootstrap_servers", b"bootstrap_servers", "cluster_id", b"cluster_id", "connector_token_sha256", b"connector_token_sha256", "proxy", b"proxy", "sasl", b"sasl", "security_protocol", b"security_protocol", "tls", b"tls"]) -> None: ...
 
 global___RemoteCluster = RemoteCluster
 
