@@ -55,7 +55,8 @@ def blocks(bootstrap_servers: str, names: Sequence[str]) -> Iterator[dict[str, f
             found = {each.name: future.result(TIMEOUT) for each, future in admin.describe_configs(watched).items()}
             now = time.monotonic()
             for name, settings in found.items():
-                seconds[name] += (now - before) * all(settings[key].value == value for key, value in BLOCK.items())
+                if all(settings[key].value == value for key, value in BLOCK.items()):
+                    seconds[name] += now - before
             before = now
 
     thread = Thread(target=watch)

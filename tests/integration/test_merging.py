@@ -1,11 +1,13 @@
 """Tiny batches that are merged on their way: brokers take them, and consumers read the same at the same offsets and times."""
 
 from collections.abc import Callable
+from dataclasses import replace
 
 import pytest
 from confluent_kafka import Consumer, TopicPartition
 
 from clusterlink_engine.admin import own_producer
+from clusterlink_engine.base.aio import now_ms
 from clusterlink_engine.base.errors import Side
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.security.connection import Security
@@ -32,14 +34,21 @@ _SINGLE = {"batch.num.messages": 1, "linger.ms": 0}
 _OFF = {"replication": {"merge_batches": "off"}}
 
 
+def _recent(count, partitions, seed):
+    """Yield varied records whose times are in any order within two days, because older ones would not share a batch."""
+    day = 24 * 3600 * 1000
+    for record in produce.varied(count, partitions, seed):
+        yield replace(record, timestamp=record.timestamp and now_ms() - record.timestamp % (2 * day))
+
+
 def _write(bootstrap: str, topic: str, count: int, partitions: int, seed: int) -> None:
     """Write records alone and in fours, and between them compressed and larger batches."""
     for part in range(4):
-        produce.write(bootstrap, topic, produce.varied(count // 4, partitions, seed + part), settings=_SINGLE)
-        produce.write(bootstrap, topic, produce.varied(80, partitions, seed), "lz4", {"batch.num.messages": 2})
+        produce.write(bootstrap, topic, _recent(count // 4, partitions, seed + part), settings=_SINGLE)
+        produce.write(bootstrap, topic, _recent(80, partitions, seed), "lz4", {"batch.num.messages": 2})
         few = {"batch.num.messages": 4, "linger.ms": 50, "enable.idempotence": part % 2 == 1}
-        produce.write(bootstrap, topic, produce.varied(400, partitions, seed + part), settings=few)
-        produce.write(bootstrap, topic, produce.varied(200, partitions, seed), settings={"linger.ms": 100})
+        produce.write(bootstrap, topic, _recent(400, partitions, seed + part), settings=few)
+        produce.write(bootstrap, topic, _recent(200, partitions, seed), settings={"linger.ms": 100})
 
 
 def _batches(cluster: KafkaCluster, topic: str) -> int:

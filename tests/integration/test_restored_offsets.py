@@ -49,7 +49,7 @@ async def test_a_restore_between_the_plan_of_the_sync_and_its_commit(source_clus
         store=store,
     )
     with closing(Cluster(Side.REMOTE, [bootstrap], Security())) as cluster:
-        link = SimpleNamespace(mode=LinkMode.BIDIRECTIONAL)
+        link = SimpleNamespace(mode=LinkMode.BIDIRECTIONAL, consumer_offset_sync=SimpleNamespace(group_filters=()))
         writer = OffsetWriter(cluster, lambda: link, mirrors, OffsetAges(), AsyncMock(return_value=True))
         sync = writer if takes_turns else SimpleNamespace(turn=nullcontext)
         flow = SimpleNamespace(destination=SimpleNamespace(cluster=cluster), offset_sync=sync)

@@ -26,7 +26,7 @@ COMMANDS_LEFT_OUT = {
     **dict.fromkeys(("mirror list", "mirror describe", "mirror state-transition-error list"), _READS),
     **dict.fromkeys(("link list", "link describe", "link check", "link readiness", "link task list"), _READS),
     **dict.fromkeys(("link group list", "link configuration list", "set-aside list", "set-aside save"), _READS),
-    **dict.fromkeys(("token new", "state-key new", "convert", "demo", "completion", "help"), _NO_ENGINE),
+    **dict.fromkeys(("token new", "state-key new", "connect", "convert", "demo", "completion", "help"), _NO_ENGINE),
     **dict.fromkeys(("failback", "cancel"), "only takes the steps of commands that are played"),
     "replay": "appends records as an application does; see `test_replay`",
     "set-aside drop": "changes no topic of a user; see `test_last_copies`",
@@ -37,6 +37,7 @@ FLAGS_LEFT_OUT = {
     **dict.fromkeys(("--proxy-password-file", "--tls-ca-file", "--tls-certificate-file", "--tls-key-file"), _LOGIN),
     **dict.fromkeys(("--config-file", "--consumer-group-filters-json-file", "--topic-filters-json-file"), _SPELLING),
     "--acl-filters-json-file": _SPELLING,
+    "--verbose": "changes only what is printed",
     "--dry-run": "precedes every command that has it",
     "--yes": "is given to every command that has it",
     **dict.fromkeys(
@@ -48,7 +49,7 @@ ATTRIBUTES_LEFT_OUT = {
     "deletion.protection": "only refuses commands; see `test_saved_plans`",
     "mirror.topic.retention.ms": "is the default of --retention, which is played",
     "bootstrap.servers": "is --remote-bootstrap-server",
-    **dict.fromkeys(("security.protocol", "sasl.", "ssl.", "https.", "aws.", "proxy."), _LOGIN),
+    **dict.fromkeys(("security.protocol", "sasl.", "ssl.", "https.", "aws.", "proxy.", "connect"), _LOGIN),
 }
 """Attributes of a link by the beginning of their names."""
 

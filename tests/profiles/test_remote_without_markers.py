@@ -30,7 +30,7 @@ def test_a_failback_fills_gaps_with_transactions(
         engine.run("failover", "link", "--yes")
         sources.write_transactions(here, name, partitions=4, rounds=5, seed=1)
         printed = engine.run("failback", "link", "--dry-run")
-        assert "The remote cluster allows no markers" in printed.stdout + printed.stderr
+        assert "The cluster of the new mirrors allows no markers" in printed.stdout + printed.stderr
         if processes > 1:
             engine.wait_for_shares(other := start_engine(state_topic=engine.state_topic))
             engine.run("mirror", "truncate-and-restore", name, "--yes")

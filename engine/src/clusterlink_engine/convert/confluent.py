@@ -119,7 +119,9 @@ def _without_topic_types(draft: Draft, setting: Setting, *, has_two_sites: bool)
     try:
         document = json.loads(setting.text)
         entries = document[GROUPS.json_key]
-        types = [entry.pop("topicTypes", None) or ["LOCAL", *["REMOTE"] * has_two_sites] for entry in entries]
+        types = [
+            entry.pop("topicTypes", None) or (["LOCAL", "REMOTE"] if has_two_sites else ["LOCAL"]) for entry in entries
+        ]
         kept = []
         for entry, own in zip(entries, types, strict=True):
             moves = (

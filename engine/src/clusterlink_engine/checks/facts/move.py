@@ -47,7 +47,7 @@ class Commits(NamedTuple):
         """Commits a second that a partition can copy. Outside a chain, each takes two round trips."""
         if self.round_trip < _NEARBY_SECONDS:
             return inf
-        return max(1 / (2 * self.round_trip), REPLICATED_GAPS * self.may_chain)
+        return max(1 / (2 * self.round_trip), REPLICATED_GAPS if self.may_chain else 0)
 
 
 class ClusterAccess(NamedTuple):

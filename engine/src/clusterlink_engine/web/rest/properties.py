@@ -21,10 +21,11 @@ from clusterlink_engine.web.rest.errors import MALFORMED
 from clusterlink_proto import v1
 from clusterlink_proto.link.table import REMOTE_CLUSTER
 
-# Properties whose text is stored. Those of the connection can contain secrets.
+# Properties whose text is stored. Those of the connection can contain secrets. Confluent's clients send the connection
+# mode with every link, and would take it for a setting that is not in their configuration.
 _REMEMBERED = frozenset(
     {*PROPERTIES, *(name for name, at in ATTRIBUTES.items() if not at.startswith("remote_cluster."))}
-)
+) - {"connection.mode"}
 
 _NEW_LINK = Link(name="", remote=RemoteCluster(bootstrap_servers=()), link_id="", producer_id=-1)
 _DEFAULTS = {entry.name: entry.value for entry in link_properties.read(convert.link(_NEW_LINK, None, None, 0, None))}

@@ -84,8 +84,10 @@ def warn(diagnostics: Diagnostics, wanted: Object, why: str) -> None:
         f" If the topic was created on the local cluster, copy it back with `clusterlink mirror create {topic} --link {link} "
         "--direction LOCAL_TO_REMOTE`, and reverse it when its applications have moved."
     )
+    if why == _NOT_CONNECTED:
+        advice = ""
     diagnostics.warning(
         f"New mirror topics of the link {link} are postponed",
-        f"{why} So {topic} has no mirror yet. The first apply that can create one does so.{advice * (why != _NOT_CONNECTED)}",
+        f"{why} So {topic} has no mirror yet. The first apply that can create one does so.{advice}",
         ("source_topic",),
     )
