@@ -52,3 +52,33 @@ def test_applications_survive_a_disaster() -> None:
     assert 'The route "apps" leads to the local cluster.' in demo.stdout
     assert 'The route "apps" leads to the remote cluster.' in demo.stdout
     assert re.search(r"no acknowledged record was lost: the replay has given back [1-9]", demo.stdout)
+
+
+def test_a_user_practises_a_disaster(tmp_path: Path) -> None:
+    output, program = tmp_path / "output", [sys.executable, "-P", "-m", "clusterlink_engine"]
+
+    def clusterlink(*words):
+        endpoint = re.search(r"CLUSTERLINK_ENDPOINT=(\S+)", output.read_text())[1]
+        return subprocess.run(
+            [*program, *words, "--engine", endpoint], capture_output=True, text=True, check=False
+        ).stdout
+
+    with (
+        output.open("wb") as file,
+        subprocess.Popen(
+            [*program, "demo", "--keep"], stdin=subprocess.PIPE, stdout=file, stderr=file, bufsize=0
+        ) as demo,
+    ):
+        try:
+            wait_until(lambda: "To practise" in output.read_text() or demo.poll() is not None, "the demo", deadline=400)
+            demo.stdin.write(b"stop\n")
+            wait_until(lambda: "SOURCE DOWN" in clusterlink("status"), "the outage")
+            assert clusterlink("failover", "from-primary", "--dry-run").startswith("Fail over 1 topic to standby (")
+            assert clusterlink("failover", "from-primary", "--yes").startswith("Failed over 1 topic.")
+            demo.stdin.write(b"start\n")
+            wait_until(lambda: "is UP." in clusterlink("status"), "the return of the source")
+            assert clusterlink("failback", "from-primary", "--yes").startswith("Failed back 1 topic.")
+            demo.send_signal(signal.SIGINT)
+            assert demo.wait(MAX_WAIT) == 0, output.read_text()
+        finally:
+            demo.kill()

@@ -57,6 +57,7 @@ def test_no_topic_becomes_a_mirror_under_a_registry_that_may_write(engine, sourc
     with _registry(destination_cluster, may_write=False):
         engine.run(*create)
     assert_becomes_equal(source_cluster, destination_cluster, "_schemas")
+    engine.wait_until_caught_up("_schemas", source_cluster)
     with _registry(source_cluster, may_write=True):
         assert (
             refusal in engine.run("mirror", "reverse-and-start", "_schemas", "--link", "link", "--yes", code=1).stderr

@@ -204,9 +204,10 @@ class EngineProcess(engine.EngineProcess):
         """Return the log."""
         return self.log_file.read_text()
 
-    def run(self, *arguments: str, code: int = 0) -> Printed:
-        """Run a command of an operator against it, which must end with this code."""
-        return _run(*arguments, "--engine", self.endpoint, code=code)
+    def run(self, *arguments: str, code: int = 0, brief: bool = False) -> Printed:
+        """Run a command of an operator against it, which must end with this code. It prints all details, unless `brief`."""
+        verbose = ["--verbose"] if arguments[0] in ("status", "failover", "failback") and not brief else []
+        return _run(*arguments, *verbose, "--engine", self.endpoint, code=code)
 
     def verify(self, link: str, *arguments: str, code: int = 0) -> Printed:
         """Compare the mirror topics of a link by the product's own means, which must end with this code."""

@@ -5,7 +5,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from clusterlink_engine.api import audit, convert_mirrors, record_sets
+from clusterlink_engine.api import audit, convert_mirrors, digests, record_sets
 from clusterlink_engine.api import convert_operations as convert
 from clusterlink_engine.api.calls import Method
 from clusterlink_engine.api.lag_messages import missing_records_of
@@ -69,15 +69,18 @@ async def plan_failback(leader: Leader, request: v1.PlanFailbackRequest) -> v1.R
 
 async def _described(leader: Leader, run: OperationRun, *, has_results: bool = True) -> v1.Operation:
     message, plan = convert.summary(run), replace(run.plan, steps=())
+    await _with_details(
+        leader, message, run.operation, plan if has_results else replace(plan, results={}), run.warnings
+    )
     if has_results:
         found = leader.operations.sets_of(run.operation)
         message.record_sets.extend(
             record_sets.messages(leader.sets, [each for each in found if each.cause is not Cause.DIVERGED])
         )
         message.record_sets_text = describe_sets(leader.sets, found)
-    return await _with_details(
-        leader, message, run.operation, plan if has_results else replace(plan, results={}), run.warnings
-    )
+        if found and message.HasField("digest"):
+            digests.add_sets(leader, message.digest, found)
+    return message
 
 
 async def _with_details(
@@ -96,6 +99,8 @@ async def _with_details(
         message.records_to_save.extend(convert.discards(*entry, describe) for entry in plan.discards.items())
     if wanted.row.is_for_link:
         message.plan.CopyFrom(await _recovery_plan(leader, plan, warnings))
+    if digest := digests.of_operation(leader, wanted, plan, warnings):
+        message.digest.CopyFrom(digest)
     return message
 
 

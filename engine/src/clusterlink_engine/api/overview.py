@@ -8,7 +8,7 @@ from math import isnan
 from weakref import WeakValueDictionary
 
 from clusterlink_engine import __version__
-from clusterlink_engine.api import convert_operations, convert_problems, convert_routes, record_sets
+from clusterlink_engine.api import convert_operations, convert_problems, convert_routes, digests, record_sets
 from clusterlink_engine.api.convert_mirrors import age_ms, mirror_lag
 from clusterlink_engine.api.copies import copy_progress
 from clusterlink_engine.api.routes import all_routes
@@ -116,6 +116,9 @@ class OverviewMethods:
         links = [_summary(link, stored, snapshot.at, engine.local_bootstrap_servers) for link in snapshot.links]
         for summary, link in zip(links, snapshot.links, strict=True):
             summary.not_ready_reason = self._leader.readiness.not_ready_reason(link.link) if link.lag else ""
+            own = [route for route in stored if route.link == summary.name]
+            if disaster := digests.disaster(self._leader, link, own, snapshot.at):
+                summary.disaster.CopyFrom(disaster)
         return v1.Status(
             engine=engine,
             problems=problems,
@@ -295,6 +298,8 @@ def _wait_for_operations(status: v1.Status) -> None:
     """Replace the advice for links on which an operation is running. That is true only for one of its moments."""
     for running in (each for each in status.operations if each.state == v1.OPERATION_STATE_RUNNING):
         step = v1.NextStep(text=f"Wait. This is running: {running.title}.")
+        for link in (link for link in status.links if link.name == running.link):
+            link.ClearField("disaster")
         for link in (link for link in status.links if link.name == running.link and link.HasField("recovery")):
             link.recovery.CopyFrom(v1.Recovery(stage=link.recovery.stage, text=link.recovery.text, next_step=step))
             link.not_ready_reason = ""

@@ -119,7 +119,9 @@ def _demo(parser: Parser) -> None:
         "the PATH, and otherwise the command line."
     )
     parser.add_argument(
-        "--keep", action="store_true", help="keep everything running until Ctrl-C, and print the addresses"
+        "--keep",
+        action="store_true",
+        help="keep everything running until Ctrl-C, print the addresses, and stop or start the source on request",
     )
     kinds = parser.add_mutually_exclusive_group()
     kinds.add_argument(

@@ -2,15 +2,16 @@
 
 import argparse
 import sys
+import time
 from collections.abc import Iterable, Sequence
 
 import grpc
 
 from clusterlink_engine.api.plain import to_plain
-from clusterlink_engine.base.printable import command_line, printable
+from clusterlink_engine.base.printable import command_line, counted, printable
 from clusterlink_engine.cli.mirror import restore
 from clusterlink_engine.cli.mirror.restore import save_all
-from clusterlink_engine.cli.shared import waiting
+from clusterlink_engine.cli.shared import brief, waiting
 from clusterlink_engine.cli.shared.common import (
     UsageError,
     add_question,
@@ -56,6 +57,7 @@ def _add_common(parser: Parser, row: OperationSpec, dry_run: str) -> None:
     parser.add_argument("--timeout", type=int, metavar="SECONDS", help="longest time to wait; the engine continues")
     parser.set_defaults(wait=True)
     add_question(parser)
+    brief.add_option(parser)
     add_flags(parser, row)
 
 
@@ -90,17 +92,36 @@ def _run(
     request: v1.StartOperationRequest,
     preview: v1.Operation,
 ) -> int:
-    shown = preview.plan
+    shown, is_failback = preview.plan, request.HasField("failback")
+    is_brief = brief.is_wanted(options) and preview.HasField("digest")  # An older engine has none.
+    question = []
+    if is_brief and shown.preview:
+        question = [
+            *(
+                brief.failback_question(options.link, preview)
+                if is_failback
+                else brief.failover_question(preview, time.time())
+            )
+        ]
     if options.dry_run:
-        _show(options, shown, shown.preview or [shown.text])
-        for text in shown.warnings:
+        _show(options, shown, question or shown.preview or [shown.text])
+        for text in () if question else shown.warnings:
             print_warning(text)
         print_dry_run("")
         return 0
-    if shown.preview and not is_confirmed(options, _text([*shown.preview, *shown.warnings])):
+    if shown.preview and not is_confirmed(options, _text(question or [*shown.preview, *shown.warnings])):
         return EXIT_FAILURE
-    found = waiting.carry_out(channel, options, request, preview)
+    found = waiting.carry_out(channel, options, request, preview, is_brief=is_brief)
     plan = found.plan
+    if is_brief and plan.is_done and found.digest.topic_count and (shown.preview or not is_failback):
+        headline = f"Failed back {counted(found.digest.topic_count, 'topic')}."
+        lines = (
+            brief.restore_result(headline, options.link, preview, found)
+            if is_failback
+            else brief.failover_result(options.link, preview, found, time.time())
+        )
+        _show(options, plan, [*lines])
+        return 0
     has_failed = found.state in (v1.OPERATION_STATE_FAILED, v1.OPERATION_STATE_CANCELLED) and not plan.needs_user
     plan.warnings[:] = dict.fromkeys([*shown.warnings, *plan.warnings])
     _show(options, plan, [] if has_failed else [plan.text] if plan.is_done else _unfinished(request, found))

@@ -10,7 +10,14 @@ from clusterlink_engine.base.printable import printable
 from clusterlink_engine.cli.shared import waiting
 from clusterlink_engine.cli.shared.common import add_question, ask, asks_engine, is_confirmed, require_link, suggestion
 from clusterlink_engine.cli.shared.operations import preview_request
-from clusterlink_engine.cli.shared.output import for_scripts, is_for_scripts, print_dry_run, print_error, print_warning
+from clusterlink_engine.cli.shared.output import (
+    for_scripts,
+    is_for_scripts,
+    print_dry_run,
+    print_error,
+    print_warning,
+    wrapped,
+)
 from clusterlink_engine.cli.shared.parser import EXIT_FAILURE, Parser
 from clusterlink_proto import v1
 from clusterlink_proto.operations.table import OPERATIONS, Verb
@@ -46,7 +53,7 @@ def _replay(channel: grpc.Channel, options: argparse.Namespace) -> int:
         return EXIT_FAILURE
     for mirror in (result.mirror_topic for result in found.changes.results if result.mirror_topic.note):
         print(f"Nothing to do for {mirror.name}: {mirror.note}.", file=sys.stderr)
-    preview = "\n".join(map(printable, found.preview))
+    preview = "\n".join(line for text in found.preview for line in wrapped(printable(text), "", "  ", sys.stderr))
     if options.dry_run or not preview:
         _show(options, found, preview)
         if options.dry_run:

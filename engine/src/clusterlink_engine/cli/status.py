@@ -11,6 +11,7 @@ from clusterlink_engine.api.plain import to_plain
 from clusterlink_engine.base.printable import command_line, counted, describe_build, printable, some_of
 from clusterlink_engine.cli import set_aside
 from clusterlink_engine.cli.route import commands as route_commands
+from clusterlink_engine.cli.shared import brief
 from clusterlink_engine.cli.shared.advice import action_lines
 from clusterlink_engine.cli.shared.call import explain
 from clusterlink_engine.cli.shared.common import UsageError, ask, asks_engine
@@ -29,6 +30,8 @@ _WATCH_SECONDS = 2.0
 _MAX_PROBLEMS = 8
 _MAX_NAMES = 5
 
+_OUTAGES = ("SOURCE_DOWN", "FORMER_SOURCE_DOWN")
+
 _CLEAR_SCREEN = "\x1b[H\x1b[2J"
 
 _EXIT_CODES = "The exit code is 0 if everything is healthy, 1 if something needs attention, and 2 if this is unknown."
@@ -38,6 +41,7 @@ def add(parser: Parser) -> None:
     """Add the arguments."""
     parser.description = f"{parser.description} {_EXIT_CODES}"
     parser.add_argument("--watch", action="store_true", help="refresh the screen every 2 seconds until Ctrl-C")
+    brief.add_option(parser)
     parser.set_defaults(exit_failure=EXIT_UNKNOWN)
     asks_engine(parser, _run)
 
@@ -71,48 +75,82 @@ def _refresh(channel: grpc.Channel, options: argparse.Namespace) -> int:
 
 
 def _print(options: argparse.Namespace, status: v1.Status) -> int:
+    code = EXIT_ATTENTION if status.problem_count else EXIT_HEALTHY
     if is_for_scripts(options):
         for_scripts(options, _for_scripts(status))
+    elif brief.is_wanted(options) and (links := [link for link in status.links if link.HasField("disaster")]):
+        blocks = ("\n".join(brief.status(link, status.engine, time.time())) for link in links)
+        print(*blocks, sep="\n\n")
+        _print_parts(_apart_from_disasters(status), is_complete=False)
     else:
-        if status.engine.local_cluster_name:
-            print(f"Cluster {printable(status.engine.local_cluster_name)}")
-        for line in (
-            *_problem_lines(status),
-            *_recovery_lines(status.links),
-            *_operation_lines(status),
-            *_copy_lines(status.links),
-        ):
-            print(line)
-        rows = [
-            (
-                link.name,
-                link.shown_state or name_of(v1.LinkState, link.state),
-                ", ".join(f"{count} {state}" for state, count in sorted(link.mirror_topics.items())),
-                short_lag(link.lag) if link.HasField("lag") else "",
-                f"{link.records_per_second:,.0f}",
-            )
-            for link in status.links
-        ]
-        if rows:
-            print()
-            table([("LINK", "STATE", "MIRROR TOPICS", "LAG", "RECORDS/S"), *rows])
-        if status.routes:
-            print()
-            table([("ROUTE", *route_commands.COLUMNS), *route_commands.table_rows(status.routes)])
-        for route in status.routes:
-            for text in route.protection.unprotected:
-                print(printable(f"Not protected by route {route.name}: {text}."))
-        for line in (*_not_ready_lines(status.links), *_slowed_lines(status.links), *set_aside.status_lines(status)):
-            print(line)
+        _print_parts(status)
+    return code
+
+
+def _apart_from_disasters(status: v1.Status) -> v1.Status:
+    """Return a status without all that the lines about its disasters have said."""
+    stages = {link.name: link.disaster.stage for link in status.links if link.HasField("disaster")}
+    rest = v1.Status()
+    rest.CopyFrom(status)
+    del rest.causes[:], rest.problems[:], rest.links[:]
+    for problem in status.causes:
+        follows = problem.follows_failover or (problem.kind == "task" and problem.ends_by_itself)
+        is_told = problem.code in _OUTAGES or (follows and stages.get(problem.link) == "FAILED_OVER")
+        if not (is_told and problem.link in stages):
+            rest.causes.append(problem)
+    rest.problem_count = rest.cause_count = status.cause_count - len(status.causes) + len(rest.causes)
+    for link in status.links:
+        stage = stages.get(link.name)
+        if stage is None or (stage == "FAILED_OVER" and link.HasField("lag")):
+            rest.links.append(link)
+            if stage:
+                rest.links[-1].ClearField("recovery")
+    return rest
+
+
+def _print_parts(status: v1.Status, *, is_complete: bool = True) -> None:
+    """Print all parts that have content. Unless it `is_complete`, they follow the lines about disasters."""
+    if is_complete and status.engine.local_cluster_name:
+        print(f"Cluster {printable(status.engine.local_cluster_name)}")
+    if status.problem_count and not is_complete:
         print()
-        processes = ", ".join(
-            f"{printable(process.host)} (pid {process.pid}, {process.shards} shards)"
-            for process in status.engine.processes
+    for line in (
+        *(_problem_lines(status) if is_complete or status.problem_count else ()),
+        *_recovery_lines(status.links),
+        *_operation_lines(status),
+        *_copy_lines(status.links),
+    ):
+        print(line)
+    rows = [
+        (
+            link.name,
+            link.shown_state or name_of(v1.LinkState, link.state),
+            ", ".join(f"{count} {state}" for state, count in sorted(link.mirror_topics.items())),
+            short_lag(link.lag) if link.HasField("lag") else "",
+            f"{link.records_per_second:,.0f}",
         )
-        modules = describe_build(status.engine.modules)
-        if status.links or not any(problem.code == "NO_LEADER" for problem in status.problems):
-            print(f"Engine {status.engine.version} (modules: {modules}), processes: {processes or 'none'}")
-    return EXIT_ATTENTION if status.problem_count else EXIT_HEALTHY
+        for link in status.links
+    ]
+    if rows:
+        print()
+        table([("LINK", "STATE", "MIRROR TOPICS", "LAG", "RECORDS/S"), *rows])
+    if status.routes:
+        print()
+        table([("ROUTE", *route_commands.COLUMNS), *route_commands.table_rows(status.routes)])
+    for route in status.routes:
+        for text in route.protection.unprotected:
+            print(printable(f"Not protected by route {route.name}: {text}."))
+    for line in (*_not_ready_lines(status.links), *_slowed_lines(status.links), *set_aside.status_lines(status)):
+        print(line)
+    if not is_complete:
+        return
+    print()
+    processes = ", ".join(
+        f"{printable(process.host)} (pid {process.pid}, {process.shards} shards)" for process in status.engine.processes
+    )
+    modules = describe_build(status.engine.modules)
+    if status.links or not any(problem.code == "NO_LEADER" for problem in status.problems):
+        print(f"Engine {status.engine.version} (modules: {modules}), processes: {processes or 'none'}")
 
 
 def _problem_lines(status: v1.Status) -> Iterator[str]:
@@ -259,6 +297,7 @@ def _link_summary(link: v1.LinkSummary) -> dict[str, object]:
         "shown_state": link.shown_state,
         "failover": to_plain(link.failover) if link.HasField("failover") else None,
         "recovery": to_plain(link.recovery) if link.HasField("recovery") else None,
+        "disaster": to_plain(link.disaster) if link.HasField("disaster") else None,
         "idle_reason": link.idle_reason,
         "not_ready_reason": link.not_ready_reason,
         "copy_progress": to_plain(link.copy_progress) if link.HasField("copy_progress") else None,

@@ -1,12 +1,14 @@
 """What both demos run on: two Kafka clusters, the engine, its command line, and further processes."""
 
+import os
+import select
 import shlex
 import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, suppress
 from functools import cached_property
 from pathlib import Path
 
@@ -26,7 +28,10 @@ _PROGRAM = "clusterlink_engine"
 _WATCH_SECONDS = 0.5
 
 # Brokers and clients share the machine, and can keep the engine from running for seconds.
-_ENGINE_SETTINGS = {"replication": {"session_ms": 10_000}}
+_ENGINE_SETTINGS: dict[str, dict[str, object]] = {
+    "replication": {"session_ms": 10_000},
+    "local_cluster": {"name": "standby"},
+}
 
 
 class DemoError(RuntimeError):
@@ -56,17 +61,25 @@ class Background(ChildProcess):
         return self._output.read_text().split("\n")[:-1]
 
 
-def report_ends(processes: Sequence[ChildProcess]) -> Iterator[str]:
-    """Yield a message whenever one of the processes ends. Never returns.
-
-    The others keep running, because users kill a broker on purpose to try a failover.
-    """
+def report_ends(processes: Sequence[ChildProcess], pause: Callable[[float], None] = time.sleep) -> Iterator[str]:
+    """Yield a message whenever one of the processes ends. Never returns. The others keep running."""
     running = list(processes)
     while True:
         for process in [process for process in running if not process.running]:
             running.remove(process)
             yield f'The process "{process.name}" has ended; see {process.log_file}. Press Ctrl-C to stop the others.'
-        time.sleep(_WATCH_SECONDS)
+        pause(_WATCH_SECONDS)
+
+
+def _typed(seconds: float) -> list[str]:
+    """Return the words that arrive on standard input within some time."""
+    with suppress(OSError, ValueError):  # It can be closed.
+        # A job in the background would be suspended if it read from its terminal.
+        may_read = not os.isatty(0) or os.tcgetpgrp(0) == os.getpgrp()
+        if may_read and select.select([0], [], [], seconds)[0] and (data := os.read(0, 1000)):
+            return data.decode(errors="replace").lower().split()
+    time.sleep(seconds)
+    return []
 
 
 class DemoStage:
@@ -141,8 +154,8 @@ class DemoStage:
         engine = self.engine
         print("\nEverything keeps running until you press Ctrl-C:\n")
         for name, value in (
-            ("source", self.source.bootstrap_servers),
-            ("destination", self.destination.bootstrap_servers),
+            ("source", f"{self.source.bootstrap_servers} (primary)"),
+            ("destination", f"{self.destination.bootstrap_servers} (standby)"),
             ("engine", f"{engine.endpoint} (gRPC), log {engine.log_file}"),
             ("console", f"{engine.http_address} (open it in a browser)"),
             *places.items(),
@@ -153,15 +166,28 @@ class DemoStage:
         print(f"   export CLUSTERLINK_ENDPOINT={engine.endpoint}")
         for command in ("status", *commands):
             print(f"   {program} {command}")
-        print(flush=True)
+        print(
+            '\nTo practise a disaster, type "stop" here, which kills the source. "start" brings it back.\n', flush=True
+        )
         needed = [
             engine,
-            *self.source.nodes,
             *self.destination.nodes,
             *(process for process in self._background if process.running),
         ]
-        for message in report_ends(needed):
+        for message in report_ends(needed, self._obey):
             print(message, file=sys.stderr, flush=True)
+
+    def _obey(self, seconds: float) -> None:
+        """Wait for some time, and stop or start the source if the user asks for that."""
+        for word in _typed(seconds):
+            if word == "stop":
+                self.source.nodes[0].kill()
+                print("The source is down. Try `clusterlink status`.", flush=True)
+            elif word == "start":
+                self.source.nodes[0].start()
+                print("The source is back, with its records.", flush=True)
+            else:
+                print('Type "stop" or "start", or press Ctrl-C.', flush=True)
 
     def _announced(self, arguments: Sequence[str]) -> list[str]:
         """Show a command, and return the module and the arguments that run it against this engine."""

@@ -28,13 +28,22 @@ def missing_records(lag: TopicLag, now: int) -> str:
     if lag.records:
         verb = "is" if lag.records == 1 else "are"
         found = f"{counted(lag.records, 'record')} of {counted(lag.partitions, 'partition')} {verb} missing"
-    unknown = ""
-    if lag.unknown_partitions:
-        unknown = f" The number is unknown for {counted(lag.unknown_partitions, 'further partition')}."
     return (
-        f"{found} {_as_of(lag.heard_at, now)}.{counted_apart(lag, now)}{unknown} This is an estimate from offsets; records "
-        f"that the source received later are unknown.{chain}"
+        f"{found} {_as_of(lag.heard_at, now)}.{counted_apart(lag, now)}{_unknown(lag)} This is an estimate from offsets; "
+        f"records that the source received later are unknown.{chain}"
     )
+
+
+def not_counted(lag: TopicLag, now: int) -> str:
+    """Return sentences about all that the number of missing records does not tell. Usually there are none."""
+    chain = f" {SOURCE_IS_MIRROR}" if lag.source_is_mirror else ""
+    return f"{counted_apart(lag, now)}{_unknown(lag)}{chain}".lstrip()
+
+
+def _unknown(lag: TopicLag) -> str:
+    if lag.unknown_partitions and lag.heard_at:
+        return f" The number is unknown for {counted(lag.unknown_partitions, 'further partition')}."
+    return ""
 
 
 def beyond_gateways(lag: TopicLag, seen: int, now: int) -> str:

@@ -48,6 +48,11 @@ _PASSING_FINDINGS = (
     "TRANSACTION_ON_TARGET",
 )
 
+_UNGUARDED = (
+    "The local cluster is not known to have a write guard. A record that is written there afterwards is acknowledged, "
+    "never reaches the remote cluster, and makes its mirror topic FAILED."
+)
+
 
 class Failback:
     """Planner of the failback of a link. See `Planner`."""
@@ -200,7 +205,7 @@ class _LinkNow:
             plan.warnings.append(plan.text)
         if plan.state is OperationState.DONE:
             return replace(plan, confirmation=Confirmation(at=self._began_at))
-        notes = plan.notes
+        notes, digest = plan.notes, plan.digest
         if self._link.paused:
             notes.append("The link is resumed.")
         if self._changes_mode:
@@ -208,6 +213,7 @@ class _LinkNow:
         if paused := [mirror.name for mirror in self._away if mirror.paused]:
             notes.append(f"Mirroring is resumed for {listed(paused)}.")
         await restore_preview.describe(services, self._operation, compared, plan)
+        digest.topic_count = plan.total
         if (estimate := plan.estimate) is not None and (
             not estimate.cost or estimate.needs_attention or estimate.caveats
         ):
@@ -216,17 +222,18 @@ class _LinkNow:
             f'The route "{route.name}" moves its running clients to the remote cluster.' for route in self._moving
         ]
         if direct := without_route([*stopped, *self._away], self._moving):
-            is_guarded = services.descriptions.guard.method is WriteGuardMethod.ACL
-            guarded = ", and the local one refuses their writes, unless they are super users" if is_guarded else ""
-            notes.append(
+            digest.has_direct_clients = True
+            digest.is_guarded = services.descriptions.guard.method is WriteGuardMethod.ACL
+            guarded = (
+                ", and the local one refuses their writes, unless they are super users" if digest.is_guarded else ""
+            )
+            text = (
                 f"The applications of {listed(names_of(direct))} have no gateway. As soon as they are stopped, the remote "
                 f"cluster becomes the source{guarded}."
             )
-            if not is_guarded:
-                plan.warnings.append(
-                    "The local cluster is not known to have a write guard. A record that is written there afterwards is "
-                    "acknowledged, never reaches the remote cluster, and makes its mirror topic FAILED."
-                )
+            notes.append(digest.covers(text))
+            if not digest.is_guarded:
+                plan.warnings.append(digest.covers(_UNGUARDED))
         confirmation = Confirmation(
             at=self._began_at,
             topics=frozenset(checksum(mirror.name, Direction.LOCAL_TO_REMOTE) for mirror in chain(stopped, self._away)),
@@ -416,10 +423,15 @@ class _LinkNow:
         lines = [f'The link "{link.name}" has nothing to fail back.']
         if not self._is_preview:
             lines = [f'The link "{link.name}" has failed back: it copies from the remote cluster to the local one.']
-            lines += [f'The route "{route.name}" leads to the {route.active} cluster.' for route in self._routes]
+            plan.digest.topic_count = sum(mirror.phase is not Phase.STOPPED for mirror in self._inbound)
+            plan.digest.remarks += [
+                f'The route "{route.name}" leads to the {route.active} cluster.' for route in self._routes
+            ]
+            lines += plan.digest.remarks
             for last in (route.switchover for route in self._routes):
                 plan.warnings += last.warnings if last and last.started_at >= self._began_at else ()
             if without_route(mirrors, self._routes):
+                plan.digest.has_direct_clients = True
                 lines.append(f"Start applications without a gateway at {','.join(link.remote.bootstrap_servers)}.")
             if link.is_managed_by_terraform or any(mirror.is_managed_by_terraform for mirror in mirrors):
                 lines.append(
@@ -434,6 +446,7 @@ class _LinkNow:
             lines.append(
                 f"Left as they are: {listed(left)}. They were promoted or renamed, or began on the local cluster."
             )
+            plan.digest.remarks.append(lines[-1])
         plan.text = "\n".join(lines)
         return plan
 

@@ -14,6 +14,7 @@ from clusterlink_engine.model.lag_text import missing_records
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.operations import Confirmation, Operation, checksum
+from clusterlink_engine.model.record_totals import missing
 from clusterlink_engine.model.routes import Route
 from clusterlink_engine.operations.plan import (
     NOT_CONFIRMED,
@@ -64,7 +65,11 @@ class LinkFailover:
             notes.insert(0, await services.previews.source_text([*filter(is_live, scope.mirrors)]))
         notes += [f"The reverse of {some_of(step.names)} to the remote cluster is cancelled." for step in cancellations]
         if steps and not possible:  # Otherwise a consequence says so.
-            notes.append("This cannot be undone.")
+            notes.append(plan.digest.covers("This cannot be undone."))
+        plan.digest.topic_count = len([*filter(is_live, scope.mirrors)]) - len(refused)
+        if possible:
+            described = await services.descriptions.of(possible)
+            plan.digest.records = missing({name: topic.lag for name, topic in described.items()}, now_ms())
         plan.notes = list(filter(None, notes))
         plan.confirmation = Confirmation(
             at=at,
@@ -156,16 +161,21 @@ class LinkFailover:
             lines.append(
                 f'The route "{route.name}" leads to the local cluster. {services.previews.lost_by(route)}'.rstrip()
             )
+            plan.digest.remarks.append(lines[-1])
             plan.warnings += route.switchover.warnings if route.switchover else ()
         inbound = [mirror for mirror in scope.mirrors if mirror.direction is Direction.REMOTE_TO_LOCAL]
-        if direct := without_route([mirror for mirror in inbound if mirror.stop is Verb.FAILOVER], routes):
+        moved = [mirror for mirror in inbound if mirror.stop is Verb.FAILOVER]
+        plan.digest.topic_count = len(moved)
+        if direct := without_route(moved, routes):
             topics = (await services.descriptions.of(names_of(direct))).values()
-            lag = combined(filter(None, map(services.lags.at_failover, direct)))
+            lags = {mirror.name: lag for mirror in direct if (lag := services.lags.at_failover(mirror))}
             at = max((topic.failed_over_at for topic in topics), default=0)
-            lines.append(f"Failed over: {listed(names_of(direct))}. {missing_records(lag, at)}")
+            lines.append(f"Failed over: {listed(names_of(direct))}. {missing_records(combined(lags.values()), at)}")
+            plan.digest.records, plan.digest.has_direct_clients = missing(lags, at), True
             plan.warnings += [f"{topic.name}: {warning}" for topic in topics for warning in topic.warnings]
         if now := recovery(scope.link, scope.mirrors, scope.routes, services.local_servers):
             lines += now.lines()
+            plan.digest.next_step = now.next_step, now.command
         nothing = f'The link "{scope.link.name}" has no mirror topic on the local cluster to fail over.'
         plan.state, plan.stage, plan.text = OperationState.DONE, None, "\n".join(lines) or nothing
 

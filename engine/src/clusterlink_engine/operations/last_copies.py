@@ -18,6 +18,7 @@ from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.record_sets import RecordCount, RecordSet, day_of, total
+from clusterlink_engine.model.record_totals import RecordTotal
 from clusterlink_engine.set_aside.sets import RecordSets
 
 # Speed at which one core sets records aside.
@@ -30,8 +31,8 @@ _MAX_SKEW_MS = 3_600_000
 _MAX_REPLAYED = 12
 
 _LATE_PRODUCER = (
-    "A producer has written to the old cluster since the failover. Stop it or move it first, because these topics become "
-    "mirrors. If the applications have never left that cluster, undo the failover instead."
+    "A producer has written to {} since the failover. Stop it or move it first, because these topics become mirrors. If "
+    "the applications have never left that cluster, undo the failover instead."
 )
 
 Compared = Sequence[tuple[MirrorTopic, TopicPair]]
@@ -46,11 +47,21 @@ class Fate(Enum):
 
 
 class LastCopyNotes(NamedTuple):
-    """Sentences of a preview about last copies."""
+    """Sentences of a preview about last copies, and their facts. `until` is the end of their time in a set, or 0."""
 
     fate: Fate | None = None
     notes: Sequence[str] = ()
     warnings: Sequence[str] = ()
+    records: RecordTotal | None = None
+    until: int = 0
+
+
+class Return(NamedTuple):
+    """What restores copy to the former sources. `note` is empty if that is nothing."""
+
+    note: str
+    records: RecordTotal
+    group_count: int
 
 
 async def describe(
@@ -77,7 +88,8 @@ async def describe(
     deleted, every = total(found for found, _ in tallies), total(total(found) for found in tallies)
     has = "has" if len(having) == 1 else "have"
     what = f"{named([mirror.name for mirror, _ in having])} {has} {_records(every)} that only {_cluster(having)} has."
-    warnings = [_LATE_PRODUCER] if every.newer else []
+    warnings = [_LATE_PRODUCER.format(_cluster(having))] if every.newer else []
+    until = last_copies.sets.expires_at(now_ms())
     if discards:
         fate, where = Fate.DISCARDED, "They are not set aside, so they are lost when they are deleted."
     elif why := await last_copies.sets.topic.obstacle():
@@ -86,12 +98,14 @@ async def describe(
     else:
         await last_copies.sets.require_room(deleted.size)
         seconds = max(every.size / _BYTES_PER_SECOND + every.records / _RECORDS_PER_SECOND, 1)
-        until = _until(last_copies.sets.expires_at(now_ms()))
-        fate, where = Fate.SET_ASIDE, f"They are set aside {until}: {byte_size(every.size)}, about {duration(seconds)}."
-    return LastCopyNotes(fate, [what + _newer(every), where], warnings)
+        fate = Fate.SET_ASIDE
+        where = f"They are set aside {_until(until)}: {byte_size(every.size)}, about {duration(seconds)}."
+    by_topic = {mirror.name: total(found).records for (mirror, _), found in zip(compared, tallies, strict=True)}
+    records = RecordTotal(by_topic, every.is_exact, caveat=_newer(every).lstrip())
+    return LastCopyNotes(fate, [what + _newer(every), where], warnings, records, until)
 
 
-async def describe_return(last_copies: LastCopies, link: Link, compared: Compared) -> list[str]:
+async def describe_return(last_copies: LastCopies, link: Link, compared: Compared) -> Return:
     """Say what restores copy to the former sources. After a drill, these are the records and offsets of the test.
 
     Raises:
@@ -106,18 +120,18 @@ async def describe_return(last_copies: LastCopies, link: Link, compared: Compare
             firsts = {index: mirror.end_offsets.get(index, 0) for index in ends}
         return await last_copies.tally(mirror, pair.source, spans.without(spans.below(ends), spans.below(firsts)))
 
-    records, groups = total(await all_of(count(*each) for each in compared)), ""
+    tallies, moved = await all_of(count(*each) for each in compared), set[str]()
     with suppress(KafkaError):  # The restore itself waits until a cluster that has returned knows its groups.
         moved = {group for some in await all_of(_moved_groups(link, *each) for each in compared) for group in some}
-        groups = f" and the offsets of {counted(len(moved), 'group')} ({some_of(sorted(moved), 3)})" if moved else ""
-    if not (records.records or groups):
-        return []
-    cluster = _cluster(compared)
+    records, cluster = total(tallies), _cluster(compared)
+    groups = f" and the offsets of {counted(len(moved), 'group')} ({some_of(sorted(moved), 3)})" if moved else ""
     undo = command_line("failover", [link.name], undo=True, keep_diverged=True)
-    return [
+    note = (
         f"{cluster[0].upper()}{cluster[1:]} gets {_records(records, 'new record')}{groups}. If the failover was a drill, "
         f"that is test data. Then run `{undo}` instead."
-    ]
+    )
+    by_topic = {mirror.name: found.records for (mirror, _), found in zip(compared, tallies, strict=True)}
+    return Return(note if records.records or moved else "", RecordTotal(by_topic, records.is_exact), len(moved))
 
 
 async def _moved_groups(link: Link, mirror: MirrorTopic, pair: TopicPair) -> list[str]:

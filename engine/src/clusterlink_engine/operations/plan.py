@@ -10,6 +10,7 @@ from clusterlink_engine.checks.copy_estimates import Estimated
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.model.continuation import Truncation
 from clusterlink_engine.model.operations import Confirmation
+from clusterlink_engine.model.record_totals import RecordTotal
 from clusterlink_engine.operations.last_copies import Fate
 from clusterlink_engine.operations.previews import Preview
 from clusterlink_engine.operations.steps import Step
@@ -79,6 +80,28 @@ class TopicResult(NamedTuple):
 
 
 @dataclass(slots=True)
+class Digest:
+    """See the message of this name in the API. `details` are the notes and warnings whose facts it has."""
+
+    topic_count: int = 0
+    records: RecordTotal | None = None
+    set_aside_until: int = 0
+    copied_again: Sequence[str] = ()
+    returned_records: RecordTotal | None = None
+    returned_group_count: int = 0
+    has_direct_clients: bool = False
+    is_guarded: bool = False
+    next_step: tuple[str, str] = ("", "")
+    remarks: list[str] = field(default_factory=list)
+    details: set[str] = field(default_factory=set)
+
+    def covers(self, text: str) -> str:
+        """Return a note or warning, which a short output leaves out."""
+        self.details.add(text)
+        return text
+
+
+@dataclass(slots=True)
 class OperationPlan:
     """Result of a look at an operation. See the message Operation in the API.
 
@@ -107,6 +130,7 @@ class OperationPlan:
     topics: Preview | None = None
     estimate: Estimated | None = None
     confirmation: Confirmation | None = None
+    digest: Digest = field(default_factory=Digest)
 
     @classmethod
     def waiting(cls, stage: OperationStage | None, reason: str, text: str) -> "OperationPlan":

@@ -47,6 +47,9 @@ _MAX_GROUPS = 1000
 # Findings of the readiness check, by the code of the consequence that says the same.
 _REPEATED = {"NO_FAILBACK": "FAILBACK", "FAILBACK_NEEDS_MODE": "FAILBACK", "GROUPS_NOT_COPIED": "GROUP_OFFSETS"}
 
+# Findings that the digest of a failover has as facts, or that concern only the time after it.
+_DETAILS = ("IRREVERSIBLE", "GROUPS_CONTINUE", "SOURCE", "LAG", "FAILBACK_NEEDS_MODE", "FAILBACK", "FAILBACK_SPEED")
+
 
 class Preview(NamedTuple):
     """See ChangeMirrorTopicsResponse in the API. `readiness` has each finding with the name of its link."""
@@ -69,6 +72,12 @@ class Preview(NamedTuple):
         unready = (found for _, found in self.readiness if found.severity is not Severity.OK)
         texts = [found.text for found in (*self.applications, *self.consequences)]
         return [*texts, *(printable(found.text, MAX_TEXT) for found in unready)]
+
+    def remarks(self) -> list[str]:
+        """Return those of its sentences that a short output needs. That a lost source cannot be checked is no news."""
+        unready = (found for _, found in self.readiness if found.severity in (Severity.WARNING, Severity.ERROR))
+        found = (*self.applications, *self.consequences, *unready)
+        return [each.text[:MAX_TEXT] for each in found if each.code not in _DETAILS]
 
 
 def with_texts(

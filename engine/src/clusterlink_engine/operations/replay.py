@@ -59,7 +59,7 @@ _NAMED = 10
 _OVERTAKEN = Code.OUT_OF_ORDER_SEQUENCE_NUMBER
 
 _CAVEAT = (
-    "Consumers get them late and out of order, and again if they have read them on the old cluster. A producer may have "
+    "Consumers get them late and out of order, and again if they have read them before the failover. A producer may have "
     "sent some of them again itself."
 )
 

@@ -15,7 +15,7 @@ from clusterlink_engine.model.mirrors import MirrorTopic, by_flow
 from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.routes import other_side, source_side
 from clusterlink_engine.operations import last_copies
-from clusterlink_engine.operations.plan import OperationPlan
+from clusterlink_engine.operations.plan import Digest, OperationPlan
 from clusterlink_engine.operations.services import LeaderServices
 from clusterlink_proto.operations.table import Verb
 
@@ -35,10 +35,13 @@ async def describe(
     said = await last_copies.describe(
         services.last_copies, compared, operation.differences, discards=operation.discards
     )
+    digest = plan.digest
     notes, plan.estimate = await _copies(
-        services, operation, [(mirror, pair.found) for mirror, pair in compared], said.fate
+        services, operation, [(mirror, pair.found) for mirror, pair in compared], said.fate, digest
     )
     plan.fate = said.fate
+    digest.topic_count, digest.records, digest.set_aside_until = len(compared), said.records, said.until
+    digest.details.update(said.notes[:1] if said.fate is last_copies.Fate.CANNOT_BE_SET_ASIDE else said.notes)
     plan.notes += [*said.notes, *notes]
     plan.warnings += [*said.warnings, *_heads(operation, [(mirror, pair.found) for mirror, pair in compared])]
     if operation.topic_verb is Verb.RESTORE:
@@ -46,11 +49,14 @@ async def describe(
             plan.warnings.append(f"The cluster of the new mirrors allows no markers, so {WITHOUT_MARKERS}.")
         for link in sorted({mirror.link for mirror, _ in compared}):
             some = [each for each in compared if each[0].link == link]
-            plan.notes += await last_copies.describe_return(services.last_copies, services.state.link(link), some)
+            found = await last_copies.describe_return(services.last_copies, services.state.link(link), some)
+            if found.note:
+                plan.notes.append(digest.covers(found.note))
+                digest.returned_records, digest.returned_group_count = found.records, found.group_count
 
 
 async def _copies(
-    services: LeaderServices, operation: Operation, topics: _Topics, fate: last_copies.Fate | None
+    services: LeaderServices, operation: Operation, topics: _Topics, fate: last_copies.Fate | None, digest: Digest
 ) -> tuple[list[str], Estimated | None]:
     differences, verb = operation.differences, operation.topic_verb
     # Each topic is compared and started. A failback also reverses it, which stops it and starts it again.
@@ -84,23 +90,26 @@ async def _copies(
     notes, too = [], " The source's records there are set aside too." if fate is last_copies.Fate.SET_ASIDE else ""
     if kept:
         where = "continues where it is" if len(kept) == 1 else "continue where they are"
-        notes.append(f"{_named(kept)} {where}: {_cost(of_kept, 'to copy')}.")
+        notes.append(digest.covers(f"{_named(kept)} {where}: {_cost(of_kept, 'to copy')}."))
         if differences is Differences.TRIM and any(found.trimmed() for _, found in kept):
             notes.append(_trimmed(kept))
         elif any(found.tail for _, found in kept):
             notes.append(_differing(kept) + too)
     if deleted:
         differs, they = ("differs", "It is") if len(deleted) == 1 else ("differ", "They are")
-        has_tail = any(found.tail for _, found in deleted)
+        only_differs = differences is Differences.RECOPY and any(found.tail for _, found in deleted)
         why = (
             f"{differs} from {source}"
-            if has_tail and differences is Differences.RECOPY
+            if only_differs
             else f"cannot continue, because {deleted[0][1].why_not(differences)}"
         )
         notes.append(
             f"{_named(deleted)} {why}. {they} deleted on {own} and copied again: "
             f"{_cost(of_deleted, 'with only one copy', is_late=True)}."
         )
+        if only_differs:
+            digest.copied_again = [mirror.name for mirror, _ in deleted]
+            digest.details.add(notes[-1])
     if may_keep:
         still = [each for each in deleted if each[1].is_copied_again(Differences.KEEP)]
         size = f", and copy {byte_size(of_keeping.cost.size)}" if of_keeping and of_keeping.cost else ""
@@ -109,6 +118,7 @@ async def _copies(
         notes.append(
             f"--keep-diverged would delete {f'only the compacted {_named(still)}' if still else 'nothing'}{size}.{then}"
         )
+        digest.details.add(notes[-1])
     return notes, of_all or of_kept or of_deleted
 
 

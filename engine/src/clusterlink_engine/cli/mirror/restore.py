@@ -8,9 +8,9 @@ from typing import Any
 
 import grpc
 
-from clusterlink_engine.base.printable import command_line, printable
+from clusterlink_engine.base.printable import command_line, counted, printable
 from clusterlink_engine.cli.mirror.commands import show_mirror
-from clusterlink_engine.cli.shared import waiting
+from clusterlink_engine.cli.shared import brief, waiting
 from clusterlink_engine.cli.shared.common import (
     add_question,
     ask,
@@ -20,7 +20,14 @@ from clusterlink_engine.cli.shared.common import (
 )
 from clusterlink_engine.cli.shared.estimates import show_with_estimate
 from clusterlink_engine.cli.shared.operations import add_mirror_command, preview_request
-from clusterlink_engine.cli.shared.output import is_for_scripts, name_of, print_error, print_warning, table
+from clusterlink_engine.cli.shared.output import (
+    is_for_scripts,
+    name_of,
+    print_dry_run,
+    print_error,
+    print_warning,
+    table,
+)
 from clusterlink_engine.cli.shared.parser import EXIT_FAILURE
 from clusterlink_proto import v1
 from clusterlink_proto.operations.table import OPERATIONS, Verb
@@ -59,6 +66,8 @@ def run(channel: grpc.Channel, options: argparse.Namespace) -> int:
         print(f"The link {options.link} has no {options.row.of_all}.", file=sys.stderr)
     for mirror in (result.mirror_topic for result in results.values() if result.mirror_topic.note):
         print(f"Nothing to do for {mirror.name}: {mirror.note}.", file=sys.stderr)
+    if stopped and brief.is_wanted(options) and preview.HasField("digest"):
+        return _undo_briefly(channel, options, request, preview, stopped)
     if options.dry_run:
         save_all(channel, stopped, options.save_to)
         for text in preview.warnings:
@@ -74,9 +83,39 @@ def run(channel: grpc.Channel, options: argparse.Namespace) -> int:
         found = waiting.carry_out(channel, options, request, preview)
         results.update((result.name, result) for result in waiting.results_of(found, names))
         if found.state == v1.OPERATION_STATE_WAITING:
-            print_error(f"{found.text} `{command_line('cancel', [found.id])}` ends that wait.")
-            return waiting.EXIT_WAITING
+            return _say_why_it_waits(found)
     return _finish(channel, options, list(results.values())) or (EXIT_FAILURE if is_refused else 0)
+
+
+def _undo_briefly(
+    channel: grpc.Channel,
+    options: argparse.Namespace,
+    request: v1.StartOperationRequest,
+    preview: v1.Operation,
+    stopped: Sequence[_Restore],
+) -> int:
+    question = "\n".join(brief.undo_question(preview))
+    if options.dry_run:
+        save_all(channel, stopped, options.save_to)
+        print(question)
+        print_dry_run("")
+        return 0
+    if not is_confirmed(options, question):
+        return EXIT_FAILURE
+    found = waiting.carry_out(channel, options, request, preview, is_brief=True)
+    if found.state == v1.OPERATION_STATE_WAITING:
+        return _say_why_it_waits(found)
+    results = waiting.results_of(found, [each.mirror_topic.name for each in stopped])
+    if troubled := [result for result in results if result.reason or result.mirror_topic.error]:
+        return _finish(channel, options, troubled)
+    headline = f"Undone: the link mirrors {counted(len(results), 'topic')} again."
+    print(*brief.restore_result(headline, options.link, preview, found), sep="\n")
+    return 0
+
+
+def _say_why_it_waits(found: v1.Operation) -> int:
+    print_error(f"{found.text} `{command_line('cancel', [found.id])}` ends that wait.")
+    return waiting.EXIT_WAITING
 
 
 def _finish(channel: grpc.Channel, options: argparse.Namespace, results: Sequence[v1.MirrorTopicResult]) -> int:

@@ -14,6 +14,7 @@ from typing import Self, TypeVar
 import grpc
 
 from clusterlink_engine.base.printable import command_line, printable
+from clusterlink_engine.cli.shared import brief
 from clusterlink_engine.cli.shared.common import UsageError, ask
 from clusterlink_proto import v1
 from clusterlink_proto.discarded import Saver
@@ -42,15 +43,18 @@ class Wait:
 
     Args:
         timeout: Longest time to wait, in seconds. None for no limit.
+        is_brief: Whether a new stage is no reason for a line.
     """
 
-    def __init__(self, timeout: float | None) -> None:
+    def __init__(self, timeout: float | None, *, is_brief: bool = False) -> None:
         self._heard_at = time.monotonic()
         self._end = math.inf if timeout is None else self._heard_at + timeout
         self._pause = _FIRST_LOOK_SECONDS
         self._is_terminal = sys.stderr.isatty()
         self._last = ""
-        self._pace = Pace()
+        self._pace, self._is_brief = Pace(), is_brief
+        if is_brief:
+            self._pace.is_due("")
 
     def __enter__(self) -> Self:
         """Begin to wait."""
@@ -91,8 +95,8 @@ class Wait:
     def show(self, text: str, stage: str) -> None:
         """Show what the command waits for."""
         text = printable(text)
-        if not self._is_terminal and self._pace.is_due(stage):
-            print(text, file=sys.stderr, flush=True)
+        if not self._is_terminal and self._pace.is_due("" if self._is_brief else stage):
+            print(*(brief.paragraph(text) if self._is_brief else [text]), sep="\n", file=sys.stderr, flush=True)
         elif self._is_terminal and text != self._last:
             width = shutil.get_terminal_size().columns
             print(f"\r\x1b[K{text[: width - 1]}", end="", file=sys.stderr, flush=True)
@@ -104,10 +108,18 @@ def carry_out(
     options: argparse.Namespace,
     request: v1.StartOperationRequest,
     preview: v1.Operation,
+    *,
+    is_brief: bool = False,
 ) -> v1.Operation:
-    """Start the operation of a preview, wait for as long as the options say, and return it."""
+    """Start the operation of a preview, wait for as long as the options say, and return it.
+
+    If it `is_brief` and the operation is done, the caller says what was set aside.
+    """
     folder = getattr(options, "save_to", None)
-    with Wait(options.timeout) as wait, saving(channel, folder) if folder else nullcontext() as saver:
+    with (
+        Wait(options.timeout, is_brief=is_brief) as wait,
+        saving(channel, folder) if folder else nullcontext() as saver,
+    ):
         follower = Follower(request, preview, partial(ask, channel), _code_of, saver)
         for text, stage in follower.follow(wait.pause, until_started=not options.wait):
             if stage.startswith(SAVED):
@@ -116,7 +128,7 @@ def carry_out(
             else:
                 wait.show(text, stage)
     found = follower.operation
-    if found.record_sets_text and not folder:
+    if found.record_sets_text and not (folder or (is_brief and found.state == v1.OPERATION_STATE_DONE)):
         print(*map(printable, found.record_sets_text.splitlines()), sep="\n", file=sys.stderr)
     elif folder and options.wait and preview.sets_aside and found.state == v1.OPERATION_STATE_RUNNING:
         print(f"More records may be set aside. `{command_line('set-aside save')}` saves them later.", file=sys.stderr)

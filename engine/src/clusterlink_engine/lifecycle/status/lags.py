@@ -86,7 +86,7 @@ class Lags:
         """Return the lag of a mirror topic. `fetched` is the sum of its fetches, which is cheap, and usually all there is."""
         asked = self.asked(mirror)
         knows_more = asked.at > fetched.heard_at or len(asked.ends) > mirror.partition_count
-        if knows_more or self._is_idle(mirror):
+        if knows_more or self._is_idle(mirror) or (not fetched.heard_at and _key(mirror) in self._read):
             return self.now(mirror, now)
         return self._completed(mirror, fetched)
 
@@ -177,7 +177,8 @@ class Lags:
             self._responding &= self._asked.keys()
             self._rate_from = {key: asked for key, asked in self._rate_from.items() if asked.at > now - _MAX_RATE_MS}
             idle = list(filter(self._is_idle, mirrors))
-            self._read = {key: self._read[key] for key in map(_key, idle) if key in self._read}
+            unheard = [mirror for mirror in mirrors if _key(mirror) in self._read and self._is_unheard(mirror)]
+            self._read = {key: self._read[key] for key in map(_key, (*idle, *unheard)) if key in self._read}
             await asyncio.gather(
                 self._read_all(idle, _READ_SECONDS), self._read_heads(self._heads.due(mirrors), _READ_SECONDS)
             )
@@ -204,6 +205,11 @@ class Lags:
     def _is_idle(self, mirror: MirrorTopic) -> bool:
         """Return whether a mirror topic has a source, but some of its partitions are not fetched."""
         return mirror.phase in MIRRORED and bool(self._view.idle(mirror))
+
+    def _is_unheard(self, mirror: MirrorTopic) -> bool:
+        """Return whether no fetch of a mirror topic has had a response, as after a resume during an outage."""
+        statuses = self._coordinator.statuses(mirror.name).values()
+        return mirror.phase in MIRRORED and all(status.lag() is None for status in statuses)
 
     def _by_flow(self, mirrors: Iterable[MirrorTopic]) -> Iterator[tuple[ReplicationFlow, list[MirrorTopic]]]:
         """Yield the flows of mirror topics that have a source, each with its own."""

@@ -4067,6 +4067,7 @@ class LinkSummary(google.protobuf.message.Message):
     IDLE_REASON_FIELD_NUMBER: builtins.int
     COPY_PROGRESS_FIELD_NUMBER: builtins.int
     NOT_READY_REASON_FIELD_NUMBER: builtins.int
+    DISASTER_FIELD_NUMBER: builtins.int
     name: builtins.str
     state: global___LinkState.ValueType
     error_message: builtins.str
@@ -4112,6 +4113,10 @@ class LinkSummary(google.protobuf.message.Message):
     def copy_progress(self) -> global___CopyProgress:
         """Only while mirror topics are seeded, or are more than 3 seconds behind. This alone is not a problem."""
 
+    @property
+    def disaster(self) -> global___Disaster:
+        """Only while its source is down or its topics are failed over to the local cluster, and no operation runs on it."""
+
     def __init__(
         self,
         *,
@@ -4131,11 +4136,120 @@ class LinkSummary(google.protobuf.message.Message):
         idle_reason: builtins.str = ...,
         copy_progress: global___CopyProgress | None = ...,
         not_ready_reason: builtins.str = ...,
+        disaster: global___Disaster | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["copy_progress", b"copy_progress", "failover", b"failover", "lag", b"lag", "recovery", b"recovery"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["bootstrap_servers", b"bootstrap_servers", "bytes_per_second", b"bytes_per_second", "copy_progress", b"copy_progress", "directions", b"directions", "error_message", b"error_message", "failover", b"failover", "idle_reason", b"idle_reason", "lag", b"lag", "mirror_topics", b"mirror_topics", "name", b"name", "not_ready_reason", b"not_ready_reason", "records_per_second", b"records_per_second", "recovery", b"recovery", "shown_state", b"shown_state", "slowed_partitions", b"slowed_partitions", "state", b"state"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["copy_progress", b"copy_progress", "disaster", b"disaster", "failover", b"failover", "lag", b"lag", "recovery", b"recovery"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["bootstrap_servers", b"bootstrap_servers", "bytes_per_second", b"bytes_per_second", "copy_progress", b"copy_progress", "directions", b"directions", "disaster", b"disaster", "error_message", b"error_message", "failover", b"failover", "idle_reason", b"idle_reason", "lag", b"lag", "mirror_topics", b"mirror_topics", "name", b"name", "not_ready_reason", b"not_ready_reason", "records_per_second", b"records_per_second", "recovery", b"recovery", "shown_state", b"shown_state", "slowed_partitions", b"slowed_partitions", "state", b"state"]) -> None: ...
 
 global___LinkSummary = LinkSummary
+
+@typing.final
+class Disaster(google.protobuf.message.Message):
+    """The facts of a disaster, which a client lays out."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    STAGE_FIELD_NUMBER: builtins.int
+    SINCE_FIELD_NUMBER: builtins.int
+    RECORDS_FIELD_NUMBER: builtins.int
+    CAUSE_FIELD_NUMBER: builtins.int
+    IS_SOURCE_UP_FIELD_NUMBER: builtins.int
+    IS_SOURCE_WRITTEN_FIELD_NUMBER: builtins.int
+    HAS_DIRECT_CLIENTS_FIELD_NUMBER: builtins.int
+    CAN_FAIL_BACK_FIELD_NUMBER: builtins.int
+    stage: builtins.str
+    """SOURCE_DOWN or FAILED_OVER."""
+    cause: builtins.str
+    """Why the source cannot be used. Empty if there is no error, as with a source that hangs."""
+    is_source_up: builtins.bool
+    """Only after a failover: whether the log ends of all former sources can be read, and whether they still grow."""
+    is_source_written: builtins.bool
+    has_direct_clients: builtins.bool
+    """Only after a failover: whether some of its topics have no route, and whether a failback is possible."""
+    can_fail_back: builtins.bool
+    @property
+    def since(self) -> google.protobuf.timestamp_pb2.Timestamp:
+        """Time at which the source fell silent, or of the last failover. Not set if it is unknown."""
+
+    @property
+    def records(self) -> global___RecordTotal:
+        """Records that only the source has."""
+
+    def __init__(
+        self,
+        *,
+        stage: builtins.str = ...,
+        since: google.protobuf.timestamp_pb2.Timestamp | None = ...,
+        records: global___RecordTotal | None = ...,
+        cause: builtins.str = ...,
+        is_source_up: builtins.bool = ...,
+        is_source_written: builtins.bool = ...,
+        has_direct_clients: builtins.bool = ...,
+        can_fail_back: builtins.bool = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["records", b"records", "since", b"since"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["can_fail_back", b"can_fail_back", "cause", b"cause", "has_direct_clients", b"has_direct_clients", "is_source_up", b"is_source_up", "is_source_written", b"is_source_written", "records", b"records", "since", b"since", "stage", b"stage"]) -> None: ...
+
+global___Disaster = Disaster
+
+@typing.final
+class RecordTotal(google.protobuf.message.Message):
+    """A number of records, with the topics that have most of them."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    RECORDS_FIELD_NUMBER: builtins.int
+    IS_EXACT_FIELD_NUMBER: builtins.int
+    LARGEST_FIELD_NUMBER: builtins.int
+    TOPIC_COUNT_FIELD_NUMBER: builtins.int
+    AS_OF_FIELD_NUMBER: builtins.int
+    CAVEAT_FIELD_NUMBER: builtins.int
+    records: builtins.int
+    """-1 if it is unknown."""
+    is_exact: builtins.bool
+    topic_count: builtins.int
+    caveat: builtins.str
+    """Sentences about what else is known of them, or is not counted. Usually empty."""
+    @property
+    def largest(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___TopicRecords]:
+        """At most three topics, the largest first, and the number of all topics that have such records."""
+
+    @property
+    def as_of(self) -> google.protobuf.timestamp_pb2.Timestamp:
+        """Only if later records are unknown: the time at which the source was last heard."""
+
+    def __init__(
+        self,
+        *,
+        records: builtins.int = ...,
+        is_exact: builtins.bool = ...,
+        largest: collections.abc.Iterable[global___TopicRecords] | None = ...,
+        topic_count: builtins.int = ...,
+        as_of: google.protobuf.timestamp_pb2.Timestamp | None = ...,
+        caveat: builtins.str = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["as_of", b"as_of"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["as_of", b"as_of", "caveat", b"caveat", "is_exact", b"is_exact", "largest", b"largest", "records", b"records", "topic_count", b"topic_count"]) -> None: ...
+
+global___RecordTotal = RecordTotal
+
+@typing.final
+class TopicRecords(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    MIRROR_TOPIC_FIELD_NUMBER: builtins.int
+    RECORDS_FIELD_NUMBER: builtins.int
+    mirror_topic: builtins.str
+    records: builtins.int
+    def __init__(
+        self,
+        *,
+        mirror_topic: builtins.str = ...,
+        records: builtins.int = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["mirror_topic", b"mirror_topic", "records", b"records"]) -> None: ...
+
+global___TopicRecords = TopicRecords
 
 @typing.final
 class CopyProgress(google.protobuf.message.Message):
@@ -6792,6 +6906,7 @@ class Operation(google.protobuf.message.Message):
     LOSES_RECORDS_FIELD_NUMBER: builtins.int
     RECORD_SETS_FIELD_NUMBER: builtins.int
     RECORD_SETS_TEXT_FIELD_NUMBER: builtins.int
+    DIGEST_FIELD_NUMBER: builtins.int
     id: builtins.str
     """Empty in a preview."""
     kind: builtins.str
@@ -6865,6 +6980,10 @@ class Operation(google.protobuf.message.Message):
     def record_sets(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___RecordSet]:
         """What it has set aside so far, apart from diverged ranges, and a sentence that counts these too."""
 
+    @property
+    def digest(self) -> global___Digest:
+        """For the failover, failback or undo of a link: the facts of its preview or its result."""
+
     def __init__(
         self,
         *,
@@ -6894,9 +7013,96 @@ class Operation(google.protobuf.message.Message):
         loses_records: builtins.bool = ...,
         record_sets: collections.abc.Iterable[global___RecordSet] | None = ...,
         record_sets_text: builtins.str = ...,
+        digest: global___Digest | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["_seconds_left", b"_seconds_left", "changes", b"changes", "confirmation", b"confirmation", "copy_estimate", b"copy_estimate", "plan", b"plan", "seconds_left", b"seconds_left", "started_at", b"started_at"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["_seconds_left", b"_seconds_left", "caller", b"caller", "can_cancel", b"can_cancel", "changes", b"changes", "confirmation", b"confirmation", "copy_estimate", b"copy_estimate", "done_count", b"done_count", "has_started", b"has_started", "id", b"id", "kind", b"kind", "link", b"link", "loses_records", b"loses_records", "mirror_topic_count", b"mirror_topic_count", "plan", b"plan", "preview", b"preview", "reason", b"reason", "record_sets", b"record_sets", "record_sets_text", b"record_sets_text", "records_to_save", b"records_to_save", "seconds_left", b"seconds_left", "sets_aside", b"sets_aside", "stage", b"stage", "started_at", b"started_at", "state", b"state", "text", b"text", "title", b"title", "warnings", b"warnings"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["_seconds_left", b"_seconds_left", "changes", b"changes", "confirmation", b"confirmation", "copy_estimate", b"copy_estimate", "digest", b"digest", "plan", b"plan", "seconds_left", b"seconds_left", "started_at", b"started_at"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_seconds_left", b"_seconds_left", "caller", b"caller", "can_cancel", b"can_cancel", "changes", b"changes", "confirmation", b"confirmation", "copy_estimate", b"copy_estimate", "digest", b"digest", "done_count", b"done_count", "has_started", b"has_started", "id", b"id", "kind", b"kind", "link", b"link", "loses_records", b"loses_records", "mirror_topic_count", b"mirror_topic_count", "plan", b"plan", "preview", b"preview", "reason", b"reason", "record_sets", b"record_sets", "record_sets_text", b"record_sets_text", "records_to_save", b"records_to_save", "seconds_left", b"seconds_left", "sets_aside", b"sets_aside", "stage", b"stage", "started_at", b"started_at", "state", b"state", "text", b"text", "title", b"title", "warnings", b"warnings"]) -> None: ...
     def WhichOneof(self, oneof_group: typing.Literal["_seconds_left", b"_seconds_left"]) -> typing.Literal["seconds_left"] | None: ...
 
 global___Operation = Operation
+
+@typing.final
+class Digest(google.protobuf.message.Message):
+    """What an operation does or has done, as facts that a client lays out. Its texts say the same at length."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    LOCAL_CLUSTER_NAME_FIELD_NUMBER: builtins.int
+    LOCAL_SERVERS_FIELD_NUMBER: builtins.int
+    REMOTE_SERVERS_FIELD_NUMBER: builtins.int
+    TOPIC_COUNT_FIELD_NUMBER: builtins.int
+    RECORDS_FIELD_NUMBER: builtins.int
+    SET_ASIDE_UNTIL_FIELD_NUMBER: builtins.int
+    COPIED_AGAIN_FIELD_NUMBER: builtins.int
+    COPIED_AGAIN_COUNT_FIELD_NUMBER: builtins.int
+    RETURNED_RECORDS_FIELD_NUMBER: builtins.int
+    RETURNED_GROUP_COUNT_FIELD_NUMBER: builtins.int
+    HAS_DIRECT_CLIENTS_FIELD_NUMBER: builtins.int
+    IS_GUARDED_FIELD_NUMBER: builtins.int
+    TO_REPLAY_FIELD_NUMBER: builtins.int
+    REMARKS_FIELD_NUMBER: builtins.int
+    NEXT_STEP_FIELD_NUMBER: builtins.int
+    local_cluster_name: builtins.str
+    """Name that the settings give the local cluster, if any, and the addresses of both clusters."""
+    topic_count: builtins.int
+    """Number of the mirror topics that move."""
+    copied_again_count: builtins.int
+    returned_group_count: builtins.int
+    has_direct_clients: builtins.bool
+    """Whether some of the topics have no route, and whether the local cluster refuses writes to its mirrors."""
+    is_guarded: builtins.bool
+    @property
+    def local_servers(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]: ...
+    @property
+    def remote_servers(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]: ...
+    @property
+    def records(self) -> global___RecordTotal:
+        """Records that a failover loses. Otherwise those that only one cluster has, and that are set aside or discarded."""
+
+    @property
+    def set_aside_until(self) -> google.protobuf.timestamp_pb2.Timestamp:
+        """Time until which they are set aside. Not set if there is no limit."""
+
+    @property
+    def copied_again(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """Topics that are deleted and copied again, because they differ: the first three, and the number of all."""
+
+    @property
+    def returned_records(self) -> global___RecordTotal:
+        """What a failback copies to the remote cluster: records from after the failover, and the offsets of groups."""
+
+    @property
+    def to_replay(self) -> global___RecordTotal:
+        """After a failback: records that the failover has lost, and that can be replayed."""
+
+    @property
+    def remarks(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """Sentences about everything unusual, which no other field has."""
+
+    @property
+    def next_step(self) -> global___NextStep:
+        """After a failover: what to do later."""
+
+    def __init__(
+        self,
+        *,
+        local_cluster_name: builtins.str = ...,
+        local_servers: collections.abc.Iterable[builtins.str] | None = ...,
+        remote_servers: collections.abc.Iterable[builtins.str] | None = ...,
+        topic_count: builtins.int = ...,
+        records: global___RecordTotal | None = ...,
+        set_aside_until: google.protobuf.timestamp_pb2.Timestamp | None = ...,
+        copied_again: collections.abc.Iterable[builtins.str] | None = ...,
+        copied_again_count: builtins.int = ...,
+        returned_records: global___RecordTotal | None = ...,
+        returned_group_count: builtins.int = ...,
+        has_direct_clients: builtins.bool = ...,
+        is_guarded: builtins.bool = ...,
+        to_replay: global___RecordTotal | None = ...,
+        remarks: collections.abc.Iterable[builtins.str] | None = ...,
+        next_step: global___NextStep | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["next_step", b"next_step", "records", b"records", "returned_records", b"returned_records", "set_aside_until", b"set_aside_until", "to_replay", b"to_replay"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["copied_again", b"copied_again", "copied_again_count", b"copied_again_count", "has_direct_clients", b"has_direct_clients", "is_guarded", b"is_guarded", "local_cluster_name", b"local_cluster_name", "local_servers", b"local_servers", "next_step", b"next_step", "records", b"records", "remarks", b"remarks", "remote_servers", b"remote_servers", "returned_group_count", b"returned_group_count", "returned_records", b"returned_records", "set_aside_until", b"set_aside_until", "to_replay", b"to_replay", "topic_count", b"topic_count"]) -> None: ...
+
+global___Digest = Digest
