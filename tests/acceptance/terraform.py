@@ -29,7 +29,7 @@ terraform {
   required_providers {
     clusterlink = {
       source  = "clusterlink/clusterlink"
-      version = "0.3.0"
+      version = "0.4.0"
     }
   }
 }

@@ -242,3 +242,31 @@ def test_an_upgrade_secures_a_range_and_a_deletion_that_the_last_release_has_beg
         cutover.wait_for_state(engine, [cleared], "ACTIVE")
         wait_until(lambda: len(engine.status().record_sets) == 2, "both sets")
         assert [len(set_aside.aside(engine, destination_cluster, name)) for name in names] == [3, 5]
+
+
+@pytest.mark.slow
+def test_an_upgrade_goes_on_with_a_failback_that_waits(
+    source_cluster, destination_cluster, log_directory, topic_name, tmp_path
+):
+    _unpack("d2a9bcc9", tmp_path)
+    old, new = (_Release(destination_cluster, log_directory, f"_{topic_name}", code) for code in (tmp_path, None))
+    here = destination_cluster.bootstrap_servers
+    with ExitStack() as stack:
+        stack.callback((engine := old.process()).close)
+        engine.start()
+        cutover.linked(source_cluster, engine, topic_name, [topic_name], mode=v1.LINK_MODE_BIDIRECTIONAL)
+        engine.run("failover", "link", "--yes")
+        cutover.add_records(source_cluster, topic_name, 3)
+        cutover.add_records(destination_cluster, topic_name, 5)
+        with groups.member(here, f"{topic_name}-group", topic_name):
+            engine.run("failback", "link", "--keep-diverged", "--yes", code=3)
+            engine.kill()
+        groups.delete(here, f"{topic_name}-group")
+
+        stack.callback((engine := new.process()).close)
+        engine.start()
+        wait_until(lambda: [each.kind for each in engine.status().operations] == ["FAILBACK"], "the stored failback")
+        engine.run("failback", "link", "--keep-diverged", "--yes")
+        assert engine.mirror(topic_name).direction == v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL
+        assert sorted(each.records for each in engine.status().record_sets) == [3, 3]
+        assert not cutover.logged_errors(engine)

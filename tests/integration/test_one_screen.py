@@ -136,3 +136,16 @@ def test_the_advice_for_a_drill_works(failed_over):
     assert "Undone: the link mirrors 4 topics again." in text
     assert len(terminal.lines) <= 12, terminal.lines
     assert max(map(len, terminal.lines)) <= 100, terminal.lines
+
+
+@pytest.mark.slow
+def test_a_failback_names_missing_rights_before_it_moves(start_cluster, start_engine, topic_name):
+    source = start_cluster(users={"application": "password"})
+    topics.create(source.bootstrap_servers, topic_name, 1)
+    engine = start_engine()
+    engine.create_link("shop", source.bootstrap_servers)
+    engine.create_mirror("shop", topic_name)
+    engine.wait_until_caught_up(topic_name, source)
+    engine.run("failover", "shop", "--yes")
+    shown = engine.run("failback", "shop", "--dry-run", brief=True).stdout
+    assert "Only the remote cluster has an authorizer" in shown

@@ -19,6 +19,9 @@ mirrors end where they were reversed, and topics also have their settings. The f
 `state_version_12.json` was written by the engine of commit 709aa223, and has the same parts except `earlier`. The link `dr`
 has a synchronous route that is in sync. On `archive`, a former source keeps its retention. `back` is in the middle of a
 failback: one former source is a mirror again, and the other one still has a record to discard.
+
+`state_version_13.json` has the records and events of the engine of commit d2a9bcc9, with a diverged range and a failback that
+waits. `tests/faults/test_rolling_upgrade.py` lets that engine write the same state again, and goes on with it.
 """
 
 import json
@@ -167,6 +170,14 @@ def test_every_record_and_event_of_version_10_is_read_whole() -> None:
 def test_every_record_and_event_of_version_12_is_read_whole() -> None:
     recorded = json.loads(_IN_FAILBACK.read_text())
     assert recorded["records"]["route/apps"]["version"] == 12
+    _assert_read_whole(recorded)
+
+
+def test_every_record_and_event_of_version_13_is_read_whole() -> None:
+    recorded = json.loads(Path(__file__).with_name("state_version_13.json").read_text())
+    kinds = {key.partition("/")[0] for key, record in recorded["records"].items() if record["version"] == 13}
+    assert kinds >= {"mirror", "operation"}
+    assert recorded["records"]["mirror/orders"]["value"]["diverged"]
     _assert_read_whole(recorded)
 
 

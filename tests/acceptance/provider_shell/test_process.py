@@ -5,6 +5,7 @@ import signal
 from pathlib import Path
 
 import psutil
+import pytest
 
 from tests.acceptance.provider_shell.test_faults import CONFIG, LINK
 from tests.acceptance.terraform import Terraform, program
@@ -42,7 +43,7 @@ def test_long_temporary_directory(shell_terraform: Terraform) -> None:
 
 def test_launcher_without_its_python_says_so(shell_terraform: Terraform, tmp_path: Path) -> None:
     # Copy the package to a machine on which nothing was installed.
-    package = Path(program().registry, "clusterlink/clusterlink/0.3.0")
+    package = Path(program().registry, "clusterlink/clusterlink/0.4.0")
     shell_terraform.write(CONFIG % "1m")
     # OpenTofu has a lock file beside it.
     found = (shell_terraform.directory / ".terraform/providers" / package).iterdir()
@@ -55,14 +56,22 @@ def test_launcher_without_its_python_says_so(shell_terraform: Terraform, tmp_pat
     assert shell_terraform.plan().error("is not set up on this machine", "run: terraform-provider-clusterlink install")
 
 
-def test_a_configuration_and_lock_file_of_version_0_2_keep_working(shell_terraform: Terraform) -> None:
+@pytest.mark.parametrize(
+    ("version", "checksum"),
+    [
+        ("0.2.0", "IaPDXKIkHxQQC0Ngre/MIAARcg1sEBumcQ5oJvmzf24="),
+        ("0.3.0", "crlPiYqdgbz9lGv6QO/z2p15sC0yuoZJw/8cc+GDQYw="),
+    ],
+    ids=["0.2.0", "0.3.0"],
+)
+def test_a_configuration_and_lock_file_of_an_earlier_version_keep_working(shell_terraform, version, checksum):
     (shell_terraform.directory / ".terraform.lock.hcl").write_text(
-        f'provider "{program().registry}/clusterlink/clusterlink" {{\n  version = "0.2.0"\n  constraints = "0.2.0"\n'
-        '  hashes = ["h1:IaPDXKIkHxQQC0Ngre/MIAARcg1sEBumcQ5oJvmzf24="]\n}\n'
+        f'provider "{program().registry}/clusterlink/clusterlink" {{\n  version = "{version}"\n  constraints = "{version}"\n'
+        f'  hashes = ["h1:{checksum}"]\n}}\n'
     )
     (shell_terraform.directory / "main.tf").write_text(
-        "terraform "
-        '{\n  required_providers {\n    clusterlink = { source = "clusterlink/clusterlink", version = "0.2.0" }\n  }\n}\n'
+        "terraform {\n  required_providers {\n"
+        f'    clusterlink = {{ source = "clusterlink/clusterlink", version = "{version}" }}\n  }}\n}}\n'
         f'provider "clusterlink" {{\n  endpoint = "{shell_terraform.endpoint}"\n}}\n' + CONFIG % "1m"
     )
     shell_terraform.run("init", "-lockfile=readonly")

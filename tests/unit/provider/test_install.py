@@ -33,11 +33,12 @@ def test_install_with_a_directory(home: Path, tmp_path: Path, capsys: pytest.Cap
     platform = environment.terraform_platform()
     assert _files(root) == [
         ".clusterlink-0.2.0",
+        ".clusterlink-0.3.0",
         f".clusterlink-{__version__}",
         *(
             f"{host}/clusterlink/clusterlink/{version}/{platform}/{launcher.EXECUTABLE}"
             for host in sorted(launcher.HOSTS)
-            for version in ("0.2.0", __version__)
+            for version in ("0.2.0", "0.3.0", __version__)
         ),
     ]
     assert list(home.iterdir()) == []
@@ -72,18 +73,18 @@ def _environment(place, script):
 def test_the_pinned_launcher_leaves_an_environment_that_no_longer_has_its_version(home, tmp_path, script):
     root = tmp_path / "mirror"
     root.mkdir()
-    (root / launcher.PINNED_LINK).symlink_to(_environment(home, script))
+    (root / launcher.link_of("0.2.0")).symlink_to(_environment(home, script))
     assert cli.run(["install", "--dir", str(root)]) == 0
-    assert (root / launcher.PINNED_LINK).readlink() == Path(sys.prefix)
+    assert (root / launcher.link_of("0.2.0")).readlink() == Path(sys.prefix)
 
 
 def test_an_installation_of_the_pinned_version_in_another_environment_stays(home: Path, tmp_path: Path) -> None:
     root = tmp_path / "mirror"
-    launcher.write(root, environment.terraform_platform(), launcher.PINNED_VERSION)
-    (root / launcher.PINNED_LINK).symlink_to(_environment(home, f"echo {launcher.PINNED_VERSION}"))
+    launcher.write(root, environment.terraform_platform(), "0.2.0")
+    (root / launcher.link_of("0.2.0")).symlink_to(_environment(home, "echo 0.2.0"))
     before = _files(root)
     assert cli.run(["install", "--dir", str(root)]) == 0
-    assert (root / launcher.PINNED_LINK).readlink() == home
+    assert (root / launcher.link_of("0.2.0")).readlink() == home
     assert cli.run(["uninstall", "--dir", str(root)]) == 0
     assert _files(root) == before
 

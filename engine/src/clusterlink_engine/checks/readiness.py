@@ -14,6 +14,7 @@ from clusterlink_engine.checks.facts.certificates import Certificates
 from clusterlink_engine.checks.facts.move import Commits, Coverage, Cutover, Failover, MaxLag, Principals, Topic
 from clusterlink_engine.checks.facts.survey import Survey, mirrored_topics, own_users
 from clusterlink_engine.checks.finding import MAX_TEXT, Finding, Severity, one_for_each_code
+from clusterlink_engine.checks.rules.access import authorizers
 from clusterlink_engine.checks.selection import judge
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup, copied_groups
@@ -109,6 +110,15 @@ class Readiness:
         if only is None and max_lag == MaxLag():
             self._keep_verdict(report)
         return report
+
+    async def before_failback(self, link: Link, mirrors: Sequence[MirrorTopic], seconds: float) -> list[Finding]:
+        """Return what the applications of these topics would lack on the remote cluster: users, ACLs and quotas."""
+        survey = self._refresh(link, Direction.REMOTE_TO_LOCAL, _FRESH_SECONDS)
+        if survey.task is not None:
+            await asyncio.wait([survey.task], timeout=seconds)
+        cutover = self._cutover(link, Direction.LOCAL_TO_REMOTE, survey, mirrors, ())
+        found = await asyncio.to_thread(lambda: [*judge(cutover.access), *authorizers.judge(cutover)])
+        return [each for each in one_for_each_code(found) if each.severity in (Severity.WARNING, Severity.ERROR)]
 
     async def _check_set_aside(self) -> None:
         with suppress(KafkaError):  # The last result counts.

@@ -101,7 +101,9 @@ def from_yaml(text: str, file: str) -> list[Node]:
     """Parse the documents of a YAML file."""
     try:
         return [Node(document, file) for document in yaml.safe_load_all(text)]
-    except (yaml.YAMLError, ValueError, RecursionError) as error:
+    except RecursionError as error:
+        raise ConvertError(f"{file}: this YAML is nested too deeply; check that it is the right file") from error
+    except (yaml.YAMLError, ValueError) as error:
         # The message of the parser quotes the line, which may contain a secret.
         mark = getattr(error, "problem_mark", None)
         raise ConvertError(

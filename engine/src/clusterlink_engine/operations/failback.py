@@ -27,6 +27,7 @@ from clusterlink_engine.operations.plan import (
     Saved,
     listed,
 )
+from clusterlink_engine.operations.previews import WAIT_SECONDS
 from clusterlink_engine.operations.scope import LinkScope, names_of, route_text, waiting_text, without_route
 from clusterlink_engine.operations.services import LeaderServices
 from clusterlink_engine.operations.steps import CancelSwitchover, ChangeMode, ResumeLink, Step, SwitchOver, change_mode
@@ -222,6 +223,8 @@ class _LinkNow:
             f'The route "{route.name}" moves its running clients to the remote cluster.' for route in self._moving
         ]
         if direct := without_route([*stopped, *self._away], self._moving):
+            lacking = await services.previews.readiness.before_failback(self._link, direct, WAIT_SECONDS)
+            plan.warnings += map(_text, lacking)
             digest.has_direct_clients = True
             digest.is_guarded = services.descriptions.guard.method is WriteGuardMethod.ACL
             guarded = (

@@ -57,7 +57,8 @@ def first_problem(error: ValidationError, model: type[BaseModel]) -> str:
 def not_toml(error: Exception) -> str:
     """Return the message about a file that the parser has refused. The most common cause is a text without quotes."""
     may_lack_quotes = str(error).startswith(("Invalid value", "Unclosed array", "Expected newline"))
-    return f"is not valid TOML: {error}{'; a text or an address needs quotes' if may_lack_quotes else ''}"
+    hint = "; a text or an address needs quotes, and only plain spaces around it" if may_lack_quotes else ""
+    return f"is not valid TOML: {error}{hint}"
 
 
 def _joined(name: str, value: object) -> str:

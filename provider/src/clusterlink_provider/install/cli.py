@@ -62,16 +62,17 @@ def _install(directory: Path | None) -> int:
         return 1
     if failed := environment.compile_byte_code():
         print(f"Could not compile {', '.join(failed)}, so each start of the provider will be slower.", file=sys.stderr)
-    # An installation of the pinned version in another environment stays in use.
-    pinned = [
+    # An installation of an earlier version in another environment stays in use.
+    earlier = [
         link
-        for link in _links(directory, launcher.PINNED_LINK)
-        if environment.check_python(link / "bin/python3", launcher.PINNED_VERSION)
+        for version in launcher.EARLIER_VERSIONS
+        for link in _links(directory, launcher.link_of(version))
+        if environment.check_python(link / "bin/python3", version)
     ]
-    for link in (*_links(directory, launcher.LINK), *pinned):
+    for link in (*_links(directory, launcher.LINK), *earlier):
         environment.set_link(link)
         print(f"linked   {link} -> {sys.prefix}")
-    for version in (__version__, launcher.PINNED_VERSION):
+    for version in (__version__, *launcher.EARLIER_VERSIONS):
         for script in launcher.write(root, environment.terraform_platform(), version):
             print(f"wrote    {script}")
     if directory is not None:
@@ -86,9 +87,10 @@ def _uninstall(directory: Path | None) -> int:
     root = _root(directory)
     removed = launcher.remove(root) if root.is_dir() else []
     links = _links(directory, launcher.LINK)
-    if (root / launcher.PINNED_LINK).resolve() == (root / launcher.LINK).resolve():
-        removed += launcher.remove(root, launcher.PINNED_VERSION)
-        links += _links(directory, launcher.PINNED_LINK)
+    for version in launcher.EARLIER_VERSIONS:
+        if (root / launcher.link_of(version)).resolve() == (root / launcher.LINK).resolve():
+            removed += launcher.remove(root, version)
+            links += _links(directory, launcher.link_of(version))
     for link in links:
         if link.is_symlink():
             link.unlink()

@@ -18,10 +18,8 @@ ADDRESS: Final = ("clusterlink", "clusterlink")
 EXECUTABLE: Final = "terraform-provider-clusterlink"
 PYTHON_VARIABLE: Final = "CLUSTERLINK_TERRAFORM_PYTHON"
 LINK: Final = f".clusterlink-{__version__}"
-# `install` of this version told users to require exactly it. Its launcher is installed too, so that
-# their configurations and lock files keep working on a new machine.
-PINNED_VERSION: Final = "0.2.0"
-PINNED_LINK: Final = f".clusterlink-{PINNED_VERSION}"
+# Their launchers are installed too, so that configurations and lock files that name them keep working on a new machine.
+EARLIER_VERSIONS: Final = ("0.2.0", "0.3.0")
 
 # The package is five directories below the directory with the link: host, namespace, type, version,
 # platform. Terraform starts the script through a link, so `-P` is needed. A copied package (plugin
@@ -38,6 +36,11 @@ done
 echo "clusterlink provider {__version__} is not set up on this machine; run: {EXECUTABLE} install"
 exit 1
 """
+
+
+def link_of(version: str) -> str:
+    """Return the name of the link by which the launcher of a version finds its Python."""
+    return LINK.replace(__version__, version)
 
 
 def script_of(version: str) -> str:

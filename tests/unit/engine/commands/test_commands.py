@@ -48,6 +48,9 @@ def test_checking_a_link_prints_a_table_and_the_commands_that_mend_it(
     )
     engine.checks[:] = [away]
     assert run("link", "check", "dr") == 1
+    assert capsys.readouterr().out.count("a:1 did not respond.") == 1
+    engine.checks += [v1.LinkCheck(check=f"check {number}", status=v1.CHECK_STATUS_PRESENT) for number in range(20)]
+    assert run("link", "check", "dr") == 1
     assert capsys.readouterr().out.endswith("\n\n1 check failed:\nbootstrap servers (remote): a:1 did not respond.\n")
     assert run("link", "check", "new", "--mode", "BIDIRECTIONAL") == 2
     assert "--remote-bootstrap-server" in capsys.readouterr().err

@@ -59,7 +59,9 @@ def acls(facts: Principals) -> Iterator[Finding]:
         if missing := _missing(_needed_acls(facts), target.value.acls):
             names, is_renamed = list(map(str, missing)), any(old != new for old, new in facts.names["TOPIC"].items())
             remedy = (
-                "Create them for the names of the mirror topics." if is_renamed else "Create them, or use ACL sync."
+                "Create them for the names of the mirror topics."
+                if is_renamed
+                else "Create them, or let the filters of ACL sync select them."
             )
             text = f"The {facts.to} cluster lacks {counted(len(names), 'ACL')}: {some_of(names)}. {remedy}"
             lacks_rights = any(acl.permission_type == "ALLOW" for acl in missing)

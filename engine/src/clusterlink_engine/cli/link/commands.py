@@ -39,6 +39,7 @@ from clusterlink_proto import v1
 
 _DRY_RUN = "validate and connect as the real command does, but change nothing"
 
+_SHORT_TABLE = 10
 _MIN_SHARED = 3  # Checks with the same result that share a row.
 
 _WRITE_GUARD = {
@@ -81,6 +82,7 @@ def add(link: Any) -> None:
             parser.add_argument("--seconds", type=int, default=10, help="time limit of the check; default 10")
         if name == "delete":
             parser.add_names("others", "LINK")
+            parser.add_argument("--yes", action="store_true", help="has no effect, because it asks no question")
             parser.add_argument(
                 "--detach",
                 action="store_true",
@@ -209,14 +211,15 @@ def _check(channel: grpc.Channel, options: argparse.Namespace) -> int:
     else:
         link_arguments.say_if_ignored(options)
         response = ask(channel, v1.CheckLinkRequest(name=options.name, **known), timeout=timeout)
-    show(options, response, ("CHECK", "CLUSTER", "NEEDED BY", "STATUS", "DETAIL"), _check_rows(response.checks))
+    rows = _check_rows(response.checks)
+    show(options, response, ("CHECK", "CLUSTER", "NEEDED BY", "STATUS", "DETAIL"), rows)
     print_estimate(options, response.copy_estimate)
     _warn(response.consequences)
     missing = [row for row in response.checks if row.status == v1.CHECK_STATUS_MISSING]
     if not is_for_scripts(options):
-        # The table is longer than most terminals, so the rows that matter are repeated at its end.
+        # If the table is longer than a terminal, the rows that matter are repeated at its end.
         failed = [f"{_titled(row)}: {row.detail}" for row in missing if not row.command]
-        if failed:
+        if failed and len(rows) > _SHORT_TABLE:
             print("", f"{counted(len(failed), 'check')} failed:", *map(printable, failed), sep="\n")
         unknown = [_titled(row) for row in response.checks if row.status == v1.CHECK_STATUS_UNKNOWN]
         commands = list(dict.fromkeys(row.command for row in response.checks if row.command))

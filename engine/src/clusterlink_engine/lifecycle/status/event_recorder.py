@@ -286,7 +286,8 @@ class EventRecorder:
             for code in sorted(errors.keys() - before):
                 self._tell_link(link, EventKind.FAILURE, code, f"{name}: {errors[code].message}")
             is_running = not link.paused and any(task.is_enabled for task in tasks)
-            if before and not errors and is_running:
+            # After a failover, a task has no errors only because it has nothing to do.
+            if before and not errors and is_running and runtime is not None and runtime.error is None:
                 self._tell_link(link, EventKind.STATE, "", f"{name} works again.")
 
     def _tell_link(self, link: Link, kind: EventKind, state: str, text: str) -> None:

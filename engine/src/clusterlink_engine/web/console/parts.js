@@ -85,7 +85,7 @@ export function terraformMark(object) {
 /** Return the entry for `facts` that says whether Terraform manages an object. */
 export function managedBy(object) {
   const mark = terraformMark(object);
-  return ["Managed by", mark && [mark, h("p", { class: "help" }, "The next apply can undo changes.")]];
+  return ["Managed by", mark && [mark, h("p", { class: "help" }, "An apply can undo changed settings, but never a failover.")]];
 }
 
 /** Describe a link to a page. */
@@ -127,7 +127,8 @@ export function problem(message) {
 
 /** Describe a warning. */
 export function caution(message) {
-  return h("p", { class: "message warning" }, icon("warning"), h("span", null, message));
+  const content = typeof message === "string" ? prose(message) : message;
+  return h("p", { class: "message warning" }, icon("warning"), h("span", null, content));
 }
 
 /** Describe a list with the first of some entries, and the number of the others. */

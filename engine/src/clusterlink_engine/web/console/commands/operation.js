@@ -4,7 +4,7 @@ import { ApiError, call, readLines } from "../api.js";
 import { openDialog } from "../dialog.js";
 import { h } from "../dom.js";
 import { duration } from "../format.js";
-import { caution } from "../parts.js";
+import { caution, prose } from "../parts.js";
 import { saveFile } from "./record_sets.js";
 import { may } from "./roles.js";
 
@@ -102,7 +102,7 @@ export function progress({ text, seconds_left: seconds }) {
 /** Describe texts and warnings of the engine. */
 export function sentences(texts, warnings = []) {
   const lines = texts.flatMap((text) => text.split("\n"));
-  return [lines.map((line) => h("p", null, line)), warnings.map((warning) => caution(warning))];
+  return [lines.map((line) => h("p", null, prose(line))), warnings.map((warning) => caution(warning))];
 }
 
 /** Return whether a preview deletes records that are not set aside. */

@@ -59,15 +59,15 @@ export function recentEvents(feed, most) {
 
 function text(event) {
   const subject = subjectOf(event);
-  return h("span", { class: "text" }, subject, subject && " ", prose(said(event)));
+  return h("span", { class: "text" }, subject, subject && ": ", prose(said(event)));
 }
 
 /** Describe what an event is about. */
 function subjectOf(event) {
   if (["CheckNewLink", "EstimateNewLink"].includes(event.method)) return event.link; // It has no page.
   if (event.mirror_topic) return toTopic(event.link, event.mirror_topic);
-  const count = event.mirror_topic_count ? ` ${counted(event.mirror_topic_count, "mirror topic")}` : "";
-  return event.link ? [to(["links", event.link], event.link), count] : count;
+  const count = event.mirror_topic_count ? counted(event.mirror_topic_count, "mirror topic") : "";
+  return event.link ? [to(["links", event.link], event.link), count && ` (${count})`] : count;
 }
 
 function said(event) {

@@ -17,7 +17,9 @@ export function nextSteps(link, { role, refresh }) {
   const title = STAGES[stage] ?? (failover ? `Failed over at ${timeOfDay(failover.time)}` : "Failed over");
   const onclick = () => failBack(name, role, refresh);
   const undo = () => restore({ link: name }, role, refresh, "UNDO_FAILOVER");
-  const isOffered = may(role, "operator") && next.code.startsWith("clusterlink failback");
+  // Both ways back need the remote cluster.
+  const isPossible = may(role, "operator") && link.state !== "UNAVAILABLE";
+  const isOffered = isPossible && next.code.startsWith("clusterlink failback");
   return h(
     "section",
     { class: "next-steps", key: `next steps ${name}` },
@@ -26,10 +28,10 @@ export function nextSteps(link, { role, refresh }) {
     h("p", null, text),
     h("p", null, h("strong", null, "Next: "), next.text),
     commandLine(next.code),
-    isOffered && h("p", null, h("button", { type: "button", class: "destructive", onclick }, "Fail back\u00a0…")),
+    isOffered && h("p", null, h("button", { type: "button", onclick }, "Fail back\u00a0…")),
     others.map((other) => [h("p", null, h("strong", null, "Or: "), other.text), commandLine(other.code)]),
     others.length > 0 &&
-      may(role, "operator") &&
+      isPossible &&
       h("p", null, h("button", { type: "button", onclick: undo }, "Undo the failover\u00a0…")),
     terraform.length > 0 && [
       h("p", null, "In Terraform:"),

@@ -35,9 +35,10 @@ export const topic = {
     if (!found) return missing(feeds.topic);
     const link = status.value?.links.find(({ name }) => name === found.link);
     const ofLink = status.value?.problems.filter(({ kind, name }) => kind === "link" && name === found.link) ?? [];
+    const isOutage = found.problem?.code === "SOURCE_UNREADABLE" && ofLink.some(({ code }) => code === "SOURCE_DOWN");
     return [
       about(found),
-      problemCards([found.problem, ...ofLink].filter(Boolean), context),
+      problemCards([!isOutage && found.problem, ...ofLink].filter(Boolean), context),
       commands(found, context),
       found.missing_at_failover && nextSteps(link, context),
       partitions(found, link, query),

@@ -79,7 +79,7 @@ export function topicList(all, query, { link, selection, commands } = {}) {
           value: (topic) => topic.lag?.records ?? -1,
           first: "high",
           numeric: true,
-          cell: (topic) => shortLag(topic.lag),
+          cell: (topic) => topic.lag && h("span", { class: "wraps" }, shortLag(topic.lag)),
         },
         {
           title: "Time behind",

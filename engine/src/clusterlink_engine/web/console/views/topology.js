@@ -4,7 +4,7 @@
  * It is a list with one entry for each link, so screen readers and the browser's search work, and names can wrap.
  */
 
-import { clusterName, hue } from "../cluster.js";
+import { clusterName, givenName, hue } from "../cluster.js";
 import { h } from "../dom.js";
 import { counted, isOld, number, shortLag, throughput, timeOfDay } from "../format.js";
 import { state, to, toneOf } from "../parts.js";
@@ -27,7 +27,7 @@ export function topology({ links, problems, engine }) {
       "div",
       { class: "node local" },
       h("p", { class: "help" }, "This cluster"),
-      h("p", { class: "name" }, clusterName()),
+      h("p", { class: givenName() ? "name" : "name id", title: clusterName() }, clusterName()),
       servers(engine.local_bootstrap_servers),
     ),
   );
