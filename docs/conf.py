@@ -33,7 +33,7 @@ FOLDERS = {
         "mirror-by-prefix",
         "migrate-a-cluster",
         "migrate-without-downtime",
-        "fail-over",
+        "survive-a-disaster",
         "fail-over-a-route",
         "run-a-drill",
         "failback",

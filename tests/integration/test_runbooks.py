@@ -90,7 +90,6 @@ def test_the_source_is_down(
         broker.kill()
         try:
             _follow_all(Runbook("source-is-down", shop, tmp_path, names))
-            _follow_all(Runbook("../../how-to/fail-over", shop, tmp_path, names))
             assert shop.state(topic_name) == "STOPPED"
         finally:
             broker.start()

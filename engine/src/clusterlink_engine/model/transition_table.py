@@ -116,7 +116,7 @@ _NOT_REPAIRABLE = Refusal(
 )
 _PROMOTED = Refusal(
     "MIRROR_TOPIC_STOPPED",
-    'The mirror topic "{m.name}" was promoted, and only a failover can be undone. To return its applications, fail back.',
+    'The mirror topic "{m.name}" was promoted, and only a failover can be undone. To return its applications, restore and reverse it.',
 )
 HAS_FAILED = Refusal(
     "MIRROR_TOPIC_FAILED",
