@@ -27,7 +27,7 @@ _CHANGING = r"\d\d:\d\d(:\d\d)? UTC( on \d+ \w+ \d+)?|\d+ (s|min)\b|until \d+ \w
 
 
 class _Terminal:
-    """Runs commands at a terminal, answers their questions with yes, and keeps what stays on the screen."""
+    """Runs commands at a terminal, confirms their questions, and keeps what stays on the screen."""
 
     def __init__(self, engine):
         self.lines, self._engine = [], engine
@@ -35,7 +35,7 @@ class _Terminal:
     def run(self, command, code=0):
         main, other = pty.openpty()
         words = [sys.executable, "-m", "clusterlink_engine", *command.split(), "--engine", self._engine.endpoint]
-        shown, is_answered = b"", False
+        shown, has_confirmed = b"", False
         with subprocess.Popen(
             words, stdin=other, stdout=other, stderr=other, env=os.environ | {"COLUMNS": "100"}
         ) as process:
@@ -43,8 +43,8 @@ class _Terminal:
             with suppress(OSError):  # Linux ends the output so.
                 while data := os.read(main, 4096):
                     shown += data
-                    if shown.endswith(b"[y/N] ") and not is_answered:
-                        is_answered = os.write(main, b"y\n")
+                    if shown.endswith(b"[y/N] ") and not has_confirmed:
+                        has_confirmed = os.write(main, b"y\n")
         os.close(main)
         lines = [line.rpartition("\r\x1b[K")[2] for line in shown.decode().split("\r\n")[:-1]]
         assert process.returncode == code, lines
@@ -105,7 +105,7 @@ def failed_over(request, start_cluster, start_engine):
 def test_the_manual_shows_a_whole_disaster(failed_over):
     terminal, engine, source, standby = failed_over
     meanwhile = engine.run("status", code=1, brief=True).stdout.splitlines()
-    assert [line.split()[0] for line in meanwhile] == ["shop:", "Only", "NOW", "LATER"]
+    assert [line.split()[0] for line in meanwhile] == ["shop:", "Only", "and", "NOW", "LATER"]
     source.nodes[0].start()
     wait_until(lambda: _link(engine).disaster.is_source_up, "the return of the source")
     terminal.run("status", code=1)

@@ -3,6 +3,7 @@
 from collections import Counter
 from contextlib import ExitStack, closing
 
+import pytest
 from confluent_kafka import Consumer
 
 from clusterlink_proto import v1
@@ -21,10 +22,12 @@ class Site:
         )
         topics.create(self.servers, topic, partitions=2, is_empty=True)
 
-    def link(self, remote):
+    def link(self, remote, **fields):
         moving = v1.Filter(name=self.topic, remote_prefix=f"{self.name}.")
         sync = v1.ConsumerOffsetSync(enable=True, interval_ms=1000, group_filters=[moving])
-        self.engine.create_link("link", remote.servers, topic_prefix=f"{self.other}.", consumer_offset_sync=sync)
+        self.engine.create_link(
+            "link", remote.servers, topic_prefix=f"{self.other}.", consumer_offset_sync=sync, **fields
+        )
         self.engine.create_mirror("link", self.topic)
 
     def join(self):
@@ -83,3 +86,22 @@ def test_a_group_moves_east_west_and_east_and_reads_each_record_once(
             return all("has members at both sites" in site.errors() for site in (east, west))
 
         wait_until(is_reported, "the conflict")
+
+
+@pytest.mark.slow
+def test_the_start_of_a_mirror_is_no_progress_of_a_group(start_engine, source_cluster, destination_cluster, topic_name):
+    east = Site("east", "west", source_cluster, start_engine(source_cluster.bootstrap_servers), topic_name)
+    west = Site("west", "east", destination_cluster, start_engine(), topic_name)
+    produce.write(east.servers, topic_name, produce.varied(200, 2))
+    groups.commit(east.servers, topic_name, topic_name, {0: 10, 1: 10})
+    east.link(west)
+    west.link(east, mirror_start_offset="latest")
+    starts = topics.log_ends(east.servers, topic_name)
+    wait_until(lambda: west.offsets() == {("east", index): at for index, at in starts.items()}, "the copied offsets")
+
+    # A later commit shows that a round has passed.
+    produce.write(east.servers, topic_name, produce.varied(20, 2))
+    west.engine.wait_until_caught_up(f"east.{topic_name}", source_cluster)
+    groups.commit(west.servers, topic_name, f"east.{topic_name}", {1: starts[1] + 1})
+    wait_until(lambda: east.offsets()["east", 1] == starts[1] + 1, "the real progress")
+    assert east.offsets()["east", 0] == 10

@@ -93,6 +93,13 @@ def test_a_token_endpoint_without_tls_is_not_asked_through_the_proxy(proxy: Tunn
         assert oauth_client.ask(oauth, Proxy(url=proxy.url("http"))).token
 
 
+def test_another_connector_is_a_new_recipient() -> None:
+    direct, one, other = _remote(), _remote(connector_token_sha256="a" * 64), _remote(connector_token_sha256="b" * 64)
+    assert new_recipient(direct, one) == new_recipient(other, one) == "through other connectors"
+    assert new_recipient(one, direct) == "without its connectors"
+    assert new_recipient(one, one) is None
+
+
 def test_another_proxy_is_a_new_recipient() -> None:
     direct, proxied = _remote(), _remote(proxy=_PROXY)
     assert new_recipient(direct, proxied) == "through the proxy socks5://proxy:1080"

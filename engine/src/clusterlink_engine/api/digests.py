@@ -14,6 +14,7 @@ from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.record_sets import RecordSet
 from clusterlink_engine.model.record_totals import RecordTotal, missing
 from clusterlink_engine.model.routes import Route
+from clusterlink_engine.model.topic_settings import has_policy
 from clusterlink_engine.operations.plan import OperationPlan
 from clusterlink_engine.operations.scope import without_route
 from clusterlink_proto import v1
@@ -28,7 +29,7 @@ def of_operation(leader: Leader, wanted: Operation, plan: OperationPlan, warning
     if link is None or not (wanted.row.is_for_link or wanted.kind is Verb.UNDO):
         return None
     source, topics = ([plan.topics.source_text], plan.topics.remarks()) if plan.topics else ([], [])
-    texts = dict.fromkeys([*source, *plan.notes, *found.remarks, *topics, *warnings, *plan.warnings])
+    texts = dict.fromkeys([*source, *plan.notes, *topics, *warnings, *plan.warnings, *found.remarks])
     message = v1.Digest(
         local_cluster_name=local.name,
         local_servers=local.servers_for_clients,
@@ -40,6 +41,7 @@ def of_operation(leader: Leader, wanted: Operation, plan: OperationPlan, warning
         returned_records=_total(found.returned_records),
         returned_group_count=found.returned_group_count,
         has_direct_clients=found.has_direct_clients,
+        has_routes=found.has_routes,
         is_guarded=found.is_guarded,
         remarks=[text for text in texts if text and text not in found.details],
         next_step=v1.NextStep(text=found.next_step[0], code=found.next_step[1]),
@@ -54,11 +56,17 @@ def add_sets(leader: Leader, message: v1.Digest, sets: Sequence[RecordSet]) -> N
     kept, lost = Counter[str](), Counter[str]()
     for each in sets:
         kept[each.mirror_topic] += each.tally.records
-        lost[each.mirror_topic] += min(spans.size(each.to_replay), each.tally.records)
+        if not _is_compacted(leader, each.mirror_topic):  # A replay refuses these, such as the topic of a registry.
+            lost[each.mirror_topic] += min(spans.size(each.to_replay), each.tally.records)
     message.records.MergeFrom(_total(RecordTotal(kept)) or v1.RecordTotal())
     message.to_replay.MergeFrom(_total(RecordTotal(lost, is_exact=False)) or v1.RecordTotal())
     if until := leader.sets.expires_at(min(each.created_at for each in sets)):
         message.set_aside_until.FromMilliseconds(until)
+
+
+def _is_compacted(leader: Leader, name: str) -> bool:
+    mirror = leader.state.mirrors.get(name)
+    return mirror is not None and has_policy(mirror.desired, "compact")
 
 
 def disaster(leader: Leader, link: LinkNow, routes: Sequence[Route], now: int) -> v1.Disaster | None:
@@ -79,8 +87,9 @@ def _failed_over(leader: Leader, link: LinkNow, topics: Sequence[TopicNow], rout
     mirrors = [topic.mirror for topic in topics]
     at = max((found.failed_over_at for each in mirrors if (found := each.stopping.source_at_failover)), default=0)
     readings = map(leader.status.former_sources.reading, mirrors)
-    is_up = link.error is None and not link.link.paused
-    is_up = is_up and all(found is not None and found.read_at is not None and not found.error for found in readings)
+    is_up = link.error is None and all(
+        found is not None and found.read_at is not None and not found.error for found in readings
+    )
     known = {topic.mirror.name: topic.former_source for topic in topics if topic.former_source}
     records = RecordTotal({name: found.records for name, found in known.items()}, is_exact=False)
     if not is_up:
@@ -93,7 +102,6 @@ def _failed_over(leader: Leader, link: LinkNow, topics: Sequence[TopicNow], rout
     message = v1.Disaster(
         stage="FAILED_OVER",
         records=_total(records),
-        cause=str(link.error or ""),
         is_source_up=is_up,
         is_source_written=any(found.is_growing for found in known.values()),
         has_direct_clients=bool(without_route(mirrors, routes)),

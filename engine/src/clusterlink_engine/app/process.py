@@ -58,6 +58,7 @@ from clusterlink_engine.runtime.link import LinkRuntime, Local, is_mirrored
 from clusterlink_engine.runtime.roles import Listeners
 from clusterlink_engine.security import msk_iam
 from clusterlink_engine.security.expiry import to_report
+from clusterlink_engine.security.proxy import use_no_hub
 from clusterlink_engine.set_aside.topic import SetTopic
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.state.provisioning import StateTopicProvisioner
@@ -219,6 +220,8 @@ class Process:
         if settings.api.connector_listen and settings.api.tls is not None and not self._site:
             tls = Certificates(settings.api.tls.model_copy(update={"client_ca_file": None}), "api.tls")
             self._hub = Hub(settings.api.connector_listen, tls.server_context, lambda: self._local_worker.view.links)
+        elif not self._site:
+            use_no_hub()
 
     async def start(self) -> None:
         """Start the process. Return when it leads or follows the leader."""

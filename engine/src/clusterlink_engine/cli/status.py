@@ -90,20 +90,21 @@ def _print(options: argparse.Namespace, status: v1.Status) -> int:
 def _apart_from_disasters(status: v1.Status) -> v1.Status:
     """Return a status without all that the lines about its disasters have said."""
     stages = {link.name: link.disaster.stage for link in status.links if link.HasField("disaster")}
+    copying = {link.name for link in status.links if link.HasField("lag")}
     rest = v1.Status()
     rest.CopyFrom(status)
     del rest.causes[:], rest.problems[:], rest.links[:]
     for problem in status.causes:
-        follows = problem.follows_failover or (problem.kind == "task" and problem.ends_by_itself)
-        is_told = problem.code in _OUTAGES or (follows and stages.get(problem.link) == "FAILED_OVER")
-        if not (is_told and problem.link in stages):
+        is_idle_task = problem.kind == "task" and problem.ends_by_itself and problem.link not in copying
+        follows = (problem.follows_failover or is_idle_task) and stages.get(problem.link) == "FAILED_OVER"
+        if not (follows or (problem.code in _OUTAGES and problem.link in stages)):
             rest.causes.append(problem)
     rest.problem_count = rest.cause_count = status.cause_count - len(status.causes) + len(rest.causes)
     for link in status.links:
-        stage = stages.get(link.name)
-        if stage is None or (stage == "FAILED_OVER" and link.HasField("lag")):
+        # If only some topics of a link are failed over, its disaster describes either these or the others.
+        if link.name not in stages or (link.name in copying and link.HasField("recovery")):
             rest.links.append(link)
-            if stage:
+            if stages.get(link.name) == "FAILED_OVER":
                 rest.links[-1].ClearField("recovery")
     return rest
 

@@ -32,10 +32,19 @@ _FORGET_SECONDS = 60.0
 def is_allowed(patterns: Sequence[Address], host: str, port: int) -> bool:
     """Return whether an address matches a pattern. A `*` stays inside one part of a name, so it cannot span domains."""
     parts = host.lower().split(".")
-    return any(
-        port == allowed and len(own := name.lower().split(".")) == len(parts) and all(map(fnmatchcase, parts, own))
-        for name, allowed in patterns
-    )
+
+    def matches(pattern: str) -> bool:
+        own = pattern.lower().split(".")
+        if (
+            len(own) == 4
+            and own[0].isdigit()
+            and not "".join(own).strip("*0123456789")
+            and not "".join(parts).isdigit()
+        ):
+            return False  # A pattern for IP addresses, such as 10.0.*.*, would also match names.
+        return len(own) == len(parts) and all(map(fnmatchcase, parts, own))
+
+    return any(port == allowed and matches(name) for name, allowed in patterns)
 
 
 class Connector:

@@ -106,6 +106,7 @@ class Hub:
             await writer.start_tls(self._tls(), ssl_handshake_timeout=LINE_SECONDS)
             greeting, name, connector, token = await stream.line()
             link, hashed = self._links().get(name), hashlib.sha256(token.encode()).hexdigest()
+            self._drop_old_tokens()
             if (
                 greeting != GREETING
                 or link is None
@@ -126,6 +127,12 @@ class Hub:
             stream.reset()
         finally:
             self._strangers.pop(stream, None)
+
+    def _drop_old_tokens(self) -> None:
+        """End the waiting connections of tokens that no link has any more. Their connectors keep dialling, so this runs."""
+        for hashed in self._pools.keys() - {link.remote.connector_token_sha256 for link in self._links().values()}:
+            for _, stream in self._pools.pop(hashed).parked:
+                stream.reset()
 
     async def _connect(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Serve a request CONNECT, whose user name has the hash of the link's token."""

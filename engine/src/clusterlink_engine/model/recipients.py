@@ -30,6 +30,8 @@ def new_recipient(stored: RemoteCluster, wanted: RemoteCluster) -> str | None:
     # A proxy decides which server a name leads to, so it also matters if one is removed.
     if (stored.proxy and stored.proxy.url) != (wanted.proxy and wanted.proxy.url):
         return f"through the proxy {wanted.proxy.url}" if wanted.proxy is not None else "without its proxy"
+    if stored.connector_token_sha256 != wanted.connector_token_sha256:
+        return "through other connectors" if wanted.connector_token_sha256 else "without its connectors"
     return None
 
 

@@ -116,7 +116,7 @@ _NOT_REPAIRABLE = Refusal(
 )
 _PROMOTED = Refusal(
     "MIRROR_TOPIC_STOPPED",
-    'The mirror topic "{m.name}" was promoted, and only a failover can be undone. To return its applications, restore and reverse it.',
+    'The mirror topic "{m.name}" was promoted, and only a failover can be undone. Restore and reverse it instead.',
 )
 HAS_FAILED = Refusal(
     "MIRROR_TOPIC_FAILED",

@@ -426,7 +426,7 @@ class _LinkNow:
         lines = [f'The link "{link.name}" has nothing to fail back.']
         if not self._is_preview:
             lines = [f'The link "{link.name}" has failed back: it copies from the remote cluster to the local one.']
-            plan.digest.topic_count = sum(mirror.phase is not Phase.STOPPED for mirror in self._inbound)
+            plan.digest.topic_count = len(self._operation.confirmation.topics)
             plan.digest.remarks += [
                 f'The route "{route.name}" leads to the {route.active} cluster.' for route in self._routes
             ]

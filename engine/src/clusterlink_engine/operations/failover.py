@@ -67,6 +67,7 @@ class LinkFailover:
         if steps and not possible:  # Otherwise a consequence says so.
             notes.append(plan.digest.covers("This cannot be undone."))
         plan.digest.topic_count = len([*filter(is_live, scope.mirrors)]) - len(refused)
+        plan.digest.has_routes = bool(steps)
         if possible:
             described = await services.descriptions.of(possible)
             plan.digest.records = missing({name: topic.lag for name, topic in described.items()}, now_ms())
@@ -129,7 +130,9 @@ class LinkFailover:
         plan.warnings += [
             f'The route "{route.name}" has no mirror topics, so its clients do not move.' for route in empty
         ]
-        plan.warnings += [f"{name}: {text}" for name, text in refused.items()]
+        refusals = [f"{name}: {text}" for name, text in refused.items()]
+        plan.warnings += refusals
+        plan.digest.shorten(refusals)
         plan.state, plan.reason, plan.stage, plan.has_started = (
             OperationState.RUNNING,
             "",
@@ -165,14 +168,16 @@ class LinkFailover:
             plan.warnings += route.switchover.warnings if route.switchover else ()
         inbound = [mirror for mirror in scope.mirrors if mirror.direction is Direction.REMOTE_TO_LOCAL]
         moved = [mirror for mirror in inbound if mirror.stop is Verb.FAILOVER]
-        plan.digest.topic_count = len(moved)
+        plan.digest.topic_count, plan.digest.has_routes = len(moved), bool(routes)
         if direct := without_route(moved, routes):
             topics = (await services.descriptions.of(names_of(direct))).values()
             lags = {mirror.name: lag for mirror in direct if (lag := services.lags.at_failover(mirror))}
             at = max((topic.failed_over_at for topic in topics), default=0)
             lines.append(f"Failed over: {listed(names_of(direct))}. {missing_records(combined(lags.values()), at)}")
             plan.digest.records, plan.digest.has_direct_clients = missing(lags, at), True
-            plan.warnings += [f"{topic.name}: {warning}" for topic in topics for warning in topic.warnings]
+            warnings = [f"{topic.name}: {warning}" for topic in topics for warning in topic.warnings]
+            plan.warnings += warnings
+            plan.digest.shorten(warnings)
         if now := recovery(scope.link, scope.mirrors, scope.routes, services.local_servers):
             lines += now.lines()
             plan.digest.next_step = now.next_step, now.command

@@ -90,6 +90,7 @@ class Digest:
     returned_records: RecordTotal | None = None
     returned_group_count: int = 0
     has_direct_clients: bool = False
+    has_routes: bool = False
     is_guarded: bool = False
     next_step: tuple[str, str] = ("", "")
     remarks: list[str] = field(default_factory=list)
@@ -99,6 +100,12 @@ class Digest:
         """Return a note or warning, which a short output leaves out."""
         self.details.add(text)
         return text
+
+    def shorten(self, texts: Sequence[str], most: int = 3) -> None:
+        """Keep only the first of the warnings about single mirror topics, and count the others."""
+        if others := texts[most:]:
+            self.details.update(others)
+            self.remarks.append(f"--verbose shows {counted(len(others), 'more warning')} about single topics.")
 
 
 @dataclass(slots=True)

@@ -17,6 +17,7 @@ HUB_USER = "connector-"
 """Beginning of the user names at the hub of inbound links."""
 
 _hub: dict[str, str] = {}
+_NO_HUB = "http://127.0.0.1:1"  # It is never dialled.
 
 
 class Proxy(Section):
@@ -73,6 +74,16 @@ class Proxy(Section):
     def is_hub(self) -> bool:
         """Whether it leads to the connectors of an inbound link."""
         return self.username.startswith(HUB_USER) and self.address[0] == "127.0.0.1"
+
+    @property
+    def is_closed(self) -> bool:
+        """Whether it stands for the hub of a process that has none."""
+        return self.is_hub and self.url == _NO_HUB
+
+
+def use_no_hub() -> None:
+    """Keep this process from dialling the sources of inbound links itself. Their names may mean other servers here."""
+    _hub.update(url=_NO_HUB, password=_NO_HUB)
 
 
 def use_hub(port: int, password: str) -> None:

@@ -67,6 +67,8 @@ def _arguments(proxy: Proxy, host: str) -> dict[str, Any]:
 @contextmanager
 def _explained(proxy: Proxy, host: str) -> Iterator[None]:
     """Convert the errors of the library. They are not chained, because a proxy can repeat the password in its response."""
+    if proxy.is_closed:
+        raise TunnelError(proxy, "cannot reach this process of the engine; set api.connector_listen")
     if not _HOST.fullmatch(host):
         raise TunnelError(proxy, "cannot be asked for this host, because its name is not valid")
     try:

@@ -172,16 +172,18 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
             self._selected[node] = snapshot.types.keys()
             self._topics[node] = {name: {topic for topic, _ in offsets} for name, offsets in snapshot.offsets.items()}
             parts[node, "settings"] = partial(self._settings.sync, snapshot.types, group_prefix(link))
-            if self._has_two_sites:
-                parts[node, "returned"] = partial(self._returned.sync, node, link)
+            returning = await self._returned.read(node, link) if self._has_two_sites else None
             parts[node, "skipped"] = partial(self._count_skipped, snapshot, mirrors)
             try:
-                late = await self._await_output(snapshot, mirrors)
+                has_moved = returning is not None and self._returned.has_moved(node, returning)
+                late = await self._await_output(snapshot, mirrors, has_moved=has_moved)
             except OutputLostError:
                 return snapshot.errors
             if late:
                 # This fails if the source is gone. The output will never arrive then, so the older offsets must stay.
                 await self._source.read(node, link, mirrors, is_last=False)
+            if returning is not None:
+                parts[node, "returned"] = partial(self._returned.write, node, returning)
             by_node, refused = await self._writer.coordinators(snapshot.offsets) if snapshot.offsets else ({}, [])
             for there, names in by_node.items():
                 parts[node, there] = partial(self._writer.write, there, names, snapshot, mirrors, is_ahead=bool(late))
@@ -194,8 +196,12 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
         await all_of([self._once(key, part) for key, part in parts.items()])
         return True
 
-    async def _await_output(self, snapshot: SourceOffsetSnapshot, mirrors: Sequence[MirrorTopic]) -> list[TaskError]:
+    async def _await_output(
+        self, snapshot: SourceOffsetSnapshot, mirrors: Sequence[MirrorTopic], *, has_moved: bool = False
+    ) -> list[TaskError]:
         """Wait until the offsets of a snapshot may be copied. Return an error if they are copied too early.
+
+        `has_moved` says that groups have other new offsets.
 
         Raises:
             OutputLostError: They must not be copied.
@@ -206,7 +212,7 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
             if not self.ages.seen(name, offsets, snapshot.read_at, has_members=name in snapshot.working)
         ]
         seconds = value_of(self._link().config, OFFSET_WAIT_MS) / 1000
-        if not moved:
+        if not (moved or has_moved):
             return []
         # Terraform and scripts fail over the topics of an application one by one.
         await self._gate.require_complete(self._mirrors.failed_over_within(seconds))

@@ -313,6 +313,8 @@ class OffsetWriter:
             await turns.share()
             theirs = self._acceptable(name, past_ranges(wanted[name], mirrors), errors)
             if name in moving:
+                # An offset that was moved past a diverged range would return to the source, and skip its records.
+                theirs = {key: value for key, value in theirs.items() if value == wanted[name][key]}
                 theirs = self._following.taken(name, theirs, offsets, has_members_there=name in snapshot.working)
             source, there = by_topic(theirs), by_topic(offsets)
             at_rest = listed.get(name)

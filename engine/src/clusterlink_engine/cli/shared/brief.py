@@ -15,7 +15,6 @@ from clusterlink_proto import v1
 
 WIDTH = 100
 
-_MAX_REMARKS = 5
 _MAX_GROUPS = _MAX_SERVERS = 3
 _LABEL = 15
 
@@ -37,13 +36,13 @@ def status(link: v1.LinkSummary, engine: v1.Engine, now: float) -> Iterator[str]
         time = f" for {duration(max(now - found.since.ToSeconds(), 0))}" if found.HasField("since") else ""
         yield from paragraph(f"{name}: SOURCE DOWN{time} ({servers})")
         yield from _row("Cause", found.cause or "It does not respond.")
-        yield from _row("Not copied", _amount(found.records), found.records.caveat)
+        yield from _row("Not copied", _with_later(found.records, now), found.records.caveat)
         yield from _command("  Wait, and lose nothing. Or: ", command_line("failover", [name]))
         return
     source = "UP" if found.is_source_up else "DOWN" if link.state == v1.LINK_STATE_UNAVAILABLE else "not checked yet"
     at = f" at {_clock(found.since, now)}" if found.HasField("since") else ""
     yield from paragraph(f"{name}: FAILED OVER{at}. The old source ({servers}) is {source}.")
-    yield from _row("Only it has", _amount(found.records), found.records.caveat)
+    yield from _row("Only it has", _with_later(found.records, now), found.records.caveat)
     if found.is_source_written:
         yield from _row("NOW", "A producer still writes to the old source. Stop it, or move it.")
     elif found.has_direct_clients and not found.is_source_up:
@@ -135,7 +134,7 @@ def restore_result(headline: str, link: str, preview: v1.Operation, found: v1.Op
         )
         if more := lost.topic_count - len(lost.largest):
             yield from _row("", f"`{command_line('set-aside list')}` shows {counted(more, 'more topic')}.")
-    elif digest.records.records:
+    if digest.records.topic_count > lost.topic_count:
         yield from _command(_head("LATER"), command_line("set-aside save", [link, "saved/"]))
 
 
@@ -157,11 +156,20 @@ def paragraph(text: str, head: str = "", indent: str = "  ") -> list[str]:
 
 def _lost(digest: v1.Digest, now: float) -> Iterator[str]:
     if digest.HasField("records"):
-        records = digest.records
-        later = (
-            f",\nand any written after {_clock(records.as_of, now, seconds=True)}" if records.HasField("as_of") else ""
-        )
-        yield from _row("Lost", _amount(records) + later, records.caveat)
+        # A note has the loss of each route.
+        whose = "without a route: " if digest.has_routes else ""
+        yield from _row("Lost", whose + _with_later(digest.records, now), digest.records.caveat)
+
+
+def _with_later(records: v1.RecordTotal, now: float) -> str:
+    if not records.HasField("as_of"):
+        return _amount(records)
+    time = _clock(records.as_of, now, seconds=True)
+    return (
+        f"{_amount(records)},\nand any written after {time}"
+        if records.records
+        else f"only records written after {time}"
+    )
 
 
 def _restores(preview: v1.Operation, owner: str) -> Iterator[str]:
@@ -177,7 +185,9 @@ def _restores(preview: v1.Operation, owner: str) -> Iterator[str]:
             f"{counted(digest.copied_again_count, 'topic')} ({_some(digest.copied_again, digest.copied_again_count)})"
         )
         yield from _row("Copied again", f"{topics}, with only one copy meanwhile")
-    if estimate.HasField("seconds"):
+    if estimate.lacks_disk_space or estimate.never_catches_up:
+        yield from _remarks([] if estimate.text in digest.remarks else [estimate.text])
+    elif estimate.HasField("seconds"):
         yield from _row("Takes", f"about {duration(max(estimate.seconds, 1))}, for {byte_size(estimate.record_bytes)}")
 
 
@@ -187,10 +197,8 @@ def _news(preview: v1.Operation, found: v1.Operation) -> Iterator[str]:
 
 
 def _remarks(texts: Sequence[str]) -> Iterator[str]:
-    for text in texts[:_MAX_REMARKS]:
+    for text in texts:
         yield from _row("Note", text)
-    if len(texts) > _MAX_REMARKS:
-        yield from _row("Note", f"--verbose shows {counted(len(texts) - _MAX_REMARKS, 'more note')}. Read them first.")
 
 
 def _row(label: str, *texts: str) -> list[str]:

@@ -13,6 +13,7 @@ from clusterlink_engine.base.errors import (
     AlreadyExistsError,
     FailedPreconditionError,
     InvalidArgumentError,
+    KafkaError,
     LimitExceededError,
     StateUnavailableError,
 )
@@ -188,7 +189,7 @@ class Links:
         return link, _CONTACTED if await self._contact.try_credentials(link) else _NOT_REACHED
 
     async def identify_clusters(self) -> None:
-        """Store the id of the remote cluster of each INBOUND link at its first contact. Run until cancelled."""
+        """Store what the creation of an INBOUND link could not ask its cluster, at the first contact. Run until cancelled."""
         while True:
             await asyncio.sleep(_IDENTIFY_SECONDS)
             for link in [link for link in self._state.links.values() if not link.remote.cluster_id]:
@@ -198,17 +199,18 @@ class Links:
                     known = link.model_copy(
                         update={"remote": link.remote.model_copy(update={"cluster_id": seen.cluster_id})}
                     )
-                    with suppress(StateUnavailableError):
+                    with suppress(StateUnavailableError, KafkaError):
+                        older = [await list_older(known)] if link.mirror_start_offset == LATEST else []
                         async with self._state.locked("link", link.name):
                             if self._state.links.get(link.name) == link:
-                                await self._state.write(known)
+                                await self._state.write(known, *older)
 
     def _check_connector(self, spec: LinkSpec, stored: Link | None = None) -> None:
         """Raise RequestError if a new token of a link could not be used, or would also work for another link."""
         hashed, at = spec.remote.connector_token_sha256, "link.remote_cluster.connector_token_sha256"
         if not hashed or (stored is not None and stored.remote.connector_token_sha256 == hashed):
             return
-        if to_connectors(hashed) is None:
+        if (way := to_connectors(hashed)) is None or way.is_closed:
             text = "The engine accepts no connectors, so the link cannot be INBOUND; set api.connector_listen in its settings."
             raise FailedPreconditionError(text, field="link.connection_mode", reason="NO_CONNECTOR_LISTENER")
         for other in self._state.links.values():

@@ -127,7 +127,8 @@ class MirrorTopics:
                 source = await source_of(self._local_worker[link.name].flow(spec.direction).source, spec.source_topic)
                 if spec.automatic:
                     self._check_partitions(link, len(source.partitions))
-                if name == spec.source_topic:  # Otherwise the registry of that cluster has a topic of its own.
+                # With a prefix, the registry of that cluster has a topic of its own.
+                if name == spec.source_topic or not (link.topic_prefix or name.endswith("._schemas")):
                     await require_no_registry(
                         self._local_worker[link.name].flow(spec.direction).destination.cluster, name
                     )

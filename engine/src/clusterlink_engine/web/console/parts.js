@@ -78,7 +78,7 @@ export function buttonClass(action) {
 
 /** Describe the mark of a link, mirror topic or route that Terraform manages. */
 export function terraformMark(object) {
-  const title = "Managed by Terraform. The next apply can undo a change that you make here.";
+  const title = "Managed by Terraform. An apply can undo changed settings, but never a failover.";
   return object?.is_managed_by_terraform ? [" ", h("span", { class: "mark", title }, "Terraform")] : null;
 }
 

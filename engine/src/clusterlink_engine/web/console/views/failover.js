@@ -17,7 +17,7 @@ export function nextSteps(link, { role, refresh }) {
   const title = STAGES[stage] ?? (failover ? `Failed over at ${timeOfDay(failover.time)}` : "Failed over");
   const onclick = () => failBack(name, role, refresh);
   const undo = () => restore({ link: name }, role, refresh, "UNDO_FAILOVER");
-  // Both ways back need the remote cluster.
+  // A failback and an undo need the remote cluster.
   const isPossible = may(role, "operator") && link.state !== "UNAVAILABLE";
   const isOffered = isPossible && next.code.startsWith("clusterlink failback");
   return h(

@@ -4160,7 +4160,7 @@ class Disaster(google.protobuf.message.Message):
     stage: builtins.str
     """SOURCE_DOWN or FAILED_OVER."""
     cause: builtins.str
-    """Why the source cannot be used. Empty if there is no error, as with a source that hangs."""
+    """Only for SOURCE_DOWN: why the source cannot be used. Empty if there is no error, as with a source that hangs."""
     is_source_up: builtins.bool
     """Only after a failover: whether the log ends of all former sources can be read, and whether they still grow."""
     is_source_written: builtins.bool
@@ -7042,6 +7042,7 @@ class Digest(google.protobuf.message.Message):
     TO_REPLAY_FIELD_NUMBER: builtins.int
     REMARKS_FIELD_NUMBER: builtins.int
     NEXT_STEP_FIELD_NUMBER: builtins.int
+    HAS_ROUTES_FIELD_NUMBER: builtins.int
     local_cluster_name: builtins.str
     """Name that the settings give the local cluster, if any, and the addresses of both clusters."""
     topic_count: builtins.int
@@ -7051,6 +7052,8 @@ class Digest(google.protobuf.message.Message):
     has_direct_clients: builtins.bool
     """Whether some of the topics have no route, and whether the local cluster refuses writes to its mirrors."""
     is_guarded: builtins.bool
+    has_routes: builtins.bool
+    """For a failover: whether routes move too. `records` does not count their topics."""
     @property
     def local_servers(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]: ...
     @property
@@ -7101,8 +7104,9 @@ class Digest(google.protobuf.message.Message):
         to_replay: global___RecordTotal | None = ...,
         remarks: collections.abc.Iterable[builtins.str] | None = ...,
         next_step: global___NextStep | None = ...,
+        has_routes: builtins.bool = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["next_step", b"next_step", "records", b"records", "returned_records", b"returned_records", "set_aside_until", b"set_aside_until", "to_replay", b"to_replay"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["copied_again", b"copied_again", "copied_again_count", b"copied_again_count", "has_direct_clients", b"has_direct_clients", "is_guarded", b"is_guarded", "local_cluster_name", b"local_cluster_name", "local_servers", b"local_servers", "next_step", b"next_step", "records", b"records", "remarks", b"remarks", "remote_servers", b"remote_servers", "returned_group_count", b"returned_group_count", "returned_records", b"returned_records", "set_aside_until", b"set_aside_until", "to_replay", b"to_replay", "topic_count", b"topic_count"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["copied_again", b"copied_again", "copied_again_count", b"copied_again_count", "has_direct_clients", b"has_direct_clients", "has_routes", b"has_routes", "is_guarded", b"is_guarded", "local_cluster_name", b"local_cluster_name", "local_servers", b"local_servers", "next_step", b"next_step", "records", b"records", "remarks", b"remarks", "remote_servers", b"remote_servers", "returned_group_count", b"returned_group_count", "returned_records", b"returned_records", "set_aside_until", b"set_aside_until", "to_replay", b"to_replay", "topic_count", b"topic_count"]) -> None: ...
 
 global___Digest = Digest
