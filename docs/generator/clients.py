@@ -49,7 +49,7 @@ def page() -> tuple[str, list[str]]:
     lines += [*_exemptions("switchover"), "", "## In a failover", ""]
     lines += paragraph(
         """
-        Each library also lost its cluster, [failed over and back](../how-to/fail-over.md#clients-of-a-route). No client
+        Each library also lost its cluster, [failed over and back](../how-to/fail-over-a-route.md). No client
         needed a restart, no consumer skipped a record, and no idempotent producer doubled or reordered one, except these:
         """
     )
