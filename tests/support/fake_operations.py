@@ -116,6 +116,7 @@ class FakeOperations:
         pair = TopicPair(old, Mock(), ClusterTopic(new, Mock()), Continuation(logs))
         outcomes = [Outcome(name, mirror_topic(name=name), pair=pair) for name in names]
         services = Mock(estimates=Mock(of=AsyncMock(return_value=None)), last_copies=AsyncMock())
+        services.state.link.return_value.name = wanted.link
         services.state.link.return_value.consumer_offset_sync.enable = False
         services.last_copies.tally = AsyncMock(
             side_effect=lambda _, __, offsets: RecordCount(spans.size(offsets), 100 * spans.size(offsets))

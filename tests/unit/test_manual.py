@@ -15,9 +15,12 @@ def test_each_version_fits_on_a_screen_of_the_changelog() -> None:
     assert max(len(section.splitlines()) for section in sections) <= _MAX_CHANGELOG_LINES
 
 
-def test_only_the_upgrade_names_commits() -> None:
+def test_only_releases_and_benchmarks_name_commits() -> None:
     commit = re.compile(r"\b(?=[a-f]*\d)(?=\d*[a-f])[0-9a-f]{7,12}\b")
-    assert [name for name, text in _PAGES.items() if commit.search(text)] == ["docs/operations/upgrade.md"]
+    assert {name for name, text in _PAGES.items() if commit.search(text)} == {
+        "docs/contributing/releasing.md",
+        "docs/explanation/benchmark-results.md",
+    }
 
 
 def test_no_page_has_a_placeholder() -> None:

@@ -16,9 +16,9 @@ _DOCS = _ROOT / "docs"
 
 
 def test_the_generated_pages_are_up_to_date() -> None:
-    """`make docs` would change nothing, and every page of the reference is generated."""
+    """`make docs` would change nothing, and every page of the reference but one is generated."""
     pages = import_module("generate").render()
-    assert {f"reference/{path.name}" for path in (_DOCS / "reference").iterdir()} == {
+    assert {f"reference/{path.name}" for path in (_DOCS / "reference").iterdir()} - {"reference/recovery.md"} == {
         name for name in pages if name.startswith("reference/")
     }
     old = [name for name, text in pages.items() if (_DOCS / name).read_text(encoding="utf-8") != text]

@@ -1,7 +1,7 @@
 """Plans of `failover` and `failback` in states that a drill rarely meets."""
 
 from types import SimpleNamespace
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -16,9 +16,11 @@ from clusterlink_engine.model.continuation import Continuation
 from clusterlink_engine.model.links import Direction, LinkMode
 from clusterlink_engine.model.mirrors import Phase, SourceAtFailover, Stopping
 from clusterlink_engine.model.operations import Confirmation, Operation, checksum
+from clusterlink_engine.model.record_totals import RecordTotal
 from clusterlink_engine.model.states import MirrorTopicState, WriteGuardMethod
 from clusterlink_engine.operations.failback import Failback
 from clusterlink_engine.operations.failover import LinkFailover
+from clusterlink_engine.operations.last_copies import Return
 from clusterlink_engine.operations.previews import Preview
 from clusterlink_engine.operations.services import LeaderServices
 from clusterlink_proto.operations.table import Verb
@@ -136,7 +138,11 @@ async def test_a_failback_does_nothing_that_its_preview_lacks(topics, mode, what
 async def test_the_preview_of_a_failback_names_the_consumers_for_which_it_would_wait(monkeypatch):
     refusal = FailedPreconditionError("Stop their consumers first.", field="name", reason="CONSUMER_GROUP_IN_USE_ERROR")
     services = _services(_mirror(Phase.STOPPED, Verb.FAILOVER), refusal=refusal)
-    monkeypatch.setattr("clusterlink_engine.operations.last_copies.describe_return", AsyncMock(return_value=[]))
+    monkeypatch.setattr(
+        "clusterlink_engine.operations.last_copies.describe_return",
+        AsyncMock(return_value=Return("", RecordTotal({}), 0)),
+    )
+    services.previews.readiness = Mock(before_failback=AsyncMock(return_value=[]))
     plan = await _failback(services).preview()
     assert "The time of the copy is unknown. No response." in plan.notes
     assert plan.warnings == ["Stop their consumers first."]

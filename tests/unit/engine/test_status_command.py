@@ -65,6 +65,7 @@ def test_the_command_has_an_exit_code_for_scripts(
         "shown_state": "",
         "failover": None,
         "recovery": None,
+        "disaster": None,
         "idle_reason": "",
         "not_ready_reason": "",
         "copy_progress": None,

@@ -7,7 +7,7 @@ writing direction could impersonate other output.
 
 from base64 import b64encode
 from collections.abc import Sequence
-from datetime import datetime
+from datetime import UTC, datetime
 from shlex import join
 from urllib.parse import quote_plus
 
@@ -110,6 +110,12 @@ def counted(count: int, noun: str) -> str:
 def time_text(time: datetime) -> str:
     """Return a time in UTC, to the second."""
     return f"{time:%Y-%m-%d %H:%M:%S} UTC"
+
+
+def day_of(time_ms: int) -> str:
+    """Return the day of a time in UTC, such as "3 February 2027"."""
+    day = datetime.fromtimestamp(time_ms / 1000, UTC)
+    return f"{day.day} {day:%B %Y}"
 
 
 def describe_build(kind: str) -> str:

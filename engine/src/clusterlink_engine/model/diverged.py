@@ -3,8 +3,7 @@
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from clusterlink_engine.base.printable import some_of
-from clusterlink_engine.model.record_sets import day_of
+from clusterlink_engine.base.printable import day_of, some_of
 from clusterlink_engine.model.spans import Spans
 
 MAX_RANGES = 16

@@ -1,7 +1,6 @@
 """Stored description of records that were set aside, because they had to give up their offsets. Pure."""
 
 from collections.abc import Iterable
-from datetime import UTC, datetime
 from enum import StrEnum
 from typing import NamedTuple
 
@@ -146,9 +145,3 @@ class RecordSet(Named):
     def oldest_format(self) -> int:
         """See `Stored`."""
         return 14
-
-
-def day_of(time_ms: int) -> str:
-    """Return the day of a time in UTC, such as "3 February 2027"."""
-    day = datetime.fromtimestamp(time_ms / 1000, UTC)
-    return f"{day.day} {day:%B %Y}"

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from clusterlink_engine.admin.topic_groups import committed_offsets
 from clusterlink_engine.base.aio import all_of, both, now_ms
 from clusterlink_engine.base.errors import KafkaError
-from clusterlink_engine.base.printable import byte_size, command_line, counted, duration, printable, some_of
+from clusterlink_engine.base.printable import byte_size, command_line, counted, day_of, duration, printable, some_of
 from clusterlink_engine.lifecycle.last_copies import LastCopies
 from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, TopicPair
 from clusterlink_engine.model import spans
@@ -17,7 +17,7 @@ from clusterlink_engine.model.continuation import Differences, offsets_of
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic
-from clusterlink_engine.model.record_sets import RecordCount, RecordSet, day_of, total
+from clusterlink_engine.model.record_sets import RecordCount, RecordSet, total
 from clusterlink_engine.model.record_totals import RecordTotal
 from clusterlink_engine.set_aside.sets import RecordSets
 

@@ -14,7 +14,7 @@ from clusterlink_engine.base.errors import (
     RequestError,
     is_retriable,
 )
-from clusterlink_engine.base.printable import command_line, counted, duration
+from clusterlink_engine.base.printable import command_line, counted, day_of, duration
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.model import spans
 from clusterlink_engine.model.applications import is_purged_by_streams
@@ -22,7 +22,7 @@ from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.operations import Confirmation, Operation, checksum
-from clusterlink_engine.model.record_sets import Cause, RecordSet, day_of
+from clusterlink_engine.model.record_sets import Cause, RecordSet
 from clusterlink_engine.model.topic_settings import has_policy, is_mirror
 from clusterlink_engine.operations.plan import (
     UNFINISHED,

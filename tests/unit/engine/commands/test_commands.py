@@ -132,7 +132,6 @@ def test_checks_that_one_failure_prevents_share_a_row(engine: FakeEngine, capsys
         "bootstrap servers remote MISSING refused",
         "20 other checks remote UNKNOWN away",
         "17 other checks local PRESENT",
-        "",
     ]
     assert run("link", "check", "dr", "-o", "json") == 1
     assert len(json.loads(capsys.readouterr().out)["checks"]) == 38

@@ -9,8 +9,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from clusterlink_engine.base.printable import byte_size, command_line, counted, duration, printable, shown_name
-from clusterlink_engine.model.record_sets import day_of
+from clusterlink_engine.base.printable import byte_size, command_line, counted, day_of, duration, printable, shown_name
 from clusterlink_proto import v1
 
 WIDTH = 100

@@ -85,7 +85,8 @@ export function terraformMark(object) {
 /** Return the entry for `facts` that says whether Terraform manages an object. */
 export function managedBy(object) {
   const mark = terraformMark(object);
-  return ["Managed by", mark && [mark, h("p", { class: "help" }, "An apply can undo changed settings, but never a failover.")]];
+  const help = "An apply can undo changed settings, but never a failover.";
+  return ["Managed by", mark && [mark, h("p", { class: "help" }, help)]];
 }
 
 /** Describe a link to a page. */
