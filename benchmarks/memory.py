@@ -4,7 +4,7 @@ It must not grow.
 
 The source always has some hundred MB that the mirror does not have yet. A writer repeats the same
 batches as the mirror progresses, and both clusters delete old records. The result has one row for
-each minute. Its highest value is the memory that the README shows.
+each minute.
 """
 
 import argparse
@@ -20,9 +20,9 @@ from confluent_kafka.admin._listoffsets import OffsetSpec
 from confluent_kafka.cimpl import NewTopic
 from kafka.record.default_records import DefaultRecordBatchBuilder
 
-from benchmarks import builds, report
+from benchmarks import builds
 from benchmarks.baseline import Topic
-from benchmarks.results import LONG_RUN, Result
+from benchmarks.results import Result
 from clusterlink_engine.devkit import guard, kafka
 from clusterlink_engine.devkit.engine import EngineApi, EngineProcess
 from clusterlink_engine.wire.connection import Connection, choose_version
@@ -96,7 +96,7 @@ def _empty_result(minutes: int) -> Result:
         f"{os.cpu_count()} cores shared by all; {_PARTITIONS} partitions with full batches of {_VALUE_BYTES} B records, "
         f"and a source that always has {_AHEAD_BYTES // 1_000_000} MB more than the mirror; resident size of the engine."
     )
-    return Result(LONG_RUN, "Memory in a long run", setup)
+    return Result("memory", "Memory in a long run", setup)
 
 
 async def _watch(writer: _Writer, engine: psutil.Process, minutes: int) -> Result:
@@ -118,7 +118,6 @@ async def _watch(writer: _Writer, engine: psutil.Process, minutes: int) -> Resul
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     parser.add_argument("--minutes", type=int, default=10)
-    parser.add_argument("--save", action="store_true", help="store the result in docs/ and README.md")
     options = parser.parse_args()
     source = kafka.KafkaCluster(name="source", java_options=kafka.LARGE, settings=_BROKER)
     destination = kafka.KafkaCluster(name="destination", java_options=kafka.LARGE, settings=_BROKER)
@@ -136,8 +135,6 @@ def main() -> None:
             result = asyncio.run(_watch(_Writer(here, there), psutil.Process(engine.pid), options.minutes))
     guard.discard(directory)
     print("\n".join([result.setup, "", *result.tables()]))
-    if options.save:
-        report.store(result)
 
 
 if __name__ == "__main__":

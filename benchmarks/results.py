@@ -21,8 +21,6 @@ DIRECT = "direct consumer"
 HEADLINE = "headline"
 EXTRAPOLATED = "extrapolated"
 """Key in a run whose `copy_s` is extrapolated. The manual shows one significant digit of that."""
-LONG_RUN = "memory"
-"""Case of `benchmarks.memory`. It has a row for each minute."""
 
 
 class Column(NamedTuple):
@@ -185,19 +183,13 @@ def compared(figure: float, other: float | None = None) -> dict[str, float]:
 
 
 def summary(known: Mapping[str, Result]) -> list[str]:
-    """Return a table of the most important medians.
-
-    The engine's memory is the highest value of the long run, because a short run takes less.
-    """
+    """Return a table of the most important medians."""
     copiers = {"clusterlink": ENGINE, FRANZ_GO: FRANZ_GO, MM2_TUNED: MM2_TUNED, MM2_DEFAULT: MM2_DEFAULT}
     rows = []
     for title, place, key in _SUMMARY:
         case, _, group = place.partition("/")
         names = [f"{group}: {row}" if group else row for row in copiers.values()]
         cells = [_brief_cell(known[case].runs.get(name, {}), key) if case in known else "" for name in names]
-        if key == "peak_mb":
-            minutes = known[LONG_RUN].runs.values() if LONG_RUN in known else ()
-            cells[0] = _cell(sorted(value for minute in minutes for value in minute[key])[-1:], key)
         rows.append([title, *cells])
     return _table(["", *copiers], rows)
 

@@ -122,14 +122,11 @@ def test_the_summary_has_the_medians_of_each_copier() -> None:
     assert lines[4].startswith("| **Without TLS, one replica:** full batches, MB/s | 200 |  | 80 |")
 
 
-def test_the_summary_has_the_memory_of_the_engine_in_the_long_run() -> None:
-    short, long = _result(), Result(results.LONG_RUN, "Memory", "today")
-    short.add(ENGINE, {"peak_mb": 100})
-    short.add(MM2_TUNED, {"peak_mb": 900})
-    for minute, peak in enumerate((200, 350, 300)):
-        long.add(f"minute {minute}", {"peak_mb": peak})
-    assert "| peak memory, MB | 350 |  | 900 |  |" in results.summary({"w1": short, results.LONG_RUN: long})
-    assert "| peak memory, MB |  |  | 900 |  |" in results.summary({"w1": short})
+def test_the_summary_has_the_memory_of_all_copiers_in_the_same_run() -> None:
+    result = _result()
+    result.add(ENGINE, {"peak_mb": 100})
+    result.add(MM2_TUNED, {"peak_mb": 900})
+    assert "| peak memory, MB | 100 |  | 900 |  |" in results.summary({"w1": result})
 
 
 def test_the_plot_has_a_bar_for_each_copier() -> None:
