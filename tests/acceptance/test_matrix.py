@@ -44,7 +44,7 @@ LINK_UPDATES: Values = {
     "paused": True,
     "topic_config_sync.interval_ms": 7000,
     "topic_config_sync.include": ["retention.ms"],
-    "consumer_offset_sync.group_filters": [_EVERY],
+    "consumer_offset_sync.group_filters": [_EVERY | {"remote_prefix": None}],
     "consumer_offset_sync.enable": True,
     "consumer_offset_sync.interval_ms": 9000,
     "acl_sync.filters": [_ACL],
@@ -121,6 +121,8 @@ LINK_REPLACEMENTS: Values = {
 LINK_ELSEWHERE = {"remote_cluster.cluster_id"}
 # It prevents the destroy; see test_saved_plans.py.
 LINK_ELSEWHERE |= {"deletion_protection"}
+# They need an engine that accepts connectors; see the hybrid cloud in test_examples.py.
+LINK_ELSEWHERE |= {"connection_mode", "remote_cluster.connector_token_sha256"}
 MIRROR_REPLACEMENTS = ("link", "source_topic", "name")
 # Only an operator can change it, on the cluster; see `test_replicas_are_moved_by_an_operator`.
 MIRROR_ELSEWHERE = {"replication_factor"}

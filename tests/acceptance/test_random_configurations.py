@@ -38,7 +38,8 @@ def _for_real_clusters(config: Object, bootstrap_servers: str) -> Object:
         "bootstrap_servers": servers,
         **dict.fromkeys(("cluster_id", "security_protocol", "sasl", "tls", "proxy")),
     }
-    return sequences.mend_link({**config, "auto_create_mirror_topics": None}) | {
+    # A protected link could not be destroyed at the end; test_saved_plans.py has that.
+    return sequences.mend_link({**config, "auto_create_mirror_topics": None, "deletion_protection": None}) | {
         "remote_cluster": {**config["remote_cluster"], **remote}
     }
 

@@ -1,5 +1,6 @@
 """The verification itself: it must find every way in which a copy can be wrong, else it proves nothing."""
 
+import random
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 
@@ -147,6 +148,8 @@ def test_other_timestamp_type_is_found(pair: Pair, records: Records) -> None:
 
 def test_other_bytes_are_found_in_batches_only(pair: Pair, records: Records) -> None:
     pair.create()
+    # The engine may encode a tiny batch again, so these are larger, and can be compressed.
+    records = [replace(each, value=random.Random(1).randbytes(3000).hex().encode()) for each in records]
     pair.fill(pair.source, records, "lz4")
     pair.fill(pair.mirror, records, "zstd")
     assert pair.compare(raw=False).equal

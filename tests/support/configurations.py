@@ -46,6 +46,8 @@ _VALUES: Mapping[str, "st.SearchStrategy[Any]"] = {
     "source_topic": st.sampled_from(["orders", "payments"]),
     "bootstrap_servers": _set(st.sampled_from(["127.0.0.1:29092", "b-1:9092", "[::1]:9093"])),
     "cluster_id": st.just("remote-cluster"),
+    "connection_mode": st.just("OUTBOUND"),  # Only an engine with a listener for connectors accepts the other one.
+    "connector_token_sha256": st.none(),
     "topic_prefix": st.sampled_from(["p.", "q-"]),
     "mirror_start_offset": st.sampled_from(["earliest", "latest", "2026-01-31T00:00:00Z"]),
     "interval_ms": st.sampled_from([1000, 5000, 30_000, 2**40]),

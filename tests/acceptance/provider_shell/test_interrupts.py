@@ -133,7 +133,7 @@ def test_an_interrupt_ends_the_waiting_for_a_promote(shell_terraform: Terraform,
     fake_engine.waits_for = "a record that does not come"
     shell_terraform.write(CONFIG + MIRROR % "PROMOTED")
     process = shell_terraform.start(*APPLY)
-    _is_called(fake_engine, "PromoteMirrorTopic")
+    _is_called(fake_engine, "WatchOperation")
     os.killpg(process.pid, signal.SIGINT)
     output = " ".join(shell_terraform.finish(process).output.replace("\u2502", "").split())
     assert "did not become PROMOTED before apply was interrupted. Still waiting: a record that does not come." in output
@@ -142,7 +142,7 @@ def test_an_interrupt_ends_the_waiting_for_a_promote(shell_terraform: Terraform,
     shell_terraform.apply()
     shell_terraform.expect_no_changes()
     assert fake_engine.topics["orders"].stop == v1.MIRROR_TOPIC_STOP_PROMOTE
-    assert fake_engine.calls.count("PromoteMirrorTopic") == 1
+    assert not {"CancelOperation", "CancelPromoteMirrorTopic"} & set(fake_engine.calls)
 
 
 @pytest.mark.slow

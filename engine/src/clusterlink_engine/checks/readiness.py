@@ -219,6 +219,15 @@ class Readiness:
             survey.known(to, "replicas"),
         )
 
+    def _is_resuming(self, mirror: MirrorTopic, known: Collection[int]) -> bool:
+        """Return whether the lag of a partition is still that of its pause, although the source can be asked."""
+        runtime, statuses = self._local_worker.find(mirror.link), self._coordinator.statuses(mirror.name)
+        if runtime is None or runtime.error is not None or self._state.idle(mirror):
+            return False
+        return any(
+            index not in statuses or statuses[index].lag() is None for index in known if index < mirror.partition_count
+        )
+
     async def _failover(
         self, name: str, max_lag: MaxLag, only: Collection[str] | None, survey: Survey, turns: CallerTurns
     ) -> Failover:
@@ -228,7 +237,7 @@ class Readiness:
             statuses = self._coordinator.statuses(mirror.name)
             known = lags[mirror.name] = self._lags.of(mirror, statuses)
             lag = self._lags.total(mirror, known, now_ms())
-            is_new = any(status.is_catching_up for status in statuses.values())
+            is_new = any(status.is_catching_up for status in statuses.values()) or self._is_resuming(mirror, known)
             topics.append(Topic(mirror, lag, bool(state.failures(mirror)), bool(state.warnings(mirror)), is_new))
         link, runtime = state.link(name, "link"), self._local_worker.find(name)
         copying = [topic.mirror for topic in topics if topic.mirror.phase in MIRRORED and runtime is not None]
