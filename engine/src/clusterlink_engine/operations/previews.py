@@ -74,7 +74,7 @@ class Preview(NamedTuple):
         return [*texts, *(printable(found.text, MAX_TEXT) for found in unready)]
 
     def remarks(self) -> list[str]:
-        """Return those of its sentences that a short output needs. That a lost source cannot be checked is no news."""
+        """Return those of its sentences that a short output needs. It omits the checks that need the lost source."""
         unready = (found for _, found in self.readiness if found.severity in (Severity.WARNING, Severity.ERROR))
         found = (*self.applications, *self.consequences, *unready)
         return [each.text[:MAX_TEXT] for each in found if each.code not in _DETAILS]

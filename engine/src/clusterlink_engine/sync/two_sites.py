@@ -28,7 +28,7 @@ class Following:
     """Rule for the offsets that a group without local members takes from the other site. No I/O."""
 
     def __init__(self) -> None:
-        # For each partition: the last local offset, and the highest one of the other site that is no progress.
+        # For each partition: the last local offset, and the highest one of the other site that does not count.
         self._known: dict[str, dict[TopicPartition, tuple[int, int]]] = {}
         self._void: dict[tuple[str, TopicPartition], int] = {}
 
@@ -99,7 +99,7 @@ class ReturnedOffsets:
             if topic.startswith(prefixes[group])
         }
         logs = await self._logs(names)
-        # The other engine commits the start of a mirror for a group that is further back. That is no progress.
+        # The other engine commits the start of a mirror for a group that is further back. The group has not read that far.
         offsets = {
             group: {
                 (names[topic], index): value

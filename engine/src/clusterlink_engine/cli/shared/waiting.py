@@ -43,7 +43,7 @@ class Wait:
 
     Args:
         timeout: Longest time to wait, in seconds. None for no limit.
-        is_brief: Whether a new stage is no reason for a line.
+        is_brief: Whether lines come only at intervals, and not for each stage.
     """
 
     def __init__(self, timeout: float | None, *, is_brief: bool = False) -> None:
