@@ -19,7 +19,7 @@ from benchmarks.cases.headline import headline
 from benchmarks.cases.inbound import inbound
 from benchmarks.cases.life import life
 from benchmarks.cases.live import commits, latency, many
-from benchmarks.cases.peer import peer
+from benchmarks.cases.peer import CELLS, peer
 from benchmarks.cases.pipelining import pipelining
 from benchmarks.cases.provider import provider
 from benchmarks.cases.proxies import proxies
@@ -152,6 +152,13 @@ def _parse(arguments: list[str]) -> argparse.Namespace:
         help="compare with this commit in headline, w* and gateway; life measures only it",
     )
     parser.add_argument("--shapes", nargs="+", choices=SHAPES, default=(), help="topics to copy in grown")
+    parser.add_argument("--cells", nargs="+", choices=CELLS, default=(), help="topics to copy in peer")
+    parser.add_argument(
+        "--copy-seconds",
+        type=float,
+        default=default.copy_seconds,
+        help=f"time of the fastest copy in headline and peer (default: {default.copy_seconds:.0f})",
+    )
     parser.add_argument("--save", action="store_true", help="store the tables and the picture in docs/ and README.md")
     options = parser.parse_args(arguments)
     unknown = sorted(set(options.cases) - set(CASES))

@@ -40,6 +40,7 @@ class Copy:
         """Return the figures by column; see `results.COLUMNS`."""
         gigabytes, millions = self.size / 1e9, self.records / 1e6
         found = {
+            "took_s": self.seconds,
             "mb_s": self.size / 1e6 / self.seconds,
             "records_s": self.records / self.seconds,
             "copier_cpu_gb": self.used.copier / gigabytes,
@@ -62,18 +63,31 @@ class SourceTopic:
         batches: Number of its record batches.
     """
 
-    def __init__(self, pair: ClusterPair, partitions: int, backlog: Backlog) -> None:
-        """Create the topic and fill it, which takes time."""
+    def __init__(self, pair: ClusterPair, partitions: int, backlog: Backlog | None, name: str = TOPIC) -> None:
+        """Create the topic and fill it, which takes time. Without a backlog, call `has` when it has its records."""
         self.pair = pair
-        self.topics: Topics = {TOPIC: partitions}
+        self.name = name
+        self.topics: Topics = {name: partitions}
+        self.ends = [0] * partitions
+        self.records = self.size = self.batches = 0
         pair.create(pair.source, self.topics)
-        backlog.write(pair.source.bootstrap_servers, TOPIC, partitions)
-        ends = pair.present_ends(pair.source, self.topics)
-        self.ends = [ends[TOPIC, partition] for partition in range(partitions)]
-        self.records = sum(self.ends)
-        assert self.records == backlog.count, f"{backlog.count} records written, {self.records} there"
-        moved = baseline.fetch_only(pair.source.bootstrap_servers, TOPIC, self.ends)
-        self.size, self.batches = moved.size, moved.batches
+        if backlog is not None:
+            self.append(backlog)
+
+    def append(self, backlog: Backlog) -> None:
+        """Write further records."""
+        servers, partitions = self.pair.source.bootstrap_servers, len(self.ends)
+        backlog.write(servers, self.name, partitions)
+        found = self.pair.present_ends(self.pair.source, self.topics)
+        ends = [found[self.name, partition] for partition in range(partitions)]
+        assert sum(ends) == self.records + backlog.count, f"{backlog.count} records written, {sum(ends)} there"
+        moved = baseline.fetch_only(servers, self.name, ends)
+        self.has(ends, moved.size, moved.batches)
+
+    def has(self, ends: list[int], size: int, batches: int) -> None:
+        """Register what the topic has now."""
+        self.ends, self.records = ends, sum(ends)
+        self.size, self.batches = size, batches
 
     def delete(self) -> None:
         """Delete the topic."""
@@ -102,7 +116,7 @@ class SourceTopic:
             with copier(endpoints or pair.endpoints, self.topics, pair.new_directory()) as pid:
                 return self._watch(pid, began, used, is_whole=is_whole)
         finally:
-            if TOPIC in pair.admin(pair.destination).list_topics(timeout=_START_SECONDS).topics:
+            if self.name in pair.admin(pair.destination).list_topics(timeout=_START_SECONDS).topics:
                 pair.delete(pair.destination, self.topics)
 
     def _watch(self, pid: int, began: float, used: Usage, *, is_whole: bool) -> Copy:
@@ -122,7 +136,7 @@ class SourceTopic:
             first = now - began
         used = measuring.usage(pair, pid) - used
         ends = pair.present_ends(pair.destination, self.topics)
-        arrived_ends = [ends[TOPIC, p] for p in range(len(self.ends))]
+        arrived_ends = [ends[self.name, p] for p in range(len(self.ends))]
         if arrived_ends != self.ends:
             raise Unfinished(f"the log ends are {arrived_ends} and should be {self.ends}")
         records = self.records - before
@@ -135,7 +149,7 @@ class SourceTopic:
     def fetch_only(self) -> Copy:
         """Measure reading the topic without writing."""
         before = measuring.usage(self.pair)
-        return self._limit(baseline.fetch_only(self.pair.source.bootstrap_servers, TOPIC, self.ends), before)
+        return self._limit(baseline.fetch_only(self.pair.source.bootstrap_servers, self.name, self.ends), before)
 
     def produce_only(self) -> Copy:
         """Measure writing batches that were read before, and check that all arrived."""
@@ -143,7 +157,7 @@ class SourceTopic:
         servers = pair.source.bootstrap_servers, pair.destination.bootstrap_servers
         pair.create(pair.destination, target)
         before = measuring.usage(pair)
-        measured = self._limit(baseline.produce_only(servers[0], TOPIC, self.ends, servers[1], "written"), before)
+        measured = self._limit(baseline.produce_only(servers[0], self.name, self.ends, servers[1], "written"), before)
         ends = pair.present_ends(pair.destination, target)
         assert [ends["written", p] for p in range(len(self.ends))] == self.ends, "not all was written"
         pair.delete(pair.destination, target)

@@ -19,6 +19,8 @@ BROKER_LIMIT = "limit of the broker"
 KERNEL = "kernel only"
 DIRECT = "direct consumer"
 HEADLINE = "headline"
+MIN_QUOTED_RUNS = 7
+"""Fewest runs of a figure in the README."""
 EXTRAPOLATED = "extrapolated"
 """Key in a run whose `copy_s` is extrapolated. The manual shows one significant digit of that."""
 
@@ -59,6 +61,8 @@ COLUMNS = {
     "figure": Column("", 2),
     "other": Column("compared with", 2),
     "ratio": Column("ratio", 2),
+    "speed_ratio": Column("speed, as a multiple of franz-go's", 2),
+    "spent_ratio": Column("destination's CPU time, as a multiple of franz-go's", 2),
 }
 """Columns by key, in the order of the tables.
 
@@ -66,24 +70,18 @@ COLUMNS = {
 """
 
 _SUMMARY = (
+    ("4 partitions, lz4 batches of 50, 2 ms away: records/s", "peer/lz4-50, 2 ms", "records_s"),
+    ("4 partitions, lz4 batches of 50, 60 ms away: records/s", "peer/lz4-50, 60 ms", "records_s"),
     ("**TLS and SCRAM, 3 replicas, 200 partitions, lz4, beside a light client:** MB/s", HEADLINE, "mb_s"),
-    ("the same, CPU time, s/GB", HEADLINE, "copier_cpu_gb"),
-    ("**Without TLS, one replica:** full batches, MB/s", "w1", "mb_s"),
-    ("peak memory, MB", "w1", "peak_mb"),
-    (
-        "**Worst cases, seconds for a first copy:** 400,000 records in transactions of five, 2 ms away",
-        "grown/transactions of five",
-        "copy_s",
-    ),
-    ("the same, 60 ms away", "grown_far/transactions of five", "copy_s"),
-    ("the same, 60 ms away, with 3 replicas", "grown_far_replicas/transactions of five", "copy_s"),
-    ("200,000 records in four logs that start at offset 5 billion", "grown/starts at 5 billion", "copy_s"),
+    ("the same: CPU time of the copier, s/GB", HEADLINE, "copier_cpu_gb"),
+    ("the same: CPU time of the destination, s/GB", HEADLINE, "destination_cpu_gb"),
+    ("the same: peak memory, MB", HEADLINE, "peak_mb"),
 )
 _NOT_COMPARED = {FETCH_ONLY, PRODUCE_ONLY, KERNEL, DIRECT, BROKER_LIMIT}
 
 # The manual shows fewer figures than a run prints. It leaves out these columns, and has ranges only for the main results.
 _DETAILS = re.compile(r"(source|destination)_.*|p999_ms|behind_s|lowest_mb")
-_WITH_RANGE = {"copy_s", "mb_s", "records_s", "p50_ms", "figure"}
+_WITH_RANGE = {"copy_s", "mb_s", "records_s", "p50_ms", "figure", "speed_ratio"}
 
 
 @dataclass
@@ -147,6 +145,11 @@ class Result:
         values = self.runs.get(row, {}).get(key)
         return statistics.median(values) if values else None
 
+    def paired(self, own: str, other: str, key: str) -> list[float]:
+        """Return the ratio of two rows in each round. The machine's speed changes less within a round than between them."""
+        pairs = zip(self.runs.get(own, {}).get(key, []), self.runs.get(other, {}).get(key, []), strict=False)
+        return [first / second for first, second in pairs if second]
+
     def _ratios(self) -> list[str]:
         """Return the ratios to MirrorMaker and to the limits, with each row compared within its group."""
         rows, keys = [], [k for k, c in COLUMNS.items() if c.more_is_better is not None and k != "added_ms"]
@@ -183,15 +186,18 @@ def compared(figure: float, other: float | None = None) -> dict[str, float]:
 
 
 def summary(known: Mapping[str, Result]) -> list[str]:
-    """Return a table of the most important medians."""
-    copiers = {"clusterlink": ENGINE, FRANZ_GO: FRANZ_GO, MM2_TUNED: MM2_TUNED, MM2_DEFAULT: MM2_DEFAULT}
-    rows = []
+    """Return a table of the most important medians. It leaves out what has too few runs to be believed."""
+    cells: dict[str, dict[str, str]] = {}
+    copiers = ENGINE, FRANZ_GO, MM2_TUNED, MM2_DEFAULT
     for title, place, key in _SUMMARY:
         case, _, group = place.partition("/")
-        names = [f"{group}: {row}" if group else row for row in copiers.values()]
-        cells = [_brief_cell(known[case].runs.get(name, {}), key) if case in known else "" for name in names]
-        rows.append([title, *cells])
-    return _table(["", *copiers], rows)
+        for row in copiers if case in known else ():
+            columns = known[case].runs.get(f"{group}: {row}" if group else row, {})
+            if len(columns.get(key, ())) >= MIN_QUOTED_RUNS:
+                cells.setdefault(title, {})[row] = _brief_cell(columns, key)
+    shown = [row for row in copiers if any(row in each for each in cells.values())]
+    head = ["clusterlink" if row == ENGINE else row for row in shown]
+    return _table(["", *head], [[title, *(each.get(row, "") for row in shown)] for title, each in cells.items()])
 
 
 def load(file: Path) -> dict[str, Result]:

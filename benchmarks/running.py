@@ -17,7 +17,7 @@ from benchmarks.contenders import Copier
 from benchmarks.contenders.client_loop import client_loop
 from benchmarks.contenders.engine import engine
 from benchmarks.contenders.mirror_maker import TUNED, mirror_maker
-from benchmarks.results import CLIENT_LOOP, ENGINE, MM2_DEFAULT, MM2_TUNED, Result
+from benchmarks.results import CLIENT_LOOP, ENGINE, MIN_QUOTED_RUNS, MM2_DEFAULT, MM2_TUNED, Result
 from clusterlink_engine.devkit import java, kafka
 from clusterlink_engine.devkit.settings import Value
 
@@ -26,6 +26,10 @@ Rows = Mapping[str, Mapping[str, float]]
 
 Job = Callable[[], Rows]
 """One measurement."""
+
+# Two rounds agree if no speed differs by more than this share. A noisy machine may never get there.
+_AGREEMENT = 0.1
+MAX_WARM_ROUNDS = 5
 
 
 @dataclass(frozen=True)
@@ -38,6 +42,7 @@ class Options:
         gigabytes: Size of a backlog's values.
         records: Number of tiny batches.
         seconds: Duration of a load, or of an idle measurement.
+        copy_seconds: Time that the fastest copier should need for a log that is compared with franz-go.
         rates: Commits per second.
         partitions: Numbers of partitions, for the case with many partitions.
         start_only: Whether that case measures only the start.
@@ -49,13 +54,15 @@ class Options:
         mirror_maker: Whether to measure MirrorMaker too.
         baseline: Commit whose engine or gateway is measured too, or empty.
         shapes: Names of the grown topics to copy. Empty for those of the case.
+        cells: Names of the cells of the grid to copy, such as `lz4-50`. Empty for all.
     """
 
     kafka: str = kafka.DEFAULT_VERSION
-    runs: int = 3
+    runs: int = MIN_QUOTED_RUNS
     gigabytes: float = 2.0
     records: int = 2_000_000
     seconds: float = 12.0
+    copy_seconds: float = 10.0
     rates: tuple[int, ...] = (10, 100, 1000)
     partitions: tuple[int, ...] = (1_000, 10_000)
     start_only: bool = False
@@ -67,6 +74,7 @@ class Options:
     mirror_maker: bool = True
     baseline: str = ""
     shapes: tuple[str, ...] = ()
+    cells: tuple[str, ...] = ()
 
     def copiers(self, tuned: Mapping[str, Value] | None = None, *, loop: bool = True) -> dict[str, Copier]:
         """Return the copiers to compare, by the name of their row.
@@ -95,6 +103,24 @@ class Options:
             f"Kafka {self.kafka}, {libraries}, {machine}; {what}; medians of {self.runs} runs [lowest-highest]."
         )
         return Result(case, title, setup)
+
+
+def warm(jobs: Mapping[str, Job], key: str, most: int = MAX_WARM_ROUNDS) -> float:
+    """Run jobs in turns until two rounds agree in a column, and return its highest value in the last round.
+
+    Java compiles the brokers' code while they work, so the first rounds get faster one after another.
+    """
+    before: list[float] = []
+    for _ in range(most):
+        values = []
+        for name, job in jobs.items():
+            found = job()
+            _print_rows("warm-up", name, found)
+            values.append(found[name][key])
+        if before and all(abs(new / old - 1) <= _AGREEMENT for old, new in zip(before, values, strict=True)):
+            break
+        before = values
+    return max(values)
 
 
 def rounds(result: Result, runs: int, jobs: Mapping[str, Job], *, warm_up: Sequence[str] = ()) -> None:

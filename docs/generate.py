@@ -19,7 +19,7 @@ from clusterlink_engine.gateway import metrics as gateway_metrics
 from clusterlink_engine.gateway.server import Gateway
 from clusterlink_engine.gateway.settings import GatewaySettings
 from clusterlink_engine.model import topic_settings
-from clusterlink_engine.model.properties import ATTRIBUTES, PROPERTIES
+from clusterlink_engine.model.properties import ATTRIBUTES, PROPERTIES, Property, TextProperty
 from clusterlink_engine.observability import metrics
 from clusterlink_engine.observability.certificates import certificate_metric
 from clusterlink_engine.observability.former_sources import former_source_metrics
@@ -84,6 +84,10 @@ def _values(schema: Mapping[str, Any], defaults: Mapping[str, Any], above: str =
             yield from _values(entry, default, f"{above}{name}.")
 
 
+def _default_and_range(entry: Property | TextProperty) -> str:
+    return f"{entry.default}; {entry.minimum} to {entry.maximum}" if isinstance(entry, Property) else "none; text"
+
+
 def _link_properties() -> tuple[str, list[str]]:
     lines = paragraph(
         """
@@ -94,10 +98,7 @@ def _link_properties() -> tuple[str, list[str]]:
     )
     lines += ["## Properties in `config`", ""]
     lines += paragraph("In Terraform these are keys of `config` of the link. Default and range are in parentheses.")
-    lines += definitions(
-        Entry(entry.name, entry.meaning, f"{entry.default}; {entry.minimum} to {entry.maximum}")
-        for entry in PROPERTIES.values()
-    )
+    lines += definitions(Entry(entry.name, entry.meaning, _default_and_range(entry)) for entry in PROPERTIES.values())
     lines += ["", "## Properties with an attribute", ""]
     lines += paragraph(
         """

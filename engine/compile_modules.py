@@ -29,9 +29,9 @@ _MODULES = {
     "gateway": "clients connection connection_states exchange holds patching pipeline pool response_epochs sequences "
     "stream traffic witness",
     "gateway/rules": "produce reads requests",
-    "replication": "broker_writer cursor cursor_parts encoding_job enqueue fetch_sizes fetch_state gap_writers intake "
-    "lag lease memory_budget merging probe_schedule produce_loop recent_batches remote_reads roles sink source "
-    "throttle write_queue write_refusal write_state",
+    "replication": "broker_writer cursor cursor_parts encoding_job enqueue fetch_sizes fetch_state follower_source "
+    "gap_writers intake lag lease memory_budget merging probe_schedule produce_loop recent_batches remote_reads "
+    "roles sink source throttle write_queue write_refusal write_state",
     "wire": "arrivals connection frames framing output validation",
     "wire/protocol": "*",
     "wire/records": "batch layout portions splitting",

@@ -1,16 +1,17 @@
 """The headline case: a copy with the security, the replicas and the batches that most users have."""
 
+from dataclasses import replace
 from functools import partial
 
 from benchmarks import clusters as pair
 from benchmarks import neighbor
 from benchmarks.backlog import SourceTopic
-from benchmarks.cases.peer import against_peer
+from benchmarks.cases.peer import compare
 from benchmarks.cases.throughput import BY_SIZE, measure_copy
 from benchmarks.clusters import Endpoints
 from benchmarks.contenders.franz_go import franz_go
 from benchmarks.results import ENGINE, FRANZ_GO, HEADLINE, Result
-from benchmarks.running import Job, Options, rounds
+from benchmarks.running import Job, Options, rounds, warm
 from benchmarks.writing import Backlog
 from clusterlink_engine.devkit.settings import Listener, Value
 from tests.support.certificates import Authority
@@ -40,20 +41,26 @@ def headline(options: Options) -> Result:
         servers = clusters.source.servers(_LISTENER), clusters.destination.servers(_LISTENER)
         endpoints = Endpoints(*servers, authority.pem, _USER, _BROKERS)
         source_topic = SourceTopic(clusters, _PARTITIONS, backlog)
-        what = (
-            f"{source_topic.size / 1e9:.2f} GB of log, {source_topic.records:,} records of 1000 B in {_PARTITIONS} "
-            f"partitions, lz4 batches of {source_topic.size / source_topic.batches:,.0f} B, TLS 1.3 and {pair.SCRAM} "
-            f"on both sides, {_BROKERS} destination brokers with {_BROKERS} replicas, acks=all, "
-            "beside a client that writes one record a second to the destination"
-        )
-        result = options.result(HEADLINE, "A secured link to three brokers", what)
         copiers = options.copiers({"producer.compression.type": "lz4"}, loop=False)
         copiers[FRANZ_GO] = franz_go(clusters, backlog.codec)
-        keys = (*BY_SIZE, "records_s")
+        keys = (*BY_SIZE, "records_s", "took_s")
         jobs: dict[str, Job] = {
             name: partial(measure_copy, name, source_topic, copier, endpoints, keys) for name, copier in copiers.items()
         }
         with neighbor.writing(clusters, neighbor.LIGHT):
-            rounds(result, options.runs, jobs, warm_up=(ENGINE,))
-    result.notes.append(against_peer(result, ENGINE, FRANZ_GO))
+            fastest = warm({name: jobs[name] for name in (ENGINE, FRANZ_GO)}, "records_s")
+            if (lacking := int(fastest * options.copy_seconds) - source_topic.records) > 0:
+                source_topic.append(replace(backlog, count=lacking))
+            result = options.result(HEADLINE, "A secured link to three brokers", _described(source_topic))
+            rounds(result, options.runs, jobs)
+    compare(result, ENGINE, FRANZ_GO)
     return result
+
+
+def _described(topic: SourceTopic) -> str:
+    return (
+        f"{topic.size / 1e9:.2f} GB of log, {topic.records:,} records of 1000 B in {_PARTITIONS} "
+        f"partitions, lz4 batches of {topic.size / topic.batches:,.0f} B, TLS 1.3 and {pair.SCRAM} "
+        f"on both sides, {_BROKERS} destination brokers with {_BROKERS} replicas, acks=all, "
+        "beside a client that writes one record a second to the destination"
+    )

@@ -7,6 +7,7 @@ from pathlib import Path
 from benchmarks import builds
 from benchmarks.backlog import Copy, SourceTopic
 from benchmarks.clusters import SCRAM, TIMEOUT, Endpoints, Topics
+from benchmarks.contenders import Copier
 from clusterlink_engine.devkit.engine import EngineApi, EngineProcess
 from clusterlink_engine.state.keyring import new_key
 from clusterlink_proto import v1
@@ -88,6 +89,22 @@ def first_copy(source: SourceTopic, endpoints: Endpoints, config: Mapping[str, s
             yield pid
 
         return source.copy(copier, endpoints, is_whole=True, running=pid)
+
+
+@contextmanager
+def resident(endpoints: Endpoints, directory: Path) -> Iterator[Copier]:
+    """Run one engine for many copies, and yield its copier. The mirror topics end with each copy."""
+    with linked(endpoints, directory) as (api, pid):
+
+        @contextmanager
+        def copier(_: Endpoints, topics: Topics, __: Path) -> Iterator[int]:
+            create_mirrors(api, topics)
+            yield pid
+            for topic in topics:
+                wanted = v1.DeleteMirrorTopicRequest(name=topic, link=LINK, topic_disposal=v1.TOPIC_DISPOSAL_KEEP_TOPIC)
+                api.mirror_topics.DeleteMirrorTopic(wanted, timeout=TIMEOUT)
+
+        yield copier
 
 
 @contextmanager

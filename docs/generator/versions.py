@@ -22,7 +22,7 @@ _SERVICES = (
     ),
     ("Google Cloud", "unknown: it lists neither `producer` nor zstd as `compression.type`", "unknown"),
     ("Strimzi", "yes", "yes, if no `KafkaTopic` manages the topic meanwhile: it would undo retention and blocks"),
-    ("AutoMQ", "yes; it has one replica", "yes. Give mirrors of its topics their number of replicas"),
+    ("AutoMQ", "yes, without chains; it has one replica", "yes. Give mirrors of its topics their number of replicas"),
     ("Redpanda", "no: Produce ends at version 7", "no. As a source, versions with topic ids are untried"),
     ("WarpStream", "no: it lacks DescribeProducers and DeleteRecords", "no"),
     ("Azure Event Hubs", "no", "no; it cannot be a source either"),

@@ -3,6 +3,9 @@
 from dataclasses import dataclass, field
 from typing import Protocol
 
+import grpc
+
+from clusterlink_engine.cli.shared.common import ask
 from clusterlink_proto import v1
 from clusterlink_provider.engine_client import EngineClient
 from tests.support import produce, topics
@@ -103,6 +106,10 @@ class RealEngine:
                 client.delete_mirror_topic(name, link.name, disposal, seconds=60)
             # The link may have created its automatic mirror topics again.
             client.delete_link(link.name, seconds=60, detach=True)
+        with grpc.insecure_channel(self.endpoint) as channel:  # The sets of a deleted link stay.
+            sets = ask(channel, v1.ListRecordSetsRequest()).sets
+            if sets:
+                ask(channel, v1.DropRecordSetsRequest(ids=[each.id for each in sets]))
         local = topics.admin(self.local_bootstrap).list_topics(timeout=30).topics
         for name in self.source_topics:
             if topics.exists(self.remote_bootstrap, name):

@@ -64,17 +64,16 @@ def _(s: Scene) -> None:
         + links(
             'mode = "SOURCE"',
             'mode = "SINK"',
-            'topic_prefix = ""',
             'mirror_start_offset = "yesterday"',
             'mirror_start_offset = "1969-01-01T00:00:00Z"',
             "topic_config_sync = { interval_ms = 10 }",
             "topic_config_sync = { interval_ms = 1000.5 }",
             "topic_config_sync = { include = [] }",
-            'config = { "replica.fetch.max.bytes" = null }',
             'on_destroy = "DELETE"',
             'timeouts = { create = "soon" }',
         )
         + 'resource "clusterlink_link" "address" {\n  name = "a"\n  remote_cluster = { bootstrap_servers = ["broker"] }\n}\n'
+        + 'resource "clusterlink_link" "none" {\n  name = "b"\n  remote_cluster = { bootstrap_servers = [] }\n}\n'
     )
     s.show("validate")
 
@@ -235,11 +234,11 @@ def _(s: Scene) -> None:
     s.terraform.run("plan", "-out=gone.tfplan", "-input=false")
     s.engine.inject("GetLink", Fault(), Fault(grpc.StatusCode.NOT_FOUND))
     s.show("apply", "gone.tfplan")
-    s.make(link("paused = true"))
+    s.make(link())
     s.engine.always["GetLink"] = Fault(
         change=lambda response: v1.Link.FromString(response.SerializeToString() + _paused(False))
     )
-    s.write(link("topic_config_sync = { interval_ms = 9000 }\n  paused = true"))
+    s.write(link("paused = true"))
     s.show("apply")
 
 
@@ -647,6 +646,16 @@ def _(s: Scene) -> None:
     s.write(link() + mirror('status = "PROMOTED"', link_name=name))
     s.show("apply")
     s.write(blocking)
+    s.show("plan")
+
+
+@scene("A link with records that are set aside is destroyed")
+def _(s: Scene) -> None:
+    s.make(link())
+    waiting = v1.RecordSet(id="3fa2c1d09b7e", link="from-primary", mirror_topic="orders", records=311)
+    waiting.parts.add(status="REPLAYABLE", records=311)
+    s.engine.record_sets = [waiting]
+    s.write("")
     s.show("plan")
 
 

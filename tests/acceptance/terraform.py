@@ -4,6 +4,7 @@ The tests also run with newer versions, and with OpenTofu if there is no `terraf
 link to `tofu`. `step` runs the cycle that every provider must pass: plan, apply, and a second plan without changes.
 """
 
+import difflib
 import functools
 import json
 import os
@@ -241,6 +242,22 @@ class Terraform:
         """Plan as in CI, and check that there are no changes."""
         result = self.plan()
         assert result.code == 0, f"the second plan is not empty: {result.actions}\n{result.output}"
+
+    def expect_no_drift(self, *arguments: str) -> None:
+        """Run both forms of a drift check."""
+        for form in ((), ("-refresh-only",)):
+            result = self.plan(*form, *arguments)
+            assert result.code == 0, (
+                f"terraform plan {' '.join(form)} finds drift:\n{self._refreshed() or result.output}"
+            )
+
+    def _refreshed(self) -> str:
+        """Return what a refresh changes in the state. Terraform shows no changes of its hidden parts."""
+        file = self.directory / "terraform.tfstate"
+        before = json.dumps(json.loads(file.read_text()), indent=1).splitlines()
+        self.apply("-refresh-only", check=False)
+        after = json.dumps(json.loads(file.read_text()), indent=1).splitlines()
+        return "\n".join(difflib.unified_diff(before, after, lineterm=""))
 
     def replace_paths(self, address: str) -> list[list[str]]:
         """Return the attributes that force a replacement in a new plan."""

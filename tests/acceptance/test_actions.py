@@ -123,6 +123,25 @@ def test_a_drill(terraform: Terraform, client: EngineClient, engine: RealEngine)
     terraform.expect_no_changes()
 
 
+def test_a_declared_drill_and_a_replay(terraform: Terraform, client: EngineClient, engine: RealEngine) -> None:
+    others = ("failback", "undo_failover", "replay", "verify")
+    terraform.write(action("failover", "drill", drill=True) + action("failover") + "".join(map(action, others)))
+    terraform.apply("-invoke=action.clusterlink_failover.drill")
+    produce.write(engine.local_bootstrap, "orders", produce.varied(5, 1))
+    refused = invoke(terraform, "failback", check=False)
+    assert "drill" in refused.output
+    assert states(client) == {"STOPPED"}
+    invoke(terraform, "undo_failover")
+    assert "2 of 2 mirror topics compared" in invoke(terraform, "verify").output
+
+    invoke(terraform, "failover")
+    produce.write(engine.remote_bootstrap, "trades", produce.varied(3, 1))
+    wait_until(lambda: not invoke(terraform, "failback", check=False).code, "the producer to count as stopped")
+    replayed = invoke(terraform, "replay").output
+    assert "3 records that the failover of" in replayed
+    assert "1 of 1 mirror topic replayed" in replayed
+
+
 def test_a_promote_with_a_block_and_a_restore_that_saves(
     terraform: Terraform, client: EngineClient, engine: RealEngine
 ) -> None:

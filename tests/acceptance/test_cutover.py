@@ -166,7 +166,8 @@ def test_a_link_becomes_bidirectional_after_a_failover(
             link(engine, topic_name) + stopped + 'data "clusterlink_consumer_groups" "all" {\n  link = "old"\n}\n'
         )
         said = warnings(terraform.apply())
-    assert f"{topic_name} may process up to 30 records again; its offsets are" in said
+    assert f"{topic_name} has offsets that are" in said
+    assert "and repeats what it has read since" in said
     assert "A failback needs `clusterlink link update old --mode BIDIRECTIONAL`" in said
     (group,) = terraform.state["data.clusterlink_consumer_groups.all"]["groups"]
     assert (group["name"], group["may_skip_records"], group["offsets_age_seconds"] < 60) == (topic_name, False, True)

@@ -48,7 +48,6 @@ def test_migration(terraform: Terraform, engine: RealEngine, example: str, serve
     given += ["-var=quiet_for=100ms"] if example == "migration" else []
     terraform.apply(*given)
     engine.wait_until_active()
-    terraform.refresh(*given)  # An output has the states of the mirror topics.
     assert terraform.plan(*given).code == 0
     ends = {name: topics.log_ends(remote, name) for name in TOPICS}
     if example == "migration":
@@ -58,7 +57,9 @@ def test_migration(terraform: Terraform, engine: RealEngine, example: str, serve
         engine.fail_over("from-primary")
     terraform.apply(*given)
     assert terraform.plan(*given).code == 0
-    assert _outputs(terraform)["topics"] == dict.fromkeys(TOPICS, "STOPPED")
+    assert _outputs(terraform)["topics"] == dict.fromkeys(
+        TOPICS, "PROMOTED" if example == "migration" else "FAILED_OVER"
+    )
     for name in TOPICS:
         assert topics.log_ends(local, name) == ends[name]
         produce.write(local, name, [produce.Record(b"key", b"on the new cluster")])
@@ -160,7 +161,7 @@ def test_disaster_recovery_includes_automatic_mirror_topics(terraform: Terraform
     assert terraform.plan(*given).code == 0
     engine.fail_over("from-primary")
     terraform.apply(*given)
-    assert _outputs(terraform)["topics"] == dict.fromkeys(names, "STOPPED")
+    assert _outputs(terraform)["topics"] == dict.fromkeys(names, "FAILED_OVER")
     assert terraform.plan(*given).code == 0
     _destroy(terraform, given)
 

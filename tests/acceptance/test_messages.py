@@ -40,6 +40,8 @@ NOT_PRINTED = {
     "Link is not the one in the state": "only with the state of an earlier provider; see test_states.py",
     "Automatic mirror topic is taken over": "has the text of the real engine; see test_problems.py",
     " needs attention": "has the text of the real engine; see test_problems.py",
+    "Mirror topic cannot be created yet": "has the text of the real engine; see test_source_wait.py for the wait",
+    "Objects that Terraform manages already": "Terraform 1.11 has no `terraform query`",
     "Not all objects are listed": "Terraform 1.11 has no `terraform query`; see test_server.py",
 }
 
@@ -96,7 +98,7 @@ def _pattern(node: ast.expr) -> str:
         return re.escape(_joined(str(node.value)))
     if isinstance(node, ast.JoinedStr):
         parts = [_joined(str(part.value)) if isinstance(part, ast.Constant) else None for part in node.values]
-        return "".join(".+?" if part is None else re.escape(part) for part in parts)
+        return "".join(".*?" if part is None else re.escape(part) for part in parts)
     return ".+?"
 
 

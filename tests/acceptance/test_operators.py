@@ -96,7 +96,7 @@ def test_a_disaster_with_a_new_topic_and_its_failback(pipeline, process, primary
     fail_over(process)
     produce.write(standby.bootstrap_servers, "orders", produce.varied(20, 2))
     runs_idle(pipeline, CHANGED)
-    assert f"nothing, if the provider has {OPERATORS.strip()}" in process.run("status", code=1).stdout
+    assert f"nothing, if the provider has {OPERATORS.strip()}" in process.run("status", "--verbose", code=1).stdout
 
     topics.create(standby.bootstrap_servers, "born-here", 1)
     everything = config(servers, ["orders", "later", "born-here"])

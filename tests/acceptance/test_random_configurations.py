@@ -103,10 +103,10 @@ def test_links(tmp_path: Path, engine: Engine, resident: ResidentProvider, fake_
         terraform.write("")
         fake_engine.links.clear()
         stored = Stored()
-        # So few examples do not replace a link by chance.
-        last = steps[-1][0]
+        # So few examples do not update or replace a link by chance.
+        last = steps[-1][0] | {"paused": not steps[-1][0]["paused"]}
         other = last | {"mirror_start_offset": "earliest" if last["mirror_start_offset"] == "latest" else "latest"}
-        for number, (config, unknown) in enumerate([*steps, (other, other)]):
+        for number, (config, unknown) in enumerate([*steps, (last, last), (other, other)]):
             # Elements of sets cannot be unknown here, so only the model would miss an error in them.
             seen = config if _CORE.plan(stored, config).action == "error" else unknown
             (terraform.directory / "resources.tf.json").write_text(_document(config, seen, number))
@@ -119,7 +119,7 @@ def test_links(tmp_path: Path, engine: Engine, resident: ResidentProvider, fake_
                 stored, diagnostics = _CORE.apply(plan, config)
                 assert not diagnostics
                 terraform.apply()
-                terraform.expect_no_changes()
+                terraform.expect_no_drift()
         terraform.destroy()
 
     run()

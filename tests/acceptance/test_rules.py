@@ -77,7 +77,7 @@ RULES = {
     "ACLs with a prefix": Rule(
         'topic_prefix = "p."\n  acl_sync = {\n    interval_ms = var.interval\n    enable = true\n    filters = []\n  }',
         "enable = true",
-        "Remove acl_sync or topic_prefix",
+        "Set acl_sync or topic_prefix to null",
         v1.Link(topic_prefix="p.", acl_sync=v1.AclSync(enable=True)),
         "acl_sync",
     ),
@@ -126,7 +126,7 @@ RULES = {
     "prefix on a bidirectional link": Rule(
         'paused = var.flag\n  topic_prefix = "a."\n  mode = "BIDIRECTIONAL"',
         'topic_prefix = "a."',
-        "Remove topic_prefix",
+        "Set topic_prefix to null",
         v1.Link(mode=v1.LINK_MODE_BIDIRECTIONAL, topic_prefix="a."),
         "topic_prefix",
     ),

@@ -136,7 +136,9 @@ def test_the_counts_are_exact_across_a_failback_in_place(new_move):
     application.stop()
 
     # Streams does not leave its group when it stops, so the failback says for a while that its clients run.
-    wait_until(lambda: engine.run("failback", "link", "--yes", "--timeout", "200"), "the failback", pause=1)
+    wait_until(
+        lambda: engine.run("failback", "link", "--yes", "--timeout", "200", "--verbose"), "the failback", pause=1
+    )
     assert ids() == before
     move.source, move.destination = move.destination, move.source
     assert move.finish() == EXACT

@@ -17,6 +17,7 @@ _SAMPLES = {
 
 # Values that let a command succeed, by message and field.
 _SUCCESS = {
+    "Confirmation.cannot_set_aside": False,
     "Consequence.severe": False,
     "MirrorTopic.state": v1.MIRROR_TOPIC_STATE_ACTIVE,
     "MirrorTopic.error": "",

@@ -311,7 +311,11 @@ def limits():
     """Yield the ranges of accepted values. They may become wider."""
     yield from _ranges("setting ", Settings.model_json_schema())
     for name, entry in PROPERTIES.items():
-        yield from (f"link property {name} {DOWN_TO} {entry.minimum}", f"link property {name} {UP_TO} {entry.maximum}")
+        if isinstance(entry.default, int):
+            yield from (
+                f"link property {name} {DOWN_TO} {entry.minimum}",
+                f"link property {name} {UP_TO} {entry.maximum}",
+            )
     for message in v1.DESCRIPTOR.message_types_by_name.values():
         for field in message.fields:
             name = f"{message.name}.{field.name}"

@@ -9,6 +9,12 @@ from tests.compatibility import scripts, surface
 
 _FROZEN = sorted(Path(__file__).parent.glob("*/*.txt"))
 
+# Defaults that gave wrong results, because they were not longer than what they wait for. The upgrade page names them.
+_CORRECTED = {
+    f"link property {name} defaults to {before}": f"link property {name} defaults to 90000"
+    for name, before in (("promote.group.wait.ms", 45000), ("consumer.offset.sync.max.wait.ms", 60000))
+}
+
 
 @pytest.mark.parametrize("file", _FROZEN, ids=lambda file: f"{file.parent.name}-{file.stem}")
 def test_nothing_has_disappeared_or_changed(file, monkeypatch):
@@ -19,7 +25,7 @@ def test_nothing_has_disappeared_or_changed(file, monkeypatch):
         facts = set(surface.PARTS[file.stem]())
     promised = file.read_text().splitlines()
     assert promised
-    assert [fact for fact in promised if fact not in facts and not _is_wider(fact, facts)] == []
+    assert [fact for fact in promised if _CORRECTED.get(fact, fact) not in facts and not _is_wider(fact, facts)] == []
 
 
 def _is_wider(promised, facts):

@@ -71,7 +71,7 @@ def _check_text(text: str, problem: v1.Problem, ways: Sequence[str]) -> None:
     places = [text.index(way) for way in ways]
     assert places
     assert places == sorted(places)
-    assert ("may have the only copy" in text) is (problem.code == "MAY_BE_ONLY_COPY")
+    assert ("may have the only copy" in text) is (problem.code in ("MAY_BE_ONLY_COPY", "MIRROR_CHANGED"))
     is_advised = "REBUILD" in [one.code for one in problem.actions]
     assert any(way in text for way in ("mirror rebuild", 'on_failed = "REBUILD"', "Rebuild …")) is is_advised
 
@@ -134,11 +134,13 @@ def test_no_client_offers_to_rebuild_the_only_copy(
     topics.delete(source, topic_name)
     topics.create(source, topic_name)
     wait_until(lambda: engine.mirror(topic_name).problem.code == "MAY_BE_ONLY_COPY", "the failure")
-    wait_until(lambda: "Do not rebuild" in engine.run("status", code=1).stdout, "the status to show the failure")
+    wait_until(
+        lambda: "Do not rebuild" in engine.run("status", "--verbose", code=1).stdout, "the status to show the failure"
+    )
 
     problem = engine.mirror(topic_name).problem
     assert [one.code for one in problem.actions] == ["DESCRIBE", "FAILOVER"]
-    status, described = engine.run("status", code=1), engine.run("mirror", "describe", topic_name)
+    status, described = engine.run("status", "--verbose", code=1), engine.run("mirror", "describe", topic_name)
     _check_clients(problem, status.stdout, described.stdout, plan)
     _check_console(browser, engine.http_address, problem)
 

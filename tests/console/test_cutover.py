@@ -88,7 +88,8 @@ def test_a_failover_and_a_failback_that_saves_the_discarded_records(
         browser.wait_for(" s old")
         browser.evaluate("window.scrollTo(0, 9999)")
         browser.click("Fail over all …")
-        browser.wait_for(f"{group} may process up to 15 records again; its offsets are")
+        browser.wait_for(f"{group} has offsets that are")
+        browser.wait_for("and repeats what it has read since")
     browser.wait_for("A failback needs clusterlink link update dr --mode BIDIRECTIONAL")
     # The engine reports these only while an output or a coordinator is stuck, so they are put into its responses.
     unknown = {"code": "GROUPS_UNKNOWN", "text": "Not all consumer groups are known: no coordinator"}
@@ -167,7 +168,7 @@ def test_an_operator_restores_but_cannot_download(
     browser.driver.find_element(By.ID, "token").send_keys("operator-token\n")
     browser.click("Fail over …")
     browser.wait_for("checks passed")
-    browser.driver.find_element(By.XPATH, "//dialog//summary[contains(., 'checks passed')]").click()
+    browser.click(browser.driver.find_element(By.XPATH, "//dialog//summary[contains(., 'checks passed')]").text)
     browser.wait_for("The link is BIDIRECTIONAL, and no permission is known to be missing.")
     browser.click("Fail over 1 mirror topic")
     browser.click("Truncate and restore …")

@@ -84,7 +84,7 @@ def _wait_until_shown(engine: EngineProcess, prometheus: Prometheus, browser: Br
     The status and the console come first: as soon as a new connection has timed out, they show that error instead.
     """
     text = "has not responded for"
-    wait_until(lambda: text in engine.run("status", code=1).stdout, "the status to show the silence")
+    wait_until(lambda: text in engine.run("status", "--verbose", code=1).stdout, "the status to show the silence")
     wait_until(lambda: text in browser.text, "the console to show the silence")
     wait_until(lambda: "ClusterlinkSourceSilent" in prometheus.alerts(), "the alert")
     assert prometheus.query("max(clusterlink_link_last_heard_seconds) > 5")

@@ -230,7 +230,7 @@ def test_the_console_shows_downloads_and_drops_a_set(
     produce.write(destination_cluster.bootstrap_servers, topic_name, produce.random_bytes(3, 100))
     engine.run("failover", "link", "--undo", "--yes")
     browser.open(engine.http_address)
-    browser.wait_for("These records had to give up their offsets")
+    browser.wait_for("These records were taken out of their topics")
     browser.driver.execute_cdp_cmd("Browser.setDownloadBehavior", {"behavior": "allow", "downloadPath": str(tmp_path)})
     browser.click("Download …")
     browser.click("Download")

@@ -85,8 +85,11 @@ def test_an_outage(start_cluster: Callable[..., KafkaCluster], start_engine: Sta
     browser.click("Rebuild …")
     browser.wait_for("will be deleted with its data and copied again from the start")
     browser.click("Delete the topic and rebuild it")
-    browser.wait_for("No problems")
+    browser.wait_for("set aside until")
     engine.wait_until_caught_up("shop.returns", source)
+    browser.click("Drop …")
+    browser.click("Drop them for good")
+    browser.wait_for("No problems")
 
     # The source hangs while a mirror topic is paused, so records are missing.
     engine.pause("shop.orders")
@@ -101,17 +104,16 @@ def test_an_outage(start_cluster: Callable[..., KafkaCluster], start_engine: Sta
     browser.wait_for("About 1,234 records will be lost")
     assert "1,234 records of 2 partitions are missing as of" in browser.text
     dialog = browser.driver.find_element(By.ID, "dialog").text
-    for text in ("standby", "This cannot be undone", "shop.orders lacks 1,234", "billing may process up to", *_TOPICS):
+    for text in ("standby", "This cannot be undone", "shop.orders lacks 1,234", "billing has offsets that", *_TOPICS):
         assert text in dialog
     picture(browser, "failover", has_phone=False)
     assert {engine.state(name) for name in _TOPICS}.isdisjoint({"PENDING_STOPPED", "STOPPED"})
     browser.click("Fail over 5 mirror topics")
     wait_until(lambda: {engine.state(name) for name in _TOPICS} == {"STOPPED"}, "the failover of all mirror topics")
     browser.wait_for("5 STOPPED")
-    browser.wait_for("Fail back when the remote cluster has returned.")
-    for text in (_ADDRESS, "clusterlink failback", "Known to be missing: 1,234 records."):
-        assert text in browser.text
-    assert " s ago. Known to be missing" in browser.text or " min ago. Known to be missing" in browser.text
+    browser.wait_for("from-primary: FAILED OVER to standby")
+    for text in (_ADDRESS, "clusterlink failback", "about 1,234 records of shop.orders, and any written after"):
+        browser.wait_for(text)
     assert not browser.offers("Fail over all …")
     browser.wait_until_gone("are being failed over.")
     picture(browser, "next-steps", has_phone=False)
@@ -129,4 +131,5 @@ def test_an_outage(start_cluster: Callable[..., KafkaCluster], start_engine: Sta
     browser.wait_for(", acknowledged")
     assert not browser.offers("Acknowledge …")
     browser.click("Overview")
-    browser.wait_for("No problems")
+    browser.wait_for("Left behind\nabout 1,234 records of shop.orders")
+    browser.wait_until_gone("has records that are not here")

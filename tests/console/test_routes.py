@@ -270,7 +270,7 @@ def test_an_operator_cancels_one_switchover_and_completes_the_next(
 
     drill.gateways[0].kill()
     browser.wait_for("A gateway of route apps is silent")
-    text = wait_until(lambda: engine.run("status", code=1).stdout, "the status to show the silent gateway")
+    text = wait_until(lambda: engine.run("status", "--verbose", code=1).stdout, "the status to show the silent gateway")
     assert "GATEWAY_SILENT  route apps of link dr, since" in text
     assert 'clusterlink_problems{code="GATEWAY_SILENT",link="dr"} 1' in engine.metrics()
     browser.click("Events of this route")

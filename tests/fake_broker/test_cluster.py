@@ -1,5 +1,6 @@
 """A cluster whose broker is too old, too new, another one than before, or talks nonsense."""
 
+import asyncio
 import struct
 
 import pytest
@@ -97,6 +98,11 @@ async def test_after_nonsense_the_next_question_has_a_new_connection(broker: Fak
     broker.handlers[METADATA] = good
     assert (await cluster.metadata([])).cluster_id == CLUSTER_ID
     assert broker.opened == 2
+
+
+async def test_many_callers_share_one_new_connection(broker: FakeBroker, cluster: Cluster) -> None:
+    await asyncio.gather(*(cluster.capabilities() for _ in range(50)))
+    assert broker.opened == 1
 
 
 async def test_a_broker_that_is_not_in_the_metadata_is_unknown(cluster: Cluster) -> None:

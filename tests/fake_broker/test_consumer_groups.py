@@ -12,6 +12,7 @@ from kafka.protocol.admin import DescribeGroupsResponse, ListGroupsResponse
 from clusterlink_engine.admin.consumer_groups import groups_with_members, list_groups
 from clusterlink_engine.base.errors import BrokerRefusedError, ProtocolViolationError
 from clusterlink_engine.wire.cluster import Cluster
+from clusterlink_engine.wire.error_codes import Code
 from clusterlink_engine.wire.protocol.messages import ConsumerGroupDescribeResponse
 from tests.fake_broker.broker import TOPIC, TOPIC_ID, FakeBroker, Handler, Request, frame
 
@@ -261,11 +262,17 @@ def _twice(kind: str) -> Handler:
     return handle
 
 
+async def test_the_group_of_another_team_is_left_out(groups: FakeBroker, cluster: Cluster) -> None:
+    groups.handlers[_LIST_GROUPS] = listed(("a", "Stable", "Classic"))
+    groups.handlers[_DESCRIBE_GROUPS] = classic({"a": []}, error=Code.GROUP_AUTHORIZATION_FAILED)
+    assert not await groups_with_members(cluster, TOPIC)
+
+
 async def test_a_refusal_names_the_group_and_the_side(groups: FakeBroker, cluster: Cluster) -> None:
     """So does a group that is of the other protocol since it was listed: an older description calls it dead."""
     groups.handlers[_LIST_GROUPS] = listed(("a", "Stable", "Classic"))
-    groups.handlers[_DESCRIBE_GROUPS] = classic({"a": []}, error=30)
-    with pytest.raises(BrokerRefusedError, match=r'members of the group "a" was rejected .*GROUP_AUTHORIZATION_FAILED'):
+    groups.handlers[_DESCRIBE_GROUPS] = classic({"a": []}, error=Code.COORDINATOR_LOAD_IN_PROGRESS)
+    with pytest.raises(BrokerRefusedError, match=r'members of the group "a" was rejected .*COORDINATOR_LOAD'):
         await groups_with_members(cluster, TOPIC)
     groups.handlers[_DESCRIBE_GROUPS] = classic({"a": []}, state="Dead")
     with pytest.raises(BrokerRefusedError, match=r'members of the group "a" was rejected .*GROUP_ID_NOT_FOUND'):

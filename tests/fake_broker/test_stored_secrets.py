@@ -12,6 +12,7 @@ from clusterlink_engine.api import convert
 from clusterlink_engine.base.errors import FailedPreconditionError
 from clusterlink_engine.lifecycle.commands import links as commands
 from clusterlink_engine.lifecycle.commands.links import Links
+from clusterlink_engine.lifecycle.commands.remote_contact import RemoteContact
 from clusterlink_engine.model.links import Link, RemoteCluster
 from clusterlink_engine.security.connection import Tls
 from clusterlink_engine.security.sasl import Sasl
@@ -129,7 +130,7 @@ async def test_a_password_that_is_refused_is_an_error_also_if_the_link_has_it() 
         link = stored(bootstrap_servers=(broker.address,), security_protocol="SASL_PLAINTEXT", tls=None)
         state: Any = LinksState(link)
         nothing: Any = SimpleNamespace(cluster_id="local")
-        links = Links(parts_of(state), nothing, Limits(), nothing)
+        links = Links(parts_of(state), nothing, Limits(), RemoteContact(nothing, "_state"))
         sasl = v1.Sasl(mechanism="PLAIN", username="mirror", password=PASSWORD)
         fields = ["remote_cluster.sasl"]
         spec = convert.changed_link_spec(v1.Link(name="prod", remote_cluster=v1.RemoteCluster(sasl=sasl)), fields)

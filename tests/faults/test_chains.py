@@ -14,6 +14,7 @@ from tests.support.clusters import DESTINATION
 from tests.support.compare import assert_mirrors
 from tests.support.segments import Shape, plant
 from tests.support.waiting import wait_until
+from tests.support.working_ahead import WorkingAheadProxy
 
 _STEP = 6  # Offsets of a transaction with its marker.
 _ALTER = (ResourceType.BROKER, "kafka-cluster", ResourcePatternType.LITERAL, AclOperation.ALTER)
@@ -63,6 +64,23 @@ def test_transactions_are_chained_unless_the_link_says_no(start_cluster, start_e
         assert "local cluster: chained" in engine.run("link", "describe", "link").stdout
         assert "a chain has broken" not in engine.log()
         assert_mirrors(source.bootstrap_servers, destination.bootstrap_servers, topic_name, records=6000)
+
+
+@pytest.mark.slow
+def test_a_broker_that_has_worked_ahead_once_gets_no_chain(start_cluster, start_engine, topic_name):
+    source, destination = start_cluster(), start_cluster(past=DESTINATION)
+    topics.create(source.bootstrap_servers, topic_name, is_empty=True)
+    plant(source, {topic_name: Shape(records=2500, batch=5, is_transactional=True, partitions=1, abort_every=7)})
+    with WorkingAheadProxy(int(destination.bootstrap_servers.rpartition(":")[2]), delay=0.02) as proxy:
+        engine = start_engine(proxy.bootstrap_servers, state_topic=f"_{topic_name}")
+        engine.create_link("link", source.bootstrap_servers)
+        engine.create_mirror("link", topic_name)
+        wait_until(lambda: "are not chained, because it goes on" in engine.log(), "the test to fail")
+        proxy.is_in_order = True
+        engine.wait_until_caught_up(topic_name, source)
+        assert "has failed their test" in engine.run("link", "describe", "link").stdout
+        assert "cluster are chained" not in engine.log()
+    assert_mirrors(source.bootstrap_servers, destination.bootstrap_servers, topic_name, records=2000)
 
 
 @pytest.mark.slow

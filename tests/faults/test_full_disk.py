@@ -44,7 +44,7 @@ def test_the_broker_survives_a_copy_of_twice_its_disk(
 
     engine.create_mirror("link", name)
     wait_until(lambda: _problems(engine) == ["DISK_FULL"], "the pause")
-    assert "a disk of the local cluster is nearly full" in engine.run("status", code=1).stdout
+    assert "a disk of the local cluster is nearly full" in engine.run("status", "--verbose", code=1).stdout
     assert 0 < engine.mirror(name).lag.records < 20_000
     assert produce.write(here, "other-team", produce.random_bytes(100)) == 100
 

@@ -147,8 +147,7 @@ class _Scene:
         return next((name for name, holds in checks.items() if not holds()), "")
 
     def has_recovered(self):
-        """Return whether all is well again, after the steps that need an operator or a supervisor."""
-        self.engine.start_again_if_dropped()
+        """Return whether all is well again, after the steps that need an operator."""
         for problem in self.engine.status().problems:
             if (problem.code, problem.name) == ("MAY_DIFFER", self.promoted):  # It was promoted during the fault.
                 self.engine.run("mirror", "clear-warnings", self.promoted)

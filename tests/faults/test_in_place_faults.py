@@ -87,7 +87,7 @@ def test_the_old_cluster_returns_with_logs_that_were_cut(
 
     failback = ["failback", "link", "--yes", *[_KEEP] * keeps]
     if keeps:
-        assert f'the group "{group}" has not passed' in engine.run(*failback, code=3).stdout
+        assert f'the group "{group}" has not passed' in engine.run(*failback, "--verbose", code=3).stdout
         for name in filter(growth.get, growth):
             _commit(new, group, name, _FAILOVER + 20)
     engine.run(*failback)
@@ -288,7 +288,7 @@ def test_a_cut_has_taken_the_commit_of_a_transaction(source_cluster, destination
     _restart_with(old, sizes)
     _write(new, name, 5, seed=1)
 
-    refused = engine.run("failback", "link", "--yes", _KEEP, "--timeout", "15", code=1).stderr
+    refused = engine.run("failback", "link", "--yes", _KEEP, "--timeout", "15", "--verbose", code=1).stderr
     assert "kafka-transactions.sh" in refused
     engine.run("failback", "link", "--yes")
     assert assert_differ_as_stored(engine, old, new, name) == []
@@ -355,10 +355,10 @@ def test_no_group_skips_records_that_only_the_old_cluster_has_deleted(
     _write(new, name, 20, seed=1)
     _commit(new, group, name, RECORDS - 30)
 
-    assert group in engine.run("failback", "link", "--yes", code=3).stdout
+    assert group in engine.run("failback", "link", "--yes", "--verbose", code=3).stdout
     _commit(new, group, name, RECORDS - 10)
     # The check uses the offsets that the offset sync has read last.
-    wait_until(lambda: engine.run("failback", "link", "--yes"), "the failback to go on", pause=1)
+    wait_until(lambda: engine.run("failback", "link", "--yes", "--verbose"), "the failback to go on", pause=1)
     assert (assert_differ_as_stored(engine, old, new, name), _offset(old, group, name)) == ([], RECORDS - 10)
 
 

@@ -1,5 +1,6 @@
-"""One of two local brokers stops to take what is written: the partitions that the other one leads go on, in a small memory."""
+"""The path to one of two local brokers stalls. The engine runs on, and so does what needs only the other broker."""
 
+import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 
@@ -7,6 +8,7 @@ import pytest
 
 from clusterlink_engine.devkit import ports
 from clusterlink_engine.devkit.kafka import KafkaCluster
+from clusterlink_engine.wire.protocol.api_names import API_NAMES
 from tests.support import aging, produce, topics
 from tests.support.clusters import DESTINATION
 from tests.support.compare import compare_topics
@@ -21,6 +23,7 @@ _PARTITIONS = 4
 _MEMORY_BYTES = 2 << 20
 _FETCH = {"replica.fetch.max.bytes": "131072", "replica.fetch.response.max.bytes": "262144"}
 _RECORDS, _VALUE_BYTES = 24_000, 1000
+_STALL_SECONDS = 40  # Longer than a session.
 
 
 @pytest.fixture
@@ -84,3 +87,38 @@ def test_the_partitions_of_the_other_broker_go_on(
     found = compare_topics(source, destination.bootstrap_servers, topic_name, raw=True)
     assert found.equal, str(found)
     assert engine.state(topic_name) == "ACTIVE"
+
+
+@pytest.mark.slow
+def test_processes_outlive_their_sessions(source_cluster, two_nodes, start_engine, topic_name):
+    """One of the brokers coordinates the engine's group, so one of the two stalls makes it drop both processes."""
+    destination, proxies = two_nodes
+    source, local = source_cluster.bootstrap_servers, ",".join(proxy.bootstrap_servers for proxy in proxies.values())
+    topics.create(source, topic_name, partitions=_PARTITIONS)
+    first = start_engine(local)
+    second = start_engine(local, state_topic=first.state_topic)
+    first.create_link("link", source)
+    first.create_mirror("link", topic_name)
+    first.wait_for_shares(second)
+    first.wait_until_caught_up(topic_name, source_cluster)
+    writer = produce.Writer(source, topic_name, _PARTITIONS, b"%d")
+    try:
+        for proxy in proxies.values():
+            proxy.stall(frozenset(API_NAMES))
+            ends_at = time.monotonic() + _STALL_SECONDS
+            while time.monotonic() < ends_at:
+                for engine in (first, second):
+                    assert engine.running, engine.log()
+                    shown = engine.run("status", "--verbose", code=None)
+                    assert "the engine at" not in shown.stderr, shown.stderr
+                time.sleep(2)
+            proxy.heal()
+            wait_until(lambda: not first.status().problems, "the engine to recover")
+    finally:
+        writer.stop()
+    wait_until(lambda: all("joins the engine again" in engine.log() for engine in (first, second)), "new sessions")
+    first.wait_for_shares(second)
+    first.wait_until_caught_up(topic_name, source_cluster)
+    found = compare_topics(source, destination.bootstrap_servers, topic_name, raw=False)
+    assert found.equal, str(found)
+    assert "Traceback" not in first.log() + second.log()

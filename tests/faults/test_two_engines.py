@@ -26,6 +26,8 @@ StartEngine = Callable[..., EngineProcess]
 
 PARTITIONS = 8
 
+_JOINS_AGAIN = "This process joins the engine again, as a new member."
+
 
 def _write(source: KafkaCluster, topic: str, seed: int) -> None:
     sources.write_with_gaps(source, topic, partitions=PARTITIONS, seed=seed)
@@ -212,12 +214,11 @@ def test_a_process_that_slept_wakes_up_beside_its_successor(
             _write(source_cluster, topic_name, 100 + seed)
             other.wait_for_shares()
             _write(source_cluster, topic_name, 200 + seed)
-        assert sleeper.wait() == 1
-        assert "This process stops." in sleeper.log()
-        assert "Traceback" not in sleeper.log()
+        wait_until(lambda sleeper=sleeper: _JOINS_AGAIN in sleeper.log(), "the sleeper to give up its session")
+        other.wait_for_shares(sleeper)
+        _write(source_cluster, topic_name, 300 + seed)
         _assert_exact(source_cluster, destination_cluster, topic_name)
-        first, second = other, start_engine(state_topic=other.state_topic, has_own_machine=not notices)
-        first.wait_for_shares(second)
+        assert "Traceback" not in sleeper.log()
     assert first.state(topic_name) == "ACTIVE"
 
 
@@ -251,7 +252,8 @@ def test_a_leader_that_slept_moves_no_group_back(
         wait_until(lambda: second.state(topic_name) == "STOPPED", "the mirror topic to be STOPPED")
         assert groups.committed(there, topic_name, topic_name, 1) == {0: 6}
         groups.commit(there, topic_name, topic_name, {0: 90})
-    assert first.wait() == 1
+    wait_until(lambda: _JOINS_AGAIN in first.log(), "the sleeper to give up its session")
+    second.wait_for_shares(first)
     assert groups.committed(there, topic_name, topic_name, 1) == {0: 90}
     assert second.stop() == 0
 

@@ -2,13 +2,15 @@
 
 import asyncio
 from contextlib import asynccontextmanager, closing
+from functools import partial
 
 import pytest
 
 from clusterlink_engine.admin.single_batches import LogOffset
 from clusterlink_engine.base.errors import Side
 from clusterlink_engine.devkit.kafka import DEFAULT_VERSION
-from clusterlink_engine.replication.chain_requests import ChainRequests, obstacle
+from clusterlink_engine.replication.chain_requests import ChainRequests
+from clusterlink_engine.replication.guard_check import Verdict, check_guards
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import choose_version
@@ -18,6 +20,7 @@ from clusterlink_engine.wire.records import batch as batches
 from tests.support import quotas, raw, topics
 from tests.support.clusters import AgedCluster
 from tests.support.waiting import MAX_WAIT
+from tests.support.working_ahead import WorkingAheadProxy
 from tests.support.zookeeper import ZooKeeperCluster
 
 _PRODUCER, _GENERATION, _STALE = 4711, 5, 4
@@ -138,8 +141,28 @@ async def test_refused_markers_park_a_chain_until_a_successor_fences_it(kafka, t
 
 async def test_the_broker_passes_the_test_of_the_guards_without_a_write(kafka, topic_name):
     async with _log(kafka, topic_name) as log:
-        assert await obstacle(await log.cluster.open(log.node), log.at, MAX_WAIT) == ""
+        assert await check_guards(partial(log.cluster.open, log.node), log.at, MAX_WAIT) == Verdict()
         await log.becomes("")
+
+
+@pytest.mark.parametrize(
+    ("behind_refusals", "obstacle"),
+    [
+        (True, "it goes on after it has refused a batch with acks=0"),
+        (False, "it carries out the requests behind a Fetch that waits"),
+    ],
+)
+async def test_a_broker_that_works_ahead_fails_although_it_responds_in_order(
+    kafka, topic_name, behind_refusals, obstacle
+):
+    port = int(kafka.bootstrap_servers.rpartition(":")[2])
+    with WorkingAheadProxy(port, behind_refusals=behind_refusals) as proxy:
+        async with _log(kafka, topic_name) as log:
+            with closing(Cluster(Side.LOCAL, [proxy.bootstrap_servers], Security())) as cluster:
+                await cluster.topics([topic_name])
+                found = await check_guards(partial(cluster.open, log.node), log.at, MAX_WAIT)
+            assert found == Verdict(obstacle, is_final=True)
+            await log.becomes("")
 
 
 @pytest.mark.slow

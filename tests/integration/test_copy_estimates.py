@@ -77,7 +77,7 @@ def test_from_the_check_to_the_failback(
 
     engine.create_mirror("link", topic_name)
     _wait_for_progress(engine, "BANDWIDTH_LIMIT")
-    assert "% of 2,000 offsets copied, about" in engine.run("status").stdout
+    assert "% of 2,000 offsets copied, about" in engine.run("status", "--verbose").stdout
     engine.run("link", "update", "link", "--config", f"{_LIMIT}=0")
     engine.wait_until_caught_up(topic_name, source_cluster)
 
@@ -86,7 +86,7 @@ def test_from_the_check_to_the_failback(
     assert not engine.status().links[0].HasField("copy_progress")
     produce.write(source, topic_name, produce.random_bytes(1000))  # These are not copied back.
     again = "copied again: 2."
-    assert again in engine.run("failback", "link", "--dry-run").stdout
+    assert again in engine.run("failback", "link", "--dry-run", "--verbose").stdout
     assert again in engine.run("mirror", "truncate-and-restore", topic_name, "--dry-run").stderr
 
 
@@ -135,7 +135,7 @@ def test_progress_of_two_processes(
     engine.create_mirror("link", "old")
     wait_until(lambda: not engine.mirror("old").lag.unknown_partitions, "the lag")
     _wait_for_progress(engine, "FILLERS")
-    assert "% of 20,000,000,000 fillers written" in engine.run("status").stdout
+    assert "% of 20,000,000,000 fillers written" in engine.run("status", "--verbose").stdout
     assert engine.status().links[0].lag.records == engine.mirror("old").lag.records == old.records
     metrics = engine.metrics()
     assert any(float(line.split()[-1]) for line in metrics.splitlines() if line.startswith("clusterlink_link_pending"))

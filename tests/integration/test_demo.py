@@ -49,8 +49,9 @@ def test_applications_survive_a_disaster() -> None:
     command = [sys.executable, "-P", "-m", "clusterlink_engine", "demo", "--disaster"]
     demo = subprocess.run(command, capture_output=True, text=True, timeout=400, check=False)
     assert demo.returncode == 0, demo.stdout + demo.stderr
-    assert 'The route "apps" leads to the local cluster.' in demo.stdout
-    assert 'The route "apps" leads to the remote cluster.' in demo.stdout
+    source = re.search(r"source +Kafka \S+ at (\S+)", demo.stdout)[1]
+    there, back = re.findall(r'The route "apps" leads to (\S+)\.\s', demo.stdout)
+    assert there != back == source
     assert re.search(r"no acknowledged record was lost: the replay has given back [1-9]", demo.stdout)
 
 
@@ -78,6 +79,35 @@ def test_a_user_practises_a_disaster(tmp_path: Path) -> None:
             demo.stdin.write(b"start\n")
             wait_until(lambda: "is UP." in clusterlink("status"), "the return of the source")
             assert clusterlink("failback", "from-primary", "--yes").startswith("Failed back 1 topic.")
+            demo.send_signal(signal.SIGINT)
+            assert demo.wait(MAX_WAIT) == 0, output.read_text()
+        finally:
+            demo.kill()
+
+
+@pytest.mark.terraform
+def test_the_quickstart_works_against_the_demo_as_it_is_written(tmp_path: Path) -> None:
+    page = (Path(__file__).parents[2] / "docs/getting-started/quickstart-terraform.md").read_text()
+    resource = re.search(r"(?s)## With the demo.*?```hcl\n(.*?)```", page)[1]
+    commands = re.findall(r"(?m)^\$ (.*)", re.search(r"(?s)## 3\. Apply.*?```console\n(.*?)```", page)[1])
+    output, command = tmp_path / "output", [sys.executable, "-P", "-m", "clusterlink_engine", "demo", "--keep"]
+    with output.open("wb") as file, subprocess.Popen(command, stdin=subprocess.PIPE, stdout=file, stderr=file) as demo:
+        try:
+            wait_until(lambda: "To practise" in output.read_text() or demo.poll() is not None, "the demo", deadline=400)
+            printed = re.search(r"(?m)^   terraform +(.*)", output.read_text())[1]
+            script = [printed, f"cat >> main.tf <<'END'\n{resource}END", *commands, 'echo "home: $HOME"']
+            terminal = {"HOME": str(tmp_path), "PATH": "/usr/bin:/bin"}
+            done = subprocess.run(
+                ["/bin/sh", "-ec", "\n".join(script)],
+                env=terminal,
+                input="yes\n",
+                capture_output=True,
+                text=True,
+                check=False,
+            )
+            assert done.returncode == 0, done.stdout + done.stderr
+            for said in ("1 added, 0 changed", "Everything is healthy", f"home: {tmp_path}\n"):
+                assert said in done.stdout
             demo.send_signal(signal.SIGINT)
             assert demo.wait(MAX_WAIT) == 0, output.read_text()
         finally:

@@ -44,7 +44,7 @@ def test_status_shows_a_failover_as_soon_as_it_has_ended(source_cluster, destina
     engine = linked(source_cluster, start_engine(), topic_name, [topic_name])
     engine.run("status")
     engine.run("mirror", "failover", topic_name)
-    shown = engine.run("status").stdout
+    shown = engine.run("status", "--verbose").stdout
     assert "1 STOPPED" in shown
     assert f"start consumers and then producers at {destination_cluster.bootstrap_servers}," in " ".join(shown.split())
 

@@ -41,7 +41,7 @@ def test_offsets_are_never_ahead_of_the_output(source_cluster, destination_clust
     ]
     assert ages[0] > 2
     preview = engine.run("mirror", "failover", *names, "--dry-run").stderr
-    assert f"{topic_name} may process up to 80 records again" in preview
+    assert "and repeats at least 40 records that it has committed since" in preview
     assert "SKIP" not in preview
 
     engine.pause(output)  # A paused mirror holds nothing back.

@@ -41,13 +41,13 @@ def test_a_failback_keeps_each_topic_without_a_tail(
         write(new, name, 20, seed=2)
     groups.commit(new.bootstrap_servers, group, whole, {0: RECORDS - 10})
 
-    preview = engine.run("failback", "link", "--dry-run").stdout
+    preview = engine.run("failback", "link", "--dry-run", "--verbose").stdout
     assert f"1 topic ({whole}) continues where it is: " in preview
     assert f"1 topic ({longer}) has 3 records that only the remote cluster has." in preview
     assert f"1 topic ({longer}) differs from the local cluster. It is deleted on the remote cluster" in preview
     assert "with only one copy" in preview
     assert "--keep-diverged would delete nothing, and copy" in preview
-    assert "Then 3 offsets differ between the clusters until" in preview
+    assert "Then 3 offsets differ between the clusters for ever" in preview
     engine.run("failback", "link", "--yes", "--save-to", str(tmp_path))
 
     assert (ids(engine, whole) == before[whole], ids(engine, longer) == before[longer]) == (True, False)
@@ -69,11 +69,14 @@ def test_a_kept_tail_is_never_silent_and_no_group_enters_it(
     write(new, name, 5, seed=2)
     groups.commit(new.bootstrap_servers, group, name, {0: RECORDS})
 
-    waiting = engine.run("failback", "link", "--yes", "--keep-diverged", code=3).stdout
+    waiting = engine.run("failback", "link", "--yes", "--keep-diverged", "--verbose", code=3).stdout
     assert f'the group "{group}" has not passed offset {RECORDS + 30}' in waiting
     assert assert_differ_as_stored(engine, new, old, name) == [(0, RECORDS, RECORDS + 30)]
     assert topics.log_ends(new.bootstrap_servers, name) == {0: RECORDS + 30}, "the idle source was filled"
-    assert f"offsets {RECORDS} to {RECORDS + 29} of partition 0, until" in engine.run("status", code=1).stdout
+    assert (
+        f"offsets {RECORDS} to {RECORDS + 29} of partition 0, for ever"
+        in engine.run("status", "--verbose", code=1).stdout
+    )
     assert "diverged range" in engine.verify("link", code=1).stdout
     assert "up to 30 records of the source" in engine.run("mirror", "failover", name, "--dry-run").stderr
     assert "diverged ranges" in engine.run("mirror", "clear-warnings", name).stdout
@@ -125,7 +128,7 @@ def test_an_undo_only_reads_the_primary(
     write(old, quiet, 1, seed=6)
     wait_until(lambda: engine.mirror(quiet).former_source.growing, "the engine to notice that it gets more")
     wait_until(lambda: main.main(["status", "--engine", engine.endpoint]), "the next overview")
-    assert "clusterlink failover link --undo" in engine.run("status", code=1).stdout
+    assert "--undo" not in engine.run("status", "--verbose", code=1).stdout, "only a declared drill gets that advice"
     undo = ["failover", "link", "--undo", "--yes", "--save-to", str(tmp_path), *filter(None, [choice])]
     with groups.member(new.bootstrap_servers, f"other-{group}", tested):
         assert "consumer groups are active" in engine.run(*undo, code=1).stderr
@@ -162,7 +165,7 @@ def test_a_repair_continues_the_failed_partition_alone(source_cluster, destinati
     write(new, name, 1, seed=2)
     wait_for_state(engine, [name], "FAILED")
     write(old, name, 40, seed=3, partitions=2)
-    assert f"mirror repair --keep-diverged {name}" in engine.run("status", code=1).stdout
+    assert f"mirror repair --keep-diverged {name}" in engine.run("status", "--verbose", code=1).stdout
     assert "differs from its source from offset 100 on" in engine.run("mirror", "repair", name, "--yes", code=1).stderr
     wait_until(lambda: topics.log_ends(new.bootstrap_servers, name)[1] == 120, "the working partition")
 

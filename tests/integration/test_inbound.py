@@ -1,9 +1,12 @@
 """Links whose connections the source opens, with `clusterlink connect`."""
 
+import signal
 import socket
 import subprocess
 import sys
+import time
 from contextlib import ExitStack, closing
+from pathlib import Path
 
 import pytest
 
@@ -76,6 +79,74 @@ def test_a_link_copies_and_fails_back_while_its_connectors_die(
         produce.write(destination_cluster.bootstrap_servers, topic_name, produce.varied(40, 4))
         engine.run("failback", "link", "--yes")
         assert_becomes_equal(source_cluster, destination_cluster, topic_name, raw=False)
+
+
+def _passed_over(engine):
+    return " ".join(problem.reason for problem in engine.status().problems if problem.code == "CONNECTOR_FAILING")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fault", ["hangs", "may not connect", "reaches another cluster"])
+def test_a_failing_connector_is_passed_over_and_named(
+    inbound, start_engine, source_cluster, destination_cluster, topic_name, fault
+):
+    source = source_cluster.bootstrap_servers
+    topics.create(source, topic_name, partitions=4)
+    engine = start_engine(settings={"api": inbound.api}, tls=_TLS)
+    _create(engine, inbound, source)
+    with ExitStack() as stack:
+        first = stack.enter_context(inbound.connector(source))
+        _wait_for_contact(engine)
+        engine.run("mirror", "create", topic_name, "--link", "link")
+        if fault == "hangs":
+            first.send_signal(signal.SIGSTOP)
+        else:
+            first.kill()
+        if fault == "may not connect":
+            stack.enter_context(inbound.connector("broker-*.internal:9092"))
+            _wait_for_text(engine, "does not allow this address")
+        if fault == "reaches another cluster":
+            stack.enter_context(inbound.connector(source, instead=destination_cluster.bootstrap_servers))
+            _wait_for_text(engine, destination_cluster.cluster_id)
+        stack.enter_context(inbound.connector(source))
+        produce.write(source, topic_name, produce.varied(400, 4))
+        assert_becomes_equal(source_cluster, destination_cluster, topic_name, raw=False)
+        wait_until(lambda: f"@{socket.gethostname()}" in _passed_over(engine), "the status to name the connector")
+        for _ in range(5):  # Each one opens new connections.
+            assert engine.verify_by_engine("link", topic_name).state == v1.VERIFICATION_STATE_EQUAL
+
+
+@pytest.mark.slow
+def test_a_connector_that_reaches_the_local_cluster_does_not_prevent_the_first_contact(
+    inbound, start_engine, source_cluster, destination_cluster
+):
+    source = source_cluster.bootstrap_servers
+    engine = start_engine(settings={"api": inbound.api}, tls=_TLS)
+    _create(engine, inbound, source)
+    with inbound.connector(source, instead=destination_cluster.bootstrap_servers):
+        _wait_for_text(engine, "The remote cluster is the local cluster")
+        with inbound.connector(source):
+            _wait_for_text(engine, source_cluster.cluster_id)
+            wait_until(lambda: "reaches another cluster" in _passed_over(engine), "the status to name the connector")
+
+
+@pytest.mark.slow
+def test_an_idle_connector_opens_no_connections(inbound, start_engine, source_cluster):
+    source = source_cluster.bootstrap_servers
+    engine = start_engine(settings={"api": inbound.api}, tls=_TLS)
+    _create(engine, inbound, source)
+    with inbound.connector(source) as connector:
+        _wait_for_contact(engine)
+        engine.run("link", "pause", "link")
+
+        def sockets():
+            return {each.readlink() for each in Path(f"/proc/{connector.pid}/fd").iterdir()}
+
+        time.sleep(5)
+        before = sockets()
+        for _ in range(200):
+            time.sleep(0.1)
+            assert sockets() <= before
 
 
 @pytest.mark.slow

@@ -111,5 +111,5 @@ def test_a_fault_of_the_engine_is_stopped_by_the_gate_and_shown_by_status(
     engine = _mirrored(source_cluster, start_engine(), topic_name, "--retention", "forever")
     engine.crash_at("wrong_retention")
     wait_until(lambda: "engine refuses" in str(engine.status().problems), "the refusal")
-    assert "refuses to set retention.ms" in " ".join(engine.run("status", code=1).stdout.split())
+    assert "refuses to set retention.ms" in " ".join(engine.run("status", "--verbose", code=1).stdout.split())
     assert topics.settings(destination_cluster.bootstrap_servers, topic_name)["retention.ms"] == "-1"

@@ -86,7 +86,6 @@ def test_both_clusters_are_used_beyond_the_end_of_a_ticket(
         produce.write(cluster.bootstrap_servers, "orders", produce.random_bytes(100))
 
         def has_recovered() -> bool:
-            engine.start_again_if_dropped()  # Without a ticket for the local cluster, it can lose its session.
             return engine.is_caught_up("mirror.orders", cluster)
 
         wait_until(has_recovered, "mirroring to continue")

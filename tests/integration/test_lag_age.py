@@ -99,7 +99,7 @@ def test_the_lag_of_a_silent_source_has_an_age_that_grows(
 
         wait_until(lambda: engine.mirror(topic_name).lag.age_ms > 10_000, "the source to count as silent")
         wait_until(lambda: engine.status().problem_count, "the status to show it")
-        assert "No records are missing as of" in engine.run("status", code=1).stdout
+        assert "No records are missing as of" in engine.run("status", "--verbose", code=1).stdout
         for names in ({}, {"link": "link"}, {"mirror_topic": topic_name}):
             wait_until(lambda names=names: engine.history(**names)[-1].lag_ms > 0, "the history to show the lag")  # type: ignore[misc]
         assert re.search("unavailable|has not responded since", engine.promote(topic_name).state_detail)
@@ -107,7 +107,7 @@ def test_the_lag_of_a_silent_source_has_an_age_that_grows(
     finally:
         broker.resume()
     wait_until(lambda: engine.mirror(topic_name).lag.lag_ms == 0, "the source to respond again")
-    wait_until(lambda: "healthy" in engine.run("status").stdout, "the status to be healthy")
+    wait_until(lambda: "healthy" in engine.run("status", "--verbose").stdout, "the status to be healthy")
     produce.write(source_cluster.bootstrap_servers, topic_name, produce.varied(100, 2))
     wait_until(lambda: engine.status().links[0].records_per_second > 0, "the throughput to be shown")
     wait_until(lambda: engine.history()[-1].records_per_second > 0, "the history to show the throughput")

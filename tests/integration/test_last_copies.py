@@ -6,12 +6,15 @@ import re
 import time
 
 import pytest
+from confluent_kafka import Producer
+from confluent_kafka.admin import AclPermissionType
 
 from clusterlink_engine.cli import main
 from clusterlink_engine.cli.mirror import commands
+from clusterlink_engine.model.topic_settings import BLOCK, FINAL_BLOCK
 from clusterlink_proto import v1
 from tests.support import groups, produce, rights, set_aside, sources, topics, ways
-from tests.support.cutover import RECORDS, as_json, linked, wait_for_state
+from tests.support.cutover import RECORDS, as_json, linked, transactional, wait_for_state
 from tests.support.mirrored import refused
 from tests.support.produce import Record
 from tests.support.rest import Rest
@@ -71,20 +74,18 @@ def test_a_failback_sets_aside_what_a_slow_producer_has_written(old, new, engine
     write(new, name, 10, seed=2)
     groups.commit(new.bootstrap_servers, group, name, {0: RECORDS + 5})
 
-    printed = engine.run("failback", "link", "--yes").stderr
+    printed = engine.run("failback", "link", "--yes", "--verbose").stderr
     count = len(only_old)
     assert f"1 topic ({name}) has {count} records that only the remote cluster has. 3 are newer than" in printed
     assert re.search(r"the last from \d\d:\d\d UTC", printed)
-    assert (
-        f"The remote cluster gets 10 new records and the offsets of 1 group ({group}). If the failover was" in printed
-    )
+    assert f"The remote cluster gets 10 new records and the offsets of 1 group ({group})." in printed
     assert re.search(
         rf"{count} records of 1 topic were set aside until .*: clusterlink set-aside save link saved/", printed
     )
     assert set_aside.aside(engine, new, name) == only_old
     assert in_topic(old, name) == in_topic(new, name)
 
-    assert f"{count} records of {name} (link, remote cluster), last day" in engine.run("status").stdout
+    assert f"{count} records of {name} (link, remote cluster), last day" in engine.run("status", "--verbose").stdout
     (found,) = sets_of(engine)
     assert (found["cause"], found["records"], found["newer_records"]) == ("RESTORE", count, 3)
     for _ in range(2):
@@ -110,7 +111,7 @@ def test_after_a_drill_every_record_has_a_second_copy(old, new, engine, topic_na
     write(old, name, 4, seed=2)
     topics.delete_records(old.bootstrap_servers, name, {0: 30})
     before = in_topic(new, name) - in_topic(old, name)
-    printed = engine.run("failover", "link", "--undo", "--yes", *filter(None, [choice])).stderr
+    printed = engine.run("failover", "link", "--undo", "--yes", *filter(None, [choice]), "--verbose").stderr
     assert f"has {len(before)} records that only the local cluster has." in printed
     write(old, name, 20, seed=3)
     engine.wait_until_caught_up(name, old) if choice != "--keep-diverged" else wait_for_state(
@@ -146,6 +147,19 @@ def test_a_rebuild_keeps_the_records_of_a_source_that_was_created_again(old, new
     assert f"has {len(before)} records that only the local cluster has. They are set aside until" in printed
     engine.wait_until_caught_up(name, old)
     assert set_aside.aside(engine, new, name) == before
+
+
+@pytest.mark.slow
+def test_status_counts_the_records_of_a_former_source_that_was_created_again(old, engine, topic_name):
+    topics.delete(old.bootstrap_servers, topic_name)
+    topics.create(old.bootstrap_servers, topic_name, is_empty=True)
+    write(old, topic_name, 25, seed=1)
+    engine.run("failover", "link", "--yes")
+    wait_until(
+        lambda: engine.mirror(topic_name).former_source.unacknowledged_records == 25, "the records to be counted"
+    )
+    engine.run("mirror", "acknowledge", topic_name, "--yes")
+    wait_until(lambda: not engine.mirror(topic_name).former_source.unacknowledged_records, "the acknowledgement")
 
 
 @pytest.mark.slow_except("attach")
@@ -218,7 +232,9 @@ def test_a_rebuild_does_not_lose_what_its_preview_has_promised_to_set_aside(
     assert ("cannot be set aside" in capsys.readouterr().err, in_topic(local, name)) == (True, before)
 
 
-def test_without_the_permission_only_a_confirmed_preview_deletes(old, secured_clusters, start_engine, topic_name):
+def test_without_the_permission_a_confirmation_deletes_nothing(
+    old, secured_clusters, start_engine, topic_name, tmp_path
+):
     (_, local), state_topic, name = secured_clusters, f"_state-{topic_name}", topic_name
     granted = [right for right in rights.local(name, state_topic) if not right[1].endswith("-set-aside")]
     rights.grant(local.bootstrap_servers, "alice", granted)
@@ -234,9 +250,57 @@ def test_without_the_permission_only_a_confirmed_preview_deletes(old, secured_cl
     with refused("CANNOT_SET_ASIDE"):
         engine.restore(name)
     assert (engine.state(name), in_topic(old, name)) == ("STOPPED", before)
-    shown = engine.run("mirror", "truncate-and-restore", name, "--yes").stderr
-    assert f"They cannot be set aside, because {lacking}. So they are lost when they are deleted." in shown
-    assert (len(before - in_topic(old, name)), sets_of(engine)) == (3, [])
+    for command in (("mirror", "truncate-and-restore", name), ("failback", "link")):
+        shown = engine.run(*command, "--yes", code=1).stderr
+        assert (lacking in shown, "--discard" in shown) == (True, True), shown
+        assert (engine.state(name), in_topic(old, name)) == ("STOPPED", before)
+    engine.run("failback", "link", "--yes", "--ignore-transactions", "--save-to", str(tmp_path / "saved"))
+    assert set(saved(tmp_path / "saved" / f"{name}.jsonl")) == before - in_topic(old, name) != set()
+    assert sets_of(engine) == []
+
+
+@pytest.mark.slow
+def test_users_who_could_read_too_much_in_the_sets_are_named(old, secured_clusters, start_engine, topic_name):
+    (_, local), name = secured_clusters, topic_name
+    here = local.bootstrap_servers
+    engine = linked(old, start_engine(here), name, [name], mode=BOTH_WAYS)
+    acls = [rights.acl("*", f"User:{user}") for user in ("reports", "audit")]
+    acls.append(rights.acl(name, "User:reports", permission=AclPermissionType.DENY))
+    rights.create(here, *acls)
+    try:
+        warning = 'which gets records of topics that they may not read: "User:reports". Deny'
+        assert warning in " ".join(engine.run("link", "check", "link", code=None).stdout.split())
+        engine.run("failover", "link", "--yes")
+        write(old, name, 3, seed=1)
+        assert warning in " ".join(
+            "".join(vars(engine.run("failback", "link", "--dry-run", "--verbose")).values()).split()
+        )
+    finally:
+        for acl in acls:
+            rights.delete(here, acl)
+
+
+@pytest.mark.parametrize(("block", "passing"), [(BLOCK, True), (FINAL_BLOCK, False)], ids=["reverse", "deletion"])
+def test_the_block_before_a_deletion_stops_the_smallest_record(old, topic_name, block, passing):
+    servers = old.bootstrap_servers
+    topics.create(servers, topic_name, is_empty=True)
+    open_one = transactional(old, topic_name)
+    open_one.begin_transaction()
+    open_one.produce(topic_name, b"before the block")
+    open_one.flush()
+    topics.alter(servers, topic_name, block)
+    wait_until(lambda: block.items() <= topics.settings(servers, topic_name).items(), "the block")
+
+    def passes(value):
+        errors = []
+        producer = Producer({"bootstrap.servers": servers, "retries": 0, "log_level": 0})
+        producer.produce(topic_name, value, on_delivery=lambda error, _: errors.append(error))
+        producer.flush(30)
+        return errors[0] is None
+
+    wait_until(lambda: not passes(b"x" * 100), "the leader to apply the block")
+    assert passes(b"") == passing
+    open_one.commit_transaction(30)
 
 
 @pytest.mark.slow_except("restore")
@@ -354,6 +418,6 @@ def test_a_refused_failback_does_not_change_the_link(old, start_engine, topic_na
     for option in ("--dry-run", "--yes"):
         assert (
             "differs from its source"
-            in engine.run("failback", "link", "--differences", "refuse", option, code=1).stderr
+            in engine.run("failback", "link", "--differences", "refuse", option, "--verbose", code=1).stderr
         )
     assert as_json(engine, "link", "describe", "link")["mode"].endswith("DESTINATION")

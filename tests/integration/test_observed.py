@@ -66,12 +66,12 @@ def test_records_that_a_drill_has_deleted_are_missing_until_a_rebuild(engine, so
     name, lacking = topic_name, RECORDS - topics.log_starts(there, topic_name)[0]
     engine.run("failover", "link", "--yes")
     topics.delete_records(here, name, {0: RECORDS})
-    undone = engine.run("failover", "link", "--undo", "--keep-diverged", "--yes")
+    undone = engine.run("failover", "link", "--undo", "--keep-diverged", "--yes", "--verbose")
     assert f"`clusterlink mirror rebuild {name}` copies them" in undone.stdout + undone.stderr
     assert _problems(engine) == {"STARTS_LATER"}
     assert (engine.mirror(name).lag.left_out, engine.mirror(name).lag.deleted) == (lacking, lacking)
     assert "STARTS_LATER" in _not_ready(engine)
-    preview = engine.run("failover", "link", "--dry-run")
+    preview = engine.run("failover", "link", "--dry-run", "--verbose")
     assert f"lacks up to {lacking} older records" in preview.stdout + preview.stderr
     assert "No records are missing" not in preview.stdout + preview.stderr
 
@@ -92,7 +92,7 @@ def test_a_deletion_on_a_working_mirror_is_found_and_ends_with_that_of_the_sourc
 def test_a_failback_names_older_records_that_production_lacks_and_promises_no_guard(engine, there, topic_name):
     engine.run("failover", "link", "--yes")
     topics.delete_records(there, topic_name, {0: RECORDS - 10})
-    printed = engine.run("failback", "link", "--dry-run")
+    printed = engine.run("failback", "link", "--dry-run", "--verbose")
     said = printed.stdout + printed.stderr
     assert "older offsets that only the source has. Applications will not find them there." in said
     assert "refuses their writes" not in said

@@ -40,13 +40,13 @@ def test_a_failback_goes_on_without_its_client_and_moves_nothing_unattended(sour
     waiting = _waits(engine, "UNATTENDED")
     assert (waiting.id, waiting.stage) == (started.id, "REVERSING")
     assert engine.mirror(name).direction == v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE
-    assert f"To end it: clusterlink cancel {started.id}" in engine.run("status").stdout
+    assert f"To end it: clusterlink cancel {started.id}" in engine.run("status", "--verbose").stdout
 
     engine.run("link", "pause", "link")
     _waits(engine, "PAUSED")
-    assert f"({started.id}) is cancelled" in engine.run("failover", "link", "--dry-run").stdout
+    assert f"({started.id}) is cancelled" in engine.run("failover", "link", "--dry-run", "--verbose").stdout
 
-    printed = engine.run("failback", "link", "--yes")
+    printed = engine.run("failback", "link", "--yes", "--verbose")
     assert 'The link "link" has failed back' in printed.stdout
     assert engine.operations.GetOperation(v1.GetOperationRequest(id=started.id)).state == v1.OPERATION_STATE_DONE
     assert engine.mirror(name).direction == v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL

@@ -3,11 +3,11 @@
 import asyncio
 from contextlib import closing, nullcontext
 from types import SimpleNamespace
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from clusterlink_engine.admin.group_offsets import Committed
+from clusterlink_engine.admin.group_offsets import Committed, commit_at_coordinators
 from clusterlink_engine.base.errors import Side
 from clusterlink_engine.lifecycle.steps.group_restore import GroupRestore
 from clusterlink_engine.model.links import LinkMode
@@ -52,7 +52,7 @@ async def test_a_restore_between_the_plan_of_the_sync_and_its_commit(source_clus
         link = SimpleNamespace(mode=LinkMode.BIDIRECTIONAL, consumer_offset_sync=SimpleNamespace(group_filters=()))
         writer = OffsetWriter(cluster, lambda: link, mirrors, OffsetAges(), AsyncMock(return_value=True))
         sync = writer if takes_turns else SimpleNamespace(turn=nullcontext)
-        flow = SimpleNamespace(destination=SimpleNamespace(cluster=cluster), offset_sync=sync)
+        flow = Mock(destination=SimpleNamespace(cluster=cluster), offset_sync=sync)
         restore = GroupRestore(
             parts_of(state, SimpleNamespace(flow=lambda _: flow), SimpleNamespace(statuses=lambda _: {}))
         )
@@ -62,3 +62,17 @@ async def test_a_restore_between_the_plan_of_the_sync_and_its_commit(source_clus
         await restoring[0]
         await writer.write(node, wanted, SourceOffsetSnapshot(2.0, offsets=offsets), [mirror], is_last=True)
     assert [groups.committed(bootstrap, group, topic_name, 1)[0] for group in wanted] == expected
+
+
+async def test_more_offsets_of_a_group_than_fit_into_one_batch(source_cluster, topic_name):
+    bootstrap, partitions = source_cluster.bootstrap_servers, 40
+    names = [f"{topic_name}-{number}" for number in range(8)]
+    await asyncio.to_thread(topics.create_many, bootstrap, names, partitions)
+    await asyncio.to_thread(groups.commit, bootstrap, topic_name, names[0], {0: 0})  # The coordinator is ready then.
+    offsets = {(name, index): Committed(7, "m" * 4000) for name in names for index in range(partitions)}
+    with closing(Cluster(Side.REMOTE, [bootstrap], Security())) as cluster:
+        await cluster.metadata([])
+        assert await commit_at_coordinators(cluster, {topic_name: offsets}) == {}
+    assert groups.offsets(bootstrap, topic_name) == dict.fromkeys(offsets, 7)
+    for name in names:
+        topics.delete(bootstrap, name)

@@ -5,8 +5,9 @@ from contextlib import contextmanager
 
 import pytest
 
-from clusterlink_engine.cli import main, recovery
+from clusterlink_engine.cli import main
 from clusterlink_engine.cli.mirror import commands, restore
+from clusterlink_engine.cli.shared import brief
 from clusterlink_proto import v1
 from tests.support import produce, set_aside, topics
 from tests.support.cutover import RECORDS, add_records, as_json, linked, transactional, wait_for_state
@@ -41,11 +42,11 @@ def test_a_failback_after_a_drill_deletes_nothing(source_cluster, start_engine, 
     engine = _linked(source_cluster, start_engine(), *names)
     with _producer(source_cluster, busy) as written:
         wait_until(lambda: engine.mirror(busy).HasField("last_write_at"), "a write")
-        first = engine.run("failover", "link", "--yes").stderr.splitlines()[0]
+        first = engine.run("failover", "link", "--yes", "--verbose").stderr.splitlines()[0]
         assert first.startswith("The source still responds, and receives about")
         wait_until(lambda: len(written) > 3, "more writes")
         refusal = f'The topic "{busy}" of the remote cluster was not deleted'
-        assert refusal in engine.run("failback", "link", "--yes", code=1).stderr
+        assert refusal in engine.run("failback", "link", "--yes", "--verbose", code=1).stderr
         assert (
             refusal in engine.run("mirror", "truncate-and-restore", "--link", "link", "--all", "--yes", code=1).stderr
         )
@@ -69,8 +70,8 @@ def test_a_record_between_the_preview_and_the_confirmation_is_kept(
     refuses(commands, destination_cluster, "mirror", "rebuild", topic_name)
     engine.run("failover", "link", "--yes")
     refuses(restore, source_cluster, "mirror", "truncate-and-restore", topic_name)
-    refuses(recovery, source_cluster, "failback", "link")
-    refuses(recovery, source_cluster, "failback", "link", "--save-to", str(tmp_path))
+    refuses(brief, source_cluster, "failback", "link")
+    refuses(brief, source_cluster, "failback", "link", "--save-to", str(tmp_path))
     assert topics.log_ends(source_cluster.bootstrap_servers, topic_name) == {0: RECORDS + 3}
 
 

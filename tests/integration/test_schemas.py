@@ -4,6 +4,7 @@ import json
 from contextlib import contextmanager
 
 import pytest
+from confluent_kafka.admin import AclOperation, ResourcePatternType, ResourceType
 from kafka.protocol.consumer import (
     JoinGroupRequest,
     JoinGroupResponse,
@@ -13,11 +14,14 @@ from kafka.protocol.consumer import (
     SyncGroupResponse,
 )
 
-from tests.support import groups, produce, raw, topics
+from clusterlink_proto import v1
+from tests.support import groups, produce, raw, rights, topics, ways
 from tests.support.equality import assert_becomes_equal
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
+
+_BOTH_WAYS = "LINK_MODE_BIDIRECTIONAL"
 
 
 @contextmanager
@@ -43,7 +47,7 @@ def engine(start_engine, source_cluster, destination_cluster):
     topics.create(source_cluster.bootstrap_servers, "_schemas")
     produce.write(source_cluster.bootstrap_servers, "_schemas", produce.varied(3))
     started = start_engine()
-    started.create_link("link", source_cluster.bootstrap_servers, mode="LINK_MODE_BIDIRECTIONAL")
+    started.create_link("link", source_cluster.bootstrap_servers, mode=_BOTH_WAYS)
     yield started
     started.close()
     for cluster in (source_cluster, destination_cluster):
@@ -63,9 +67,9 @@ def test_no_topic_becomes_a_mirror_under_a_registry_that_may_write(engine, sourc
             refusal in engine.run("mirror", "reverse-and-start", "_schemas", "--link", "link", "--yes", code=1).stderr
         )
         engine.run("failover", "link", "--yes")
-        assert refusal in "".join(vars(engine.run("failback", "link", "--yes", code=1)).values())
+        assert refusal in "".join(vars(engine.run("failback", "link", "--yes", "--verbose", code=1)).values())
     with _registry(destination_cluster, may_write=True):
-        assert refusal in "".join(vars(engine.run("failover", "link", "--undo", "--yes", code=1)).values())
+        assert refusal in "".join(vars(engine.run("failover", "link", "--undo", "--yes", "--verbose", code=1)).values())
     engine.run("failback", "link", "--yes")
 
 
@@ -77,9 +81,34 @@ def test_missing_schemas_are_named_and_a_promote_waits_for_them(engine, source_c
     engine.wait_until_caught_up("_schemas", source_cluster)
     engine.pause("_schemas")
     produce.write(source_cluster.bootstrap_servers, "_schemas", produce.varied(1))
-    for command in (("link", "readiness", "link"), ("failover", "link", "--dry-run")):
+    for command in (("link", "readiness", "link"), ("failover", "link", "--dry-run", "--verbose")):
         assert "gives their ids out a second time" in " ".join(engine.run(*command, code=None).stdout.split())
     engine.promote(topic_name)
     wait_until(lambda: "may lack the schemas" in str(engine.mirror(topic_name)), "the promote to wait")
     engine.resume("_schemas")
     wait_until(lambda: engine.state(topic_name) == "STOPPED", "the promote")
+
+
+def test_a_registry_that_the_engine_may_not_see_gives_a_warning(secured_clusters, start_engine, topic_name):
+    (old, _), name = secured_clusters, f"{topic_name}._schemas"
+    topics.create(old.bootstrap_servers, name)
+    granted = [*rights.remote(name), *rights.failback(name, name)]
+    rights.grant(old.bootstrap_servers, "alice", [right for right in granted if right[0] != ResourceType.BROKER])
+    marking = (ResourceType.BROKER, "kafka-cluster", ResourcePatternType.LITERAL, AclOperation.CLUSTER_ACTION)
+    rights.grant(old.bootstrap_servers, "alice", [marking])
+    engine = start_engine()
+    link = v1.Link(name="link", remote_cluster=ways.plain_text("alice", "s").remote(old), mode=_BOTH_WAYS)
+    engine.links.CreateLink(v1.CreateLinkRequest(link=link), timeout=60)
+    engine.create_mirror("link", name)
+    engine.wait_until_caught_up(name, old)
+    engine.run("failover", "link", "--yes")
+
+    def warns():
+        printed = engine.run("failback", "link", "--dry-run", "--verbose")
+        return "It is unknown whether a schema registry may write" in " ".join(
+            (printed.stdout + printed.stderr).split()
+        )
+
+    assert warns()
+    rights.grant(old.bootstrap_servers, "alice", [(*marking[:3], AclOperation.DESCRIBE)])
+    wait_until(lambda: not warns(), "the warning to end")

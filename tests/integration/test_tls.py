@@ -219,7 +219,6 @@ def test_the_broker_gets_another_certificate(secured: KafkaCluster, start_engine
     secured.nodes[0].restart()
 
     def link() -> v1.Link:
-        engine.start_again_if_dropped()  # The broker is the local cluster, too, and may have been away for long.
         response: v1.Link = engine.links.GetLink(v1.GetLinkRequest(name="link"), timeout=30)
         return response
 

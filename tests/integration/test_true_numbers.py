@@ -48,7 +48,7 @@ def test_foreign_records_are_not_copied_ones(source_cluster, destination_cluster
     produce.write(source_cluster.bootstrap_servers, paused, produce.random_bytes(2, partitions=2))
 
     expected = "322 records of 3 partitions are missing"
-    preview = engine.run("failover", "link", "--dry-run").stdout
+    preview = engine.run("failover", "link", "--dry-run", "--verbose").stdout
     assert expected in preview
     assert "That includes 300 records of 1 failed mirror topic" in preview
     assert engine.mirror(failed).partitions[0].source_high_watermark == RECORDS + 300
@@ -56,7 +56,7 @@ def test_foreign_records_are_not_copied_ones(source_cluster, destination_cluster
     wait_until(lambda: engine.status().links[0].lag.records == 322, "the status to have the same number")
     wait_until(lambda: "Failed" in engine.status().links[0].not_ready_reason, "the status to show the readiness")
     assert sum(map(float, re.findall(r"(?m)^clusterlink_mirror_lag_offsets.* (\S+)$", engine.metrics()))) == 322
-    assert expected in engine.run("failover", "link", "--yes").stdout
+    assert expected in engine.run("failover", "link", "--yes", "--verbose").stdout
 
 
 def test_latest_leaves_out_only_what_is_older_than_the_link(
@@ -74,7 +74,9 @@ def test_latest_leaves_out_only_what_is_older_than_the_link(
     wait_for_state(engine, [old], "ACTIVE")
     assert topics.log_starts(destination_cluster.bootstrap_servers, young) == {0: 0}
     assert topics.log_starts(destination_cluster.bootstrap_servers, old) == {0: 35, 1: 0}
-    assert "left out up to 35 older records on purpose" in engine.run("failover", "link", "--dry-run").stdout
+    assert (
+        "left out up to 35 older records on purpose" in engine.run("failover", "link", "--dry-run", "--verbose").stdout
+    )
 
 
 def test_a_link_continues_the_automatic_topics_of_the_one_that_it_replaces(source_cluster, start_engine, topic_name):
@@ -123,7 +125,7 @@ def test_a_preview_says_that_it_does_not_count_a_source_that_was_created_again(
     wait_until(lambda: not topics.exists(source_cluster.bootstrap_servers, topic_name), "the deletion")
     _new_topic(source_cluster, topic_name, 300)
     wait_for_state(engine, [topic_name], "FAILED")
-    assert "all its records are missing too" in engine.run("failover", "link", "--dry-run").stdout
+    assert "all its records are missing too" in engine.run("failover", "link", "--dry-run", "--verbose").stdout
 
 
 @pytest.mark.slow
@@ -141,10 +143,10 @@ def test_the_numbers_of_a_route_include_what_its_gateways_have_not_seen(
         engine.wait_until_caught_up(topic, source_cluster)
         engine.pause(topic)
         link = engine.mirror(topic).link
-        assert "No acknowledged record is missing" in engine.run("failover", link, "--dry-run").stdout
+        assert "No acknowledged record is missing" in engine.run("failover", link, "--dry-run", "--verbose").stdout
         add_records(source_cluster, topic, 300)
-        assert "count too: 300 records" in engine.run("failover", link, "--dry-run").stdout
-        assert "count too: 300 records" in engine.run("failover", link, "--yes").stdout
+        assert "count too: 300 records" in engine.run("failover", link, "--dry-run", "--verbose").stdout
+        assert "count too: 300 records" in engine.run("failover", link, "--yes", "--verbose").stdout
 
 
 @pytest.mark.slow
@@ -194,7 +196,7 @@ def test_two_active_sites_say_what_they_cannot_know(source_cluster, destination_
         engine.create_mirror("link", topic_name)
     for name in (topic_name, f"west.{topic_name}"):
         groups.commit(source_cluster.bootstrap_servers, topic_name, name, {0: 10})
-    preview = west.run("failover", "link", "--dry-run").stdout
+    preview = west.run("failover", "link", "--dry-run", "--verbose").stdout
     assert f"offsets on west.{topic_name} are not copied back" in preview
     assert "also read topics without a mirror" not in preview
 

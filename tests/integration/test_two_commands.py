@@ -22,7 +22,9 @@ def _mirrored(engine, source, names, *options):
 
 
 def _status(engine, text, code):
-    return wait_until(lambda: (shown := engine.run("status", code=code).stdout) and text in shown and shown, text)
+    return wait_until(
+        lambda: (shown := engine.run("status", "--verbose", code=code).stdout) and text in shown and shown, text
+    )
 
 
 def _directions(engine):
@@ -33,14 +35,14 @@ def _directions(engine):
 def test_a_disaster_takes_two_commands(source_cluster, destination_cluster, start_engine, topic_name, tmp_path):
     engine, names = start_engine(), [f"{topic_name}-{suffix}" for suffix in "ab"]
     _mirrored(engine, source_cluster, names)
-    assert "nothing to fail back" in engine.run("failback", "dr").stdout
-    assert "Mirroring ends for 2 mirror topics" in engine.run("failover", "dr", "--dry-run").stdout
-    assert "add --yes" in engine.run("failover", "dr", code=2).stderr
+    assert "nothing to fail back" in engine.run("failback", "dr", "--verbose").stdout
+    assert "Mirroring ends for 2 mirror topics" in engine.run("failover", "dr", "--dry-run", "--verbose").stdout
+    assert "add --yes" in engine.run("failover", "dr", "--verbose", code=2).stderr
     assert _directions(engine) == [("ACTIVE", "REMOTE_TO_LOCAL")] * 2
 
-    result = engine.run("failover", "dr", "--yes").stdout
+    result = engine.run("failover", "dr", "--yes", "--verbose").stdout
     assert "clusterlink failback dr\n" in result
-    assert engine.run("failover", "dr").stdout == result
+    assert engine.run("failover", "dr", "--verbose").stdout == result
     engine.run("link", "pause", "dr")
     shown = _status(engine, "Link dr protects nothing", 0)
     assert "Everything is healthy" not in shown
@@ -53,7 +55,7 @@ def test_a_disaster_takes_two_commands(source_cluster, destination_cluster, star
     assert shown.startswith("1 problem,")
     assert "clusterlink mirror acknowledge --link dr --all" in shown
     assert "Runbook: docs/operations/runbooks/former-source-has-records.md" in shown
-    assert "6 records that only the remote cluster has" in engine.run("failback", "dr", "--dry-run").stdout
+    assert "6 records that only the remote cluster has" in engine.run("failback", "dr", "--dry-run", "--verbose").stdout
 
     consumer = Consumer(
         {
@@ -65,7 +67,9 @@ def test_a_disaster_takes_two_commands(source_cluster, destination_cluster, star
     try:
         consumer.subscribe(names[:1])
         wait_until(lambda: consumer.poll(0.2), "the consumer to work")
-        stopped = engine.run("failback", "dr", "--yes", "--save-to", str(tmp_path / "saved"), code=3).stdout
+        stopped = engine.run(
+            "failback", "dr", "--yes", "--save-to", str(tmp_path / "saved"), "--verbose", code=3
+        ).stdout
     finally:
         consumer.close()
     assert f'the consumers of the group "{topic_name}"' in stopped
@@ -74,7 +78,9 @@ def test_a_disaster_takes_two_commands(source_cluster, destination_cluster, star
 
     assert json.loads(engine.run("failback", "dr", "--yes", "-o", "json").stdout)["is_done"]
     assert _directions(engine) == [("ACTIVE", "REMOTE_TO_LOCAL")] * 2
-    assert "Next:" not in _status(engine, "Everything is healthy.", 0)
+    assert "Next:" not in _status(engine, "6 records are set aside until", 0)
+    engine.run("set-aside", "drop", "dr", "--all", "--yes")
+    _status(engine, "Everything is healthy.", 0)
     for name in names:
         add_records(source_cluster, name, 1)
         engine.wait_until_caught_up(name, source_cluster)
@@ -110,13 +116,19 @@ def test_a_failback_waits_for_its_cluster_and_survives_interruptions(
     engine.run("mirror", "promote", promoted, "--yes")
     source.nodes[0].kill()
     engine.run("failover", "dr", "--yes")
-    assert "needs both clusters, so nothing was changed" in engine.run("failback", "dr", "--yes", code=1).stderr
+    assert (
+        "needs both clusters, so nothing was changed"
+        in engine.run("failback", "dr", "--yes", "--verbose", code=1).stderr
+    )
 
     source.nodes[0].start()
     engine.run("failback", "dr", "--yes", "--timeout", "1", code=3)
     engine.kill()
     engine.start()
-    assert f"Left as they are: 2 mirror topics ({promoted}, {own})" in engine.run("failback", "dr", "--yes").stdout
+    assert (
+        f"Left as they are: 2 mirror topics ({promoted}, {own})"
+        in engine.run("failback", "dr", "--yes", "--verbose").stdout
+    )
     assert _directions(engine) == [
         ("STOPPED", "REMOTE_TO_LOCAL"),
         *[("ACTIVE", "REMOTE_TO_LOCAL")] * 2,

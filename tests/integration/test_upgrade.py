@@ -264,7 +264,7 @@ def test_version_12_keeps_its_protection_and_its_retention_and_ends_its_failback
     assert kept()["retention.ms"] == str(30 * 86_400_000)
 
     # The former source has a record after the failover's offset, but `_repeat` has written the same one to both logs.
-    assert "(failed-over) continues where it is" in engine.run("failback", "back", "--dry-run").stdout
+    assert "(failed-over) continues where it is" in engine.run("failback", "back", "--dry-run", "--verbose").stdout
     engine.run("failback", "back", "--yes")
     for name in ("restored", "failed-over"):
         assert engine.mirror(name).direction == v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL

@@ -6,12 +6,15 @@ from tests.operators import repertoire
 from tests.operators.events import DAY_MS
 from tests.operators.pairs import holding
 from tests.operators.preparing import Preparer
-from tests.operators.repertoire import NEEDS, OPTIONS, PREFIX, TERRAFORM, UNDO
-from tests.operators.scene import LINK, LOCAL, REMOTE, ROUTE
+from tests.operators.repertoire import NEEDS, OPTIONS, TERRAFORM, UNDO
+from tests.operators.scenes import TWO_SITES
+from tests.operators.snapshot import GROUP_FILTERS, LINK, LOCAL, REMOTE, ROUTE, TOPIC_FILTERS
 
 _ACCIDENTS = 0.3  # Chance of an outside event before a move.
 _FLAGS = 0.15  # Chance of each flag that was played already.
-_UNPREPARED = 0.05  # Chance of a move that does not care about the scene.
+_WRONG_ADDRESS = 0.15  # Chance that the first attempt to create the link names the local cluster.
+_GROUP_WORKS = 0.5  # Chance that the group works before a move, and after it.
+_UNPREPARED = 0.05  # Chance of a move that does not care about the snapshot.
 
 # These change the state before any other move can be made in it.
 _LAST = ("link delete", "mirror delete", "mirror delete --delete-topic", "mirror failover", "mirror promote")
@@ -24,13 +27,14 @@ class Author:
 
     def __init__(self, play, random, pairs):
         self._play, self._random, self._pairs = play, random, pairs
+        self._scene = play.stage.scene
         self._prepare = Preparer(play)
         self._numbers = itertools.count(1)
         self._tried = []
 
     @property
-    def _scene(self):
-        return self._play.scene
+    def _snapshot(self):
+        return self._play.snapshot
 
     def steps(self, count):
         """Yield about this many steps. Each must be played before the next one is drawn."""
@@ -39,26 +43,38 @@ class Author:
             self._pairs.count(self._play)
 
     def _story(self, count):
-        option, move = self._random.choice(sorted(self._pairs.missing or self._pairs.possible))
+        option, move = self._random.choice(self._fitting(self._pairs.missing))
         yield from self._new_link(option)
-        while self._scene.link and len(self._play.steps) < count and len(self._tried) < 2 * count:
+        while self._snapshot.link and len(self._play.steps) < count and len(self._tried) < 2 * count:
             yield from self._pursue(option, move)
             self._tried.append((option, move))
-            if self._scene.link:
+            if self._snapshot.link:
                 option, move = self._next_goal(is_ending=len(self._play.steps) > count - 5)
 
     # Goals.
 
+    def _fits(self, words):
+        return repertoire.fits(self._scene, words)
+
+    def _fitting(self, pairs):
+        """Return those of some pairs that the scene allows. If there are none, return all that it allows."""
+        found = [
+            (option, move)
+            for option, move in sorted(pairs)
+            if self._fits(f"{option} {OPTIONS[option].words if option in OPTIONS else ''} {move}")
+        ]
+        return found or self._fitting(self._pairs.possible)
+
     def _next_goal(self, *, is_ending):
         """Choose a missing pair. Those whose option is true are cheaper, so they come first."""
-        true = holding(self._scene, self._scene.mirrors.values())
+        true = holding(self._snapshot, self._snapshot.mirrors.values())
         fits = [
             (option, move)
-            for option, move in sorted(self._pairs.missing.difference(self._tried) or self._pairs.possible)
+            for option, move in self._fitting(self._pairs.missing.difference(self._tried))
             if move != "link create" and (option not in OPTIONS or option in true or not OPTIONS[option].is_fixed)
-            if not self._scene.is_built_again or option == "remote is built again"
+            if not self._snapshot.is_built_again or option == "remote is built again"
             if is_ending or move != "link delete"
-        ] or [("", move) for move in repertoire.moves() if move != "link create"]
+        ] or [("", move) for move in repertoire.moves() if move != "link create" and self._fits(move)]
 
         def weight(pair):
             option, move = pair
@@ -77,7 +93,7 @@ class Author:
         return [
             name
             for name, option in OPTIONS.items()
-            if option.level == level and not option.is_obstacle
+            if option.level == level and not option.is_obstacle and self._fits(option.words)
             if self._random.random() < (0.7 if name in lacking else chance)
         ]
 
@@ -86,13 +102,13 @@ class Author:
         if move == "link create":
             return
         level = OPTIONS[option].level if option in OPTIONS else ""
-        if self._random.random() < _UNPREPARED and self._scene.mirrors:
-            yield from self._move(move, self._random.choice(sorted(self._scene.mirrors)), option)
+        if self._random.random() < _UNPREPARED and self._snapshot.mirrors:
+            yield from self._move(move, self._random.choice(sorted(self._snapshot.mirrors)), option)
             return
         yield from self._prepare.remove_obstacles(but=option)
-        if self._scene.route and option != "route" and not move.startswith(("route", "switchover")):
+        if self._snapshot.route and option != "route" and not move.startswith(("route", "switchover")):
             yield from self._prepare.end_route()
-        if level == "link" and option not in holding(self._scene, ()):
+        if level == "link" and option not in holding(self._snapshot, ()):
             yield f"clusterlink link update {LINK} {OPTIONS[option].words}"
         name = yield from self._find_mirror(option, move)
         if name is None:
@@ -101,11 +117,23 @@ class Author:
             yield from self._reach(option, move, name)
         if move == "mirror create":
             yield from self._new_mirror(option, move)
-        elif name in self._scene.mirrors:
+        elif name in self._snapshot.mirrors:
+            yield from self._group_works(name)
             yield from self._move(move, name, option)
+            yield from self._group_works(name)
+
+    def _group_works(self, name):
+        """Yield a step of the group on a topic on which it may work, or an operator's change of its offsets."""
+        mirror, random = self._snapshot.mirrors.get(name), self._random
+        if mirror is None or random.random() > _GROUP_WORKS:
+            return
+        places = [mirror.place] if mirror.is_stopped else [mirror.source]
+        places += [mirror.place] * (self._scene.layout == TWO_SITES)
+        (event,) = random.choices(["read {}", "read {} 100", "reset {}", "forget {}"], [4, 4, 1, 1])
+        yield event.format(random.choice(places))
 
     def _is_true(self, option, name):
-        return option not in OPTIONS or option in holding(self._scene, [self._scene.mirrors[name]])
+        return option not in OPTIONS or option in holding(self._snapshot, [self._snapshot.mirrors[name]])
 
     def _reach(self, option, move, name):
         """Yield the steps before a move. An obstacle comes last, because it would prevent the others."""
@@ -114,28 +142,28 @@ class Author:
         bring = getattr(self._prepare, OPTIONS[option].words) if needs_steps else None
         if self._random.random() < _ACCIDENTS:
             yield from self._accident(name)
-        if bring and not OPTIONS[option].is_obstacle and name in self._scene.mirrors:
+        if bring and not OPTIONS[option].is_obstacle and name in self._snapshot.mirrors:
             yield from bring(name)
         yield from self._prepare.meet(NEEDS.get(move, "copying"), name)
-        if bring and OPTIONS[option].is_obstacle and name in self._scene.mirrors:
+        if bring and OPTIONS[option].is_obstacle and name in self._snapshot.mirrors:
             yield from bring(name)
 
     def _find_mirror(self, option, move):
         """Return the name of a mirror topic for a goal, after the steps that create one if there is none."""
         is_inborn = option in OPTIONS and OPTIONS[option].level in ("topic", "mirror") and move != "mirror create"
-        scene, need = self._scene, NEEDS.get(move, "copying")
+        snapshot, need = self._snapshot, NEEDS.get(move, "copying")
         is_obstacle = option in OPTIONS and OPTIONS[option].is_obstacle and OPTIONS[option].level == "steps"
 
         def fits(mirror):
-            can_restore = not scene.link.topic_prefix and mirror.name == mirror.message.source_topic
-            is_usable = scene.has_source(mirror) and (not mirror.is_stopped or can_restore or need == "nothing")
+            can_restore = mirror.stop == "FAILOVER" if snapshot.link.topic_prefix else mirror.name == mirror.source.name
+            is_usable = snapshot.has_source(mirror) and (not mirror.is_stopped or can_restore or need == "nothing")
             return self._is_true(option, mirror.name) if is_obstacle and not is_usable else is_usable
 
         def gain(name):
-            options = holding(scene, [scene.mirrors[name]])
+            options = holding(snapshot, [snapshot.mirrors[name]])
             return (option in options, sum((other, move) in self._pairs.missing for other in options))
 
-        names = [name for name, mirror in sorted(scene.mirrors.items()) if fits(mirror)]
+        names = [name for name, mirror in sorted(snapshot.mirrors.items()) if fits(mirror)]
         names = [name for name in names if not is_inborn or self._is_true(option, name)]
         if names:
             return max(self._random.sample(names, len(names)), key=gain)
@@ -152,16 +180,23 @@ class Author:
         if starts and not goal.startswith(repertoire.START):
             chosen.append(self._random.choice(starts))
         words = [OPTIONS[name].words for name in dict.fromkeys([*repertoire.ALWAYS, *chosen])]
-        if any(PREFIX in one for one in words):
-            words = [one for one in words if ("link.mode" not in one and "acl.sync.enable" not in one) or goal in one]
+        for name in (TOPIC_FILTERS, GROUP_FILTERS):
+            if any(name in one for one in words):  # The flags for these filters would replace the property.
+                words = [one for one in words if repertoire.FILTER_FLAGS[name] not in one]
         # Only a topic that is older than the filters can have a past.
         yield from self._new_topic("shop", self._wanted("topic"), REMOTE)
         words = " ".join(dict.fromkeys(words))
-        yield f"clusterlink link create {LINK} {' '.join([*self._flags('link create', goal, words), words])}"
+        line = f"clusterlink link create {LINK} {' '.join([*self._flags('link create', goal, words), words])}"
+        if not self._scene.prefix and self._random.random() < _WRONG_ADDRESS:
+            yield line.replace("$REMOTE ", "$LOCAL ").replace("--remote-cluster $REMOTE_ID", "")
+        yield f"clusterlink link update {LINK} --remote-bootstrap-server $REMOTE" if self._snapshot.link else line
 
     def _new_topic(self, family, kinds, side):
         name = f"{family}-{next(self._numbers)}"
         kinds = [kind for kind in kinds if not (kind == "topic that starts at 0" and "topic with a past" in kinds[-1:])]
+        # An engine that may not read the settings of brokers waits a minute for them to store a new log start.
+        if self._scene.has_login and "topic with a past" not in kinds[-1:]:
+            kinds.append("topic that starts at 0")
         words = dict.fromkeys(filter(None, (OPTIONS[kind].words for kind in kinds)))
         yield " ".join([f"create {name} on {side}", *words])
         if self._random.random() < 0.6:
@@ -171,11 +206,11 @@ class Author:
     def _new_mirror(self, goal, move):
         """Yield the steps that create a topic and its mirror topic, and return its name."""
         level = OPTIONS[goal].level if goal in OPTIONS else ""
-        known = set(self._scene.mirrors)
+        known = set(self._snapshot.mirrors)
         is_automatic = goal == "automatic mirror topic"
-        if is_automatic and not self._scene.selects("shop-"):
+        if is_automatic and not self._snapshot.selects("shop-0"):
             yield f"clusterlink link update {LINK} {OPTIONS['auto.create.mirror.topics.enable'].words}"
-        if goal == "--source-topic" and self._scene.link.acl_sync.enable:
+        if goal == "--source-topic" and self._snapshot.link.acl_sync.enable:
             yield f"clusterlink link update {LINK} --config acl.sync.enable=false"
         is_back = move == "mirror create" and goal in ("reversed", "its flag --direction")
         kinds = [*self._wanted("topic", move), *[goal] * (level == "topic")]
@@ -193,7 +228,7 @@ class Author:
             yield " ".join(
                 ["clusterlink mirror create", target, *self._flags("mirror create", goal, words), words]
             ).strip()
-        return next(iter(sorted(self._scene.mirrors.keys() - known)), None)
+        return next(iter(sorted(self._snapshot.mirrors.keys() - known)), None)
 
     # Moves.
 
@@ -202,7 +237,7 @@ class Author:
             yield move
             return
         command, _, variant = move.partition(" --")
-        flags, mirror = repertoire.commands()[command], self._scene.mirrors[name]
+        flags, mirror = repertoire.commands()[command], self._snapshot.mirrors[name]
         words = [LINK if command.startswith(("link", UNDO)) else name if command.startswith("mirror") else ROUTE]
         if "--all" in flags and (goal == "its flag --all" or self._random.random() < 0.25):
             words = [f"--link {LINK} --all"]
@@ -222,7 +257,8 @@ class Author:
             words.append(f"--retention {self._random.choice(repertoire.FLAG_VALUES['--retention'])}")
         if command.startswith("link") and "--config" in flags:
             changes = [one for one in OPTIONS.values() if one.level == "link" and not one.is_fixed]
-            words.append(self._random.choice([one.words for one in changes if one.words.count("--config") == 1]))
+            single = [one.words for one in changes if one.words.count("--config") == 1 and self._fits(one.words)]
+            words.append(self._random.choice(single))
         if command == "mirror create":
             return
         words += self._flags(command, goal, " ".join(words), is_plain=variant == "cancel")
@@ -240,19 +276,20 @@ class Author:
             is_missing = (f"its flag {flag}", command) in self._pairs.missing
             is_needed = goal == f"its flag {flag}" or (flag in _REQUIRED and command.endswith(("create", "adopt")))
             is_drawn = not is_plain and self._random.random() < (0.3 if is_missing else _FLAGS)
-            conflicts = (flag == "--mode" and (PREFIX in given or "link.mode" in given)) or (
-                flag == "--all-topics" and "--topic" in given
-            )
+            conflicts = (flag == "--mode" and "link.mode" in given) or (flag == "--all-topics" and "--topic" in given)
             conflicts |= flag in _TAILS and any(
                 other in _TAILS for other in [*found, goal.removeprefix("its flag ")] if other != flag
             )
-            if (is_needed or is_drawn) and not conflicts:
-                found.append(f"{flag} {self._random.choice(repertoire.values_of(flag, action))}".strip())
+            if command == "link create" and flag.startswith("--exclude-"):  # It would be refused, and end the play.
+                conflicts |= flag.replace("exclude", "include") not in " ".join([given, *found])
+            values = [value for value in repertoire.values_of(flag, action) if self._fits(f"{flag} {value}")]
+            if (is_needed or is_drawn) and values and not conflicts:
+                found.append(f"{flag} {self._random.choice(values)}".strip())
         return found
 
     def _accident(self, name):
         """Yield an outside event that concerns a mirror topic."""
-        mirror, random = self._scene.mirrors[name], self._random
+        mirror, random = self._snapshot.mirrors[name], self._random
         active = mirror.place if mirror.is_stopped else mirror.source
         retention = random.choice([DAY_MS, 30 * DAY_MS, -1])
         accidents = {
@@ -262,8 +299,9 @@ class Author:
             (f"set {active} retention.ms={retention}",): 2,
             (f"set {active} compression.type=uncompressed",): 1,
             (f"grow {active}", f"write {active}"): 1,
-            (f"commit {active}",): 1,
             ("kill engine",): 1,
+            ("kill second engine",): 1 * (self._scene.layout == TWO_SITES),
+            (f"write {active}", f"read {active} 100", f"write {mirror.source}"): 2 * mirror.is_stopped,
             (f"trim {mirror.source}",): 1 * mirror.is_stopped,
             (f"write {mirror.source}", f"trim {mirror.place}"): 1 * mirror.is_stopped,
             (f"write-every-minute {mirror.source}",): 1 * mirror.is_stopped,

@@ -8,8 +8,9 @@ import pytest
 from tests.operators.author import Author
 from tests.operators.pairs import Pairs
 from tests.operators.play import Play
-from tests.operators.scene import Violation
+from tests.operators.scenes import SAME_NAMES, SCENES
 from tests.operators.shrinking import shrink
+from tests.operators.snapshot import Violation
 
 _STEPS = 30  # Of one play.
 _SHRINKING_SECONDS = 600
@@ -22,14 +23,21 @@ def draw(stage, seed, *, max_plays):
     """Play until all pairs are played, or this many plays, and return the pairs."""
     pairs = Pairs()
     for number in range(max_plays):
-        play = Play(stage)
+        chance = random.Random(f"{seed}-{number}")
+        play = Play(stage, draw_scene(chance))
         try:
-            play.perform(Author(play, random.Random(f"{seed}-{number}"), pairs).steps(_STEPS))
+            play.perform(Author(play, chance, pairs).steps(_STEPS))
         except Violation as violation:
             pytest.fail(explain(stage, play, violation), pytrace=False)
         if not pairs.missing:
             break
     return pairs
+
+
+def draw_scene(chance):
+    """Draw a scene. Most commands need a link without a prefix, so those scenes come more often."""
+    (scene,) = chance.choices(SCENES, [2 if scene.layout == SAME_NAMES else 1 for scene in SCENES])
+    return scene
 
 
 def explain(stage, play, violation):
@@ -40,7 +48,7 @@ def explain(stage, play, violation):
     def fails(lines):
         if time.monotonic() > end:
             return False
-        again = Play(stage, _SHORT_MAX_WAIT)
+        again = Play(stage, stage.scene, _SHORT_MAX_WAIT)
         try:
             again.perform(lines)
         except Violation as other:

@@ -11,9 +11,12 @@ from clusterlink_engine.checks.facts.route import RECENT_MS
 from clusterlink_engine.cli.main import make_parser
 from clusterlink_engine.cli.shared import waiting
 from tests.operators import rest
+from tests.operators.consumers import GROUP
 from tests.operators.repertoire import UNDO
-from tests.operators.scene import LOCAL, Scene, Violation
+from tests.operators.scenes import REQUIRED
+from tests.operators.snapshot import LOCAL, Snapshot, Violation
 from tests.operators.stage import Printed
+from tests.support import groups
 
 _EXIT_WAITING = 3
 _STAYS_IN_EFFECT = "stays in effect: the engine carries it out"
@@ -27,7 +30,7 @@ class Command:
     Attributes:
         name: Its words, such as "mirror pause".
         options: Its parsed arguments.
-        before: Scene in which it was run.
+        before: Snapshot in which it was run.
         directory: Its working directory.
         printed: Its outcome.
         preview: JSON of its dry run, if there is one.
@@ -38,7 +41,7 @@ class Command:
 
     name: str
     options: object
-    before: Scene
+    before: Snapshot
     directory: Path
     printed: Printed = None
     preview: dict = field(default_factory=dict)
@@ -85,8 +88,9 @@ def run(play, words):
     Raises:
         Violation: The dry run has changed something, or was wrong about the command.
     """
+    words = [*words, *_of_scene(play, words)]
     options = make_parser().parse_args(words)
-    command = Command(options.parser.prog.removeprefix("clusterlink "), options, play.scene, play.stage.directory)
+    command = Command(options.parser.prog.removeprefix("clusterlink "), options, play.snapshot, play.stage.directory)
     dry = _dry_run(play, words, command) if options.parser.option("--dry-run") else None
     with _disturbed(play, words, command):
         command.printed = printed = play.stage.run([*words, "-o", "json"], _seconds(play, command))
@@ -107,7 +111,34 @@ def run(play, words):
         _compare(dry, command)
     for mirror in command.accepted:
         _LOSSES.get(command.name, lambda *_: None)(command, mirror, play.ledger.copies)
+    _tell_consumers(play, command)
     return command
+
+
+def _of_scene(play, words):
+    """Return the flags that the manual tells an operator to add in the scene of a play."""
+    if words[:2] == ["link", "create"]:
+        return play.stage.link_flags()
+    if "--remote-bootstrap-server" in words:  # A password is never sent to a new address by itself.
+        return play.stage.login_flags()
+    has_flag = make_parser().parse_args(words).parser.option("--ignore-transactions")
+    return ["--ignore-transactions"] if has_flag and play.stage.scene.permissions == REQUIRED else []
+
+
+def _tell_consumers(play, command):
+    if command.is_accepted:
+        play.consumers.previewed(command)
+    for mirror in command.accepted if command.name in (UNDO, "mirror truncate-and-restore") else ():
+        play.consumers.resumed(mirror, was_drill=command.name == UNDO and _runs_at_source(play, mirror))
+
+
+def _runs_at_source(play, mirror):
+    """Return whether the link copies offsets that the group has on all partitions of the source of a mirror topic."""
+    snapshot = play.snapshot
+    if not snapshot.selects_group or mirror.source not in snapshot.logs:
+        return False
+    offsets = groups.offsets(play.stage.clusters[mirror.source.side].bootstrap_servers, GROUP)
+    return all((mirror.source.name, index) in offsets for index in snapshot.logs[mirror.source].ends)
 
 
 @contextmanager
@@ -118,7 +149,7 @@ def _disturbed(play, words, command):
     def later(*arguments):
         if play.meanwhile:
             play.disturb(words)
-            command.was_disturbed, command.before = True, play.scene
+            command.was_disturbed, command.before = True, play.snapshot
         return carry_out(*arguments)
 
     with patch.object(waiting, "carry_out", later):
@@ -156,22 +187,22 @@ def _dry_run(play, words, command):
 
 def _seconds(play, command):
     """Return for how long the operator waits for a command."""
-    scene = command.before
+    snapshot = command.before
     is_patient = (getattr(command.options, "quiet_for", 0) or 0) >= rest.LONG_WAIT_MS
     if command.name == "mirror failover":
-        is_blocked = not scene.is_connected and any(mirror.place.side != LOCAL for mirror in command.named)
+        is_blocked = not snapshot.is_connected and any(mirror.place.side != LOCAL for mirror in command.named)
     elif command.name in ("mirror truncate-and-restore", "mirror repair", UNDO):
-        is_blocked = not scene.is_connected
+        is_blocked = not snapshot.is_connected
     else:
-        is_blocked = not scene.is_connected or any(rest.may_wait(scene, mirror) for mirror in command.named)
+        is_blocked = not snapshot.is_connected or any(rest.may_wait(snapshot, mirror) for mirror in command.named)
     return _GLANCE_SECONDS if is_patient or is_blocked else play.max_wait
 
 
 def _compare(dry, command):
     """Check that a command is accepted if its preview says so, and otherwise not."""
-    scene = command.before
-    is_calm = scene.is_connected and not any(
-        mirror.is_pending or not scene.has_source(mirror) for mirror in scene.mirrors.values()
+    snapshot = command.before
+    is_calm = snapshot.is_connected and not any(
+        mirror.is_pending or not snapshot.has_source(mirror) for mirror in snapshot.mirrors.values()
     )
     if dry.code == 0 and not _goes_on(command.printed) and is_calm and command.name != "mirror resume":
         raise Violation(3, "the preview allows what fails", f"{command.printed.stdout}{command.printed.stderr}")
@@ -195,15 +226,17 @@ def _of_delete(command, mirror, copies):
         )  # A detach replaces a deletion that still waits.
 
 
-def _moves(command, copy, other):
-    copy.movable |= copy.had
-    if command.options.discard:
-        copy.excused |= copy.had - command.before.records(other)
+def _discards(command, copies, own, other):
+    """Let `--discard` give up what the other topic lacks. Its retention may have deleted more since the last snapshot."""
+    is_only_saved = getattr(command.options, "save_to", None) and "cannot be set aside" in command.text
+    if command.options.discard or is_only_saved:  # The files are checked as an effect of the command.
+        copies[own].excused |= copies[own].had - (command.before.records(other) - copies[other].ended)
 
 
 def _of_rebuild(command, mirror, copies):
     if "will be deleted with its data" in command.text:
-        _moves(command, copies[mirror.place], mirror.source)
+        copies[mirror.place].movable |= copies[mirror.place].had
+        _discards(command, copies, mirror.place, mirror.source)
 
 
 def _of_restore(command, mirror, copies):
@@ -211,9 +244,8 @@ def _of_restore(command, mirror, copies):
         return
     own, other = (mirror.source, mirror.place) if command.name.endswith("restore") else (mirror.place, mirror.source)
     if " deleted on the " in command.text or "The mirror loses all records" in command.text:
-        _moves(command, copies[own], other)
-    elif command.options.discard:
-        copies[own].excused |= copies[own].had - command.before.records(other)
+        copies[own].movable |= copies[own].had
+    _discards(command, copies, own, other)
 
 
 def _of_update(command, mirror, copies):

@@ -9,8 +9,8 @@ deletes or trims the topic, or if the topic begins to follow a source that has d
 import time
 from dataclasses import dataclass, field
 
-from tests.operators.scene import Violation
 from tests.operators.settings import RETENTION, Choices
+from tests.operators.snapshot import Violation
 
 
 @dataclass
@@ -71,13 +71,13 @@ class Ledger:
         if copy.choices.role == "mirror":
             copy.foreign.update(records)
 
-    def trimmed(self, place, starts, scene):
+    def trimmed(self, place, starts, snapshot):
         """Note that an owner has deleted the records below some offsets."""
         copy = self.copies[place]
         records = {record for record in copy.had if record.offset < starts[record.partition]} - copy.deleted
         copy.ended |= records
         copy.deleted |= records
-        for mirror in scene.mirrors.values():
+        for mirror in snapshot.mirrors.values():
             if mirror.source == place and self.copies[mirror.place].choices.follows:
                 self.copies[mirror.place].excused |= records
 
@@ -86,14 +86,14 @@ class Ledger:
         copy = self.copies[place]
         copy.id, copy.had, copy.ended, copy.deleted, copy.excused, copy.movable = "", *(set() for _ in range(5))
 
-    def update(self, scene):
-        """Take a scene into account.
+    def update(self, snapshot):
+        """Take a snapshot into account.
 
         Raises:
             Violation: A topic has lost a record without a reason.
         """
-        self._assign_roles(scene)
-        sources = {mirror.place: mirror.source for mirror in scene.mirrors.values()}
+        self._assign_roles(snapshot)
+        sources = {mirror.place: mirror.source for mirror in snapshot.mirrors.values()}
         for copy in self.copies.values():
             if (limit := copy.choices.shortest_ms) is not None:
                 old = {record for record in copy.had if 0 <= record.timestamp < time.time() * 1000 - limit}
@@ -102,25 +102,25 @@ class Ledger:
                 copy.ended |= old | {one for one in copy.had if one.timestamp < 0 and one.partition in expiring}
         for place, copy in list(self.copies.items()):
             source = self.copies.get(sources.get(place))
-            copy.is_new &= place.side == scene.active_side
+            copy.is_new &= place.side == snapshot.active_side
             if source is not None and copy.choices.follows:
                 copy.excused |= source.ended - source.deleted
                 copy.movable |= source.deleted
-            if place.side in scene.running:
-                self._check(place, copy, source, scene)
+            if place.side in snapshot.running:
+                self._check(place, copy, source, snapshot)
 
-    def _assign_roles(self, scene):
-        for place in scene.logs.keys() - self.copies.keys():
+    def _assign_roles(self, snapshot):
+        for place in snapshot.logs.keys() - self.copies.keys():
             self.copies[place] = Copy(Choices(place.side))
-        include = scene.link.topic_config_sync if scene.link else None
+        include = snapshot.link.topic_config_sync if snapshot.link else None
         include = () if include is None or include.include_is_default else include.include
         alone = set(self.copies)
-        for mirror in scene.mirrors.values():
+        for mirror in snapshot.mirrors.values():
             alone -= {mirror.source, mirror.place}
             self.copies[mirror.source].is_new = False
             source = self.copies[mirror.source].choices
             choices = self.copies.setdefault(mirror.place, Copy(Choices(mirror.place.side))).choices
-            is_blocked = mirror.is_stopped and mirror.message.producers_blocked and scene.has_source(mirror)
+            is_blocked = mirror.is_stopped and mirror.message.producers_blocked and snapshot.has_source(mirror)
             source.be_normal(is_orderly=mirror.state != "PENDING_SETUP_FOR_RESTORE", is_blocked=is_blocked)
             if mirror.is_stopped:
                 choices.be_normal(is_orderly=mirror.stop != "FAILOVER")
@@ -129,28 +129,30 @@ class Ledger:
         for place in alone:
             self.copies[place].choices.be_alone()
 
-    def _check(self, place, copy, source, scene):
-        log, present = scene.logs.get(place), scene.records(place)
+    def _check(self, place, copy, source, snapshot):
+        log, present = snapshot.logs.get(place), snapshot.records(place)
         lost = copy.had - present - copy.ended - copy.excused
         if copy.choices.is_compacted:
             known = copy.had | present | (source.had if source else set())
             newest = {(record.partition, record.key): record.offset for record in sorted(known)}
             lost = {record for record in lost if newest[record.partition, record.key] == record.offset}
         if unmovable := lost - copy.movable:
-            nowhere = unmovable.difference(*(other.records for other in scene.logs.values()))
+            nowhere = unmovable.difference(*(other.records for other in snapshot.logs.values()))
             detail = f"{place} has lost {_offsets(unmovable)}; {len(nowhere)} of them are on no cluster"
             raise Violation(1, "records are lost", detail)
-        self._require_copies(place, {record for record in lost if not _has_expired(copy, record)}, scene)
+        self._require_copies(place, {record for record in lost if not _has_expired(copy, record)}, snapshot)
         copy.had -= lost
         if copy.id and (log is None or log.id != copy.id):
             copy = self.copies[place] = Copy(Choices(place.side) if copy.is_doomed else copy.choices)
         copy.id = log.id if log else ""
         copy.had |= present & self.acknowledged.keys()
 
-    def _require_copies(self, place, moved, scene):
+    def _require_copies(self, place, moved, snapshot):
         # A cluster that is down still has its records.
-        others = (copy.had for other, copy in self.copies.items() if other != place and other.side not in scene.running)
-        self._only_aside |= (alone := moved.difference(*(log.records for log in scene.logs.values()), *others))
+        others = (
+            copy.had for other, copy in self.copies.items() if other != place and other.side not in snapshot.running
+        )
+        self._only_aside |= (alone := moved.difference(*(log.records for log in snapshot.logs.values()), *others))
         if alone and (missing := alone - self._read_set_aside()):
             raise Violation(1, "last copies are lost", f"{place} has lost {_offsets(missing)}, which are not set aside")
 

@@ -17,6 +17,7 @@ from tests.support.waiting import wait_until
 
 _TOPIC = 2  # Kafka's type of resource.
 _EARLIEST = -2
+_OF_TOPIC = 1  # Kafka's source of a setting that was set for the topic.
 _MAX_BYTES = 16 << 20  # More than any play writes, so that one fetch returns a whole partition.
 
 
@@ -30,10 +31,14 @@ class Record(NamedTuple):
 
 @dataclass
 class Log:
-    """Topic on one cluster. `starts` and `ends` are by partition, and `records` are the committed ones."""
+    """Topic on one cluster. `starts` and `ends` are by partition, and `records` are the committed ones.
+
+    `explicit` are those of its `settings` that do not come from a default.
+    """
 
     id: str
     settings: dict[str, str] = field(default_factory=dict)
+    explicit: dict[str, str] = field(default_factory=dict)
     starts: dict[int, int] = field(default_factory=dict)
     ends: dict[int, int] = field(default_factory=dict)
     records: set[Record] = field(default_factory=set)
@@ -55,7 +60,9 @@ def _read(broker):
     ]
     for result in send(broker, DescribeConfigsRequest(resources=tuple(asked))).results:
         assert not result.error_code, result
-        logs[result.resource_name].settings = {entry.name: entry.value for entry in result.configs}
+        log = logs[result.resource_name]
+        log.settings = {entry.name: entry.value for entry in result.configs}
+        log.explicit = {entry.name: entry.value for entry in result.configs if entry.config_source == _OF_TOPIC}
     _read_starts(broker, logs, {name: count for name, (_, count) in found.items()})
     _read_records(broker, logs)
     assert _topics(broker) == found

@@ -21,15 +21,15 @@ def is_possible(option, move):
     return True
 
 
-def holding(scene, mirrors):
-    """Return the options that are true in a scene, for the link or for one of some mirror topics."""
-    if scene.link is None:
+def holding(snapshot, mirrors):
+    """Return the options that are true in a snapshot, for the link or for one of some mirror topics."""
+    if snapshot.link is None:
         return set()
     return {
         name
         for name, option in OPTIONS.items()
         for mirror in (mirrors if option.level in _OF_MIRRORS or name in _NEEDS_A_MIRROR else [None])
-        if option.holds(scene, mirror)
+        if option.holds(snapshot, mirror)
     }
 
 
@@ -60,14 +60,14 @@ class Pairs:
         words = line.split()
         move = max((move for move in repertoire.moves() if self._is_move(move, command, words)), key=len)
         if move.endswith(("create", "adopt")) and command.is_accepted and move != "route create":
-            scene = play.scene
-            mirrors = [mirror for name, mirror in scene.mirrors.items() if name not in play.before.mirrors]
+            snapshot = play.snapshot
+            mirrors = [mirror for name, mirror in snapshot.mirrors.items() if name not in play.before.mirrors]
         else:
-            scene = play.before
-            mirrors = command.named if move.startswith("mirror") else scene.mirrors.values()
-        options = {option for option in holding(scene, mirrors) if OPTIONS[option].is_obstacle}
+            snapshot = play.before
+            mirrors = command.named if move.startswith("mirror") else snapshot.mirrors.values()
+        options = {option for option in holding(snapshot, mirrors) if OPTIONS[option].is_obstacle}
         if command.has_effect:
-            options |= holding(scene, command.accepted or mirrors)
+            options |= holding(snapshot, command.accepted or mirrors)
             self.missing -= {(f"its flag {word}", command.name) for word in words}
         self.missing -= {(option, move) for option in options}
 

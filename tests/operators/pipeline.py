@@ -1,6 +1,6 @@
 """Apply an unchanged Terraform configuration, as a pipeline does. A pipeline reads no warnings."""
 
-from tests.operators.scene import Violation
+from tests.operators.snapshot import Violation
 
 
 def apply(play):
@@ -11,7 +11,7 @@ def apply(play):
     Raises:
         Violation: It has undone a disaster recovery, or has not done what its plan said.
     """
-    terraform, before = play.stage.terraform, play.scene
+    terraform, before = play.stage.terraform, play.snapshot
     if terraform is None:
         return False
     applied = terraform.apply(check=False)

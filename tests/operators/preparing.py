@@ -1,6 +1,6 @@
-"""Steps that bring a play into a state. Each generator sees the scene that its previous step has left."""
+"""Steps that bring a play into a state. Each generator sees the snapshot that its previous step has left."""
 
-from tests.operators.scene import LINK, LOCAL, REMOTE, ROUTE
+from tests.operators.snapshot import LINK, LOCAL, REMOTE, ROUTE
 
 
 class Preparer:
@@ -10,11 +10,11 @@ class Preparer:
         self._play = play
 
     @property
-    def _scene(self):
-        return self._play.scene
+    def _snapshot(self):
+        return self._play.snapshot
 
     def _mirror(self, name):
-        return self._scene.mirrors.get(name)
+        return self._snapshot.mirrors.get(name)
 
     def meet(self, need, name):
         """Yield steps after which the mirror topic of this name has a need of `repertoire.NEEDS`."""
@@ -23,11 +23,11 @@ class Preparer:
 
     def remove_obstacles(self, *, but=""):
         """Yield steps after which the link works again."""
-        if REMOTE not in self._scene.running:
+        if REMOTE not in self._snapshot.running:
             yield "start remote"
-        if self._scene.is_cut and but != "network is cut":
+        if self._snapshot.is_cut and but != "network is cut":
             yield "mend network"
-        if self._scene.link.paused and but != "cluster.link.paused":
+        if self._snapshot.link.paused and but != "cluster.link.paused":
             yield f"clusterlink link resume {LINK}"
 
     def _nothing(self, _):
@@ -36,7 +36,9 @@ class Preparer:
     def _copying(self, name):
         if self._mirror(name).is_pending:
             yield f"clusterlink mirror promote {name} --cancel"
-        if self._mirror(name).is_stopped:
+        if self._mirror(name).is_stopped and self._snapshot.link.topic_prefix:
+            yield f"clusterlink failover {LINK} --undo --yes"
+        elif self._mirror(name).is_stopped:
             yield from self._bidirectional()
             yield f"clusterlink mirror truncate-and-restore {name} --yes"
         if self._mirror(name).message.paused:
@@ -45,7 +47,7 @@ class Preparer:
             yield f"clusterlink mirror rebuild {name} --yes"
 
     def _bidirectional(self):
-        if self._scene.properties["link.mode"] != "BIDIRECTIONAL" and not self._scene.link.topic_prefix:
+        if self._snapshot.properties["link.mode"] != "BIDIRECTIONAL" and not self._snapshot.link.topic_prefix:
             yield f"clusterlink link update {LINK} --mode BIDIRECTIONAL"
 
     def _reversible(self, name):
@@ -93,7 +95,7 @@ class Preparer:
 
     def _all_stopped(self, name):
         yield from self._no_route(name)
-        if not all(mirror.is_stopped for mirror in self._scene.mirrors.values()):
+        if not all(mirror.is_stopped for mirror in self._snapshot.mirrors.values()):
             yield f"clusterlink mirror failover --link {LINK} --all --yes"
 
     def _paused_link(self, name):
@@ -105,14 +107,14 @@ class Preparer:
 
     def _route(self, name):
         yield from self._reversible(name)
-        if self._scene.route is None:
+        if self._snapshot.route is None:
             yield f"clusterlink route create {ROUTE} --link {LINK} --advertise $GATEWAY --topic {name}"
 
     def _gateway(self, name):
-        route, mirror = self._scene.route, self._mirror(name)
+        route, mirror = self._snapshot.route, self._mirror(name)
         if route and list(route.topics) != [name]:
             yield from self.end_route()
-        if self._scene.route is None and mirror.is_reversed:  # The clients of a new route are on the remote cluster.
+        if self._snapshot.route is None and mirror.is_reversed:  # The clients of a new route are on the remote cluster.
             yield from self._reversible(name)
             if self._mirror(name).is_reversed:
                 yield f"clusterlink mirror reverse-and-start {name}"
@@ -126,7 +128,7 @@ class Preparer:
     def end_route(self):
         if self._play.stage.has_gateway:
             yield "stop gateway"
-        if self._scene.route:
+        if self._snapshot.route:
             yield f"clusterlink route delete {ROUTE}"
 
     # Circumstances, as `repertoire.OPTIONS` names them.
@@ -142,11 +144,11 @@ class Preparer:
 
     def serve_route(self, name):
         yield from self._route(name)
-        if self._scene.route and not self._play.stage.has_gateway:
+        if self._snapshot.route and not self._play.stage.has_gateway:
             yield "start gateway"
 
     def pause_link(self, _):
-        if not self._scene.link.paused:
+        if not self._snapshot.link.paused:
             yield f"clusterlink link pause {LINK}"
 
     def cut_network(self, name):

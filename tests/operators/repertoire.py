@@ -2,14 +2,16 @@
 
 import argparse
 import functools
+import json
 from collections.abc import Callable
 from typing import NamedTuple
 
 from clusterlink_engine.cli.main import make_parser
 from clusterlink_engine.cli.shared.parser import GLOBAL
-from clusterlink_engine.model.properties import PROPERTIES
+from clusterlink_engine.model.properties import PROPERTIES, Property
 from tests.operators.events import DAY_MS
-from tests.operators.scene import GROUP_FILTERS, LINK, TOPIC_FILTERS
+from tests.operators.scenes import REQUIRED, SAME_NAMES, TWO_SITES
+from tests.operators.snapshot import GROUP_FILTERS, LINK, TOPIC_FILTERS
 
 PREFIX, START = "cluster.link.prefix", "mirror.start.offset.spec"
 TERRAFORM = "terraform apply"
@@ -27,8 +29,8 @@ COMMANDS_LEFT_OUT = {
     **dict.fromkeys(("link list", "link describe", "link check", "link readiness", "link task list"), _READS),
     **dict.fromkeys(("link group list", "link configuration list", "set-aside list", "set-aside save"), _READS),
     **dict.fromkeys(("token new", "state-key new", "connect", "convert", "demo", "completion", "help"), _NO_ENGINE),
-    **dict.fromkeys(("failback", "cancel"), "only takes the steps of commands that are played"),
-    "replay": "appends records as an application does; see `test_replay`",
+    "cancel": "only takes the steps of commands that are played",
+    **dict.fromkeys(("failback", "replay"), "is pasted from a screen at the end; see `next_steps`"),
     "set-aside drop": "changes no topic of a user; see `test_last_copies`",
     **dict.fromkeys(("serve", "gateway serve"), "is started by the stage"),
 }
@@ -49,7 +51,8 @@ ATTRIBUTES_LEFT_OUT = {
     "deletion.protection": "only refuses commands; see `test_saved_plans`",
     "mirror.topic.retention.ms": "is the default of --retention, which is played",
     "bootstrap.servers": "is --remote-bootstrap-server",
-    **dict.fromkeys(("security.protocol", "sasl.", "ssl.", "https.", "aws.", "proxy.", "connect"), _LOGIN),
+    **dict.fromkeys(("security.protocol", "sasl.", "ssl.", "https.", "aws.", "proxy."), _LOGIN),
+    "connect": "belongs to the scene",
 }
 """Attributes of a link by the beginning of their names."""
 
@@ -84,7 +87,7 @@ STEERED_FLAGS = (
     "--cancel",
     "--undo",
 )
-"""Flags that the author of a play sets according to the scene."""
+"""Flags that the author of a play sets according to the snapshot."""
 
 
 def all_commands(parser=None, words=()):
@@ -104,7 +107,7 @@ def commands():
             action.option_strings[0]: action
             for action in parser._actions
             if action.option_strings and action.dest not in (*GLOBAL, "help") and action.help != argparse.SUPPRESS
-            if (name, action.dest) != (UNDO, "skip_offsets")
+            if (name, action.dest) not in ((UNDO, "skip_offsets"), (UNDO, "drill"))
         }
         for name, parser in all_commands().items()
         if name not in COMMANDS_LEFT_OUT
@@ -153,7 +156,7 @@ class Option(NamedTuple):
         level: What brings it about: "link" for arguments of `link create` or `link update`, "topic" for words of
             `create`, "mirror" for arguments of `mirror create`, and "steps" for a method of the author.
         words: These arguments or words, or the name of the method.
-        holds: Whether it is true in a scene, for a mirror topic.
+        holds: Whether it is true in a snapshot, for a mirror topic.
         is_obstacle: Whether it is a reason to refuse moves. Then a refusal counts as playing the pair.
         is_fixed: Whether only `link create` can set it.
     """
@@ -170,30 +173,50 @@ def _property(name, value, *more, **traits):
         [f"--config '{name}={value}'" if " " in value or "{" in value else f"--config {name}={value}", *more]
     )
     return Option(
-        "link", words, lambda scene, _: set(scene.properties[name].split(",")) == set(value.split(",")), **traits
+        "link", words, lambda snapshot, _: set(snapshot.properties[name].split(",")) == set(value.split(",")), **traits
     )
 
 
 def _enabled(name, words):
-    return Option("link", words, lambda scene, _: scene.properties[name] not in ("", "false"))
+    return Option("link", words, lambda snapshot, _: snapshot.properties[name] not in ("", "false"))
 
 
 def _setting(name, value, *more):
-    def holds(scene, mirror):
-        return mirror.source in scene.logs and scene.logs[mirror.source].settings[name] == value
+    def holds(snapshot, mirror):
+        return mirror.source in snapshot.logs and snapshot.logs[mirror.source].settings[name] == value
 
     return Option("topic", " ".join([f"{name}={value}", *more]), holds)
 
 
 def _of_log(words, holds, level="topic"):
-    return Option(level, words, lambda scene, mirror: mirror.source in scene.logs and holds(scene.logs[mirror.source]))
+    return Option(
+        level, words, lambda snapshot, mirror: mirror.source in snapshot.logs and holds(snapshot.logs[mirror.source])
+    )
 
 
+def _has_filter(name, pattern_type):
+    return lambda snapshot, _: f'"{pattern_type}"' in snapshot.properties[name]
+
+
+def _filters(name, pattern_type, pattern):
+    """Return the option of a link that selects the usual topics or groups with another type of pattern."""
+    entry = {"name": pattern, "patternType": pattern_type, "filterType": "INCLUDE"}
+    key, enable = ("topicFilters", _MIRRORS_TOPICS) if name == TOPIC_FILTERS else ("groupFilters", _SYNCS_GROUPS)
+    words = f"--config {enable}=true --config '{name}={json.dumps({key: [entry]}, separators=(',', ':'))}'"
+    return Option("link", words, _has_filter(name, pattern_type))
+
+
+def _is_recreated(snapshot, mirror):
+    return mirror.source in snapshot.logs and not snapshot.has_source(mirror) and not snapshot.is_built_again
+
+
+_MIRRORS_TOPICS, _SYNCS_GROUPS = "auto.create.mirror.topics.enable", "consumer.offset.sync.enable"
 _TOPICS = "--include-topics 'shop-*' --exclude-topics shop-tmp"
 _GROUPS = "--include-groups 'app-*' --exclude-groups app-2"
+FILTER_FLAGS = {TOPIC_FILTERS: _TOPICS, GROUP_FILTERS: _GROUPS}
 _ACLS = """--config acl.sync.enable=true --config 'acl.filters={"aclFilters":[{"resourceFilter":{"resourceType":"TOPIC"}}]}'"""
 
-ALWAYS = ("topic.config.sync.ms", "metadata.max.age.ms")
+ALWAYS = ("topic.config.sync.ms", "metadata.max.age.ms", "consumer.offset.sync.ms")
 """Options of every link, because they make steps shorter."""
 
 # Each other property is played with twice its default.
@@ -204,7 +227,9 @@ OPTIONS = {
     **{
         name: _property(name, str(_PROPERTY_VALUES.get(name, min(max(2 * entry.default, 1), entry.maximum))))
         for name, entry in PROPERTIES.items()
+        if isinstance(entry, Property)
     },
+    "client.rack": _property("client.rack", "zone-a"),
     "topic.config.sync.ms": _property("topic.config.sync.ms", "1000"),
     "topic.config.sync.include": _property("topic.config.sync.include", "segment.ms,compression.type"),
     f"{START}=latest": _property(START, "latest", is_fixed=True),
@@ -218,6 +243,8 @@ OPTIONS = {
     TOPIC_FILTERS: _enabled(TOPIC_FILTERS, _TOPICS),
     "consumer.offset.sync.enable": _enabled("consumer.offset.sync.enable", _GROUPS),
     GROUP_FILTERS: _enabled(GROUP_FILTERS, _GROUPS),
+    f"{TOPIC_FILTERS}=REGEX": _filters(TOPIC_FILTERS, "REGEX", "shop-[0-9]+"),
+    f"{GROUP_FILTERS}=REGEX": _filters(GROUP_FILTERS, "REGEX", "app-[0-9]+"),
     "consumer.offset.sync.ms": _property("consumer.offset.sync.ms", "1000"),
     "acl.sync.enable": _enabled("acl.sync.enable", _ACLS),
     "acl.filters": _enabled("acl.filters", _ACLS),
@@ -236,16 +263,26 @@ OPTIONS = {
     "automatic mirror topic": Option("mirror", "", lambda _, mirror: mirror.message.automatic),
     "reversed": Option("steps", "reverse", lambda _, mirror: mirror.is_reversed),
     "route": Option(
-        "steps", "serve_route", lambda scene, _: bool(scene.route and scene.route.gateways), is_obstacle=True
+        "steps", "serve_route", lambda snapshot, _: bool(snapshot.route and snapshot.route.gateways), is_obstacle=True
     ),
-    "cluster.link.paused": Option("steps", "pause_link", lambda scene, _: scene.link.paused, is_obstacle=True),
-    "network is cut": Option("steps", "cut_network", lambda scene, _: scene.is_cut, is_obstacle=True),
-    "remote is built again": Option("steps", "build_remote", lambda scene, _: scene.is_built_again, is_obstacle=True),
-    "source is re-created": Option(
-        "steps",
-        "recreate_source",
-        lambda scene, mirror: mirror.source in scene.logs and not scene.has_source(mirror) and not scene.is_built_again,
-        is_obstacle=True,
+    "cluster.link.paused": Option("steps", "pause_link", lambda snapshot, _: snapshot.link.paused, is_obstacle=True),
+    "network is cut": Option("steps", "cut_network", lambda snapshot, _: snapshot.is_cut, is_obstacle=True),
+    "remote is built again": Option(
+        "steps", "build_remote", lambda snapshot, _: snapshot.is_built_again, is_obstacle=True
     ),
+    "source is re-created": Option("steps", "recreate_source", _is_recreated, is_obstacle=True),
 }
 """Options of links and mirror topics, kinds of topics, and circumstances. A link's are named as its properties."""
+
+
+def fits(scene, words):
+    """Return whether a scene allows an option or a move, given as its words."""
+    not_with_prefix = ["link.mode", "--mode", "acl."]
+    excluded = [PREFIX] if scene.layout == SAME_NAMES else not_with_prefix
+    if scene.layout == TWO_SITES:
+        excluded += ["-groups", GROUP_FILTERS, "consumer.group.prefix"]  # The scene has the group filters.
+    if scene.has_login:
+        excluded.append("--include-groups '*'")  # The link has no permission on the other team's group.
+    if scene.permissions == REQUIRED:
+        excluded += ["acl.", "route", "switchover"]  # They need permissions that are optional for the other features.
+    return not any(word in words for word in excluded)

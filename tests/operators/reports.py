@@ -1,61 +1,63 @@
 """Invariant 5: what an operator sees before a decision is true."""
 
 from clusterlink_proto import v1
-from tests.operators.scene import LINK, REMOTE, Violation
+from tests.operators.snapshot import LINK, REMOTE, Violation
 from tests.support.waiting import MAX_WAIT
 
 
-def preview(engine, scene):
+def preview(engine, snapshot):
     """Return the results of the preview of a failover."""
     request = v1.ChangeMirrorTopicsRequest(
-        action=v1.MIRROR_TOPIC_ACTION_FAILOVER, names=list(scene.mirrors), validate_only=True
+        action=v1.MIRROR_TOPIC_ACTION_FAILOVER, names=list(snapshot.mirrors), validate_only=True
     )
-    return engine.mirror_topics.ChangeMirrorTopics(request, timeout=MAX_WAIT).results if scene.mirrors else []
+    return engine.mirror_topics.ChangeMirrorTopics(request, timeout=MAX_WAIT).results if snapshot.mirrors else []
 
 
-def understated_loss(results, scene, ledger):
+def understated_loss(results, snapshot, ledger):
     """Yield where a preview is below the ledger's loss at the time that it names, unless it says that it does not know.
 
-    The scene must be newer than the preview, because records are copied meanwhile.
+    The snapshot must be newer than the preview, because records are copied meanwhile.
     """
     for result in results:
-        mirror, lag = scene.mirrors.get(result.name), result.mirror_topic.lag
-        if mirror is None or result.reason or lag.unknown_partitions or mirror.place not in scene.logs:
+        mirror, lag = snapshot.mirrors.get(result.name), result.mirror_topic.lag
+        if mirror is None or result.reason or lag.unknown_partitions or mirror.place not in snapshot.logs:
             continue
         source, copy = ledger.copies[mirror.source], ledger.copies[mirror.place]
         if (source.id, copy.id) != (result.mirror_topic.source_topic_id, result.mirror_topic.topic_id):
             continue
-        present = scene.records(mirror.source) if mirror.source in scene.logs else source.had - source.ended
+        present = snapshot.records(mirror.source) if mirror.source in snapshot.logs else source.had - source.ended
         lost = {
             record for record in present - copy.had if ledger.acknowledged.get(record, 0) < lag.as_of.ToMilliseconds()
         }
         # `false_facts` counts those below its log start.
-        lost = {record for record in lost if record.offset >= scene.logs[mirror.place].starts.get(record.partition, 0)}
+        lost = {
+            record for record in lost if record.offset >= snapshot.logs[mirror.place].starts.get(record.partition, 0)
+        }
         if len(lost) > lag.records + lag.diverged:
             yield Violation(5, "a preview understates the loss", f"{mirror} lacks {sorted(lost)}, not {lag.records}")
 
 
-def false_health(engine, scene, ledger):
+def false_health(engine, snapshot, ledger):
     """Yield the selected topics that are not being copied although `status` has no problem."""
-    if scene.link is None or engine.status().problem_count:
+    if snapshot.link is None or engine.status().problem_count:
         return
     copied = {
         place
-        for mirror in scene.mirrors.values()
+        for mirror in snapshot.mirrors.values()
         if mirror.is_copying or mirror.is_pending
         for place in (mirror.source, mirror.place)
     }
-    for place in scene.logs.keys() - copied:
-        if place.side == REMOTE and scene.selects(place.name) and place.name not in ledger.detached:
+    for place in snapshot.logs.keys() - copied:
+        if place.side == REMOTE and snapshot.selects(place.name) and place.name not in ledger.detached:
             yield Violation(5, "healthy although a topic is not copied", place)
 
 
-def false_facts(scene):
+def false_facts(snapshot):
     """Yield where the engine's description of a mirror topic differs from what both clusters show."""
-    for mirror in scene.mirrors.values():
-        if not (scene.is_connected and scene.has_source(mirror) and mirror.place in scene.logs):
+    for mirror in snapshot.mirrors.values():
+        if not (snapshot.is_connected and snapshot.has_source(mirror) and mirror.place in snapshot.logs):
             continue
-        source, copy, said = scene.logs[mirror.source], scene.logs[mirror.place], mirror.message
+        source, copy, said = snapshot.logs[mirror.source], snapshot.logs[mirror.place], mirror.message
         older = sum(max(start - source.starts.get(index, start), 0) for index, start in copy.starts.items())
         if mirror.is_copying and said.lag.left_out != older:
             yield Violation(5, "older records are miscounted", f"{mirror} lacks {older}, not {said.lag.left_out}")
@@ -71,16 +73,16 @@ def is_ready(engine):
     )
 
 
-def first_copies(scene, ledger):
+def first_copies(snapshot, ledger):
     """Return the working mirror topics that lack records from before they began to copy."""
 
     def lacks_some(mirror):
-        starts, since = scene.logs[mirror.place].starts, mirror.message.state_since.ToMilliseconds()
-        lacking = mirror.outside_ranges(scene.records(mirror.source) - ledger.copies[mirror.place].had)
+        starts, since = snapshot.logs[mirror.place].starts, mirror.message.state_since.ToMilliseconds()
+        lacking = mirror.outside_ranges(snapshot.records(mirror.source) - ledger.copies[mirror.place].had)
         return any(
             each.offset >= starts.get(each.partition, 0) and ledger.acknowledged.get(each, 0) < since
             for each in lacking
         )
 
-    working = (mirror for mirror in scene.mirrors.values() if mirror.is_copying and mirror.place in scene.logs)
-    return [mirror for mirror in working if scene.has_source(mirror) and lacks_some(mirror)]
+    working = (mirror for mirror in snapshot.mirrors.values() if mirror.is_copying and mirror.place in snapshot.logs)
+    return [mirror for mirror in working if snapshot.has_source(mirror) and lacks_some(mirror)]

@@ -1,74 +1,83 @@
 """State that the engine has to reach by itself after each step. What is missing at the deadline is a violation."""
 
 from clusterlink_proto import v1
-from tests.operators.scene import LOCAL, REMOTE, Violation
+from tests.operators.snapshot import LOCAL, REMOTE, Violation
 
 LONG_WAIT_MS = 3_600_000
 """Value of `--quiet-for` with which a promote or reverse waits until it is cancelled."""
 
 
-def may_wait(scene, mirror):
+def may_wait(snapshot, mirror):
     """Return whether an operation of a mirror topic has a reason not to end."""
     if mirror.stop == "FAILOVER" and mirror.place.side == LOCAL:
         return False
-    if not scene.is_connected:
+    if not snapshot.is_connected:
         return True
     if mirror.state in ("CREATING", "PENDING_SETUP_FOR_RESTORE"):
-        return mirror.source not in scene.logs or mirror.message.paused
+        return mirror.source not in snapshot.logs or mirror.message.paused
     is_patient = mirror.message.stop_options.quiet_for_ms >= LONG_WAIT_MS and mirror.stop != "FAILOVER"
     if mirror.stop not in ("", "FAILOVER") and (
-        "has not passed" in mirror.message.state_detail or _is_ahead(scene, mirror)
+        "has not passed" in mirror.message.state_detail or _is_ahead(snapshot, mirror)
     ):
         return True
-    return is_patient or (mirror.stop != "FAILOVER" and not scene.has_source(mirror))
+    return is_patient or (mirror.stop != "FAILOVER" and not snapshot.has_source(mirror))
 
 
-def _is_ahead(scene, mirror):
+def _is_ahead(snapshot, mirror):
     """Return whether a mirror has continued behind the end of its source."""
-    source, log = scene.logs.get(mirror.source), scene.logs.get(mirror.place)
+    source, log = snapshot.logs.get(mirror.source), snapshot.logs.get(mirror.place)
     return bool(source and log) and any(end > source.ends.get(index, end) for index, end in log.ends.items())
 
 
-def unrest(scene, ledger):
+def unrest(snapshot, ledger):
     """Yield everything that the engine still has to do."""
-    if scene.is_connected and scene.link.state != v1.LINK_STATE_ACTIVE:
-        yield Violation(4, "the link does not recover", scene.link.error_message)
-    meets_another = scene.is_built_again and not (scene.is_cut or scene.link.paused) and REMOTE in scene.running
-    if meets_another and scene.link.state != v1.LINK_STATE_FAILED:
-        yield Violation(4, "another cluster is not noticed", v1.LinkState.Name(scene.link.state))
+    if snapshot.is_connected and snapshot.link.state != v1.LINK_STATE_ACTIVE:
+        yield Violation(4, "the link does not recover", snapshot.link.error_message)
+    if snapshot.link and snapshot.link.remote_cluster.cluster_id == snapshot.local_id:
+        yield Violation(1, "a topic can mirror itself", "the link has accepted the local cluster as its remote one")
+    meets_another = (
+        snapshot.is_built_again and not (snapshot.is_cut or snapshot.link.paused) and REMOTE in snapshot.running
+    )
+    if meets_another and snapshot.link.state != v1.LINK_STATE_FAILED:
+        yield Violation(4, "another cluster is not noticed", v1.LinkState.Name(snapshot.link.state))
     changing = set()
-    for mirror in scene.mirrors.values():
-        yield from _of_mirror(scene, mirror, ledger)
-        if mirror.is_pending or (mirror.is_stopped and not scene.is_connected and mirror.stop != "FAILOVER"):
+    for mirror in snapshot.mirrors.values():
+        yield from _of_mirror(snapshot, mirror, ledger)
+        if mirror.is_pending or (mirror.is_stopped and not snapshot.is_connected and mirror.stop != "FAILOVER"):
             changing |= {mirror.source, mirror.place}
-        elif not (scene.is_connected or mirror.place.side == LOCAL) or _may_be_blocked(scene, mirror):
+        elif not (snapshot.is_connected or mirror.place.side == LOCAL) or _may_be_blocked(snapshot, mirror):
             changing.add(mirror.place if mirror.is_reversed else mirror.source)
-    for place, log in scene.logs.items():
+    for place, log in snapshot.logs.items():
         choices = ledger.copies[place].choices
         if choices.role == "normal" and place not in changing:
             yield from choices.compare(place, log.settings)
-            yield from _invented(scene, place, ledger)
-    yield from _of_filters(scene, ledger)
+            yield from choices.compare_explicit(place, log.explicit)
+            yield from _invented(snapshot, place, ledger)
+    yield from _of_filters(snapshot, ledger)
 
 
-def _may_be_blocked(scene, mirror):
+def _may_be_blocked(snapshot, mirror):
     """Return whether the engine cannot yet take back the producer block of an operation that was given up."""
-    return not scene.is_connected and mirror.message.producers_blocked
+    return not snapshot.is_connected and mirror.message.producers_blocked
 
 
-def _of_mirror(scene, mirror, ledger):
-    if mirror.is_stopped or may_wait(scene, mirror):
-        if scene.is_connected and mirror.is_copying:
+def _of_mirror(snapshot, mirror, ledger):
+    if mirror.is_stopped or may_wait(snapshot, mirror):
+        if snapshot.is_connected and mirror.is_copying:
             yield Violation(4, "a lost source is not noticed", mirror)
-    elif mirror.is_copying and not mirror.is_pending and mirror.place in scene.logs:
-        yield from _differences(scene, mirror, ledger)
+    elif mirror.is_copying and not mirror.is_pending and mirror.place in snapshot.logs:
+        yield from _differences(snapshot, mirror, ledger)
     elif mirror.is_pending or mirror.state not in ("PAUSED", "FAILED"):
         yield Violation(4, f"{mirror.state} does not end", mirror)
 
 
-def _differences(scene, mirror, ledger):
+def _differences(snapshot, mirror, ledger):
     """Yield how a mirror that says that it copies differs from its source."""
-    source, log, choices = scene.logs[mirror.source], scene.logs[mirror.place], ledger.copies[mirror.place].choices
+    source, log, choices = (
+        snapshot.logs[mirror.source],
+        snapshot.logs[mirror.place],
+        ledger.copies[mirror.place].choices,
+    )
     # After a kept tail or a trim, the mirror waits at the end of it for its source.
     kept = {each.partition: each.end_offset for each in mirror.message.diverged_ranges}
     if {
@@ -85,18 +94,18 @@ def _differences(scene, mirror, ledger):
     elif choices.follows and any(log.starts[index] < start for index, start in source.starts.items()):
         yield Violation(2, "deletions are not followed", f"{mirror} starts at {log.starts}, not {source.starts}")
     yield from choices.compare(mirror.place, log.settings)
-    yield from _invented(scene, mirror.place, ledger)
+    yield from _invented(snapshot, mirror.place, ledger)
 
 
-def _invented(scene, place, ledger):
-    if invented := scene.records(place) - ledger.acknowledged.keys():
+def _invented(snapshot, place, ledger):
+    if invented := snapshot.records(place) - ledger.acknowledged.keys():
         yield Violation(1, "records are invented", f"{place} shows {sorted(invented)[:3]}")
 
 
-def _of_filters(scene, ledger):
+def _of_filters(snapshot, ledger):
     """Yield the new topics of the active side that the link should mirror automatically."""
-    if not scene.is_connected or any(mirror.is_stopped for mirror in scene.mirrors.values()):
+    if not snapshot.is_connected or any(mirror.is_stopped for mirror in snapshot.mirrors.values()):
         return
-    for place in scene.unmirrored(scene.active_side):
-        if scene.selects(place.name) and ledger.copies[place].is_new:
+    for place in snapshot.unmirrored(snapshot.active_side):
+        if snapshot.selects(place.name) and ledger.copies[place].is_new:
             yield Violation(3, "a new topic stays behind", f"{place} matches the filters, and is not mirrored")

@@ -1,4 +1,4 @@
-"""Operators and accidents on real clusters. No sequence of them may break one of five invariants."""
+"""Operators and accidents on real clusters. No sequence of them may break one of eight invariants."""
 
 from pathlib import Path
 
@@ -6,9 +6,9 @@ import pytest
 
 from tests.operators import campaign, repertoire
 from tests.operators.pairs import Pairs
-from tests.operators.play import Play, lines_of
-from tests.operators.scene import LOCAL, REMOTE, Place, Violation
-from tests.operators.stage import Stage
+from tests.operators.play import Play, lines_of, perform_written
+from tests.operators.scenes import Scene
+from tests.operators.snapshot import LOCAL, REMOTE, Place, Violation
 from tests.support import seed, topics
 from tests.support.waiting import wait_until
 
@@ -23,28 +23,17 @@ clusterlink mirror create shop-1 --link dr
 """
 
 
-@pytest.fixture(scope="module")
-def stage(log_directory):
-    with Stage(log_directory) as found:
-        yield found
-
-
-@pytest.mark.slow_except("failback", "last-copies")
+@pytest.mark.slow_except("^last-copies")
 @pytest.mark.parametrize("file", _PLAYS, ids=lambda file: file.stem)
 def test_a_written_play(stage, file):
-    """Each command is accepted, unless its line ends with `# refused`."""
-    play = Play(stage)
-    for line in file.read_text().splitlines():
-        for step in lines_of(line):
-            assert play.do(step) != line.endswith("# refused"), "\n".join(play.transcript)
-    play.perform([])
+    perform_written(stage, *Scene.of(file.read_text().splitlines()))
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("is_taken_back", [False, True])
 def test_a_deletion_waits_for_its_cluster_unless_a_detach_takes_it_back(stage, is_taken_back):
     (file,) = [file for file in _PLAYS if file.stem == "deletion-in-an-outage"]
-    play = Play(stage)
+    play = Play(stage, Scene())
     for line in lines_of(file.read_text()):
         play.do(line)
     assert play.command.printed.code == 1
@@ -58,7 +47,7 @@ def test_a_deletion_waits_for_its_cluster_unless_a_detach_takes_it_back(stage, i
 
 
 def test_the_ledger_notices_what_happens_behind_its_back(stage):
-    play = Play(stage)
+    play = Play(stage, Scene())
     play.perform(lines_of(_MIRRORED))
 
     play.max_wait = 0
@@ -79,7 +68,7 @@ def test_the_ledger_notices_what_happens_behind_its_back(stage):
 @pytest.mark.slow
 def test_the_ledger_notices_a_last_copy_that_is_not_set_aside(stage, monkeypatch):
     monkeypatch.setattr(stage, "read_set_aside", set)
-    play = Play(stage)
+    play = Play(stage, Scene())
     for line in [*lines_of(_MIRRORED), "clusterlink mirror failover shop-1 --yes", "write shop-1 on local"]:
         play.do(line)
     with pytest.raises(Violation, match=r"shop-1 on local has lost 0@3, 0@4, 0@5 .* not set aside"):
@@ -88,7 +77,7 @@ def test_the_ledger_notices_a_last_copy_that_is_not_set_aside(stage, monkeypatch
 
 @pytest.mark.slow
 def test_every_command_has_its_effect_and_loses_no_record(stage):
-    play, pairs = Play(stage), Pairs()
+    play, pairs = Play(stage, Scene()), Pairs()
     for line in lines_of(Path(__file__).with_name("every-command.txt").read_text()):
         if " acknowledge " in line:  # The engine looks at former sources only every few seconds.
             wait_until(lambda: stage.engine.mirror("shop-b").former_source.unacknowledged_records, "the new records")
@@ -106,9 +95,9 @@ def test_a_few_drawn_plays(stage):
 
 @pytest.mark.slow
 @pytest.mark.effort(10)
-@pytest.mark.timeout(5400)
+@pytest.mark.timeout(14400)
 def test_all_pairs_of_options_and_commands(stage, capsys):
-    pairs = campaign.draw(stage, seed=f"all-{seed.SEED}", max_plays=100)
+    pairs = campaign.draw(stage, seed=f"all-{seed.SEED}", max_plays=250)
     with capsys.disabled():
         print(f"\n{pairs.report()}")  # noqa: T201 - the result of the test
     assert not pairs.missing

@@ -29,7 +29,7 @@ def test_a_failback_fills_gaps_with_transactions(
         engine = linked(source_cluster, start_engine(), name, [name], bootstrap=remote, mode=v1.LINK_MODE_BIDIRECTIONAL)
         engine.run("failover", "link", "--yes")
         sources.write_transactions(here, name, partitions=4, rounds=5, seed=1)
-        printed = engine.run("failback", "link", "--dry-run")
+        printed = engine.run("failback", "link", "--dry-run", "--verbose")
         assert "The cluster of the new mirrors allows no markers" in printed.stdout + printed.stderr
         if processes > 1:
             engine.wait_for_shares(other := start_engine(state_topic=engine.state_topic))

@@ -113,10 +113,8 @@ def test_after_a_rolling_restart_each_partition_is_exact_or_has_failed(limited_d
         sources.write_transactions(there, topic, partitions=2, rounds=30, seed=10 + seed)
         node.start()
         wait_until(lambda: _is_in_sync(scenario.destination), "all replicas to be in sync", pause=0.5)
-        engine.start_again_if_dropped()
 
     def settled_mirror():
-        engine.start_again_if_dropped()
         mirror, ends = engine.mirror(topic), topics.log_ends(there, topic)
         failed = {one.partition for one in mirror.partitions if one.error}
         copied = {one.partition for one in mirror.partitions if one.log_end_offset == ends[one.partition]}

@@ -89,7 +89,6 @@ def _transactional_load(bootstrap, topic):
 
 
 def _partitions(engine, topic):
-    engine.start_again_if_dropped()
     return engine.mirror(topic).partitions
 
 

@@ -86,6 +86,7 @@ class Broker:
     epoch: int = -1
     generation: int = -1
     misplaced: int = 0
+    most_in_flight: int = 0  # batches of one writer
     watermark: int = 0
     visible: frozenset[int] = frozenset()  # offsets that have records at the source, if it has gaps
     foreign_from: int | None = None

@@ -1,12 +1,14 @@
 """The rules of continuing in place, against logs that were cut, have grown again, or have lost the end of a transaction."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from clusterlink_engine.model import common_end, diverged
 from clusterlink_engine.model.common_end import Common
-from clusterlink_engine.model.continuation import Continuation, Differences, LogPair, Truncation, offsets_of
+from clusterlink_engine.model.continuation import Continuation, LogPair, Truncation, offsets_of
 from clusterlink_engine.model.diverged import MAX_RANGES, Diverged
+from clusterlink_engine.model.treatment import Differences, Treatment
 
 HIGH = 2**32 + 7
 
@@ -104,32 +106,39 @@ def partition(end, common, *, last_equal=0, differs=True, start=0, source=(0, 50
 def test_only_a_topic_without_a_tail_continues_unless_the_user_chooses_otherwise():
     exact, tail = Continuation({0: partition(100, 100)}), Continuation({0: partition(100, 100), 1: partition(130, 100)})
     assert [
-        (each.why_not(Differences.RECOPY) == "", each.is_copied_again(Differences.RECOPY)) for each in (exact, tail)
+        (Treatment(each, Differences.RECOPY).obstacle == "", Treatment(each, Differences.RECOPY).is_copied_again)
+        for each in (exact, tail)
     ] == [
         (True, False),
         (False, True),
     ]
     assert (
-        tail.losses(Differences.RECOPY)
-        == tail.losses(Differences.TRIM)
+        Treatment(tail, Differences.RECOPY).losses
+        == Treatment(tail, Differences.TRIM).losses
         == [Truncation(0, 100, 0), Truncation(1, 100, 30)]
     )
-    assert (tail.why_not(Differences.KEEP), tail.losses(Differences.KEEP)) == (
+    assert (Treatment(tail, Differences.KEEP).obstacle, Treatment(tail, Differences.KEEP).losses) == (
         "",
         [Truncation(0, 100, 0), Truncation(1, 130, 0)],
     )
     assert tail.trimmed() == {1: 130}
-    assert tail._replace(is_compacted=True).is_copied_again(Differences.KEEP)
-    assert not exact._replace(is_compacted=True).is_copied_again(Differences.RECOPY)
+    assert Treatment(tail._replace(is_compacted=True), Differences.KEEP).is_copied_again
+    assert not Treatment(exact._replace(is_compacted=True), Differences.RECOPY).is_copied_again
 
 
 def test_without_an_equal_record_only_a_new_copy_is_exact():
     other = Continuation({0: partition(100, 0, last_equal=None)})
-    assert "no record in common" in other.why_not(Differences.KEEP)
-    assert (other.is_copied_again(Differences.RECOPY), other.is_copied_again(Differences.KEEP)) == (True, False)
+    assert "no record in common" in Treatment(other, Differences.KEEP).obstacle
+    assert (
+        Treatment(other, Differences.RECOPY).is_copied_again,
+        Treatment(other, Differences.KEEP).is_copied_again,
+    ) == (True, False)
     expired = Continuation({0: partition(100, 100, last_equal=None, source=(100, 500))})
-    assert (expired.is_copied_again(Differences.RECOPY), expired.why_not(Differences.KEEP)) == (True, "")
-    assert expired.losses(Differences.RECOPY)[0] == Truncation(0, 0, 100, is_before_log_start=True)
+    assert (Treatment(expired, Differences.RECOPY).is_copied_again, Treatment(expired, Differences.KEEP).obstacle) == (
+        True,
+        "",
+    )
+    assert Treatment(expired, Differences.RECOPY).losses[0] == Truncation(0, 0, 100, is_before_log_start=True)
 
 
 def test_groups_of_a_shorter_log_keep_only_what_the_source_has_too():
@@ -154,8 +163,11 @@ def test_ranges_survive_are_cut_with_their_log_and_are_bounded():
     full = Continuation(
         {0: partition(150, 120)}, {0: tuple(Diverged(at, at + 1, at) for at in range(0, 2 * MAX_RANGES, 2))}
     )
-    assert ("ranges already" in full.why_not(Differences.KEEP), full.why_not(Differences.TRIM)) == (True, "")
-    assert sum(cut.size for cut in full.losses(Differences.TRIM)) == 30 + MAX_RANGES
+    assert (
+        "ranges already" in Treatment(full, Differences.KEEP).obstacle,
+        Treatment(full, Differences.TRIM).obstacle,
+    ) == (True, "")
+    assert sum(cut.size for cut in Treatment(full, Differences.TRIM).losses) == 30 + MAX_RANGES
 
 
 @st.composite
@@ -176,6 +188,21 @@ def standings(draw):
 def test_a_preview_counts_each_deleted_record_that_the_source_lacks(log, tails, begins_to_follow):
     found = Continuation({0: log}, begins_to_follow=begins_to_follow)
     on_source = set(range(log.source_start, min(log.common.end, log.source_end)))
-    deleted = set(range(log.start, min(found.removed(tails).get(0, 0), log.end)))
-    counted = [offset for first, end in offsets_of(found.losses(tails)).get(0, ()) for offset in range(first, end)]
+    deleted = set(range(log.start, min(Treatment(found, tails).removed.get(0, 0), log.end)))
+    counted = [
+        offset for first, end in offsets_of(Treatment(found, tails).losses).get(0, ()) for offset in range(first, end)
+    ]
     assert counted == sorted(deleted - on_source)
+
+
+@given(standings(), st.sampled_from(Differences), st.booleans())
+def test_a_topic_continues_or_is_copied_again_or_is_refused(log, choice, is_compacted):
+    treatment = Treatment(Continuation({0: log}, is_compacted=is_compacted), choice)
+    assert treatment.continues + treatment.is_copied_again + treatment.is_refused == 1
+    if choice is Differences.REFUSE and log.end:
+        assert not treatment.is_copied_again
+
+
+def test_offsets_in_a_wrong_order_decide_nothing():
+    with pytest.raises(AssertionError):
+        LogPair.alone(start=11, end=10)

@@ -1,17 +1,18 @@
 """The core against a model of a broker's log, with faults in any order: a batch never comes to another offset than its own."""
 
+import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from clusterlink_engine.core.batch_header import BatchHeader
-from clusterlink_engine.core.events import LogState
-from clusterlink_engine.core.send_window import WINDOW
+from clusterlink_engine.core.events import AppendError, LogState
+from clusterlink_engine.core.send_window import MAX_IN_FLIGHT
 from clusterlink_engine.model.states import MirrorError
 from tests.property.broker_model import MODULUS, Broker, FirstSequence
 from tests.property.histories import KINDS, RULES, assert_exact_with_gaps, begin, begin_log, finish
 from tests.property.writer_model import Writer
 
-_WORK = ["fetch", "send", "send", "arrive", "response", "probe", "probe"]
+_WORK = ["fetch", "send", "send", "burst", "arrive", "drain", "response", "probe", "probe"]
 _LOSS = ["cut", "stale", "lose_again", "watch", "commit"]
 
 Event = tuple[str, int, int]
@@ -30,11 +31,18 @@ def _events(kinds: list[str]) -> st.SearchStrategy[list[Event]]:
 
 # How many records the mirror has at the beginning: none, or so many that sequences wrap soon.
 _STARTS = st.sampled_from([0, MODULUS - 6])
-_COUNTS = st.lists(st.integers(1, 4), min_size=8, max_size=25)
+_COUNTS = st.lists(st.integers(1, 4), min_size=8, max_size=25) | st.lists(st.integers(1, 2), min_size=40, max_size=60)
 
 
 # How many batches each fetch merges at most: none, or another number each time, so that the next owner splits differently.
 _CUTS = st.just([1]) | st.lists(st.integers(1, 10), min_size=2, max_size=6)
+
+
+def _burst(writer: Writer, batches: int) -> None:
+    """Send more batches than a broker can deduplicate."""
+    for _ in range(batches):
+        writer.fetch()
+        writer.send()
 
 
 def _happen(event: Event, broker: Broker, writers: list[Writer]) -> None:  # noqa: C901 - a table, in truth
@@ -43,7 +51,7 @@ def _happen(event: Event, broker: Broker, writers: list[Writer]) -> None:  # noq
     match kind:
         case "cut":
             if writer.in_flight:
-                writer.cut(amount)
+                writer.cut(amount * (1 + 4 * number))
         case "reconnect":
             if writer.in_flight:
                 writer.cut(amount)
@@ -59,6 +67,11 @@ def _happen(event: Event, broker: Broker, writers: list[Writer]) -> None:  # noq
         case "send":
             for _ in range(amount + 1):
                 writer.send()
+        case "burst":
+            _burst(writer, 8 + 6 * amount)
+        case "drain":
+            for _ in range(6 + amount):
+                writer.arrive()
         case "stale":
             writer.apply_stale()
         case "commit":
@@ -193,7 +206,7 @@ def test_a_foreign_write_shifts_what_is_in_flight_at_most_and_is_found(
     for event in after:
         _happen(event, broker, writers)
     finish(broker, writers)
-    assert broker.misplaced <= WINDOW * number
+    assert broker.misplaced <= broker.most_in_flight * number
     for writer in writers:
         assert writer.partition.log_state is LogState.FAILED, writer.partition
         assert writer.partition.failure is not None
@@ -247,7 +260,7 @@ def test_a_foreign_write_is_found_even_if_the_broker_forgets(
     for event in after:
         _happen(event, broker, writers)
     finish(broker, writers)
-    assert broker.misplaced <= WINDOW
+    assert broker.misplaced <= broker.most_in_flight
     failure = writers[0].partition.failure
     assert failure is not None
     assert failure.error is MirrorError.FOREIGN_WRITE
@@ -347,3 +360,53 @@ def test_a_connection_can_break_after_any_write(
                 writers[0].probe()
     finish(broker, writers)
     assert_exact_with_gaps(broker, writers[0].source.batches, writers[0])
+
+
+def _full_window(rule: FirstSequence) -> tuple[Broker, Writer]:
+    broker, (writer,) = begin(10, [1] * (MAX_IN_FLIGHT + 50), 1, [1], rule)
+    _burst(writer, MAX_IN_FLIGHT + 50)
+    assert writer.in_flight == MAX_IN_FLIGHT
+    return broker, writer
+
+
+@pytest.mark.parametrize("rule", FirstSequence)
+def test_repeats_that_are_too_old_to_be_deduplicated_are_refused(rule: FirstSequence) -> None:
+    """The whole window of an earlier owner arrives after its successor has written the same batches."""
+    broker, first = _full_window(rule)
+    late = list(first.requests)
+    second = Writer(broker, first.source, generation=2)
+    finish(broker, [second])
+    assert {broker.produce(request)[0] for request in late} == {AppendError.OUT_OF_SEQUENCE}
+    _assert_exact(broker, first.source.batches, [second])
+
+
+@pytest.mark.parametrize("rule", FirstSequence)
+def test_a_foreign_write_shifts_one_window_at_most(rule: FirstSequence) -> None:
+    broker, writer = _full_window(rule)
+    broker.foreign(1)
+    while writer.requests:
+        writer.arrive()
+    finish(broker, [writer])
+    assert broker.misplaced == MAX_IN_FLIGHT
+    assert writer.partition.failure is not None
+    assert writer.partition.failure.error is MirrorError.FOREIGN_WRITE
+
+
+@given(rule=RULES, appended=st.integers(0, 20), refused=st.integers(0, 20), is_cut=st.booleans())
+def test_a_broker_that_refuses_and_then_forgets_within_one_window_is_noticed(
+    rule: FirstSequence, appended: int, refused: int, is_cut: bool
+) -> None:
+    """This is one of the rare cases of the manual. The mirror is exact or FAILED, and is never silently shifted."""
+    broker, writer = _full_window(rule)
+    for step in (*[writer.arrive] * appended, writer.refuse, *[writer.arrive] * refused, broker.forget):
+        step()
+    while writer.requests:
+        writer.arrive()
+    if is_cut:
+        writer.cut(0)
+    finish(broker, [writer])
+    if rule is not FirstSequence.ZERO:
+        assert 0 < broker.misplaced < MAX_IN_FLIGHT
+        assert writer.partition.log_state is LogState.FAILED
+    else:
+        assert broker.misplaced == 0

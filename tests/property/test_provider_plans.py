@@ -1,4 +1,4 @@
-"""For any configuration of a schema, apply does what the plan says, and the next plan has no changes.
+"""For any configuration of a schema, apply does what the plan says, and neither the next plan nor a refresh finds a change.
 
 The same is true after the object was found by a search and imported with its generated configuration.
 
@@ -74,6 +74,8 @@ class _Run:
         if self._refused(diagnostics):
             self.counts["refused by apply"] += 1
             return
+        self.core.begin_walk()
+        assert self.core.refresh(self.stored)[0] == self.stored, "`plan -refresh-only` would exit with 2"
         again = self.core.plan(self.stored, config)
         assert again.action == "no-op", (again.action, again.prior.value, again.planned, config)
         self._import_again()
@@ -199,7 +201,9 @@ def test_routes(fake_engine: FakeEngine, examples: int) -> None:
     fake_engine.topics.update({name: v1.MirrorTopic(name=name) for name in ("orders", "payments")})
     results = st.sampled_from([v1.SWITCHOVER_RESULT_COMPLETED, v1.SWITCHOVER_RESULT_ROLLED_BACK])
 
-    @settings(max_examples=examples, derandomize=examples < 100, deadline=None, suppress_health_check=list(HealthCheck))
+    @settings(
+        max_examples=3 * examples, derandomize=examples < 100, deadline=None, suppress_health_check=list(HealthCheck)
+    )
     @given(sequences(_ROUTE, dict), results)
     def run(configs: list[tuple[Object, Object]], result: v1.SwitchoverResult.ValueType) -> None:
         routes.outcome = v1.Switchover(result=result)

@@ -9,7 +9,7 @@ from clusterlink_engine.core.copy_plan import Copy, Filler, Gap, PlanStep, Recod
 from clusterlink_engine.core.events import AppendError, Fetched, LogState, PartitionStep, Probe, ProbeResult, Producer
 from clusterlink_engine.core.gap_filling import MarkerFilling, TransactionFilling
 from clusterlink_engine.core.partition import Partition
-from clusterlink_engine.core.send_window import WINDOW
+from clusterlink_engine.core.send_window import MAX_IN_FLIGHT
 from tests.property.broker_model import MARKER, PRODUCER_ID, TRANSACTION_PRODUCER_ID, Broker, Request, Response
 from tests.property.source_model import Source, kept
 
@@ -179,7 +179,8 @@ class Writer:
             del self.queue[0]
             epoch, sequence = self.partition.begin_send(piece.batch)
             self.requests.append(Request(piece.batch.base_offset, piece.batch.records, epoch, sequence))
-            assert self.in_flight <= WINDOW
+            assert self.in_flight <= MAX_IN_FLIGHT
+            self.broker.most_in_flight = max(self.broker.most_in_flight, self.in_flight)
         elif isinstance(piece, Gap) and self.partition.may_fill(piece.end):
             del self.queue[0]
             self._fill(piece)

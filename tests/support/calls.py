@@ -8,6 +8,11 @@ from io import BytesIO
 
 from kio.schema.errors import ErrorCode
 from kio.schema.find_coordinator.v2.request import FindCoordinatorRequest
+from kio.schema.offset_delete.v0.request import (
+    OffsetDeleteRequest,
+    OffsetDeleteRequestPartition,
+    OffsetDeleteRequestTopic,
+)
 from kio.serial import entity_reader, entity_writer
 
 from tests.support.waiting import MAX_WAIT
@@ -64,3 +69,13 @@ def send(address, request):
     response = getattr(module, kind.__name__.replace("Request", "Response"))
     _, position = entity_reader(response.__header_schema__)(frame, 0)
     return entity_reader(response)(frame, position)[0]
+
+
+def delete_offsets(cluster, group, topic, partitions):
+    """Delete the offsets that a group without members has on a topic, if it has any."""
+    asked = OffsetDeleteRequestTopic(
+        name=topic, partitions=tuple(OffsetDeleteRequestPartition(partition_index=index) for index in partitions)
+    )
+    coordinator = coordinator_of(cluster, group, GROUP)
+    response = send(coordinator, OffsetDeleteRequest(group_id=group, topics=(asked,)))
+    assert response.error_code.name in ("none", "group_id_not_found"), response

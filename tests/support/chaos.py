@@ -51,7 +51,6 @@ class Scene:
     """An engine, a source of several brokers behind proxies, topics of all kinds under load, and groups that read them.
 
     Attributes:
-        may_be_dropped: Whether the coordinator of the engine's group slept or was away for so long that it may drop the engine.
         was_compacted: Source topics that were compacted for a while. If the engine noticed, it asks for a comparison.
     """
 
@@ -63,7 +62,6 @@ class Scene:
     prefix: str
     randomness: random.Random
     engine: EngineProcess = field(init=False)
-    may_be_dropped: bool = False
     was_compacted: set[str] = field(default_factory=set)
 
     def __post_init__(self) -> None:
@@ -118,7 +116,6 @@ class Scene:
 
     def play(self, events: Sequence["Event"]) -> None:
         """Let events happen at the same time, under load; then wait until all logs and groups are as at the source."""
-        self.may_be_dropped = False
         self.load.start()
         self._play(events)
         self.load.stop()
@@ -151,8 +148,6 @@ class Scene:
 
     def _outcome(self) -> str:
         """Return "equal", or why a mirror topic will never be. Raise what still differs while it can become equal."""
-        if self.may_be_dropped:
-            self.engine.start_again_if_dropped()
         for mirror in self.engine.mirror_topics.ListMirrorTopics(
             v1.ListMirrorTopicsRequest(), timeout=10
         ).mirror_topics:
@@ -276,7 +271,6 @@ class Scene:
     @contextmanager
     def destination_killed(self) -> Iterator[None]:
         """Kill the local broker, and start it again."""
-        self.may_be_dropped = True
         self.destination.nodes[0].kill()
         yield
         self.destination.nodes[0].start()
@@ -284,7 +278,6 @@ class Scene:
     @contextmanager
     def destination_asleep(self) -> Iterator[None]:
         """Let the local broker sleep, maybe for longer than the engine's session."""
-        self.may_be_dropped = True
         self.destination.nodes[0].suspend()
         yield
         self.moment(3.0)
@@ -293,7 +286,6 @@ class Scene:
     @contextmanager
     def local_right_missing(self) -> Iterator[None]:
         """Take one right away from the engine's user, and give it back."""
-        self.may_be_dropped = True
         with self._without(self.destination, "engine", self.randomness.choice(self.local_rights)):
             yield
 

@@ -12,6 +12,7 @@ from tests.support.terraform_core import Attribute, Object
 
 # An unknown value. Terraform may already know that it is not null, or how it begins.
 _NOT_NULL = Unknown(b"\x81\x01\xc2")
+_NEVER_EMPTY = ("include", "name", "topics")
 _CHOICE = re.compile(r"`([A-Z][A-Z0-9_-]+)`")
 
 _FILTER = st.fixed_dictionaries(
@@ -83,7 +84,16 @@ def _attribute(attribute: Attribute, path: tuple[str, ...]) -> "st.SearchStrateg
     if not (attribute.required or attribute.optional):
         return st.none()
     values = _given(attribute, path)
-    return values if attribute.required else st.none() | values
+    if attribute.required:
+        return values
+    if path[-1] in _NEVER_EMPTY:
+        return st.none() | values
+    return st.integers(0, 15).flatmap(lambda chance: st.just(_empty(attribute)) if chance == 7 else st.none() | values)
+
+
+def _empty(attribute: Attribute) -> Value:
+    """Return what a module computes from an empty variable."""
+    return {"string": "", "set": SetValue(), "map": {}}.get(attribute.type.name)
 
 
 def _given(attribute: Attribute, path: tuple[str, ...]) -> "st.SearchStrategy[Value]":

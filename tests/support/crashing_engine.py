@@ -68,15 +68,15 @@ def arm(point: str) -> None:
             return await function(*arguments, **options)  # a check, as a plan asks for it
         if sys._getframe(1).f_globals["__name__"].endswith(".log_writer"):
             return await function(*arguments, **options)  # of the events topic, at a time of its own
-        if step == "replay" and not sys._getframe(1).f_globals["__name__"].endswith(".replay"):
+        if step == "replay" and not sys._getframe(1).f_globals["__name__"].endswith(".appending"):
             return await function(*arguments, **options)
         if step in _WRITES and not _WRITES[step](arguments[1]):
             return await function(*arguments, **options)
         calls += 1
-        if calls == int(number) and when in ("before", "frozen"):
+        if calls == int(number) and when in ("before", "frozen", "frozen_then_killed"):
             os.kill(os.getpid(), signal.SIGKILL if when == "before" else signal.SIGSTOP)
         result = await function(*arguments, **options)
-        if calls == int(number) and when == "after":
+        if calls == int(number) and when in ("after", "frozen_then_killed"):
             os.kill(os.getpid(), signal.SIGKILL)
         return result
 

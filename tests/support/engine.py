@@ -83,7 +83,6 @@ class EngineProcess(engine.EngineProcess):
             own.setdefault(section, {}).update(values)
         super().__init__(local_bootstrap, place, settings=own, token=token, tls=tls)
         self._crash_at = ""
-        self._launched_at = 0
         self._clock_file = place / "clock" if has_own_machine else None
         self._clocks_behind = 0.0
         if self._clock_file is not None:
@@ -105,7 +104,6 @@ class EngineProcess(engine.EngineProcess):
 
     def launch(self) -> None:
         """Start the process without waiting for it, and remember where its part of the log begins."""
-        self._launched_at = len(self.log()) if self.log_file.exists() else 0
         self._process = forks.start(self.command, engine.own_environment() | offline.WITHOUT_DNS, self.log_file)
 
     def twin(self) -> "EngineProcess":
@@ -204,10 +202,9 @@ class EngineProcess(engine.EngineProcess):
         """Return the log."""
         return self.log_file.read_text()
 
-    def run(self, *arguments: str, code: int = 0, brief: bool = False) -> Printed:
-        """Run a command of an operator against it, which must end with this code. It prints all details, unless `brief`."""
-        verbose = ["--verbose"] if arguments[0] in ("status", "failover", "failback") and not brief else []
-        return _run(*arguments, *verbose, "--engine", self.endpoint, code=code)
+    def run(self, *arguments: str, code: int = 0) -> Printed:
+        """Run a command of an operator against it, which must end with this code."""
+        return _run(*arguments, "--engine", self.endpoint, code=code)
 
     def verify(self, link: str, *arguments: str, code: int = 0) -> Printed:
         """Compare the mirror topics of a link by the product's own means, which must end with this code."""
@@ -269,14 +266,6 @@ class EngineProcess(engine.EngineProcess):
     def wait_until_caught_up(self, name: str, source: KafkaCluster) -> None:
         """Wait until a mirror topic is ACTIVE and ends where its source ends."""
         wait_until(lambda: self.is_caught_up(name, source), f"{name} to be mirrored")
-
-    def start_again_if_dropped(self) -> None:
-        """Restart the engine if its coordinator slept longer than its session. Nothing else may end it."""
-        if not self.running:
-            code, said = self.wait(), self.log()[self._launched_at :]
-            assert code == 1, f"exit code {code}; the log ends:\n{said[-_TOLD:]}"
-            assert "This process stops." in said, f"the engine ended for another reason; its log ends:\n{said[-_TOLD:]}"
-            self.start()
 
     def is_caught_up(self, name: str, source: KafkaCluster) -> bool:
         """Return whether a mirror topic is ACTIVE and ends where its source ends. Assert that nothing is wrong with it."""

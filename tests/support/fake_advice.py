@@ -11,14 +11,15 @@ from clusterlink_engine.api.requests import operation_of
 from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.checks.facts.status import TopicStatus
 from clusterlink_engine.checks.problems import of_topic
-from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup
 from clusterlink_engine.lifecycle.status.overview import TopicNow
+from clusterlink_engine.model.affected_group import AffectedGroup
 from clusterlink_engine.model.filters import Filter
 from clusterlink_engine.model.lag import TopicLag, total
 from clusterlink_engine.model.links import Direction, LinkMode
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Replacement, Stopping
 from clusterlink_engine.model.states import Entered, MirrorError, MirrorTopicState
 from clusterlink_engine.operations import previews
+from clusterlink_engine.operations.facts import Preview
 from clusterlink_proto import v1
 from clusterlink_proto.operations.table import Verb
 from tests.support.stored import mirror_topic
@@ -119,7 +120,7 @@ def with_texts(response, request, links) -> v1.ChangeMirrorTopicsResponse:
         )
         for one in response.groups
     ]
-    known, unchanged = previews.Preview(groups, response.groups_error), {one.name for one in possible if one.note}
+    known, unchanged = Preview(groups, response.groups_error), {one.name for one in possible if one.note}
     found = previews.with_texts(known, operation_of(request), [*map(described, possible)], unchanged, by_name)
     response.MergeFrom(preview_response(found._replace(groups=())))
     return response

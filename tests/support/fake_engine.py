@@ -82,6 +82,7 @@ class FakeEngine:
         checks: Result of every link check.
         estimate: Result of every estimate on an existing link.
         problems: Problems in the status.
+        record_sets: Sets in the status.
         groups: Consumer groups in every preview, and in the list of groups.
         findings: Findings of the readiness check in every preview.
         warnings: Warnings that a mirror topic gets when it becomes STOPPED.
@@ -113,6 +114,7 @@ class FakeEngine:
     estimate: v1.CopyEstimate = field(default_factory=v1.CopyEstimate)
     waits_for: str = ""
     problems: list[v1.Problem] = field(default_factory=list)
+    record_sets: list[v1.RecordSet] = field(default_factory=list)
     groups: list[v1.AffectedGroup] = field(default_factory=list)
     findings: list[v1.ReadinessFinding] = field(default_factory=list)
     warnings: list[v1.MirrorTopicWarning] = field(default_factory=list)
@@ -355,7 +357,7 @@ class FakeEngine:
         return shown(link)
 
     def _get_status(self, _: v1.GetStatusRequest) -> v1.Status:
-        return v1.Status(causes=self.problems, cause_count=len(self.problems))
+        return v1.Status(causes=self.problems, cause_count=len(self.problems), record_sets=self.record_sets)
 
     def _create_mirror_topic(self, request: v1.CreateMirrorTopicRequest) -> v1.MirrorTopic:
         wanted = request.mirror_topic

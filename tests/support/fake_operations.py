@@ -2,10 +2,8 @@
 
 # mypy: ignore-errors
 
-import asyncio
 from dataclasses import dataclass, field, replace
 from types import SimpleNamespace
-from unittest.mock import AsyncMock, Mock
 
 import grpc
 
@@ -13,17 +11,17 @@ from clusterlink_engine.api import convert_mirrors
 from clusterlink_engine.api import convert_operations as convert
 from clusterlink_engine.api.lag_messages import missing_records_of
 from clusterlink_engine.api.requests import planned_operation_of, request_for
+from clusterlink_engine.base.aio import now_ms
 from clusterlink_engine.base.errors import Side
-from clusterlink_engine.lifecycle.commands.bulk_changes import applies
-from clusterlink_engine.lifecycle.commands.outcomes import Outcome, unsaved
-from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, TopicPair
-from clusterlink_engine.model import spans
+from clusterlink_engine.model.admission import selected
 from clusterlink_engine.model.common_end import Common
 from clusterlink_engine.model.continuation import Continuation, LogPair
-from clusterlink_engine.model.operations import Confirmation, Operation, checksum
+from clusterlink_engine.model.link_scope import LinkScope, names_of
+from clusterlink_engine.model.operations import Confirmation, Operation, checksum, unsaved
 from clusterlink_engine.model.record_sets import RecordCount
-from clusterlink_engine.operations import progress, restore_preview
-from clusterlink_engine.operations.failover import is_live
+from clusterlink_engine.operations.decisions import progress, restore_preview
+from clusterlink_engine.operations.decisions.failover import live
+from clusterlink_engine.operations.facts import ComparedTopic, LastCopyFacts, RestoreFacts
 from clusterlink_engine.operations.plan import SAVE_RECORDS, OperationPlan, OperationState, TopicResult
 from clusterlink_proto import v1
 from clusterlink_proto.operations import messages
@@ -62,7 +60,7 @@ class FakeOperations:
             topics = frozenset(checksum(name, progress.target_of(wanted, self._facts(name))) for name in changing)
             plan = OperationPlan(total=len(results), confirmation=Confirmation(at=1, topics=topics))
             if wanted.kind is _RESTORE:
-                self._describe_restore(wanted, changing, plan)
+                plan = self._describe_restore(wanted, changing, plan)
             message = convert.preview(wanted, plan)
             del response.results[:]
             message.changes.CopyFrom(response)
@@ -109,21 +107,12 @@ class FakeOperations:
             )
             for cut in convert_mirrors.given_truncations(self._engine.truncations)
         }
-        old, new = (
-            Mock(cluster=Mock(side=side), topics=AsyncMock(**{"stable_ends.return_value": {}}))
-            for side in (Side.REMOTE, Side.LOCAL)
-        )
-        pair = TopicPair(old, Mock(), ClusterTopic(new, Mock()), Continuation(logs))
-        outcomes = [Outcome(name, mirror_topic(name=name), pair=pair) for name in names]
-        services = Mock(estimates=Mock(of=AsyncMock(return_value=None)), last_copies=AsyncMock())
-        services.state.link.return_value.name = wanted.link
-        services.state.link.return_value.consumer_offset_sync.enable = False
-        services.last_copies.tally = AsyncMock(
-            side_effect=lambda _, __, offsets: RecordCount(spans.size(offsets), 100 * spans.size(offsets))
-        )
-        services.last_copies.sets.topic.obstacle.return_value = self.set_aside_obstacle
-        services.last_copies.sets.expires_at = lambda _: _EXPIRES_AT
-        asyncio.run(restore_preview.describe(services, wanted, outcomes, plan))
+        topics = [ComparedTopic(mirror_topic(name=name), Side.REMOTE, Continuation(logs)) for name in names]
+        tail = Continuation(logs).tail
+        lost, nothing = (dict.fromkeys(names, count) for count in (RecordCount(tail, 100 * tail), RecordCount()))
+        deleted, kept = (lost, nothing) if wanted.needs_equal_logs or wanted.trims else (nothing, lost)
+        last_copies = LastCopyFacts(now_ms(), deleted, kept, self.set_aside_obstacle, _EXPIRES_AT)
+        return restore_preview.described(plan, wanted, RestoreFacts(topics, last_copies))
 
     def names(self, wanted) -> list[str]:
         if wanted.link:
@@ -132,8 +121,8 @@ class FakeOperations:
             return list(dict.fromkeys(wanted.names))
         mirrors = [stored(topic) for _, topic in sorted(self._engine.topics.items()) if topic.link == wanted.link]
         if wanted.kind is Verb.LINK_FAILOVER:
-            return [mirror.name for mirror in mirrors if is_live(mirror)]
-        return [mirror.name for mirror in mirrors if applies(wanted, mirror, has_failed=self._has_failed(mirror.name))]
+            return names_of(live(wanted, LinkScope(None, mirrors)))
+        return names_of(selected(wanted, mirrors, set(filter(self._has_failed, names_of(mirrors)))))
 
     def _has_failed(self, name):
         return self._engine.topics[name].state == v1.MIRROR_TOPIC_STATE_FAILED

@@ -36,6 +36,7 @@ class Proxy:
         faults: How many faults it made.
         held: Number of requests that `stall` has kept back.
         responses: Number of the broker's responses, by API key.
+        fetched: Bytes of its responses to fetches.
     """
 
     def __init__(self, port: int, seed: int, *, own_port: int = 0, others: Mapping[int, int] | None = None) -> None:
@@ -50,6 +51,7 @@ class Proxy:
         self.port = own_port or ports.free_port()
         self.faults = 0
         self.held = 0
+        self.fetched = 0
         self.responses: Counter[int] = Counter()
         self._target = port
         self._replaced = {**(others or {}), port: self.port}
@@ -182,6 +184,7 @@ class Proxy:
                 frame = await read_frame(reader)
                 key, request = await asked.get()
                 self.responses[key] += 1
+                self.fetched += len(frame) if key == FETCH else 0
                 if key not in (PRODUCE, FETCH):
                     frame = self._with_own_addresses(frame)
                 if key == METADATA:

@@ -85,15 +85,18 @@ class Shape:
         return self.start + self.batches * (self.batch * self.stride + self.is_transactional)
 
 
-def plant(cluster: KafkaCluster, shapes: Mapping[str, Shape]) -> None:
-    """Replace the logs of new topics, which were created with `Shape.config`. This restarts the only broker."""
+def plant(cluster: KafkaCluster, shapes: Mapping[str, Shape]) -> dict[str, int]:
+    """Replace the logs of topics that were created with `Shape.config`, and return their sizes. This restarts the broker."""
+    sizes = {}
     (node,) = cluster.nodes
     node.kill()
     for topic, shape in shapes.items():
         log = b"".join(batches(shape))
         for partition in range(shape.partitions):
             _replace(cluster.directory / f"node-{node.node_id}/data/{topic}-{partition}", shape.start, log)
+        sizes[topic] = len(log) * shape.partitions
     node.start()
+    return sizes
 
 
 def _replace(folder: Path, start: int, log: bytes) -> None:

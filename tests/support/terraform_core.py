@@ -278,7 +278,7 @@ class TerraformCore:
         read = self._call(
             "ReadResource", current_state=imported.state, private=imported.private, current_identity=imported.identity
         )
-        if read.new_state != event.resource_object:
+        if self._in(read.new_state) != self._in(event.resource_object):
             raise ContradictionError("the search returned another state than the import")
         return Stored(self._in(read.new_state), read.private), self._in(generated.config)
 

@@ -69,6 +69,24 @@ def test_applications_survive_the_loss_of_their_cluster(new_doomed):
 
 
 @pytest.mark.slow
+def test_a_drill_leaves_the_applications_of_a_route_alone_until_it_becomes_real(new_doomed):
+    drill = new_doomed()
+    drill.start(Librdkafka(_ROLES, drill.directory))
+    for end in (("--undo", "--yes"), ()):
+        drill.engine.run("failover", LINK, "--drill", "--yes")
+        drill.wait_for_progress()
+        assert (drill.route()["active"], drill.route()["phase"]) == ("REMOTE", "READY")
+        assert [problem.code for problem in drill.engine.status().problems if problem.kind == "route"] == []
+        if end:
+            drill.engine.run("failover", LINK, *end)
+    with drill.measuring():
+        disaster.strike(drill)
+        assert "The drill becomes real." in drill.engine.run("failover", LINK, "--yes").stderr
+    assert drill.route()["active"] == "LOCAL"
+    assert disaster.finish(drill, "local")
+
+
+@pytest.mark.slow
 def test_applications_fail_over_and_back(new_doomed):
     drill = new_doomed()
     drill.start(Librdkafka(_ROLES, drill.directory), Java(kafka.DEFAULT_VERSION, _ROLES, drill.directory))

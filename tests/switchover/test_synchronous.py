@@ -120,7 +120,7 @@ def test_clients_wait_for_the_engine_until_a_release_or_a_timeout(new_synchronou
     with drill.engine.asleep():
         assert _send(drill)(3)
     disaster.protect(drill)
-    assert "IN_SYNC" in drill.engine.run("status").stdout
+    assert "IN_SYNC" in drill.engine.run("status", "--verbose").stdout
     assert "not allowed, so clients stop" in drill.engine.run("route", "describe", ROUTE).stdout
     log = drill.gateways[0].log()
     assert log.count("go on without the standby") == log.count("the release of the clients has ended") == 2

@@ -22,7 +22,7 @@ def test_status_names_a_gateway_that_cannot_connect_until_it_is_corrected(drill)
         restart(f"[{side}_cluster]\ntls = {{}}\n")
         (reason,) = wait_until(reasons, "the problem")
         assert f"cannot use the {side} cluster: {gateway.name}. {effect}" in reason
-        assert "GATEWAY_CANNOT_CONNECT" in drill.engine.run("status", code=1).stdout
+        assert "GATEWAY_CANNOT_CONNECT" in drill.engine.run("status", "--verbose", code=1).stdout
     assert "GATEWAY_CANNOT_USE_TARGET" in drill.command("local", "--dry-run", code=1).stdout
     restart("")
     assert not reasons()

@@ -3,7 +3,7 @@
 import asyncio
 import time
 from contextlib import contextmanager, suppress
-from types import MappingProxyType, SimpleNamespace
+from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock, patch
 
 from clusterlink_engine.api.routes import gateway_methods
@@ -43,9 +43,7 @@ def without_kafka(world):
 
     nothing = dict.fromkeys(("find_groups", "copy_offsets", "remove_placeholders", "empty_groups"), ())
     tables = dict.fromkeys(("read_tables", "refreshed_tables"), ProducerTables())
-    ids = dict.fromkeys(
-        ("find_transactional_ids", "prepare_ids", "served_ids", "abort_transactions"), MappingProxyType({})
-    )
+    ids = {name: {} for name in ("find_transactional_ids", "prepare_ids", "served_ids", "abort_transactions")}
     with (
         patch.multiple(
             groups, **returning(add_placeholders={}, read_members=groups.Migration((), frozenset()), **nothing)

@@ -19,9 +19,10 @@ import (
 var (
 	source      = flag.String("source", "", "bootstrap servers")
 	destination = flag.String("destination", "", "bootstrap servers")
-	codec       = flag.String("codec", "none", "none, lz4 or zstd")
+	codec       = flag.String("codec", "none", "none, gzip, snappy, lz4 or zstd")
 	codecs      = map[string]kgo.CompressionCodec{
 		"none": kgo.NoCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
+		"gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(),
 	}
 )
 

@@ -76,14 +76,21 @@ api:
   clientCaSecret: ""
   # Callers. `clusterlink token new NAME --role ROLE` prints a token and the entry for this list.
   tokens: []
-  # Whether `clusterlink connect` can reach the pods, at port 7174 of the Service. INBOUND links
-  # need that.
+  # Whether `clusterlink connect` can reach the pods, at port 7174 of `connectorService`. INBOUND
+  # links need that.
   connectors: false
 
 # Service for the API and the console. It exists if the API has a certificate.
 service:
   # Type of the Service.
   type: ClusterIP
+  # Annotations, for example for a load balancer.
+  annotations: {}
+
+# Service `RELEASE-connectors`, for `clusterlink connect` alone. It exists with `api.connectors`.
+connectorService:
+  # Type of the Service. Without one it is a ClusterIP, and the Service of the API has the port too.
+  type: ""
   # Annotations, for example for a load balancer.
   annotations: {}
 

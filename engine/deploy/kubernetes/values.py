@@ -156,7 +156,7 @@ class Api(Values):
     """Callers. `clusterlink token new NAME --role ROLE` prints a token and the entry for this list."""
 
     connectors: bool = False
-    """Whether `clusterlink connect` can reach the pods, at port 7174 of the Service. INBOUND links need that."""
+    """Whether `clusterlink connect` can reach the pods, at port 7174 of `connectorService`. INBOUND links need that."""
 
 
 class Service(Values):
@@ -164,6 +164,16 @@ class Service(Values):
 
     type: Literal["ClusterIP", "NodePort", "LoadBalancer"] = "ClusterIP"
     """Type of the Service."""
+
+    annotations: dict[str, str] = Field(default_factory=dict)
+    """Annotations, for example for a load balancer."""
+
+
+class ConnectorService(Values):
+    """Service `RELEASE-connectors`, for `clusterlink connect` alone. It exists with `api.connectors`."""
+
+    type: Literal["", "ClusterIP", "NodePort", "LoadBalancer"] = ""
+    """Type of the Service. Without one it is a ClusterIP, and the Service of the API has the port too."""
 
     annotations: dict[str, str] = Field(default_factory=dict)
     """Annotations, for example for a load balancer."""
@@ -413,6 +423,7 @@ class Chart(Values):
     peers: Peers = Peers()
     api: Api = Api()
     service: Service = Service()
+    connector_service: ConnectorService = ConnectorService()
     monitoring: Monitoring = Monitoring()
 
     settings: Object = Field(default_factory=dict)

@@ -1,6 +1,5 @@
 action "clusterlink_replay" "example" {
   config {
-    link          = "from-primary"
-    mirror_topics = ["orders"]
+    link = "from-primary"
   }
 }

@@ -1,9 +1,10 @@
+# Inside the check block, the data source would make `terraform plan -detailed-exitcode` exit with 2 for good.
+data "clusterlink_consumer_groups" "primary" {
+  link = "from-primary"
+}
+
 # Warns in every plan if a failover would make a group repeat more than two minutes of work, or skip records.
 check "offsets_are_recent" {
-  data "clusterlink_consumer_groups" "primary" {
-    link = "from-primary"
-  }
-
   assert {
     condition = alltrue([
       for group in data.clusterlink_consumer_groups.primary.groups :

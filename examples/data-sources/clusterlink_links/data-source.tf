@@ -1,5 +1,8 @@
 data "clusterlink_links" "all" {}
 
-output "unavailable" {
-  value = [for link in data.clusterlink_links.all.links : link.name if link.state == "UNAVAILABLE"]
+check "all_links_are_available" {
+  assert {
+    condition     = !contains(data.clusterlink_links.all.links[*].state, "UNAVAILABLE")
+    error_message = "A link does not reach its remote cluster."
+  }
 }

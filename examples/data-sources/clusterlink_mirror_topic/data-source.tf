@@ -3,6 +3,10 @@ data "clusterlink_mirror_topic" "orders" {
   name = "orders"
 }
 
-output "lag" {
-  value = data.clusterlink_mirror_topic.orders.lag
+# An output of the lag would count as drift whenever the lag changes.
+check "orders_keep_up" {
+  assert {
+    condition     = coalesce(data.clusterlink_mirror_topic.orders.lag, 0) < 10000
+    error_message = "The mirror of orders lags."
+  }
 }

@@ -1,4 +1,4 @@
 output "topics" {
-  description = "State of each mirror topic in the engine."
-  value       = { for name, mirror in clusterlink_mirror_topic.mirrored : name => mirror.observed_status }
+  description = "Status of each mirror topic. An output of `observed_status` would count as drift whenever that changes."
+  value       = { for name, mirror in clusterlink_mirror_topic.mirrored : name => mirror.status }
 }

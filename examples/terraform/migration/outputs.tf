@@ -1,4 +1,4 @@
 output "topics" {
-  description = "State of each mirror topic in the engine."
-  value       = { for name, topic in clusterlink_mirror_topic.moved : name => topic.observed_status }
+  description = "Status of each mirror topic. An output of `observed_status` would count as drift whenever that changes."
+  value       = { for name, topic in clusterlink_mirror_topic.moved : name => topic.status }
 }

@@ -1,4 +1,4 @@
 output "topics" {
   description = "State of each mirror topic."
-  value       = { for name, topic in clusterlink_mirror_topic.copy : name => topic.observed_status }
+  value       = { for name, topic in clusterlink_mirror_topic.copy : name => topic.status }
 }

@@ -19,8 +19,18 @@ COMMAND_LINE: Final = ("grpc.primary_user_agent", "clusterlink-cli")
 PROVIDER: Final = ("grpc.primary_user_agent", "terraform-provider-clusterlink")
 """Option by which the Terraform provider names itself for the engine's events."""
 
+PROXY_VARIABLE: Final = "CLUSTERLINK_PROXY"
+SERVER_NAME_VARIABLE: Final = "CLUSTERLINK_SERVER_NAME"
+
 # Without this, gRPC would use a proxy from the environment even for 127.0.0.1.
-_OPTIONS: Final = (("grpc.enable_http_proxy", 0),)
+_NO_PROXY: Final = ("grpc.enable_http_proxy", 0)
+# Pipelines that set these for other programs reach the engine directly.
+_IGNORED_VARIABLES: Final = ("HTTPS_PROXY", "https_proxy")
+# gRPC would log a URL that it cannot parse, with its password, and connect directly.
+_PROXY: Final = re.compile(
+    r"http://(?:(?:[\w.~!$&'()*+,;=:-]|%[0-9A-Fa-f]{2})+@)?(?P<address>(?:[\w.-]+|\[[0-9A-Fa-f:.]+\]):\d{1,5})/?",
+    re.ASCII,
+)
 # With another address to try, give up a silent host within 3 s. The engine permits a ping every half second.
 _IMPATIENT: Final = {
     "grpc.min_reconnect_backoff_ms": 2000,  # Despite its name, this is the time limit for connecting.
@@ -42,6 +52,8 @@ _NOT_TRUSTED: Final = "CERTIFICATE_VERIFY_FAILED"
 _OTHER_NAME: Final = "Hostname Verification"
 _NO_TLS: Final = "WRONG_VERSION_NUMBER"
 _CAUSES: Final = (
+    (re.compile(r"proxy returned response code 407"), "the proxy requires a valid login"),
+    (re.compile(r"proxy returned response code"), "the proxy has refused the connection, or cannot reach that address"),
     (
         re.compile(r"parsing HTTP/2|ALPN"),
         "the web console or another program responds there; the API has its own port, by default 7171",
@@ -236,7 +248,7 @@ def addresses(endpoint: str) -> list[str]:
 
 
 def open_channel(
-    endpoint: str, *, token: str = "", tls: Tls | None = None, options: Sequence[tuple[str, Any]] = ()
+    endpoint: str, *, token: str = "", tls: Tls | None = None, proxy: str = "", options: Sequence[tuple[str, Any]] = ()
 ) -> grpc.Channel:
     """Create a channel to an engine without connecting.
 
@@ -245,30 +257,42 @@ def open_channel(
             to the next if an address cannot be reached or has no leader, and ends with `NoAddressError` after the last.
         token: Token for each call; empty for none.
         tls: TLS settings; None for a connection without encryption.
+        proxy: URL of an HTTP proxy; empty for none.
         options: Further gRPC options.
 
     Raises:
-        CredentialsError: The token would be sent unencrypted, a token or certificate is malformed, or
+        CredentialsError: The token would be sent unencrypted, a token, certificate or proxy is malformed, or
             the socket belongs to another user.
     """
     each = addresses(endpoint)
     if len(each) == 1:
-        return _open(each[0], token, tls, options)
+        return _open(each[0], token, tls, proxy, options)
     options = list((dict([_RECONNECT, *options]) | _IMPATIENT).items())
-    return cast("grpc.Channel", _Channels([(address, _open(address, token, tls, options)) for address in each], tls))
+    return cast(
+        "grpc.Channel", _Channels([(address, _open(address, token, tls, proxy, options)) for address in each], tls)
+    )
 
 
-def _open(endpoint: str, token: str, tls: Tls | None, options: Sequence[tuple[str, Any]]) -> grpc.Channel:
+def _open(endpoint: str, token: str, tls: Tls | None, proxy: str, options: Sequence[tuple[str, Any]]) -> grpc.Channel:
     _check_owner(endpoint)
+    proxy = "" if endpoint.startswith("unix:") else proxy
+    if proxy and not _PROXY.fullmatch(proxy):
+        raise CredentialsError(
+            "The proxy is not http://HOST:PORT or http://USER:PASSWORD@HOST:PORT. Write special characters of a login as %XX."
+        )
     if token and not _TOKEN.fullmatch(token):
         raise CredentialsError(
             "The token contains spaces, line breaks or other characters that are not allowed in a token."
+        )
+    if token and tls is None and proxy:
+        raise CredentialsError(
+            f"The token is not sent through a proxy without TLS. Use TLS, or unset {PROXY_VARIABLE}."
         )
     if token and tls is None and not _LOCAL.fullmatch(endpoint):
         raise CredentialsError(
             f"The token is not sent to {endpoint} without TLS, because it could be read on the network."
         )
-    arguments = [*_OPTIONS, *options]
+    arguments = [("grpc.http_proxy", proxy) if proxy else _NO_PROXY, *options]
     if tls is None:
         channel = grpc.insecure_channel(endpoint, options=arguments)
     else:
@@ -302,6 +326,16 @@ def _credentials(tls: Tls) -> grpc.ChannelCredentials:
         pem.encode() if pem is not None else None for pem in (tls.ca_pem, tls.key_pem, tls.certificate_pem)
     )
     return grpc.ssl_channel_credentials(ca, key, certificate)
+
+
+def proxy_advice(endpoint: str, proxy: str, how: str) -> str:
+    """Return advice about the proxy for a connection error, with a leading space. `how` says how to set a proxy."""
+    if endpoint.startswith("unix:"):
+        return ""
+    if found := _PROXY.fullmatch(proxy):
+        return f" The connection goes through the proxy {found['address']}, unless no_proxy names the engine."
+    ignored = next((name for name in _IGNORED_VARIABLES if os.environ.get(name)), "")
+    return f" {ignored} is set, but has no effect on this connection. {how}" if ignored else ""
 
 
 def is_tls_failure(details: str) -> bool:

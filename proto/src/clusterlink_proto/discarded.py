@@ -31,6 +31,7 @@ class Saver:
     def __init__(self, call: Callable[[Any], Any], folder: Path) -> None:
         """Set the folder, and the function that sends a request to the engine."""
         self._call, self._folder, self.records = call, folder, 0
+        self._to_mark: list[v1.MarkRecordSetSavedRequest] = []
 
     def check_role(self) -> None:
         """Check that the caller may read sets, before an operation begins whose sets are saved afterwards."""
@@ -46,7 +47,16 @@ class Saver:
         name = record_set.mirror_topic
         # Both sides of a range have the same offsets, and one of them may be the data of a test.
         side = f"~{record_set.cluster}" if record_set.cause == "DIVERGED" else ""
-        return self._write(name, self._of_set(record_set), side)
+        before = self.records
+        sentence = self._write(name, self._of_set(record_set), side)
+        if record_set.parts:  # An earlier engine has neither these nor the method.
+            self._to_mark.append(v1.MarkRecordSetSavedRequest(id=record_set.id, records=self.records - before))
+        return sentence
+
+    def mark_saved(self) -> None:
+        """Tell the engine which sets are saved. That needs its state topic, so it comes after all files."""
+        while self._to_mark:
+            self._call(self._to_mark.pop())
 
     def save_first(self, discards: v1.TruncateAndRestoreMirrorTopicResponse) -> str:
         """Save records from the topic that is going to lose them, and return a sentence about that."""

@@ -113,6 +113,7 @@ class Follower:
         if self._saver is not None:
             for found in self.operation.record_sets:
                 yield Line(self._saver.save_set(found), f"{SAVED} {found.id}")
+            self._saver.mark_saved()
 
     def _watch_until(
         self, pause: Callable[[float], bool], absent_seconds: float, *, until_started: bool

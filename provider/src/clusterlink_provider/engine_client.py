@@ -44,7 +44,7 @@ _METHODS: Final = {
 class EngineClient:
     """Client of one engine. It can be used from many threads."""
 
-    def __init__(self, endpoint: str, *, token: str = "", tls: Tls | None = None) -> None:
+    def __init__(self, endpoint: str, *, token: str = "", tls: Tls | None = None, proxy: str = "") -> None:
         """Create a client without contacting the engine.
 
         Arguments and errors are those of `open_channel`.
@@ -52,8 +52,9 @@ class EngineClient:
         self.endpoint = endpoint
         self._has_token = bool(token)
         self._tls = tls
+        self._proxy = proxy
         self._stopping = threading.Event()
-        self._channel = open_channel(endpoint, token=token, tls=tls, options=_OPTIONS)
+        self._channel = open_channel(endpoint, token=token, tls=tls, proxy=proxy, options=_OPTIONS)
 
     def stop(self) -> None:
         """Stop retrying. Calls that are in progress continue."""
@@ -211,8 +212,15 @@ class EngineClient:
         action = f"change mirror topics of the link {request.link}"
         return self._call(request, v1.ChangeMirrorTopicsResponse, action, seconds, retry=retry)
 
-    def read_records(self, request: v1.ReadDiscardedRecordsRequest | v1.ReadRecordSetRequest, *, seconds: float) -> Any:
-        """Return the next records of a set, or of those that a restore would delete."""
+    def read_records(
+        self,
+        request: v1.ReadDiscardedRecordsRequest | v1.ReadRecordSetRequest | v1.MarkRecordSetSavedRequest,
+        *,
+        seconds: float,
+    ) -> Any:
+        """Return the next records of a set, or of those that a restore would delete. Or report that a set is saved."""
+        if isinstance(request, v1.MarkRecordSetSavedRequest):
+            return self._call(request, v1.MarkRecordSetSavedResponse, "note that the records are saved", seconds)
         if isinstance(request, v1.ReadRecordSetRequest):
             return self._call(request, v1.ReadRecordSetResponse, "read the records that are set aside", seconds)
         action = f"read the records that a restore of {request.name} would delete"
@@ -403,7 +411,13 @@ class EngineClient:
                 return method(request, timeout=max(end - time.monotonic(), 0.05))
             except grpc.RpcError as failure:
                 error = explain(
-                    failure, action, seconds, endpoint=self.endpoint, tls=self._tls, has_token=self._has_token
+                    failure,
+                    action,
+                    seconds,
+                    endpoint=self.endpoint,
+                    tls=self._tls,
+                    has_token=self._has_token,
+                    proxy=self._proxy,
                 )
                 pause = delay * random.uniform(0.8, 1.2)
                 if not (retry and error.is_transient) or time.monotonic() + pause >= end or self._stopping.wait(pause):

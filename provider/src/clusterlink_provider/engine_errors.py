@@ -2,12 +2,13 @@
 
 import logging
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any, Final, TypeVar
 
 import grpc
 
 from clusterlink_proto import rpc
-from clusterlink_proto.channel import NoAddressError, Tls, is_tls_failure, why_refused, why_unreachable
+from clusterlink_proto.channel import NoAddressError, Tls, is_tls_failure, proxy_advice, why_refused, why_unreachable
 from clusterlink_provider.framework import paths
 from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics, sentence
 from clusterlink_provider.framework.paths import Path
@@ -37,6 +38,14 @@ _DEFINITE: Final = frozenset(
 )
 
 
+_CODE = "\n\nError code: "
+
+
+def _before_code(detail: str, note: str) -> str:
+    text, separator, code = detail.partition(_CODE)
+    return f"{text} {note}{separator}{code}"
+
+
 class EngineError(DiagnosticError):
     """A call to the engine failed.
 
@@ -45,16 +54,31 @@ class EngineError(DiagnosticError):
         reason: Stable error code of the engine; empty if the engine itself did not respond.
         message: Explanation from the engine.
         command: Command line that solves the problem; empty if there is none.
+        kafka_error: Kafka's name of the error with which a broker has refused; empty if none has.
     """
 
     def __init__(
-        self, code: grpc.StatusCode, reason: str, message: str, diagnostics: Diagnostics, command: str = ""
+        self,
+        code: grpc.StatusCode,
+        reason: str,
+        message: str,
+        diagnostics: Diagnostics,
+        command: str = "",
+        kafka_error: str = "",
     ) -> None:
         super().__init__(diagnostics)
         self.code = code
         self.reason = reason
         self.message = message
         self.command = command
+        self.kafka_error = kafka_error
+
+    def with_note(self, note: str) -> "EngineError":
+        """Return the same error with one more sentence."""
+        noted = Diagnostics([replace(item, detail=_before_code(item.detail, note)) for item in self.diagnostics])
+        return EngineError(
+            self.code, self.reason, f"{sentence(self.message)} {note}", noted, self.command, self.kafka_error
+        )
 
     @property
     def changed_nothing(self) -> bool:
@@ -81,19 +105,27 @@ class EngineError(DiagnosticError):
 
 
 def explain(
-    failure: grpc.RpcError, action: str, seconds: float, *, endpoint: str, tls: Tls | None, has_token: bool
+    failure: grpc.RpcError,
+    action: str,
+    seconds: float,
+    *,
+    endpoint: str,
+    tls: Tls | None,
+    has_token: bool,
+    proxy: str = "",
 ) -> EngineError:
     """Return the error for a failed call that had a time limit of `seconds`."""
     # Every error of a call on a channel is also a Call, although the type does not say so.
     call: Any = failure
     code, message = call.code(), call.details() or ""
-    reason, command, fields = _details(call.trailing_metadata())
+    reason, about, fields = _details(call.trailing_metadata())
+    command, about_proxy = about.get("command", ""), proxy_advice(endpoint, proxy, "Set `proxy_url` in the provider.")
     diagnostics = Diagnostics()
     if isinstance(failure, NoAddressError) and not reason:
         diagnostics.error(
             "Cannot reach the engine",
             f"The provider could not {action}: {message}. Check that the engine runs (`clusterlink serve`), and the "
-            "provider's `endpoint` or CLUSTERLINK_ENDPOINT, and `tls`.",
+            f"provider's `endpoint` or CLUSTERLINK_ENDPOINT, and `tls`.{about_proxy}",
         )
     elif code is grpc.StatusCode.UNAVAILABLE and not reason:
         message = message.rsplit("last error: ", 1)[-1]
@@ -108,7 +140,7 @@ def explain(
                 "Cannot reach the engine",
                 f"The provider could not connect to the engine at {endpoint} to {action}: "
                 f"{sentence(why_unreachable(message) or message)} Check that the engine runs (`clusterlink serve`), "
-                "and that the provider's `endpoint` or CLUSTERLINK_ENDPOINT is its address.",
+                f"and that the provider's `endpoint` or CLUSTERLINK_ENDPOINT is its address.{about_proxy}",
             )
     elif code is grpc.StatusCode.DEADLINE_EXCEEDED and not reason:
         diagnostics.error(
@@ -130,8 +162,8 @@ def explain(
         title = f"Cannot {action}"
         for path, description in fields or [((), message)]:
             detail = with_command(_detail(message, description), command)
-            diagnostics.error(title, f"{detail}\n\nError code: {reason or code.name}.", path)
-    return EngineError(code, reason, message, diagnostics, command)
+            diagnostics.error(title, f"{detail}{_CODE}{reason or code.name}.", path)
+    return EngineError(code, reason, message, diagnostics, command, about.get("kafka_error", ""))
 
 
 def try_read(read: Callable[[], T | None], otherwise: T | None = None) -> T | None:
@@ -158,27 +190,28 @@ def _detail(message: str, description: str) -> str:
     return text
 
 
-def _details(metadata: Any) -> tuple[str, str, list[tuple[Path, str]]]:
-    """Return the reason, the command that helps, and the fields at fault, as far as the trailing metadata is readable."""
+def _details(metadata: Any) -> tuple[str, dict[str, str], list[tuple[Path, str]]]:
+    """Return the reason, further facts by name, and the fields at fault, as far as the trailing metadata is readable."""
     data = next((value for key, value in metadata or () if key == rpc.DETAILS_KEY), None)
     if data is None:
-        return "", "", []
+        return "", {}, []
     # Import only after an error, because these classes slow down each start by several
     # milliseconds.
     from google.protobuf.message import DecodeError
     from google.rpc import error_details_pb2, status_pb2
 
-    reason = command = ""
+    reason = ""
+    about: dict[str, str] = {}
     fields: list[tuple[Path, str]] = []
     try:
         for detail in status_pb2.Status.FromString(data).details:
             info, bad_request = error_details_pb2.ErrorInfo(), error_details_pb2.BadRequest()
             if detail.Unpack(info):
-                reason, command = info.reason, info.metadata.get("command", "")
+                reason, about = info.reason, dict(info.metadata)
             elif detail.Unpack(bad_request):
                 # The first step is the message in the request (`link`, `mirror_topic`), which is
                 # the resource itself.
                 fields = [(paths.parse(item.field)[1:], item.description) for item in bad_request.field_violations]
     except DecodeError:
         _log.warning("could not decode the details of an error from the engine")
-    return reason, command, fields
+    return reason, about, fields

@@ -191,7 +191,7 @@ def test_a_failed_rotation_is_planned_again(terraform: Terraform, fake_engine: F
     terraform.step(VARIABLE + link(PROTOCOL, WRITTEN % 1), {LINK: "create"})
     terraform.environment["TF_VAR_password"] = ""
     terraform.write(VARIABLE + link(PROTOCOL, WRITTEN % 2))
-    assert terraform.apply(check=False).error("Empty value")
+    assert terraform.apply(check=False).error("Missing password")
     assert terraform.state[LINK]["remote_cluster"]["sasl"]["password_wo_version"] == 1
     assert terraform.plan().code == 1
     terraform.environment["TF_VAR_password"] = SECOND

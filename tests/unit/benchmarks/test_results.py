@@ -5,7 +5,7 @@ from xml.etree import ElementTree as Xml
 
 from benchmarks import plot, report, results
 from benchmarks.clusters import Unfinished
-from benchmarks.results import CLIENT_LOOP, ENGINE, FETCH_ONLY, MM2_DEFAULT, MM2_TUNED, PRODUCE_ONLY, Result
+from benchmarks.results import CLIENT_LOOP, ENGINE, FETCH_ONLY, FRANZ_GO, MM2_DEFAULT, MM2_TUNED, PRODUCE_ONLY, Result
 from benchmarks.running import rounds
 
 
@@ -113,20 +113,23 @@ def test_pages_and_plot_are_made_of_the_results() -> None:
     assert (report.ROOT / report.PLOT).read_text() == plot.draw(known)
 
 
-def test_the_summary_has_the_medians_of_each_copier() -> None:
-    lines = results.summary({results.HEADLINE: _result(), "w1": _result()})
-    assert lines[0] == "|  | clusterlink | franz-go copier | MirrorMaker 2, tuned | MirrorMaker 2, defaults |"
-    assert lines[2].startswith(
-        "| **TLS and SCRAM, 3 replicas, 200 partitions, lz4, beside a light client:** MB/s | 200 |  | 80 |"
-    )
-    assert lines[4].startswith("| **Without TLS, one replica:** full batches, MB/s | 200 |  | 80 |")
-
-
-def test_the_summary_has_the_memory_of_all_copiers_in_the_same_run() -> None:
+def test_the_summary_has_only_medians_of_enough_runs() -> None:
     result = _result()
-    result.add(ENGINE, {"peak_mb": 100})
-    result.add(MM2_TUNED, {"peak_mb": 900})
-    assert "| peak memory, MB | 100 |  | 900 |  |" in results.summary({"w1": result})
+    for _ in range(results.MIN_QUOTED_RUNS):
+        result.add(ENGINE, {"mb_s": 200, "peak_mb": 100})
+        result.add(FRANZ_GO, {"mb_s": 180, "peak_mb": 900})
+    lines = results.summary({results.HEADLINE: result})
+    assert lines[0] == "|  | clusterlink | franz-go copier |"
+    assert lines[2].endswith("MB/s | 200 | 180 |")
+    assert "| the same: peak memory, MB | 100 | 900 |" in lines
+
+
+def test_ratios_are_taken_within_each_round() -> None:
+    result = Result("peer", "Peer", "today")
+    for own, other in ((10, 20), (30, 15), (100, 50)):
+        result.add(ENGINE, {"mb_s": own})
+        result.add(FRANZ_GO, {"mb_s": other})
+    assert result.paired(ENGINE, FRANZ_GO, "mb_s") == [0.5, 2, 2]
 
 
 def test_the_plot_has_a_bar_for_each_copier() -> None:

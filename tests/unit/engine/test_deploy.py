@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from clusterlink_engine.app import process
+from clusterlink_engine.app import process, session
 from clusterlink_engine.cli import main
 from clusterlink_engine.cli.shared.parser import EXIT_BAD_ARGUMENTS
 from clusterlink_engine.replication.replicator import DRAIN_SECONDS
@@ -90,7 +90,7 @@ def test_the_unit_starts_what_there_is_and_waits_until_it_has_stopped() -> None:
     settings = load(None, {**minimal, **dict(value.split("=", 1) for value in unit["Environment"])})
     assert str(settings.state.key_file) == "%d/state.key"
     assert settings.api.peer_directory == f"%t/{unit['RuntimeDirectory'][0]}"
-    longest = process._API_GRACE_SECONDS + DRAIN_SECONDS + process._RELEASE_SECONDS
+    longest = process._API_GRACE_SECONDS + DRAIN_SECONDS + session.RELEASE_SECONDS
     assert float(unit["TimeoutStopSec"][0]) > longest + 5
     assert unit["RestartPreventExitStatus"] == [str(EXIT_BAD_ARGUMENTS)]
 

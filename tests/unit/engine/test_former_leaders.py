@@ -47,7 +47,10 @@ class _Cursor:
     prober = None
 
     def __init__(self) -> None:
-        self.fetch, self.write = SimpleNamespace(source=None), SimpleNamespace(queue=())
+        self.fetch, self.write = (
+            SimpleNamespace(source=None, follower=None),
+            SimpleNamespace(queue=(), merging=SimpleNamespace()),
+        )
         self.lookup = Lookup()
         self.core = Partition("orders-0", 7, memory=Memory(source_epochs=((5, 0), (6, 900), (-1, 950))))
 

@@ -1,5 +1,7 @@
 """Groups get their offsets back after a restore, whatever is in the way for a moment."""
 
+import asyncio
+from collections import Counter
 from collections.abc import Collection
 from contextlib import nullcontext
 from types import SimpleNamespace
@@ -20,7 +22,7 @@ from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.synced import SavedOffsets
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore
-from clusterlink_engine.wire.error_codes import Code, broker_error
+from clusterlink_engine.wire.error_codes import UNKNOWN_SERVER_ERROR, Code, broker_error
 from clusterlink_engine.wire.metadata import PartitionInfo, TopicInfo
 from clusterlink_proto.operations.table import Verb
 from tests.support.stored import mirror_topic, parts_of, with_fields
@@ -40,12 +42,14 @@ class _Groups:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, **errors: list[int]) -> None:
         self.committed: dict[str, dict[Any, Committed]] = {"g": {}, "h": {}}
+        self.requests: Counter[str] = Counter()
         self._errors = errors
         monkeypatch.setattr(group_restore, "find_coordinators", self._find)
         monkeypatch.setattr(group_restore, "fetch_offsets", self._fetch)
         monkeypatch.setattr(group_restore, "commit_offsets", self._commit)
 
     def _next(self, what: str, group: str) -> int:
+        self.requests[what] += 1
         return self._errors[what].pop(0) if group == "g" and self._errors.get(what) else 0
 
     async def _find(self, *_: object) -> tuple[dict[str, int], dict[str, int]]:
@@ -77,7 +81,7 @@ def _restore(offsets: dict[str, dict[int, tuple[int, str]]]) -> tuple[StateStore
         return SimpleNamespace(close=lambda: None)
 
     cluster = SimpleNamespace(side=Side.REMOTE, open=connect)
-    flow = SimpleNamespace(destination=SimpleNamespace(cluster=cluster), offset_sync=SimpleNamespace(turn=nullcontext))
+    flow = Mock(destination=SimpleNamespace(cluster=cluster), offset_sync=SimpleNamespace(turn=nullcontext))
     worker, coordinator = SimpleNamespace(flow=lambda _: flow), SimpleNamespace(statuses=lambda _: {})
     return state, GroupRestore(parts_of(state, worker, coordinator))
 
@@ -88,6 +92,7 @@ def _restore(offsets: dict[str, dict[int, tuple[int, str]]]) -> tuple[StateStore
         ("find", Code.COORDINATOR_NOT_AVAILABLE),
         ("fetch", Code.COORDINATOR_LOAD_IN_PROGRESS),
         ("commit", Code.NOT_COORDINATOR),
+        ("commit", UNKNOWN_SERVER_ERROR),
     ],
 )
 async def test_a_coordinator_that_is_away_loses_no_offsets_and_delays_no_other_group(
@@ -105,6 +110,19 @@ async def test_a_coordinator_that_is_away_loses_no_offsets_and_delays_no_other_g
     assert not state.mirrors["t"].is_restoring
     assert not state.offsets
     assert [len(state.groups[f"t/{group}"].written[0]) for group in "gh"] == [1, 1]
+
+
+async def test_topics_share_their_requests_and_fail_only_with_their_own_groups(monkeypatch) -> None:
+    groups = _Groups(monkeypatch, commit=[Code.NOT_COORDINATOR])
+    state, restore = _restore({})
+    mirrors = [with_fields(_MIRROR, name=f"t{number}") for number in range(100)]
+    for number, mirror in enumerate(mirrors):
+        offsets = {"h": {0: (number, "")}} | ({"g": {0: (3, "")}} if number == 7 else {})
+        await state.write(mirror, SavedOffsets(name=mirror.name, offsets=offsets))
+    results = await asyncio.gather(*map(restore.restore_offsets, mirrors), return_exceptions=True)
+    assert [number for number, error in enumerate(results) if error] == [7]
+    assert groups.committed["h"] == {(f"t{number}", 0): Committed(number, "") for number in range(100)}
+    assert groups.requests.total() <= 10
 
 
 async def test_a_partition_whose_end_is_unknown_gets_its_offsets_when_it_has_a_leader_again(

@@ -23,6 +23,7 @@ async def test_only_a_hold_replaces_the_quiet_second_and_the_last_syncs(monkeypa
     options = StopOptions(is_held=is_held, ignores_groups=True)
     state, _ = state_of(mirror_topic(phase=Phase.PROMOTING, stop="REVERSE_AND_START", terms=options))
     flow = AsyncMock()
+    flow.config_sync.source_settings = Mock(return_value=None)
     flow.source.topics.described.return_value = SimpleNamespace(error=0, topic_id="s")
     flow.source.topics.log_ends.return_value = {0: 9}
     flow.config_sync.sync_last.return_value = flow.offset_sync.sync_last.return_value = []

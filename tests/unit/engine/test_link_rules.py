@@ -49,6 +49,8 @@ CASES: list[tuple[facts.LinkFact, list[tuple[Severity, str]]]] = [
     (facts.Bootstrap(Side.REMOTE, USER, [DOWN, DOWN]), [(ERROR, "It is down."), (UNKNOWN, "unreachable")]),
     (facts.Bootstrap(Side.REMOTE, USER, [REFUSED, None]), [(OK, "a:1"), (ERROR, "Wrong password.")]),
     (facts.Version(NEED, None), [(OK, "")]),
+    (facts.SetAsideReaders(OPTIONAL, ""), []),
+    (facts.SetAsideReaders(OPTIONAL, "Deny them."), [(WARNING, "Deny them.")]),
     (facts.Version(OPTIONAL, None), []),
     (facts.Version(OPTIONAL, "It lacks a request."), [(ERROR, "It lacks a request.")]),
     (facts.Brokers(NEED, ["a:1", "b:2"], []), [(OK, "a:1, b:2")]),

@@ -23,22 +23,22 @@ def test_a_refusal_does_not_turn_merging_on() -> None:
 
 
 @pytest.mark.parametrize(
-    ("codec", "size", "nearby", "far_away"),
+    ("codec", "size", "one_replica", "three_replicas"),
     [
         (LZ4, 8000, True, True),
         (GZIP, 8000, False, True),
-        (NONE, 131_072, False, True),
-        (ZSTD, 50_000, False, True),
+        (NONE, 100_000, False, True),
+        (ZSTD, 50_000, False, False),
         (NONE, 600_000, False, False),
         (NONE | 0x80, 100, False, False),
     ],
 )
-def test_larger_batches_are_merged_only_for_a_distant_broker(
-    codec: int, size: int, nearby: bool, far_away: bool
+def test_larger_batches_are_merged_only_if_more_replicas_are_spared(
+    codec: int, size: int, one_replica: bool, three_replicas: bool
 ) -> None:
     batch = BatchHeader(0, 49, 50, codec, 2, size, -1, -1, -1)
-    assert [Merging(is_wanted=True).is_worthwhile(batch, seconds, 0) for seconds in (0.0005, 0.06)] == [
-        nearby,
-        far_away,
-    ]
-    assert not Merging(is_wanted=False).is_worthwhile(batch, 0.06, 0)
+    merging = Merging(is_wanted=True)
+    assert merging.is_worthwhile(batch, 0) == one_replica
+    merging.replicas = 3
+    assert merging.is_worthwhile(batch, 0) == three_replicas
+    assert not Merging(is_wanted=False).is_worthwhile(batch, 0)

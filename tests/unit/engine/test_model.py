@@ -72,7 +72,11 @@ def test_a_mirror_topics_name_is_prefix_and_source_topic_and_not_too_long() -> N
 # Properties.
 
 
-@pytest.mark.parametrize("entry", properties.PROPERTIES.values(), ids=lambda entry: entry.name)
+@pytest.mark.parametrize(
+    "entry",
+    [each for each in properties.PROPERTIES.values() if isinstance(each, properties.Property)],
+    ids=lambda entry: entry.name,
+)
 def test_each_property_takes_its_range_and_nothing_beyond(entry: properties.Property) -> None:
     assert entry.minimum <= entry.default <= entry.maximum
     assert properties.value_of({}, entry.name) == entry.default

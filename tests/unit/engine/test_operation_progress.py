@@ -6,8 +6,9 @@ from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.operations import Confirmation, Operation
 from clusterlink_engine.model.states import MirrorTopicState
+from clusterlink_engine.operations.decisions.progress import Tracker, foreseen, target_of
 from clusterlink_engine.operations.plan import OperationState, TopicResult
-from clusterlink_engine.operations.progress import Tracker, foreseen, target_of
+from clusterlink_engine.operations.words import long
 from clusterlink_proto.follow import Pace
 from clusterlink_proto.operations.table import Verb
 
@@ -65,7 +66,10 @@ def test_a_promote_can_wait_for_the_first_copy(is_together, ready):
     topics = {"a": _topic(name="a"), "b": _topic("SEEDING", "b", state_detail="seeding")}
     tracker = _tracker(Verb.PROMOTE, *topics.values(), has_started=False, waits_for_copy=True, is_together=is_together)
     assert tracker.look(topics) == ready
-    assert (tracker.plan().stage, tracker.plan().text) == ("COPYING", "waiting for 2 of 2 mirror topics; b: seeding")
+    assert (tracker.plan().stage, long.text(tracker.plan().status)) == (
+        "COPYING",
+        "waiting for 2 of 2 mirror topics; b: seeding",
+    )
 
 
 def test_a_command_can_be_repeated_for_topics_that_are_stopped_already():

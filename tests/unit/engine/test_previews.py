@@ -39,7 +39,7 @@ def test_a_group_that_may_skip_records_is_severe():
     assert listing.severe
     assert listing.text.splitlines() == [
         "Consumer groups continue at their copied offsets:",
-        '  "a\\nb" may process an unknown number of records again; its offsets are 4 s old, and it MAY SKIP RECORDS',
+        '  "a\\nb" has offsets that are 4 s old, and repeats what it has read since; it MAY SKIP RECORDS',
     ]
     assert unknown.text == "Not all consumer groups are known: no coordinator"
 

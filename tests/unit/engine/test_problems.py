@@ -19,6 +19,7 @@ from clusterlink_engine.checks.problems import find
 from clusterlink_engine.coordination.lost_processes import LostProcess
 from clusterlink_engine.lifecycle.status.overview import LinkNow, Snapshot, TopicNow
 from clusterlink_engine.model.lag import Heard, TopicLag, combined
+from clusterlink_engine.model.link_scope import LinkScope
 from clusterlink_engine.model.links import Direction, Link, RemoteCluster
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.shards import ShardOwner
@@ -76,7 +77,7 @@ def link(
 
 def described(mirror: MirrorTopic) -> Described:
     """Return the API's description, as far as the texts need it."""
-    actions = allowed(mirror, link().link, MirrorTopicState.ACTIVE, has_warnings=True, may_clear=True)
+    actions = allowed(LinkScope(link().link, [mirror]), MirrorTopicState.ACTIVE, has_warnings=True, may_clear=True)
     return Described(
         allowed_actions=actions,
         name=mirror.name,

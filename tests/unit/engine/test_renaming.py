@@ -12,6 +12,7 @@ from clusterlink_engine.checks.permissions import Scope
 from clusterlink_engine.checks.selection import judge
 from clusterlink_engine.model import transition_table
 from clusterlink_engine.model.lag import TopicLag
+from clusterlink_engine.model.link_scope import LinkScope
 from clusterlink_engine.model.links import AclSync, LinkMode
 from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.renaming import check_acl_sync, check_new_mirror
@@ -40,7 +41,7 @@ def test_the_direction_never_changes(command, phase):
 
 def test_no_failback_is_offered_or_promised():
     active = _copy(phase="ACTIVE")
-    offered = allowed(active, _BIDIRECTIONAL, MirrorTopicState.ACTIVE, has_warnings=False, may_clear=False)
+    offered = allowed(LinkScope(_BIDIRECTIONAL, [active]), MirrorTopicState.ACTIVE, has_warnings=False, may_clear=False)
     assert Remedy.PROMOTE in offered
     assert Remedy.REVERSE not in offered
     facts = Failover(_BIDIRECTIONAL, [Topic(active, TopicLag(0, 1, 0, 1, 0))], failback_needs=Known([]))

@@ -22,7 +22,7 @@ from clusterlink_engine.wire.error_codes import Code
 from tests.support.waiting import until
 
 _REMOTE = RemoteCluster(bootstrap_servers=("a:1",), cluster_id="")
-_ALWAYS = set(Feature) - {Feature.OFFSETS, Feature.ACLS, Feature.FAILBACK, Feature.SWITCHOVER}
+_ALWAYS = set(Feature) - {Feature.OFFSETS, Feature.TWO_SITES, Feature.ACLS, Feature.FAILBACK, Feature.SWITCHOVER}
 
 
 @pytest.mark.parametrize(
@@ -32,6 +32,14 @@ _ALWAYS = set(Feature) - {Feature.OFFSETS, Feature.ACLS, Feature.FAILBACK, Featu
         (
             {"consumer_offset_sync": ConsumerOffsetSync(enable=True, group_filters=(Filter(name="*"),))},
             {Feature.OFFSETS},
+        ),
+        (
+            {
+                "consumer_offset_sync": ConsumerOffsetSync(
+                    enable=True, group_filters=(Filter(name="*", remote_prefix="a."),)
+                )
+            },
+            {Feature.OFFSETS, Feature.TWO_SITES},
         ),
         ({"acl_sync": AclSync(enable=True, filters=(AclFilter(),))}, {Feature.ACLS}),
         ({"acl_sync": AclSync(enable=False, filters=(AclFilter(),))}, set()),
@@ -116,7 +124,7 @@ def test_advice_for_iam_names_its_actions():
     grantee = Grantee(["b:9098"], "User:TOKEN-SUBJECT", uses_iam=True)
     actions = {grantee.command(right, ["x"]).split()[2].removeprefix("kafka-cluster:") for right in RIGHTS}
     assert actions == {
-        *("CreateTopic", "DeleteTopic", "AlterTopic", "ReadData", "WriteData"),
+        *("CreateTopic", "DeleteTopic", "AlterTopic", "DescribeTopic", "ReadData", "WriteData"),
         *("AlterTopicDynamicConfiguration", "DescribeTopicDynamicConfiguration"),
         *(
             "AlterGroup",

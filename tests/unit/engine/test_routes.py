@@ -28,6 +28,7 @@ from clusterlink_engine.lifecycle.commands.stopping import StopCommands
 from clusterlink_engine.model import route_rules
 from clusterlink_engine.model.gateway_reports import GatewayReport, RouteClient
 from clusterlink_engine.model.links import LinkMode
+from clusterlink_engine.model.mirrors import StopOptions
 from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.protection import Protection, ProtectionState
 from clusterlink_engine.model.routes import (
@@ -43,7 +44,8 @@ from clusterlink_engine.model.routes import (
 )
 from clusterlink_engine.model.switchovers import late_write
 from clusterlink_engine.observability.routes import route_metrics
-from clusterlink_engine.operations.launch import Launch, SwitchoverOptions
+from clusterlink_engine.operations.launch import Launch, is_accepted
+from clusterlink_engine.operations.steps import SwitchoverOptions
 from clusterlink_engine.routes.clusters import RouteClusters
 from clusterlink_engine.routes.commands import Routes
 from clusterlink_engine.routes.enrollment import Enrollment
@@ -223,7 +225,7 @@ async def test_a_route_protects_its_link_and_gateways_protect_their_route(engine
 async def test_a_running_switchover_allows_only_a_failover(engine):
     await engine.begin()
     lags = SimpleNamespace(ask_sources=lambda _: asyncio.sleep(0), foreign_from=lambda _: {})
-    stops = StopCommands(parts_of(engine.state, None, SimpleNamespace(statuses=lambda _: {})), None, lags)
+    stops = StopCommands(parts_of(engine.state, None, SimpleNamespace(statuses=lambda _: {})), None, lags, None)
     promoted = await stops.stop_when_equal(Operation(kind=Verb.PROMOTE), ["a", "b"], validate_only=False)
     assert [outcome.error and outcome.error.reason for outcome in promoted] == ["SWITCHOVER_RUNNING", None]
     for (outcome,) in (
@@ -231,7 +233,7 @@ async def test_a_running_switchover_allows_only_a_failover(engine):
         await stops.cancel(["a"], "", validate_only=False),
     ):
         assert outcome.error.reason == "SWITCHOVER_RUNNING"
-    assert (await stops.failover(["a"], "", validate_only=True))[0].error is None
+    assert (await stops.failover(["a"], "", StopOptions(), validate_only=True))[0].error is None
     assert (await refusal(engine.routes.delete("apps", force=True))).reason == "SWITCHOVER_RUNNING"
 
 
@@ -486,7 +488,7 @@ async def test_gateways_have_their_own_role_and_limits():
 
 async def test_a_topic_is_not_reversed_behind_the_back_of_its_gateways(engine):
     await engine.sync()
-    stops = StopCommands(parts_of(engine.state, None, SimpleNamespace(statuses=lambda _: {})), None, None)
+    stops = StopCommands(parts_of(engine.state, None, SimpleNamespace(statuses=lambda _: {})), None, None, None)
     (outcome,) = await stops.stop_when_equal(Operation(kind=Verb.REVERSE_AND_START), ["a"], validate_only=False)
     assert outcome.error.reason == "ROUTE_HAS_CLIENTS"
     mirror = engine.state.mirrors["a"]
@@ -496,7 +498,7 @@ async def test_a_topic_is_not_reversed_behind_the_back_of_its_gateways(engine):
 @pytest.mark.parametrize(("is_forced", "reason"), [(False, "ROUTE_HAS_CLIENTS"), (True, None)])
 async def test_a_topic_of_gateways_is_promoted_only_by_force(engine, is_forced, reason):
     await engine.sync()
-    stops = StopCommands(parts_of(engine.state, None, SimpleNamespace(statuses=lambda _: {})), None, None)
+    stops = StopCommands(parts_of(engine.state, None, SimpleNamespace(statuses=lambda _: {})), None, None, None)
     wanted = Operation(kind=Verb.PROMOTE, is_forced=is_forced)
     (outcome,) = await stops.stop_when_equal(wanted, ["a"], validate_only=True)
     assert (outcome.error and outcome.error.reason) == reason
@@ -582,4 +584,4 @@ def test_consent_covers_only_the_risks_that_were_shown():
         Finding("NEW", Severity.WARNING, ""),
         Finding("SHOWN", Severity.ERROR, ""),
     )
-    assert list(map(wanted.accepts, findings)) == [True, False, False]
+    assert [is_accepted(finding, wanted) for finding in findings] == [True, False, False]

@@ -4,7 +4,7 @@ from clusterlink_engine.core.batch_header import BatchHeader
 from clusterlink_engine.core.events import SEQUENCE_MASK, Producer
 from clusterlink_engine.core.gap_filling import MarkerFilling, TransactionFilling
 from clusterlink_engine.core.log_ownership import LAST_EPOCH, Certainty
-from clusterlink_engine.core.send_window import WINDOW, SendWindow
+from clusterlink_engine.core.send_window import MAX_IN_FLIGHT, SendWindow
 
 
 def _batch(first: int, records: int = 1) -> BatchHeader:
@@ -24,9 +24,9 @@ def test_only_one_batch_is_in_flight_while_the_broker_does_not_remember_the_prod
     assert not window.has_room
 
 
-def test_as_many_batches_as_a_broker_can_tell_apart_are_in_flight() -> None:
+def test_the_batches_in_flight_have_a_limit() -> None:
     window = _window(Certainty(10, 0, 10), Producer(0, 9))
-    for offset in range(10, 10 + WINDOW):
+    for offset in range(10, 10 + MAX_IN_FLIGHT):
         assert window.has_room
         assert window.add(_batch(offset)) == (0, offset)
     assert not window.has_room

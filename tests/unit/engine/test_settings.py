@@ -1,5 +1,6 @@
 """Settings: file, then environment, then flags; unknown keys and wrong values are refused by name, on one line."""
 
+import re
 from pathlib import Path
 from typing import Any
 
@@ -8,6 +9,7 @@ import pytest
 from clusterlink_engine.base.address import parse_address
 from clusterlink_engine.settings import Settings, SettingsError, load
 
+_ROOT = Path(__file__).parents[3]
 _TOKEN = f"{{ name = 'ci', role = 'admin', sha256 = '{'0' * 64}' }}"
 _TLS = "tls = { certificate_file = 'a', key_file = 'b' }"
 _LOCAL = {"CLUSTERLINK_LOCAL_CLUSTER__BOOTSTRAP_SERVERS": '["a:1"]'}
@@ -325,3 +327,11 @@ def test_a_text_without_quotes_gets_a_hint(tmp_path, line):
 def test_a_setting_that_was_appended_to_a_section_is_sent_to_the_top(tmp_path):
     with pytest.raises(SettingsError, match="move log_level above the first section"):
         load(write(tmp_path, '[local_cluster]\nbootstrap_servers = ["a:1"]\nlog_level = "INFO"'), {})
+
+
+def test_the_variables_of_clients_do_not_stop_an_engine() -> None:
+    sources = [path for part in ("engine", "provider", "proto") for path in (_ROOT / part / "src").rglob("*.py")]
+    pattern = re.compile(r'_VARIABLE(?:: Final)? = "(CLUSTERLINK_\w+)"')
+    variables = {name for path in sources for name in pattern.findall(path.read_text(encoding="utf-8"))}
+    assert "CLUSTERLINK_PROXY" in variables
+    assert load(None, _LOCAL | dict.fromkeys(variables, "x")) == load(None, _LOCAL)

@@ -69,6 +69,7 @@ def test_the_command_has_an_exit_code_for_scripts(
         "idle_reason": "",
         "not_ready_reason": "",
         "copy_progress": None,
+        "without_effect": [],
     }
     text = capsys.readouterr().out
     assert text.startswith("Everything is healthy." if code == 0 else "1 problem, the worst first:")

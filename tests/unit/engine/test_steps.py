@@ -9,6 +9,7 @@ from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
 
+from clusterlink_engine.admin.topic_admin import TopicSettings
 from clusterlink_engine.base.aio import Tasks
 from clusterlink_engine.base.errors import (
     BrokerRefusedError,
@@ -34,7 +35,7 @@ from clusterlink_engine.model import transitions
 from clusterlink_engine.model.acls import denial
 from clusterlink_engine.model.lag import AskedEnds, total
 from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.mirrors import DetachedMirror, Phase, TopicDisposal
+from clusterlink_engine.model.mirrors import DetachedMirror, Phase, StopOptions, TopicDisposal
 from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.model.synced import SavedOffsets
@@ -139,7 +140,7 @@ async def test_a_refused_restore_is_stopped_again_and_forgets_what_it_had_saved(
         before, start="earliest", replaces="m", partition_count=1, replication_factor=1, source_config={}
     )
     parts, state, _ = _make(turned, _REFUSAL)
-    monkeypatch.setattr(Clearing, "_evidence", AsyncMock(side_effect=_REFUSAL))
+    monkeypatch.setattr(Clearing, "_make_final", AsyncMock(side_effect=_REFUSAL))
     await state.write(SavedOffsets(name="t"))
     monkeypatch.setattr("clusterlink_engine.lifecycle.steps.clearing.open_transactions", AsyncMock(return_value={}))
     with pytest.raises(FailedPreconditionError):
@@ -172,13 +173,13 @@ async def test_a_reverse_that_waits_for_a_dead_cluster_delays_no_failover(monkey
     monkeypatch.setattr("clusterlink_engine.lifecycle.commands.stopping.prepare_failback", wait)
     lags = Mock(of=Mock(return_value={}), ask_sources=AsyncMock(), asked=Mock(return_value=AskedEnds({0: 12}, 1000)))
     lags.total.return_value, lags.foreign_from.return_value = total([None], 0), {}
-    stops = StopCommands(parts_of(state, None, Mock(statuses=Mock(return_value={}))), None, lags)
+    stops = StopCommands(parts_of(state, None, Mock(statuses=Mock(return_value={}))), None, lags, None)
     reverse = asyncio.ensure_future(
         stops.stop_when_equal(Operation(kind=Verb.REVERSE_AND_START), ["t"], validate_only=validate_only)
     )
     async with asyncio.timeout(MAX_WAIT):
         await waits.wait()
-        (outcome,) = await stops.failover(["t"], "", validate_only=False)
+        (outcome,) = await stops.failover(["t"], "", StopOptions(), validate_only=False)
         responds.set()
         assert (await reverse)[0].error.reason == "STOPPING"
     assert (outcome.mirror.phase, outcome.mirror.stopping.source_at_failover.ends) == (Phase.SEALING, {0: 12})
@@ -386,7 +387,7 @@ async def test_a_turned_mirror_keeps_the_warnings_about_records_only() -> None:
     async def one(_: str) -> int:
         return 1
 
-    admin = SimpleNamespace(settings_and_own=AsyncMock(return_value=({}, {})))
+    admin = SimpleNamespace(settings_and_own=AsyncMock(return_value=TopicSettings({}, {})))
     topics = SimpleNamespace(replication_factor=one, visible=AsyncMock(), log_starts=AsyncMock(return_value={0: 0}))
     end = SimpleNamespace(admin=admin, topics=topics)
     way = SimpleNamespace(source=end, destination=end)

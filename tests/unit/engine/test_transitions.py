@@ -7,7 +7,7 @@ import pytest
 from clusterlink_engine.base.errors import FailedPreconditionError
 from clusterlink_engine.model import transition_table, transitions
 from clusterlink_engine.model.common_end import Common
-from clusterlink_engine.model.continuation import Continuation, Differences, LogPair
+from clusterlink_engine.model.continuation import Continuation, LogPair
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import (
     JointStop,
@@ -20,6 +20,7 @@ from clusterlink_engine.model.mirrors import (
     TopicDisposal,
 )
 from clusterlink_engine.model.transition_table import TABLE, VALID_IN, Edit, StepResult, Unchanged
+from clusterlink_engine.model.treatment import Treatment
 from clusterlink_engine.state import records
 from clusterlink_proto.operations.table import Verb
 from tests.support.stored import mirror_topic
@@ -52,7 +53,7 @@ _COMMANDS = {
         transitions.restore, start="earliest", replaces="s", partition_count=1, replication_factor=1, source_config={}
     ),
     Verb.UNDO: partial(transitions.undo, replaces="m", partition_count=1),
-    Verb.REPAIR: partial(transitions.repair, found=_EQUAL, differences=Differences.KEEP, now=0, warnings={}),
+    Verb.REPAIR: partial(transitions.repair, treatment=Treatment.keeping(_EQUAL), now=0, warnings={}),
     **{disposal: partial(transitions.remove, disposal=disposal) for disposal in TopicDisposal},
 }
 
@@ -70,9 +71,7 @@ _RESULTS = {
         transitions.adopting, found=_EQUAL, topic_id="m", replication_factor=1, desired={}, kept_retention={}
     ),
     StepResult.COMPARED: transitions.compared,
-    StepResult.KEPT: partial(
-        transitions.in_place, found=_EQUAL, differences=Differences.KEEP, now=0, desired={}, warnings={}
-    ),
+    StepResult.KEPT: partial(transitions.in_place, treatment=Treatment.keeping(_EQUAL), now=0, desired={}, warnings={}),
     StepResult.SEEDED: transitions.seeded,
     StepResult.ABANDONED: transitions.abandoned,
     StepResult.CAUGHT_UP: partial(transitions.caught_up, ends={}, warnings={}),
@@ -311,7 +310,7 @@ def test_a_failover_before_a_trim_leaves_the_range_visible():
         {0: LogPair(start=0, end=20, source_start=0, source_end=12, expected=12, common=Common(12, 11, differs=False))}
     )
     undone = _COMMANDS[Verb.UNDO](mirror_topic(phase="STOPPED", stop="FAILOVER"))
-    trimming = transitions.in_place(undone, tail, Differences.TRIM, 0, desired={}, warnings={})
+    trimming = transitions.in_place(undone, Treatment.trimming(tail), 0, desired={}, warnings={})
     assert not trimming.visible_ranges
     assert [each[:2] for each in transitions.fail_over(trimming, _SOURCE).visible_ranges[0]] == [(12, 20)]
 

@@ -360,7 +360,7 @@ def test_the_plan_names_the_groups_and_what_a_failback_needs(client: Client, eng
     engine.links["dr"].mode = v1.LINK_MODE_DESTINATION
     client.call("ConfigureProvider", config=_provider(engine.endpoint))
     planned = client.plan("failover")
-    assert "billing may process up to 5 records again; its offsets are 3 s old" in planned
+    assert "billing has offsets that are 3 s old, and repeats what it has read since" in planned
     assert 'In Terraform, set `mode = "BIDIRECTIONAL"`' in planned
 
 

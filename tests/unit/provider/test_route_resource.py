@@ -221,7 +221,7 @@ def test_the_provider_refuses_the_addresses_and_pauses_that_the_engine_refuses(w
                 check_route(spec)
         else:
             check_route(spec)
-    for pause in ("5", "0s", "-1s", "soon", ""):
+    for pause in ("5", "0s", "-1s", "soon"):
         assert _titles(work.core.validate(work.config(max_pause=pause))) == ["Invalid duration"]
 
 

@@ -131,8 +131,6 @@ def test_validation_skips_only_what_is_unknown() -> None:
             "security_protocol": "TLS",
             "sasl": {
                 "mechanism": "NTLM",
-                "username": "",
-                "password": "",
                 "password_wo": UNKNOWN,
                 "password_wo_version": -1,
             },
@@ -147,8 +145,6 @@ def test_validation_skips_only_what_is_unknown() -> None:
         ("remote_cluster", "bootstrap_servers"),
         ("remote_cluster", "security_protocol"),
         ("remote_cluster", "sasl", "mechanism"),
-        ("remote_cluster", "sasl", "username"),
-        ("remote_cluster", "sasl", "password"),
         ("remote_cluster", "sasl", "password_wo_version"),
         ("mirror_start_offset",),
         ("topic_config_sync", "interval_ms"),

@@ -9,6 +9,7 @@ import pytest
 from clusterlink_proto import v1
 from clusterlink_provider.engine_errors import EngineError
 from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics
+from clusterlink_provider.resources import late_arrivals
 from clusterlink_provider.resources.mirror_topic import source_wait
 
 ORDERS = v1.MirrorTopic(link="a", source_topic="orders", name="orders")
@@ -23,7 +24,8 @@ def _refusal(reason: str) -> EngineError:
 class Client:
     """An engine whose remote cluster has the source topic from a certain second on."""
 
-    def __init__(self, appears: float, stops: float = 1e9) -> None:
+    def __init__(self, appears: float, stops: float = 1e9, reason: str = "SOURCE_TOPIC_NOT_FOUND") -> None:
+        self.reason = reason
         self.now = 0.0
         self.appears = appears
         self.stops = stops
@@ -35,7 +37,7 @@ class Client:
         self.tokens.add(token)
         self.limits.append(self.now + seconds)
         if self.now < self.appears:
-            raise _refusal("SOURCE_TOPIC_NOT_FOUND")
+            raise _refusal(self.reason)
         return topic
 
     def wait(self, seconds: float) -> bool:
@@ -46,8 +48,9 @@ class Client:
 def _create(
     monkeypatch: pytest.MonkeyPatch, client: Client, session: Any = None, seconds: float = 120
 ) -> v1.MirrorTopic:
-    monkeypatch.setattr(source_wait, "time", SimpleNamespace(monotonic=lambda: client.now))
-    session = session or SimpleNamespace(source_was_missing=False)
+    for module in (source_wait, late_arrivals):
+        monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: client.now))
+    session = session or SimpleNamespace(missed_arrivals=set())
     session.client = client
     return source_wait.create(session, ORDERS, seconds)
 
@@ -63,7 +66,7 @@ def test_a_topic_that_appears_in_time_is_mirrored(monkeypatch: pytest.MonkeyPatc
 
 def test_a_missing_topic_is_an_error_after_30_seconds(monkeypatch: pytest.MonkeyPatch) -> None:
     client = Client(appears=30.1)
-    with pytest.raises(DiagnosticError, match=r"There is no such topic\. Apply waited 30 s for it\.") as refused:
+    with pytest.raises(DiagnosticError, match=r"There is no such topic\. Apply waited 30 s for the topic\.") as refused:
         _create(monkeypatch, client)
     assert client.now == 30
     assert [item.path for item in refused.value.diagnostics] == [("source_topic",)]
@@ -71,7 +74,7 @@ def test_a_missing_topic_is_an_error_after_30_seconds(monkeypatch: pytest.Monkey
 
 def test_others_wait_less_after_one_has_waited_in_vain(monkeypatch: pytest.MonkeyPatch) -> None:
     """A run with 400 wrong names would otherwise take 20 minutes."""
-    session = SimpleNamespace(source_was_missing=False)
+    session = SimpleNamespace(missed_arrivals=set())
     for seconds in (30, 3, 3):
         client = Client(appears=100)
         with pytest.raises(DiagnosticError, match=f"waited {seconds} s"):
@@ -99,3 +102,20 @@ def test_other_errors_are_not_waited_for(monkeypatch: pytest.MonkeyPatch) -> Non
     with pytest.raises(EngineError, match="TOPIC_EXISTS"):
         _create(monkeypatch, client)
     assert client.now == 0
+
+
+@pytest.mark.parametrize(
+    ("reason", "noun"), [("AUTHENTICATION_ERROR", "login"), ("TOPIC_AUTHORIZATION_FAILED", "permission")]
+)
+def test_a_login_or_permission_gets_a_minute(monkeypatch: pytest.MonkeyPatch, reason: str, noun: str) -> None:
+    assert _create(monkeypatch, Client(appears=59, reason=reason)) == ORDERS
+    with pytest.raises(EngineError, match=f"Apply waited 60 s for the {noun}") as refused:
+        _create(monkeypatch, Client(appears=61, reason=reason))
+    assert refused.value.changed_nothing
+
+
+def test_a_wrong_password_is_tried_only_a_few_times(monkeypatch: pytest.MonkeyPatch) -> None:
+    client = Client(appears=100, reason="AUTHENTICATION_ERROR")
+    with pytest.raises(EngineError):
+        _create(monkeypatch, client)
+    assert len(client.limits) <= 7

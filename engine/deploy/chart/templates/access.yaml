@@ -42,6 +42,11 @@ spec:
       from:
         {{- toYaml . | nindent 8 }}
       {{- end }}
+    {{- if .Values.api.connectors }}
+    # Connectors come from other sites, and show a token.
+    - ports:
+        - port: 7174
+    {{- end }}
     {{- if .Values.gateways }}
     - from:
         - podSelector:

@@ -82,6 +82,9 @@ spec:
     - {{ $name }}.{{ $.Release.Namespace }}.svc
     - {{ $name }}.{{ $.Release.Namespace }}
     - {{ $name }}
+    {{- if $.Values.api.connectors }}
+    - {{ $name }}-connectors.{{ $.Release.Namespace }}.svc
+    {{- end }}
     - localhost
     {{- end }}
   usages: [digital signature, server auth]

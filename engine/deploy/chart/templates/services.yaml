@@ -41,11 +41,34 @@ spec:
     - name: api
       port: 7171
       targetPort: api
-    {{- if .Values.api.connectors }}
+    {{- /* Connectors of earlier versions of the chart dial this Service. */}}
+    {{- if and .Values.api.connectors (not .Values.connectorService.type) }}
     - name: connectors
       port: 7174
     {{- end }}
     - name: http
       port: 7172
       targetPort: http
+{{- end }}
+{{- if .Values.api.connectors }}
+---
+# A load balancer publishes all ports of its Service, so connectors have their own.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-connectors
+  labels:
+    {{- include "clusterlink.labels" . | nindent 4 }}
+    app.kubernetes.io/component: connectors
+  {{- with .Values.connectorService.annotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  type: {{ .Values.connectorService.type | default "ClusterIP" }}
+  selector:
+    {{- include "clusterlink.selector" . | nindent 4 }}
+  ports:
+    - name: connectors
+      port: 7174
 {{- end }}

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 from kafka.protocol.admin import DescribeGroupsRequest, DescribeGroupsResponse, ListGroupsRequest, ListGroupsResponse
 
 from clusterlink_engine.admin.joint_requests import shared
+from clusterlink_engine.model.names import NOTES_PREFIX
 from clusterlink_engine.wire.cluster import Cluster, as_many
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.protocol.messages import ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse
@@ -28,6 +29,8 @@ PROTOCOL_TYPE = "consumer"  # Protocol type of classic groups whose members are 
 GONE = "Dead"  # The group was deleted, or uses the other protocol.
 _AT_REST = ("Empty", GONE)
 _REBALANCING = ("PreparingRebalance", "CompletingRebalance")
+
+_FORBIDDEN = (Code.GROUP_AUTHORIZATION_FAILED, Code.TOPIC_AUTHORIZATION_FAILED)
 
 _INT32 = struct.Struct(">i")
 _VERSION_BYTES = 2
@@ -68,7 +71,7 @@ async def list_groups(cluster: Cluster, node: int) -> list[str]:
 
 
 async def describe_listed(cluster: Cluster, node: int) -> list[ListedGroup]:
-    """Return the groups that a broker coordinates.
+    """Return the groups that a broker coordinates, without those in which engines keep their notes for another site.
 
     Raises:
         KafkaError: The request failed.
@@ -88,6 +91,7 @@ def _listed(response: Any) -> tuple[int, list[ListedGroup]]:
             group.group_id, group.group_state or "", (group.group_type or "").lower(), group.protocol_type or ""
         )
         for group in response.groups
+        if not group.group_id.startswith(NOTES_PREFIX)
     ]
     return response.error_code, groups
 
@@ -115,6 +119,9 @@ async def _assignments(cluster: Cluster) -> dict[str, Assigned]:
 
 async def assigned_topics(cluster: Cluster, node: int, groups: Collection[ListedGroup]) -> dict[str, Assigned]:
     """Return the topics that the members of some groups of a coordinator read. Groups without members are omitted.
+
+    So are groups that the engine may not describe. With DESCRIBE on the cluster it sees their names, but they belong to other
+    teams, and must not stop an operation that would work without that permission.
 
     Raises:
         BrokerRefusedError: For example GROUP_ID_NOT_FOUND for a group that has just changed its
@@ -152,7 +159,10 @@ def _assigned_to_classic(group: Any) -> Assigned:
 async def _described_consumers(cluster: Cluster, node: int, groups: Sequence[str]) -> dict[str, Assigned]:
     request = ConsumerGroupDescribeRequest(group_ids=list(groups), include_authorized_operations=False)
     response = await cluster.call(node, request, ConsumerGroupDescribeResponse, CONSUMER_GROUP_DESCRIBE)
-    return {
+    # If the engine may not describe one topic of a group, it learns nothing of the others, which may be mirrored.
+    hidden = [group.group_id for group in response.groups if group.error_code == Code.TOPIC_AUTHORIZATION_FAILED]
+    unknown: dict[str, Assigned] = dict.fromkeys(hidden)
+    return unknown | {
         group.group_id: frozenset(
             partitions.topic_name
             for member in group.members
@@ -165,12 +175,14 @@ async def _described_consumers(cluster: Cluster, node: int, groups: Sequence[str
 
 
 def _each_once(cluster: Cluster, asked: Collection[str], groups: Sequence[Any]) -> Sequence[Any]:
-    """Return the described groups, after checking that they are the requested ones."""
-    for group in groups:
+    """Return the groups that the engine may describe, after checking that the response has the requested ones."""
+    permitted = [group for group in groups if group.error_code not in _FORBIDDEN]
+    for group in permitted:
         if group.error_code:
             raise broker_error(group.error_code, _looking_at(group.group_id), cluster.side)
     as_many(cluster, "the members of groups", sorted({group.group_id for group in groups} & set(asked)), len(asked))
-    return as_many(cluster, "the members of groups", groups, len(asked))
+    as_many(cluster, "the members of groups", groups, len(asked))
+    return permitted
 
 
 def _looking_at(group: str) -> str:

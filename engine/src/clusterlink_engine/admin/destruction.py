@@ -133,6 +133,7 @@ class OtherCopies(Reason):
 
     Attributes:
         topic_id: Id of the topic.
+        other_topic_id: Id of the topic that has the other copies. A topic is never a copy of itself.
         ends: Those offsets. For the deletion of the topic, its final log ends.
         elsewhere: See `Continuation.elsewhere`.
         set_aside: Offsets in a stored set, which the topic of the sets still has.
@@ -140,6 +141,7 @@ class OtherCopies(Reason):
     """
 
     topic_id: str
+    other_topic_id: str
     ends: Mapping[int, int]
     elsewhere: Spans
     set_aside: Spans = field(default_factory=dict)
@@ -150,9 +152,14 @@ class OtherCopies(Reason):
         """Offsets for which there is no evidence."""
         return spans.without(spans.below(self.ends), self.elsewhere, self.set_aside, self.given_up)
 
+    @property
+    def is_complete(self) -> bool:
+        """Whether it shows another copy of each record that needs one."""
+        return self.other_topic_id != self.topic_id and not self.last_copies
+
     def covers_topic(self, topic_id: str) -> bool:
         """See `Reason`."""
-        return topic_id == self.topic_id and not self.last_copies
+        return topic_id == self.topic_id and self.is_complete
 
 
 @dataclass(frozen=True)
@@ -165,6 +172,8 @@ class Requested(Reason):
         """See `Reason`."""
         mirror, before = self.mirror, self.mirror.before or self.mirror
         if not topic_id or mirror.phase not in (Phase.CLEARING, Phase.DELETING):
+            return False
+        if topic_id == mirror.source_topic_id:  # No request to delete a mirror means its source.
             return False
         # Any command deletes a first copy, also one that is to keep the topic.
         is_purpose = mirror.phase is Phase.DELETING and before.phase is not Phase.SEEDING
@@ -227,7 +236,7 @@ def require_copies(cluster: Cluster, topic: str, reason: OtherCopies) -> None:
     Raises:
         BrokerRefusedError: A record below them has no other copy.
     """
-    if reason.last_copies:
+    if not reason.is_complete:
         raise _refusal(cluster, f'move the log starts of the topic "{topic}"')
 
 

@@ -5,6 +5,7 @@ the group. A write lease needs both.
 """
 
 from collections.abc import Collection, Mapping
+from functools import partial
 from typing import NamedTuple
 
 from kafka.protocol.consumer.group import (
@@ -19,7 +20,7 @@ from kafka.protocol.consumer.group import (
 )
 from kafka.protocol.metadata.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
 
-from clusterlink_engine.admin.consumer_groups import chunks
+from clusterlink_engine.admin.consumer_groups import chunks, describe_listed
 from clusterlink_engine.base.aio import all_of
 from clusterlink_engine.wire import rpc
 from clusterlink_engine.wire.cluster import Cluster
@@ -237,3 +238,27 @@ class GroupConnection:
     def _check(self, code: int, what: str) -> None:
         if code:
             raise broker_error(code, f'{what} of the group "{self._group}"', self._connection.side)
+
+
+async def by_coordinator(cluster: Cluster, groups: Collection[str]) -> tuple[dict[int, list[str]], dict[str, int]]:
+    """Return groups by their coordinator, and Kafka's error code for those that have none.
+
+    Raises:
+        KafkaError: The cluster does not respond.
+    """
+    found, refusals = await cluster.hedged(partial(find_coordinators, cluster, groups, GROUP)) if groups else ({}, {})
+    by_node: dict[int, list[str]] = {}
+    for group, node in found.items():
+        by_node.setdefault(node, []).append(group)
+    return by_node, dict(refusals)
+
+
+async def with_members(cluster: Cluster, groups: Collection[str]) -> set[str]:
+    """Return those of some groups that have members.
+
+    Raises:
+        KafkaError: A request failed.
+    """
+    nodes, _ = await by_coordinator(cluster, groups)
+    listed = await all_of(describe_listed(cluster, node) for node in nodes)
+    return {group.group_id for some in listed for group in some if group.has_members}.intersection(groups)

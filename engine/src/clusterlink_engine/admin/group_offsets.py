@@ -1,6 +1,7 @@
 """Committed offsets of consumer groups: read them for many groups, and commit them for groups without members."""
 
-from collections.abc import Collection, Container, Sequence
+from collections.abc import Collection, Container, Mapping, Sequence
+from contextlib import closing
 from typing import Any, NamedTuple
 
 from kafka.protocol.consumer.group import (
@@ -11,6 +12,7 @@ from kafka.protocol.consumer.group import (
 )
 
 from clusterlink_engine.admin.consumer_groups import chunks
+from clusterlink_engine.admin.group_membership import by_coordinator
 from clusterlink_engine.base.aio import all_of
 from clusterlink_engine.wire import rpc
 from clusterlink_engine.wire.cluster import Cluster
@@ -25,6 +27,12 @@ COMMIT_API_KEY = OffsetCommitRequest.API_KEY
 
 # Requests for single groups that are in flight together, so that a long distance does not delay each group.
 _REQUESTS_AT_ONCE = 20
+
+# A coordinator writes a commit as one batch, and refuses it above `max.message.bytes` of its topic, 1 MiB by default.
+_MAX_COMMIT_BYTES = 256 * 1024
+
+# Size of the record of one offset without its group, topic and metadata.
+_OFFSET_RECORD_BYTES = 64
 
 
 class Committed(NamedTuple):
@@ -79,6 +87,18 @@ async def fetch_offsets(
             for offsets, refusals in await all_of(calls):
                 found.update(offsets)
                 errors.update(refusals)
+    return found, errors
+
+
+async def fetch_by_name(cluster: Cluster, groups: Collection[str]) -> tuple[dict[str, Offsets], dict[str, int]]:
+    """Read all offsets of groups, wherever their coordinators are. See `fetch_offsets`; UNDECIDED ones are included."""
+    nodes, errors = await by_coordinator(cluster, groups)
+    found: dict[str, Offsets] = {}
+    for offsets, refusals in await all_of(
+        fetch_offsets(cluster, node, names, with_undecided=True) for node, names in nodes.items()
+    ):
+        found |= offsets
+        errors |= refusals
     return found, errors
 
 
@@ -156,7 +176,8 @@ async def commit_offsets(
 ) -> dict[TopicPartition, int]:
     """Commit offsets for a group. Without a member, the broker returns UNKNOWN_MEMBER_ID if the group has members.
 
-    The commits contain no leader epoch, because epochs of one cluster have no meaning on another.
+    The commits contain no leader epoch, because epochs of one cluster have no meaning on another. Thousands of offsets
+    take several requests, which are in flight together.
 
     Args:
         connection: Connection to the group's coordinator.
@@ -169,8 +190,29 @@ async def commit_offsets(
         Kafka's error code for each partition.
 
     Raises:
-        KafkaError: The request failed. The offsets may have been committed.
+        KafkaError: A request failed. The offsets may have been committed.
     """
+    commits = (_commit(connection, group, part, member_id, generation) for part in _parts_that_fit(group, offsets))
+    return {key: code for codes in await all_of(commits) for key, code in codes.items()}
+
+
+def _parts_that_fit(group: str, offsets: Offsets) -> list[Offsets]:
+    """Divide the offsets of a group into parts that its coordinator can write as one batch each."""
+    parts: list[Offsets] = [{}]
+    room = _MAX_COMMIT_BYTES
+    for (topic, index), committed in offsets.items():
+        size = _OFFSET_RECORD_BYTES + len(f"{group}{topic}{committed.metadata}".encode(errors="replace"))
+        if size > room and parts[-1]:
+            parts.append({})
+            room = _MAX_COMMIT_BYTES
+        parts[-1][topic, index] = committed
+        room -= size
+    return parts
+
+
+async def _commit(
+    connection: Connection, group: str, offsets: Offsets, member_id: str, generation: int
+) -> dict[TopicPartition, int]:
     topic_class = OffsetCommitRequest.OffsetCommitRequestTopic
     partition_class = topic_class.OffsetCommitRequestPartition
     request = OffsetCommitRequest(
@@ -202,6 +244,25 @@ async def commit_offsets(
         for partition in topic.partitions
         if (topic.name, partition.partition_index) in offsets
     }
+
+
+async def commit_at_coordinators(cluster: Cluster, commits: Mapping[str, Offsets]) -> dict[str, int]:
+    """Commit offsets for groups without members. Return one of Kafka's error codes for each group that has any.
+
+    Raises:
+        KafkaError: A request failed. Offsets may have been committed.
+    """
+    nodes, errors = await by_coordinator(cluster, [group for group, offsets in commits.items() if offsets])
+
+    async def commit_at(node: int, groups: Sequence[str]) -> None:
+        with closing(await cluster.open(node)) as connection:
+            for some in chunks(groups):
+                results = await all_of(commit_offsets(connection, group, commits[group]) for group in some)
+                for group, codes in zip(some, results, strict=True):
+                    errors.update((group, code) for code in codes.values() if code)
+
+    await all_of(commit_at(node, groups) for node, groups in nodes.items())
+    return errors
 
 
 def is_in_use(code: int) -> bool:

@@ -1,9 +1,11 @@
 """Append records to one partition, independently of the data path."""
 
 import asyncio
+from collections.abc import Sequence
+from itertools import accumulate
 
 from clusterlink_engine.admin.own_producer import init_producer_id
-from clusterlink_engine.base.errors import BrokerRefusedError, KafkaError
+from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection, choose_version
 from clusterlink_engine.wire.error_codes import Code, broker_error
@@ -12,6 +14,7 @@ from clusterlink_engine.wire.protocol import produce
 from clusterlink_engine.wire.records import batch
 
 _TIMEOUT_MS = 10_000
+_QUEUED_SECONDS = 1.0
 _RESPONSE_BYTES = 1024 * 1024
 
 # Sequence numbers start again after the largest one.
@@ -42,19 +45,31 @@ class LogWriter:
         Raises:
             KafkaError: The records may or may not have been written.
         """
+        (offset,) = await self.append_all(topic, [records])
+        return offset
+
+    async def append_all(self, topic: TopicInfo, batches: Sequence[batch.Batch]) -> list[int]:
+        """Append batches in one round trip. See `append`.
+
+        After an error, only a single batch may be repeated, because a broker deduplicates only the last five.
+        """
         if self._producer_id < 0:
             self._producer_id, self._sequence = await init_producer_id(self._cluster), 0
+        sequences = list(accumulate((each.header.records for each in batches), initial=self._sequence))
         try:
-            offset, error = await self._send(await self._connected(topic), topic, records)
+            results = await self._send(await self._connected(topic), topic, list(zip(batches, sequences, strict=False)))
         except (KafkaError, asyncio.CancelledError):
             self.close()
             raise
-        if error is not None and error.code != Code.DUPLICATE_SEQUENCE_NUMBER:
-            if not error.retriable:
-                self._producer_id = -1  # The partition may have lost records of this producer, or have expired them.
-            raise error
-        self._sequence = (self._sequence + records.header.records) % _SEQUENCES
-        return -1 if error else offset
+        for result in results:
+            if result.error and result.error != Code.DUPLICATE_SEQUENCE_NUMBER:
+                error = broker_error(result.error, f"Writing to {topic.name}", self._cluster.side)
+                if not error.retriable:
+                    # The partition may have lost records of this producer, or have expired them.
+                    self._producer_id = -1
+                raise error
+        self._sequence = sequences[-1] % _SEQUENCES
+        return [-1 if result.error else result.base_offset for result in results]
 
     def close(self) -> None:
         """Close the connection. The next write opens a new one."""
@@ -73,25 +88,27 @@ class LogWriter:
         return self._connection
 
     async def _send(
-        self, connection: Connection, topic: TopicInfo, records: batch.Batch
-    ) -> tuple[int, BrokerRefusedError | None]:
-        """Write one batch, and return its offset and the error of the broker."""
-        view = records.view
-        batch.patch(view, self._producer_id, 0, self._sequence)
+        self, connection: Connection, topic: TopicInfo, batches: Sequence[tuple[batch.Batch, int]]
+    ) -> list[produce.Acknowledgement]:
+        """Write batches with their sequences, without waiting in between, and return the responses."""
         version = choose_version(connection, produce.API_KEY, produce.LOWEST, produce.HIGHEST)
-        body = produce.encode(
-            version,
-            [produce.ProducePartition(topic.name, topic.topic_id, self._partition, view)],
-            timeout_ms=_TIMEOUT_MS,
-        )
-        await connection.drain()
-        response = await connection.send(
-            produce.API_KEY, version, body, flexible=True, most=_RESPONSE_BYTES, timeout=_TIMEOUT_MS / 1000 + 5
-        )
-        try:
-            (result,) = produce.decode(version, response, 1).partitions
-        except Exception as error:
-            raise connection.violated(f"sent an undecodable Produce response ({error})") from error
-        if not result.error:
-            return result.base_offset, None
-        return -1, broker_error(result.error, f"Writing to {topic.name}", self._cluster.side)
+        responses: list[asyncio.Future[memoryview]] = []
+        for records, sequence in batches:
+            batch.patch(records.view, self._producer_id, 0, sequence % _SEQUENCES)
+            entry = produce.ProducePartition(topic.name, topic.topic_id, self._partition, records.view)
+            body = produce.encode(version, [entry], timeout_ms=_TIMEOUT_MS)
+            # The broker begins a request only when it has ended the one before.
+            timeout = _TIMEOUT_MS / 1000 + 5 + len(responses) * _QUEUED_SECONDS
+            await connection.drain()
+            responses.append(
+                connection.send(produce.API_KEY, version, body, flexible=True, most=_RESPONSE_BYTES, timeout=timeout)
+            )
+        return [_decoded(connection, version, await response) for response in responses]
+
+
+def _decoded(connection: Connection, version: int, response: memoryview) -> produce.Acknowledgement:
+    try:
+        (result,) = produce.decode(version, response, 1).partitions
+    except Exception as error:
+        raise connection.violated(f"sent an undecodable Produce response ({error})") from error
+    return result

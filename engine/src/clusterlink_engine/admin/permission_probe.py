@@ -136,6 +136,10 @@ async def cluster_operations(cluster: Cluster) -> frozenset[AclOperation] | None
     return found or None
 
 
+async def _describe(cluster: Cluster, topics: list[str]) -> dict[str, int]:
+    return {name: topic.error for name, topic in (await cluster.topics(topics)).items()}
+
+
 async def _read(cluster: Cluster, topics: list[str]) -> dict[str, int]:
     wanted = [fetch.FetchPartition(topic, NO_TOPIC_ID, _NOWHERE, 0, 1) for topic in topics]
 
@@ -276,6 +280,7 @@ async def _describe_transactions(cluster: Cluster, names: list[str]) -> dict[str
 
 
 _ATTEMPTS: Mapping[tuple[AclResourceType, AclOperation], Callable[[Cluster, list[str]], Awaitable[dict[str, int]]]] = {
+    (AclResourceType.TOPIC, AclOperation.DESCRIBE): _describe,
     (AclResourceType.TOPIC, AclOperation.READ): _read,
     (AclResourceType.TOPIC, AclOperation.WRITE): _write,
     (AclResourceType.TOPIC, AclOperation.CREATE): _create,

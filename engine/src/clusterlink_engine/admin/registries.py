@@ -6,8 +6,10 @@ from contextlib import suppress
 from kafka.protocol.admin import DescribeGroupsRequest, DescribeGroupsResponse
 
 from clusterlink_engine.admin.consumer_groups import DESCRIBE_GROUPS, describe_listed
+from clusterlink_engine.admin.permission_probe import attempt, cluster_operations, verdict
 from clusterlink_engine.base.errors import FailedPreconditionError
 from clusterlink_engine.base.printable import shown_name
+from clusterlink_engine.model.acls import AclOperation, AclResourceType
 from clusterlink_engine.model.names import holds_schemas
 from clusterlink_engine.wire.cluster import Cluster
 
@@ -36,6 +38,29 @@ async def require_no_registry(cluster: Cluster, topic: str) -> None:
                         field="name",
                         reason="REGISTRY_RUNNING",
                     )
+
+
+async def unseen_registry(cluster: Cluster, topic: str) -> str:
+    """Return a warning if `require_no_registry` may have missed a registry. Otherwise return an empty text.
+
+    Raises:
+        KafkaError: A request failed.
+    """
+    if not holds_schemas(topic) or await _sees_all_groups(cluster):
+        return ""
+    return (
+        f'It is unknown whether a schema registry may write to "{topic}" on the {cluster.side} cluster, because the engine '
+        "may not see all groups there. Such a registry would destroy schemas in a mirror. Make sure that it is stopped, or "
+        "grant DESCRIBE on the cluster."
+    )
+
+
+async def _sees_all_groups(cluster: Cluster) -> bool:
+    """Return whether ListGroups is complete. Otherwise it silently leaves out the groups that the engine may not describe."""
+    if await cluster_operations(cluster) is not None:
+        return True
+    codes = await attempt(cluster, AclResourceType.GROUP, AclOperation.DESCRIBE, ("*",))
+    return all(verdict(code) for code in codes.values())
 
 
 def _may_write(metadata: bytes) -> bool:

@@ -11,14 +11,11 @@ from clusterlink_engine.base.errors import Side
 from clusterlink_engine.core.batch_header import BatchHeader
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection, choose_version
-from clusterlink_engine.wire.error_codes import broker_error
+from clusterlink_engine.wire.error_codes import UNKNOWN_SERVER_ERROR, broker_error
 from clusterlink_engine.wire.metadata import NO_TOPIC_ID
 from clusterlink_engine.wire.protocol import fetch
 from clusterlink_engine.wire.protocol.types import TopicPartition
 from clusterlink_engine.wire.records import batch, record
-
-# Used if the response does not contain a requested partition.
-_UNKNOWN_SERVER_ERROR = -1
 
 _SCAN_BYTES = 1024 * 1024
 
@@ -155,7 +152,7 @@ async def _fetch_at(
         await asyncio.sleep(min(response.throttle_ms / 1000, _MAX_PAUSE_SECONDS))
         response = await fetch_one(connection, at, size, isolation)
     entry = next(iter(response.partitions), None)
-    return response.error or (entry.error if entry is not None else _UNKNOWN_SERVER_ERROR), entry
+    return response.error or (entry.error if entry is not None else UNKNOWN_SERVER_ERROR), entry
 
 
 async def records_at(

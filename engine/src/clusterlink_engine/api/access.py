@@ -50,6 +50,7 @@ _ROLES: Mapping[str, Mapping[str, Role]] = {
         "ReadDiscardedRecords": Role.ADMIN,  # Only admins get the contents of records.
         "ListRecordSets": Role.VIEWER,
         "ReadRecordSet": Role.ADMIN,
+        "MarkRecordSetSaved": Role.ADMIN,
         "DropRecordSets": Role.ADMIN,
         "ChangeMirrorTopics": Role.OPERATOR,
         **{row.method: Role.ADMIN if row.needs_admin else Role.OPERATOR for row in OPERATIONS.values() if row.method},
@@ -220,7 +221,7 @@ def why_admin(request: object) -> str:
     if verb is not None:
         row = OPERATIONS[verb]
         reasons += [f"The action {verb}"] if row.needs_admin else []
-        reasons += [f"The choice `{each}`" for each in messages.differences_in(given) if each in row.admin_differences]
+        reasons += [f"The choice `{each}`" for each in messages.admin_choices(row, given)]
     if isinstance(request, v1.StartOperationRequest) and request.confirmation.changes_mode:
         reasons.append("The change of the link's mode")
     return next(iter(reasons), "")

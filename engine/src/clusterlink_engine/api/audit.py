@@ -70,6 +70,7 @@ _DONE: Mapping[str, str] = {
     "ClearMirrorTopicWarnings": "Removed the warnings.",
     "ReadDiscardedRecords": "Read records that a restore would delete.",
     "ReadRecordSet": "Read records that were set aside.",
+    "MarkRecordSetSaved": "Saved records that were set aside.",
     "DropRecordSets": "Dropped records that were set aside.",
     "VerifyMirrorTopics": "Started to compare mirror topics with their sources.",
     "CancelVerification": "Cancelled a verification of mirror topics.",
@@ -245,7 +246,7 @@ def _owners(leader: Leader, service: str, method: str, request: Any) -> dict[str
 
 
 def _set_ids(request: Any) -> Sequence[str]:
-    if isinstance(request, v1.ReadRecordSetRequest):
+    if isinstance(request, v1.ReadRecordSetRequest | v1.MarkRecordSetSavedRequest):
         return [request.id]
     return request.ids if isinstance(request, v1.DropRecordSetsRequest) else ()
 
@@ -381,7 +382,7 @@ def _details(request: Any) -> Iterable[str]:
     if disposal in _DISPOSALS:
         yield _DISPOSALS[disposal]
     given = messages.options_in(request)
-    chosen = messages.differences_in(given)
+    chosen = messages.choices_in(given)
     yield from (
         each.history for each in OPTIONS.values() if each.history and (each.name in given or each.short_for in chosen)
     )

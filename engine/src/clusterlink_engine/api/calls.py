@@ -13,7 +13,7 @@ from clusterlink_engine.api.audit import caller_metadata
 from clusterlink_engine.api.convert_problems import status_without_leader
 from clusterlink_engine.api.errors import FailedCall, plain_error, refusal_of
 from clusterlink_engine.api.peers.transport import PeerTransport, no_connection
-from clusterlink_engine.base.errors import ClusterlinkError, NotLeadingError
+from clusterlink_engine.base.errors import ClusterlinkError, NotLeadingError, StateFencedError
 from clusterlink_proto import rpc, v1
 
 log = logging.getLogger(__name__)
@@ -83,6 +83,16 @@ class Calls:
         """Execute calls in this process from now on, because it is the leader."""
         self._methods = methods
 
+    async def resign(self, grace: float) -> None:
+        """Execute no further calls as the leader. Let the current ones finish for at most `grace` seconds."""
+        self._methods = {}
+        self._end_waiting()
+        if self._running:
+            await asyncio.wait(self._running, timeout=grace)
+        for call in self._running:
+            call.cancel()
+        await self.wait()
+
     def refuse(self) -> None:
         """Execute no further calls, because this process stops."""
         self._refuses = True
@@ -141,7 +151,7 @@ class Calls:
             self._running.add(task)
             task.add_done_callback(self._running.discard)
             is_change = is_command(f"/{v1.DESCRIPTOR.package}.{service}/{method}", request)
-            response: Message = await (asyncio.shield(task) if is_change else self._unless_stopping(task, request))
+            response: Message = await (self._to_its_end(task) if is_change else self._unless_stopping(task, request))
             return response
         except NotLeadingError as error:
             # Between two leaders, callers wait. If this process has no lease, that can last, so they learn why.
@@ -192,6 +202,19 @@ class Calls:
             return FailedCall(error.code(), error.details() or "", tuple(metadata or ()))
         finally:
             del request, call  # see `FailedCall`
+
+    async def _to_its_end(self, change: asyncio.Future[Message]) -> Message:
+        """Await a change, which goes on if its caller disconnects."""
+        try:
+            return await asyncio.shield(change)
+        except asyncio.CancelledError:
+            if not change.cancelled():
+                raise
+            # Not a NotLeadingError, because callers repeat a command after that one.
+            raise StateFencedError(
+                "The engine process has lost the lead during this command. Check whether the command took "
+                "effect, and run it again if not."
+            ) from None
 
     async def _unless_stopping(self, call: Any, request: Message) -> Message:
         """Await a call. A long poll is cancelled when this process stops or loses its lease, so that its caller moves on."""

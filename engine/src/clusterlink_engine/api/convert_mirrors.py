@@ -9,8 +9,8 @@ from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.checks.descriptions import MirrorDetails, MirrorNow
 from clusterlink_engine.core.events import LogState
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
-from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup
 from clusterlink_engine.lifecycle.status.former_sources import FormerSources
+from clusterlink_engine.model.affected_group import AffectedGroup
 from clusterlink_engine.model.continuation import Truncation
 from clusterlink_engine.model.lag import MAX_RECORDS, TopicLag, silence_ms
 from clusterlink_engine.model.links import Direction
@@ -61,6 +61,7 @@ def _options(chosen: StopOptions) -> v1.StopOptions | None:
         block_producers=chosen.blocks_producers,
         ignore_groups=chosen.ignores_groups,
         skip_offsets=chosen.skip_offsets,
+        drill=chosen.is_drill,
     )
 
 
@@ -100,6 +101,7 @@ def affected_group(group: AffectedGroup) -> v1.AffectedGroup:
         offsets_age_ms=age_ms(group.age),
         may_skip_records=group.may_skip,
         diverged_records=min(group.diverged, MAX_RECORDS),
+        committed_since_sync=min(group.committed, MAX_RECORDS),
     )
 
 

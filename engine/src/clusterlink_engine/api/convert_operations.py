@@ -1,6 +1,6 @@
 """Conversions between the messages about operations and the engine's model."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -14,10 +14,11 @@ from clusterlink_engine.base.printable import counted
 from clusterlink_engine.model.continuation import Truncation
 from clusterlink_engine.model.operations import Confirmation, Operation
 from clusterlink_engine.operations import steps
-from clusterlink_engine.operations.last_copies import Fate
-from clusterlink_engine.operations.plan import NOT_FAILED_OVER, OperationPlan, OperationState, TopicResult, listed
-from clusterlink_engine.operations.previews import Preview
-from clusterlink_engine.operations.runner import OperationRun
+from clusterlink_engine.operations.facts import Preview
+from clusterlink_engine.operations.findings import Fate, Found
+from clusterlink_engine.operations.plan import NOT_FAILED_OVER, OperationPlan, OperationState, TopicResult
+from clusterlink_engine.operations.runs import OperationRun
+from clusterlink_engine.operations.words import long
 from clusterlink_proto import v1
 
 Describe = Callable[[str], v1.MirrorTopic | None]
@@ -36,11 +37,14 @@ def summary(run: OperationRun) -> v1.Operation:
 
 
 def preview(wanted: Operation, plan: OperationPlan) -> v1.Operation:
-    """Describe a preview, without the details of its mirror topics. Only one that a user sees can give up records."""
-    message, confirmed = _operation(wanted, plan), plan.confirmation or Confirmation()
-    message.preview.extend(plan.notes)
-    message.sets_aside = plan.fate is Fate.SET_ASIDE
-    message.loses_records = plan.fate in (Fate.DISCARDED, Fate.CANNOT_BE_SET_ASIDE)
+    """Describe a preview, without the details of its mirror topics."""
+    message = _operation(wanted, plan)
+    confirmed = plan.confirmation or Confirmation()
+    fate = plan.last_copies.fate if plan.last_copies else None
+    message.preview.extend(long.texts(plan.notes))
+    message.last_copies_text = long.text(plan.last_copies) if plan.last_copies else ""
+    message.sets_aside = fate is Fate.SET_ASIDE
+    message.loses_records = fate in (Fate.DISCARDED, Fate.CANNOT_BE_SET_ASIDE)
     if estimate := copy_estimate(plan.estimate):
         message.copy_estimate.CopyFrom(estimate)
     message.changes.CopyFrom(preview_response(plan.topics or Preview()))
@@ -53,7 +57,7 @@ def preview(wanted: Operation, plan: OperationPlan) -> v1.Operation:
             deleted_topics=sorted(confirmed.deleted),
             risk_codes=confirmed.risk_codes,
             changes_mode=confirmed.changes_mode,
-            cannot_set_aside=not wanted.is_unseen and plan.fate is Fate.CANNOT_BE_SET_ASIDE,
+            cannot_set_aside=fate is Fate.CANNOT_BE_SET_ASIDE,
         )
     )
     message.confirmation.time.FromMilliseconds(confirmed.at)
@@ -71,8 +75,8 @@ def _operation(wanted: Operation, plan: OperationPlan) -> v1.Operation:
         state=v1.OperationState.Value(f"OPERATION_STATE_{plan.state}"),
         reason=plan.reason,
         stage=plan.stage or "",
-        text=plan.text,
-        warnings=dict.fromkeys(plan.warnings),
+        text=long.text(plan.status),
+        warnings=long.texts(plan.warnings),
         mirror_topic_count=plan.total,
         done_count=plan.done,
         seconds_left=plan.seconds_left,
@@ -101,19 +105,14 @@ def discards(name: str, cuts: Sequence[Truncation], describe: Describe) -> v1.Tr
     return convert_mirrors.truncations(describe(name) or v1.MirrorTopic(name=name), cuts)
 
 
-def recovery_plan(plan: OperationPlan, warnings: Mapping[str, None], now: int) -> v1.RecoveryPlan:
+def recovery_plan(plan: OperationPlan, warnings: Iterable[Found], now: int) -> v1.RecoveryPlan:
     """Describe the plan of the failover or failback of a link, without its steps and discards."""
-    sentences = list(plan.notes)
-    possible = [name for name, found in plan.results.items() if not found.has_failed]
-    if plan.topics is not None and possible:
-        ending = f"Mirroring ends for {listed(possible)}, and producers can write to them. {plan.topics.lag_text}"
-        sentences = [plan.topics.source_text, *sentences, ending, *plan.topics.sentences()]
     message = v1.RecoveryPlan(
         is_done=plan.state is OperationState.DONE,
         needs_user=plan.state is OperationState.WAITING or plan.reason == NOT_FAILED_OVER,
-        text=plan.text,
-        preview=filter(None, sentences),
-        warnings=[*(dict(warnings) | dict.fromkeys(plan.warnings))],
+        text=long.text(plan.status),
+        preview=long.link_preview(plan),
+        warnings=long.texts([*warnings, *plan.warnings]),
         risk_codes=plan.confirmation.risk_codes if plan.confirmation else (),
         copy_estimate=copy_estimate(plan.estimate),
     )
@@ -131,7 +130,7 @@ def recovery_steps(step: steps.Step, describe: Describe) -> Iterator[v1.Recovery
             candidate for candidate in v1.RecoveryStep.DESCRIPTOR.fields if candidate.message_type is request.DESCRIPTOR
         )
         lost = None
-        if isinstance(step, Operation) and step.row.differences:
+        if isinstance(step, Operation) and step.row.makes_mirrors:
             lost = discards(step.names[0], step.accepted.last_copies, describe)
         yield v1.RecoveryStep(**{field.name: request}, discards=lost)
 

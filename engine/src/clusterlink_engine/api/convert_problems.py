@@ -32,7 +32,8 @@ def problems(found: Iterable[Problem], describe: Describe | None = None) -> Iter
     """
     for shown in sorted(found, key=_order):
         if describe is not None and isinstance(facts := shown.facts, TopicStatus):
-            yield problem(of_topic(facts._replace(described=describe(facts.topic.mirror))) or shown)
+            detailed = of_topic(facts._replace(described=describe(facts.topic.mirror))) or shown
+            yield problem(detailed._replace(refused=shown.refused))
         else:
             yield problem(shown)
 
@@ -73,15 +74,22 @@ def problem(found: Problem) -> v1.Problem:
     )
     if finding.since:
         message.since.FromMicroseconds(round(finding.since * 1000))
-    if isinstance(facts, RouteNow):
-        add_advice(message, [Remedy.CANCEL_SWITCHOVER] if facts.can_cancel else [])
-    elif isinstance(facts, TopicStatus) and facts.is_source_down:
-        add_advice(message, set(facts.described.allowed_actions) - NEED_BOTH_CLUSTERS)
-        if NEED_BOTH_CLUSTERS.intersection(KINDS[message.code].actions):
-            message.help, message.reason = AFTER_THE_OUTAGE, without_advice(message.reason)
-    else:
-        add_advice(message, facts.described.allowed_actions if isinstance(facts, TopicStatus) else None)
+    add_advice(message, _allowed(found).difference(found.refused))
+    is_source_down = isinstance(facts, TopicStatus) and facts.is_source_down
+    if is_source_down and NEED_BOTH_CLUSTERS.intersection(KINDS[message.code].actions):
+        message.help = AFTER_THE_OUTAGE
+        message.reason = without_advice(message.reason)
     return message
+
+
+def _allowed(found: Problem) -> set[str]:
+    """Return the actions that the object of a problem allows."""
+    facts = found.facts
+    if isinstance(facts, RouteNow):
+        return {Remedy.CANCEL_SWITCHOVER} if facts.can_cancel else set()
+    if isinstance(facts, TopicStatus):
+        return set(facts.described.allowed_actions) - (NEED_BOTH_CLUSTERS if facts.is_source_down else set())
+    return set(Remedy)
 
 
 def status_without_leader(why: str) -> v1.Status:

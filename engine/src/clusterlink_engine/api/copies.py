@@ -6,11 +6,11 @@ from math import isfinite
 from clusterlink_engine.api import convert, convert_mirrors
 from clusterlink_engine.api.previews import consequences
 from clusterlink_engine.base.printable import printable
-from clusterlink_engine.checks.copy_estimates import MAX_SECONDS, Estimated, PlannedCopy
-from clusterlink_engine.checks.facts.preview import SelectedTopics
+from clusterlink_engine.checks.copy_estimates import MAX_SECONDS
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.model.copy_progress import CopyProgress
 from clusterlink_engine.model.copy_text import progress_text
+from clusterlink_engine.model.estimates import Estimated, PlannedCopy
 from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.specs import check_start_offset
 from clusterlink_proto import v1
@@ -54,7 +54,7 @@ async def _with_warnings(leader: Leader, copy: PlannedCopy) -> v1.CopyEstimate:
 
 async def filter_warnings(leader: Leader, link: Link, seconds: float = MAX_SECONDS) -> list[v1.Consequence]:
     """Return the warnings about the topics that the filters of a link select."""
-    return await asyncio.to_thread(consequences, SelectedTopics(await leader.estimates.selected(link, seconds)))
+    return await asyncio.to_thread(consequences, await leader.estimates.selected(link, seconds))
 
 
 async def add_estimate(

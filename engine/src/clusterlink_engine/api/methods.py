@@ -2,9 +2,11 @@
 
 import asyncio
 from collections.abc import Awaitable, Collection, Mapping
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
+from clusterlink_engine.admin.registries import unseen_registry
 from clusterlink_engine.api import convert, convert_mirrors
 from clusterlink_engine.api.calls import Method
 from clusterlink_engine.api.copies import add_estimate, estimate_copy, estimate_new_link, filter_warnings
@@ -19,20 +21,33 @@ from clusterlink_engine.api.request_limits import check_link_update
 from clusterlink_engine.api.requests import operation_of
 from clusterlink_engine.api.routes import route_methods
 from clusterlink_engine.api.verifications import verification_methods
-from clusterlink_engine.checks.copy_estimates import PlannedCopy
+from clusterlink_engine.base.aio import now_ms
+from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.checks.facts.link.observed import DISK_SPACE
-from clusterlink_engine.checks.facts.preview import LinkChange, Rebuild, RemovalRequest, Retention
+from clusterlink_engine.checks.facts.preview import (
+    ChosenFeatures,
+    LinkChange,
+    Rebuild,
+    RemovalRequest,
+    Retention,
+    SetsLeft,
+    UnseenRegistry,
+)
 from clusterlink_engine.checks.finding import Severity
 from clusterlink_engine.checks.link_check import Results
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.lifecycle.commands.discarded import read_discarded
 from clusterlink_engine.lifecycle.commands.link_removal import delete_with_automatic_topics
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
+from clusterlink_engine.model.estimates import PlannedCopy
 from clusterlink_engine.model.links import EARLIEST, LATEST, Link
 from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.operations import Operation
-from clusterlink_engine.operations import last_copies
-from clusterlink_engine.operations.previews import Preview
+from clusterlink_engine.operations.decisions import restore_preview
+from clusterlink_engine.operations.facts import Preview
+from clusterlink_engine.operations.findings import Fate
+from clusterlink_engine.operations.gathering import Gatherer, compared_in
+from clusterlink_engine.operations.words import long
 from clusterlink_proto import v1
 from clusterlink_proto.operations.table import OPERATIONS, Verb
 
@@ -60,7 +75,7 @@ def methods_of(leader: Leader) -> Mapping[str, Mapping[str, Method]]:
             **{row.method: partial(_change_one, leader) for row in OPERATIONS.values() if row.method},
             "ChangeMirrorTopics": partial(_change_many, leader),
             "ReadDiscardedRecords": partial(_read_discarded, leader),
-            **record_set_methods(leader.sets),
+            **record_set_methods(leader),
             **verification_methods(leader.commands.verifications),
         },
         "RouteService": route_methods(leader),
@@ -101,7 +116,10 @@ def _link_methods(leader: Leader) -> dict[str, Method]:
             await delete_with_automatic_topics(links, leader.commands.mirror_topics, leader.state.link(request.name))
         else:
             await links.delete(request.name)
-        return v1.DeleteLinkResponse(consequences=consequences(RemovalRequest(list(left.values()))))
+        sets = SetsLeft(request.name, leader.services.accounts.in_sets(request.name), now_ms())
+        return v1.DeleteLinkResponse(
+            consequences=[*consequences(RemovalRequest(list(left.values()))), *consequences(sets)]
+        )
 
     async def pause(request: v1.PauseLinkRequest) -> v1.Link:
         return describe(await links.set_paused(request.name, paused=True))
@@ -151,6 +169,10 @@ async def _checked(
     return response
 
 
+def _features(link: Link) -> tuple[object, ...]:
+    return link.consumer_offset_sync, link.auto_create_mirror_topics, link.acl_sync
+
+
 async def _tried(leader: Leader, request: Any, link: Link, stored: Link | None, fields: Collection[str]) -> v1.Link:
     """Describe a created or changed link. A dry run first contacts the remote cluster, if the caller wants that."""
     note = ""
@@ -160,6 +182,8 @@ async def _tried(leader: Leader, request: Any, link: Link, stored: Link | None, 
     described.validation_note = note
     if stored is not None:
         described.consequences.extend(consequences(LinkChange(stored, link, [*leader.state.mirrors_of(link.name)])))
+    if stored is None or _features(stored) != _features(link):
+        described.consequences.extend(consequences(ChosenFeatures(link)))
     has_new_filters = stored is None or stored.auto_create_mirror_topics != link.auto_create_mirror_topics
     if has_new_filters and (request.contact_remote_cluster or not request.validate_only):
         described.consequences.extend(await filter_warnings(leader, link))
@@ -172,6 +196,10 @@ def _mirror_methods(leader: Leader) -> dict[str, Method]:
     async def create(request: v1.CreateMirrorTopicRequest) -> v1.MirrorTopic:
         spec = convert_mirrors.mirror_spec(request)
         message = describe(await topics.create(spec, request.client_token, validate_only=request.validate_only))
+        destination = leader.local_worker[spec.link].flow(spec.direction).destination.cluster
+        with suppress(KafkaError):  # The mirror topic exists by now.
+            if doubt := await unseen_registry(destination, message.name):
+                message.consequences.extend(consequences(UnseenRegistry(doubt)))
         if request.validate_only and request.estimate_copy:
             link, replicas = leader.state.link(spec.link), message.replication_factor
             await add_estimate(
@@ -257,20 +285,21 @@ async def _describe_rebuild(leader: Leader, wanted: Operation, outcome: Outcome,
     is_same = await flow.source.cluster.unchanged({message.source_topic: message.source_topic_id})
     if start == LATEST and not mirror.origin.start and not (is_same and leader.state.started_late(mirror, link)):
         start = EARLIEST
-    compared = [(mirror, outcome.pair)] if outcome.pair else []
-    said = await last_copies.describe(leader.last_copies, compared, wanted.differences, discards=wanted.discards)
-    described, are_lost = (
-        leader.services.descriptions.look(mirror).described,
-        said.fate is not last_copies.Fate.SET_ASIDE,
-    )
-    message.consequences.extend(consequences(Rebuild(described, not is_same, start, " ".join(said.notes), are_lost)))
+    facts = await Gatherer(leader.services, wanted).last_copies([outcome])
+    only_here = restore_preview.last_copies(wanted, compared_in([outcome]), facts)
+    text = long.text(only_here) if only_here else ""
+    are_lost = only_here is None or only_here.fate is not Fate.SET_ASIDE
+    described = leader.services.descriptions.look(mirror).described
+    message.consequences.extend(consequences(Rebuild(described, not is_same, start, text, are_lost)))
     await add_estimate(leader, message, PlannedCopy(link, [mirror.source_topic], mirror.direction, start))
 
 
 async def _read_discarded(leader: Leader, request: v1.ReadDiscardedRecordsRequest) -> v1.ReadDiscardedRecordsResponse:
     mirror = leader.state.mirror(request.name, request.link)
     place = request.partition, request.offset, request.end_offset
-    page = await read_discarded(leader.status.continuations, mirror, *place, is_of_mirror=request.of_mirror)
+    page = await read_discarded(
+        leader.status.continuations, leader.last_copies, mirror, *place, is_of_mirror=request.of_mirror
+    )
     return await asyncio.to_thread(convert_mirrors.discarded_records, *page)
 
 

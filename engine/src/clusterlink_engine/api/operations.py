@@ -1,6 +1,6 @@
 """Methods of OperationService, and PlanFailover and PlanFailback for clients that take the steps themselves."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -17,11 +17,13 @@ from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.record_sets import Cause
 from clusterlink_engine.operations import steps
-from clusterlink_engine.operations.failback import Failback
-from clusterlink_engine.operations.last_copies import describe_sets
+from clusterlink_engine.operations.findings import Found, SetAside
 from clusterlink_engine.operations.launch import Launched
 from clusterlink_engine.operations.plan import SAVE_RECORDS, OperationPlan, OperationState
-from clusterlink_engine.operations.runner import OperationRun
+from clusterlink_engine.operations.planners.failback import FailbackPlanner
+from clusterlink_engine.operations.runs import OperationRun
+from clusterlink_engine.operations.taking import Taken
+from clusterlink_engine.operations.words import long
 from clusterlink_proto import v1
 from clusterlink_proto.operations.table import Verb
 
@@ -36,7 +38,7 @@ def operation_methods(leader: Leader) -> dict[str, Method]:
         if request.validate_only:
             plan = await operations.preview(wanted)
             message = convert.preview(wanted, plan)
-            return await _with_details(leader, message, wanted, plan, {})
+            return await _with_details(leader, message, wanted, plan)
         wanted = wanted.model_copy(update={"caller": audit.current_caller(), "client": audit.current_client()})
         return await _described(leader, await operations.begin(wanted, only_reports=request.resume))
 
@@ -57,34 +59,34 @@ def operation_methods(leader: Leader) -> dict[str, Method]:
 async def plan_failover(leader: Leader, request: v1.PlanFailoverRequest) -> v1.RecoveryPlan:
     """Return what is left of the failover of a link."""
     wanted = operation_of(request)
-    return await _recovery_plan(leader, await leader.operations.planner(wanted).preview(), {})
+    return await _recovery_plan(leader, await leader.operations.planner(wanted).preview())
 
 
 async def plan_failback(leader: Leader, request: v1.PlanFailbackRequest) -> v1.RecoveryPlan:
     """Return what is left of the failback of a link."""
-    planner = Failback(leader.services, operation_of(request))
+    planner = FailbackPlanner(leader.services, operation_of(request))
     plan = await (planner.next_for_client() if request.HasField("confirmed_at") else planner.preview())
-    return await _recovery_plan(leader, plan, {})
+    return await _recovery_plan(leader, plan)
 
 
 async def _described(leader: Leader, run: OperationRun, *, has_results: bool = True) -> v1.Operation:
-    message, plan = convert.summary(run), replace(run.plan, steps=())
-    await _with_details(
-        leader, message, run.operation, plan if has_results else replace(plan, results={}), run.warnings
-    )
-    if has_results:
-        found = leader.operations.sets_of(run.operation)
-        message.record_sets.extend(
-            record_sets.messages(leader.sets, [each for each in found if each.cause is not Cause.DIVERGED])
-        )
-        message.record_sets_text = describe_sets(leader.sets, found)
-        if found and message.HasField("digest"):
-            digests.add_sets(leader, message.digest, found)
-    return message
+    message = convert.summary(run)
+    plan = replace(run.plan, steps=(), results=run.plan.results if has_results else {})
+    set_aside = leader.operations.set_aside_by(run.operation) if has_results else None
+    if set_aside is not None:
+        deleted = [each for each in set_aside.sets if each.cause is not Cause.DIVERGED]
+        message.record_sets.extend(record_sets.messages(leader, deleted))
+        message.record_sets_text = long.text(set_aside)
+    return await _with_details(leader, message, run.operation, plan, list(run.warnings), set_aside)
 
 
 async def _with_details(
-    leader: Leader, message: v1.Operation, wanted: Operation, plan: OperationPlan, warnings: Mapping[str, None]
+    leader: Leader,
+    message: v1.Operation,
+    wanted: Operation,
+    plan: OperationPlan,
+    warnings: Sequence[Found] = (),
+    set_aside: SetAside | None = None,
 ) -> v1.Operation:
     describe = partial(_named, leader)
     if plan.results:
@@ -99,7 +101,7 @@ async def _with_details(
         message.records_to_save.extend(convert.discards(*entry, describe) for entry in plan.discards.items())
     if wanted.row.is_for_link:
         message.plan.CopyFrom(await _recovery_plan(leader, plan, warnings))
-    if digest := digests.of_operation(leader, wanted, plan, warnings):
+    if digest := digests.of_operation(leader, wanted, plan, warnings, set_aside):
         message.digest.CopyFrom(digest)
     return message
 
@@ -108,7 +110,7 @@ def _is_lost(wanted: Operation, result: v1.MirrorTopicResult) -> bool:
     return wanted.kind is Verb.FAILOVER and result.mirror_topic.HasField("missing_at_failover")
 
 
-async def _recovery_plan(leader: Leader, plan: OperationPlan, warnings: Mapping[str, None]) -> v1.RecoveryPlan:
+async def _recovery_plan(leader: Leader, plan: OperationPlan, warnings: Collection[Found] = ()) -> v1.RecoveryPlan:
     message, describe = convert.recovery_plan(plan, warnings, now_ms()), partial(_named, leader)
     message.steps.extend(part for step in plan.steps for part in convert.recovery_steps(step, describe))
     if plan.discards:
@@ -123,7 +125,7 @@ def _named(leader: Leader, name: str) -> v1.MirrorTopic | None:
     return None if mirror is None else mirror_message(leader, mirror)
 
 
-def _report(leader: Leader, operation: Operation, step: steps.Step, taken: steps.Taken | ClusterlinkError) -> None:
+def _report(leader: Leader, operation: Operation, step: steps.Step, taken: Taken | ClusterlinkError) -> None:
     """Report a step as if the user of the operation had sent its request."""
     response: Any = taken
     if isinstance(taken, Launched):

@@ -5,10 +5,11 @@ from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from itertools import islice
 from math import isnan
+from typing import NamedTuple
 from weakref import WeakValueDictionary
 
 from clusterlink_engine import __version__
-from clusterlink_engine.api import convert_operations, convert_problems, convert_routes, digests, record_sets
+from clusterlink_engine.api import convert_operations, convert_problems, convert_routes, record_sets, screens
 from clusterlink_engine.api.convert_mirrors import age_ms, mirror_lag
 from clusterlink_engine.api.copies import copy_progress
 from clusterlink_engine.api.routes import all_routes
@@ -16,19 +17,21 @@ from clusterlink_engine.base.aio import CallerTurns, Turns
 from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.checks.facts.status import EngineStatus, LinkStatus, RouteNow
 from clusterlink_engine.checks.problems import Problem, by_cause, find
-from clusterlink_engine.checks.recovery import AFTER_A_DRILL, idle_reason, recovery
+from clusterlink_engine.checks.recovery import idle_reason, recovery
 from clusterlink_engine.checks.rules.status_links import remote_responds
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.lifecycle.status.overview import ALL, LinkNow, Snapshot, link_series, mirror_series
 from clusterlink_engine.lifecycle.status.samples import Point
 from clusterlink_engine.model.lag import combined
+from clusterlink_engine.model.link_scope import LinkScope
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
-from clusterlink_engine.model.routes import Route
+from clusterlink_engine.model.screens import Screen
 from clusterlink_engine.model.states import LinkState
 from clusterlink_engine.model.synced import SyncedGroup
 from clusterlink_engine.observability.build_info import MODULES
 from clusterlink_engine.state.view import View
 from clusterlink_proto import v1
+from clusterlink_proto.operations.table import Verb
 
 # Limits of one response with consumer groups. The offsets take up to 5 MB.
 _MAX_GROUPS = 1000
@@ -38,13 +41,20 @@ _MAX_OPERATIONS = _MAX_RECORD_SETS = 100
 _MAX_PROBLEMS = 100  # Further problems are only counted.
 
 
+class _MadeStatus(NamedTuple):
+    """The last response, with the overview from which it was made, and the screens of that by link."""
+
+    snapshot: Snapshot
+    message: v1.Status
+    screens: Mapping[str, Screen]
+
+
 class OverviewMethods:
     """Methods of the leader."""
 
     def __init__(self, leader: Leader) -> None:
         self._leader = leader
-        # The last response, and the overview from which it was made.
-        self._status: tuple[Snapshot, v1.Status] | None = None
+        self._status: _MadeStatus | None = None
         self._listing = asyncio.Lock()
         # By link, so that a remote cluster that hangs does not delay the lists of other links.
         self._source_listings: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
@@ -83,27 +93,30 @@ class OverviewMethods:
     async def status(self, _: v1.GetStatusRequest) -> v1.Status:
         """Return what needs attention, and a summary of all links and routes. The caller's process adds the role."""
         snapshot = await self._leader.status.overview.look()
-        if self._status is None or self._status[0] is not snapshot:
-            self._status = snapshot, await self._make_status(snapshot)
+        made = self._status
+        if made is None or made.snapshot is not snapshot:
+            made = self._status = await self._make_status(snapshot)
         response = v1.Status()
-        response.CopyFrom(self._status[1])
+        response.CopyFrom(made.message)
+        response.screens.extend(await screens.of_all_links(self._leader, snapshot, made.screens))
         response.operations.extend(
             map(convert_operations.summary, self._leader.operations.unfinished()[:_MAX_OPERATIONS])
         )
         _wait_for_operations(response)
-        sets = [each for each in self._leader.sets.list() if not each.is_replayed]
-        response.record_sets.extend(record_sets.messages(self._leader.sets, sets[::-1][:_MAX_RECORD_SETS]))
+        sets = record_sets.worth_showing(self._leader)
+        response.record_sets.extend(record_sets.messages(self._leader, sets[::-1][:_MAX_RECORD_SETS]))
         response.record_set_count = len(sets)
         return response
 
     def _describe(self, mirror: MirrorTopic) -> Described:
         return self._leader.services.descriptions.look(mirror).described
 
-    async def _make_status(self, snapshot: Snapshot) -> v1.Status:
+    async def _make_status(self, snapshot: Snapshot) -> _MadeStatus:
         engine = await self.engine(v1.GetEngineRequest())
         turns = Turns()
         routes = all_routes(self._leader)
-        found = await all_problems(self._leader, snapshot, routes)
+        suggestions = self._leader.services.suggestions
+        found = [*map(suggestions.checked, await all_problems(self._leader, snapshot, routes))]
         problems, causes = [], []
         shared = by_cause(found)
         for problem in islice(convert_problems.problems(found, self._describe), _MAX_PROBLEMS):
@@ -112,14 +125,18 @@ class OverviewMethods:
         for problem in islice(convert_problems.causes(shared, self._describe), _MAX_PROBLEMS):
             await turns.share()
             causes.append(self._marked(problem))
-        stored = [now.route for now in routes]
-        links = [_summary(link, stored, snapshot.at, engine.local_bootstrap_servers) for link in snapshot.links]
-        for summary, link in zip(links, snapshot.links, strict=True):
+        links = []
+        stages = {}
+        for link in snapshot.links:
+            scope = suggestions.scope_of(link.link, [topic.mirror for topic in link.topics])
+            summary = _summary(link, scope, snapshot.at, engine.local_bootstrap_servers)
             summary.not_ready_reason = self._leader.readiness.not_ready_reason(link.link) if link.lag else ""
-            own = [route for route in stored if route.link == summary.name]
-            if disaster := digests.disaster(self._leader, link, own, snapshot.at):
-                summary.disaster.CopyFrom(disaster)
-        return v1.Status(
+            if disaster := screens.disaster_of(self._leader, link, scope, snapshot.at):
+                summary.disaster.CopyFrom(screens.disaster_message(disaster))
+            if screen := screens.of_stage(self._leader, link, scope, disaster, snapshot.at):
+                stages[link.link.name] = screen
+            links.append(summary)
+        message = v1.Status(
             engine=engine,
             problems=problems,
             problem_count=len(found),
@@ -128,6 +145,7 @@ class OverviewMethods:
             links=links,
             routes=[convert_routes.route(now, self._leader.state.links.get(now.route.link)) for now in routes],
         )
+        return _MadeStatus(snapshot, message, stages)
 
     def _marked(self, problem: v1.Problem) -> v1.Problem:
         state = self._leader.state
@@ -243,7 +261,7 @@ def _history(points: Sequence[tuple[int, Point]]) -> v1.History:
     return history
 
 
-def _summary(link: LinkNow, routes: Sequence[Route], now: int, local_servers: Sequence[str]) -> v1.LinkSummary:
+def _summary(link: LinkNow, scope: LinkScope, now: int, local_servers: Sequence[str]) -> v1.LinkSummary:
     problem = next(iter(remote_responds.judge(LinkStatus(link, now))), None)
     live = [topic for topic in link.topics if topic.mirror.phase is not Phase.STOPPED]
     mirrors = [topic.mirror for topic in link.topics]
@@ -257,18 +275,17 @@ def _summary(link: LinkNow, routes: Sequence[Route], now: int, local_servers: Se
         failover=_failover(link),
         copy_progress=copy_progress(link.copy) if link.copy else None,
         idle_reason=idle_reason(link.link, mirrors),
+        without_effect=link.without_effect,
         records_per_second=link.records_per_second,
         bytes_per_second=link.bytes_per_second,
         slowed_partitions=sum(topic.slowed for topic in link.topics),
         bootstrap_servers=link.link.remote.bootstrap_servers,
     )
-    if found := recovery(link.link, mirrors, [route for route in routes if route.link == summary.name], local_servers):
+    if found := recovery(scope, local_servers):
         step = v1.NextStep(text=found.next_step, code=found.command)
         summary.recovery.CopyFrom(
             v1.Recovery(stage=found.stage, text=found.text, next_step=step, terraform=found.terraform)
         )
-        undo = [v1.NextStep(text=AFTER_A_DRILL, code=found.undo)] if found.undo else []
-        summary.recovery.other_steps.extend(undo)
         if summary.HasField("failover"):
             lines = [v1.NextStep(text="Change this in Terraform.", code=line) for line in found.terraform]
             summary.failover.next_steps.extend([v1.NextStep(text=found.text), *lines, step])
@@ -296,7 +313,8 @@ def _failover(link: LinkNow) -> v1.FailoverSummary | None:
 
 def _wait_for_operations(status: v1.Status) -> None:
     """Replace the advice for links on which an operation is running. That is true only for one of its moments."""
-    for running in (each for each in status.operations if each.state == v1.OPERATION_STATE_RUNNING):
+    moves = [each for each in status.operations if each.kind != Verb.REPLAY]  # A replay must not hide a disaster.
+    for running in (each for each in moves if each.state == v1.OPERATION_STATE_RUNNING):
         step = v1.NextStep(text=f"Wait. This is running: {running.title}.")
         for link in (link for link in status.links if link.name == running.link):
             link.ClearField("disaster")

@@ -3,7 +3,8 @@
 from clusterlink_engine.api.convert_mirrors import affected_group
 from clusterlink_engine.api.readiness import readiness_finding
 from clusterlink_engine.checks.finding import Finding, Severity
-from clusterlink_engine.operations.previews import Preview, severe_first
+from clusterlink_engine.operations.facts import Preview
+from clusterlink_engine.operations.previews import severe_first
 from clusterlink_proto import v1
 
 

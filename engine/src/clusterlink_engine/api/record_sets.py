@@ -6,17 +6,20 @@ from collections.abc import Sequence
 from clusterlink_engine.api import convert_mirrors
 from clusterlink_engine.api.calls import Method
 from clusterlink_engine.base.errors import NotFoundError
+from clusterlink_engine.leader.wiring import Leader
+from clusterlink_engine.model.lost_records import Part, RecordStatus
 from clusterlink_engine.model.record_sets import RecordSet
-from clusterlink_engine.set_aside.sets import RecordSets
+from clusterlink_engine.set_aside.encoding import as_written
 from clusterlink_engine.wire.records.contents import Record
 from clusterlink_proto import v1
 
 
-def record_set_methods(sets: RecordSets) -> dict[str, Method]:
+def record_set_methods(leader: Leader) -> dict[str, Method]:
     """Return the methods by name."""
+    sets = leader.sets
 
     async def list_all(request: v1.ListRecordSetsRequest) -> v1.ListRecordSetsResponse:
-        return v1.ListRecordSetsResponse(sets=messages(sets, sets.list(request.link)))
+        return v1.ListRecordSetsResponse(sets=messages(leader, sets.list(request.link)))
 
     async def read(request: v1.ReadRecordSetRequest) -> v1.ReadRecordSetResponse:
         if not request.id:
@@ -31,15 +34,29 @@ def record_set_methods(sets: RecordSets) -> dict[str, Method]:
         await sets.drop(set(request.ids))
         return v1.DropRecordSetsResponse()
 
-    return {"ListRecordSets": list_all, "ReadRecordSet": read, "DropRecordSets": drop}
+    async def mark_saved(request: v1.MarkRecordSetSavedRequest) -> v1.MarkRecordSetSavedResponse:
+        await sets.mark_saved(request.id, request.records)
+        return v1.MarkRecordSetSavedResponse()
+
+    return {"ListRecordSets": list_all, "ReadRecordSet": read, "MarkRecordSetSaved": mark_saved, "DropRecordSets": drop}
 
 
-def messages(sets: RecordSets, found: Sequence[RecordSet]) -> list[v1.RecordSet]:
+def worth_showing(leader: Leader) -> list[RecordSet]:
+    """Return all sets but those of drills, and those whose records are all replayed and mirrored."""
+    sets = leader.sets.list()
+    parts = leader.services.accounts.by_set(sets)
+    return [each for each in sets if parts[each.name]]
+
+
+def messages(leader: Leader, sets: Sequence[RecordSet]) -> list[v1.RecordSet]:
     """Describe sets."""
-    return [_message(each, sets.expires_at(each.created_at)) for each in found]
+    parts = leader.services.accounts.by_set(sets)
+    return [_message(each, leader.sets.expires_at(each.created_at), parts[each.name]) for each in sets]
 
 
-def _message(found: RecordSet, expires_at: int) -> v1.RecordSet:
+def _message(found: RecordSet, expires_at: int, parts: Sequence[Part]) -> v1.RecordSet:
+    is_taken = any(part.status in (RecordStatus.REPLAYABLE, RecordStatus.TRANSACTIONAL) for part in parts)
+    reasons = (part.reason for part in parts if part.reason and found.to_replay and not is_taken)
     message = v1.RecordSet(
         id=found.name,
         link=found.link,
@@ -49,19 +66,28 @@ def _message(found: RecordSet, expires_at: int) -> v1.RecordSet:
         topic=found.topic,
         topic_id=found.topic_id,
         cause=found.cause,
-        records=found.tally.records,
+        records=found.records,
         bytes=found.tally.size,
         newer_records=found.tally.newer,
         is_complete=found.is_complete,
         has_lost_records=bool(found.to_replay),
         replayed_records=found.loss.records,
+        replay_obstacle=next(reasons, ""),
+        gone_records=found.gone,
+        parts=map(_part, parts),
     )
+    if found.saved_at:
+        message.saved_at.FromMilliseconds(found.saved_at)
     message.created_at.FromMilliseconds(found.created_at)
     if expires_at:
         message.expires_at.FromMilliseconds(expires_at)
     return message
 
 
+def _part(part: Part) -> v1.RecordSetPart:
+    return v1.RecordSetPart(status="SAVED" if part.is_saved else part.status, records=part.records, reason=part.reason)
+
+
 def _page(topic: str, records: Sequence[tuple[int, Record]], position: int | None) -> v1.ReadRecordSetResponse:
-    described = (convert_mirrors.record(record, partition) for partition, record in records)
+    described = (convert_mirrors.record(as_written(record), partition) for partition, record in records)
     return v1.ReadRecordSetResponse(records=described, next_position=position, source_topic=topic)

@@ -1,21 +1,22 @@
 """Build the engine's one request from any call that asks for an operation, and the other way round."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from functools import reduce
 from itertools import islice
 from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from clusterlink_engine.api.convert_mirrors import given_truncations
-from clusterlink_engine.base.errors import InvalidArgumentError
+from clusterlink_engine.api.request_options import operation_with, options_of
+from clusterlink_engine.base.errors import FailedPreconditionError, InvalidArgumentError
 from clusterlink_engine.lifecycle.commands.outcomes import ends_of
-from clusterlink_engine.model.continuation import Differences
+from clusterlink_engine.lifecycle.last_copies import HOW_TO_GO_ON
 from clusterlink_engine.model.failovers import check_skip_offsets
 from clusterlink_engine.model.operations import Accepted, Confirmation, Operation
+from clusterlink_engine.set_aside.topic import CANNOT_SET_ASIDE
 from clusterlink_proto import v1
 from clusterlink_proto.operations import messages
-from clusterlink_proto.operations.options import DIFFERENCES, MAX_QUIET_MS, OPTIONS, TOPIC_DISPOSAL, Option
+from clusterlink_proto.operations.options import MAX_QUIET_MS, OPTIONS, STOP_OPTIONS, TOPIC_DISPOSAL, Option
 from clusterlink_proto.operations.table import OPERATIONS, OperationSpec, Planning, Verb
 
 
@@ -30,30 +31,20 @@ def operation_of(request: Any) -> Operation:
         raise InvalidArgumentError(
             f"`action` is required; use one of {', '.join(messages.ACTIONS.values())}.", field="action"
         )
-    row, given = OPERATIONS[verb], messages.options_in(request)
+    row = OPERATIONS[verb]
     _check(row, messages.options_in(subject))
-    fields: dict[str, Any] = {"options": {}}
-    for name, value in given.items():
-        group, _, attribute = OPTIONS[name].attribute.rpartition(".")
-        if group:
-            fields[group][attribute] = value
-        elif attribute:
-            fields[attribute] = value
-    chosen = messages.differences_in(given)
-    fields["differences"] = Differences[(chosen[0] if chosen else row.differences or "recopy").upper()]
-    may_delete = not row.needs_preview or chosen == ["recopy"] or getattr(request, "validate_only", False)
-    fields |= {"accepted": Accepted(may_delete=may_delete), **_consent(request)}
+    operation = operation_with(row, messages.options_in(request), is_dry_run=getattr(request, "validate_only", False))
     names = [subject.name] if hasattr(subject, "name") else getattr(subject, "names", ())
-    return Operation(
-        kind=verb, link=subject.link, names=tuple(names), is_for_all=getattr(subject, "all", False), **fields
-    )
+    topics = {"link": subject.link, "names": tuple(names), "is_for_all": getattr(subject, "all", False)}
+    topics["skips_transactions"] = verb is Verb.REPLAY and not names
+    return operation.model_copy(update=topics | _consent(request))
 
 
 def _check(row: OperationSpec, given: Mapping[str, Any]) -> None:
     for name, value in given.items():
         option = OPTIONS[name]
         if not _has(row, option):
-            field = "options" if option.attribute.startswith("options.") else option.field
+            field = "options" if option in STOP_OPTIONS else option.field
             verbs = ", ".join(each.verb for each in OPERATIONS.values() if _has(each, option))
             raise InvalidArgumentError(f"`{option.field}` is only allowed for {verbs}.", field=field)
         if option.choices and value not in option.values:
@@ -62,8 +53,7 @@ def _check(row: OperationSpec, given: Mapping[str, Any]) -> None:
     if row.verb is Verb.DELETE and TOPIC_DISPOSAL.name not in given:
         text = f"`topic_disposal` is required; use one of {', '.join(TOPIC_DISPOSAL.values)}."
         raise InvalidArgumentError(text, field="topic_disposal")
-    if len(messages.differences_in(given)) > 1:
-        names = [name for name in given if name == DIFFERENCES.name or OPTIONS[name].short_for]
+    if names := messages.contradicting(given):
         raise InvalidArgumentError(f"`{'` and `'.join(names)}` exclude each other; choose one.", field=names[-1])
     check_skip_offsets(given.get("skip_offsets", 0))
     if not 0 <= (quiet_ms := given.get("quiet_for", 0)) <= MAX_QUIET_MS:
@@ -87,10 +77,9 @@ def _consent(request: Any) -> dict[str, Any]:
             accepted = Accepted(
                 ends_of(given_truncations(request.accepted)), saved=tuple(given_truncations(request.saved))
             )
-            return {"accepted": accepted, "discards_shown": bool(request.accepted or request.saved)}
+            return {"accepted": accepted}
         case v1.RebuildMirrorTopicRequest():
-            ends = dict(request.accepted_log_ends)
-            return {"accepted": Accepted(ends), "discards_shown": bool(ends) and not request.must_set_aside}
+            return {"accepted": Accepted(dict(request.accepted_log_ends))}
     return {}
 
 
@@ -112,7 +101,6 @@ def _of_start(request: v1.StartOperationRequest) -> dict[str, Any]:
         "confirmation": confirmation,
         "resumes": request.HasField("failback"),
         "saves_records": request.save_records and not request.validate_only,
-        "discards_shown": given.cannot_set_aside,
         "is_unseen": request.use_latest_preview,
     }
 
@@ -124,18 +112,20 @@ def planned_operation_of(request: v1.StartOperationRequest) -> Operation:
         verbs = ", ".join(each for each in messages.ACTIONS.values() if OPERATIONS[each].planning is not Planning.NONE)
         text = f"Set `failover`, `failback`, or a `change` without `validate_only` whose action is one of {verbs}."
         raise InvalidArgumentError(text, field="change")
-    return operation_of(request)
+    operation = operation_of(request)
+    # Each topic checks that again, but a refusal after the first step would leave half a failback.
+    if request.confirmation.cannot_set_aside and not (
+        request.validate_only or operation.discards or request.save_records
+    ):
+        text = f"Nothing was changed, because records that only one cluster has cannot be set aside. {HOW_TO_GO_ON}"
+        text += " An admin can also save them with --save-to (`save_to` in Terraform)."
+        raise FailedPreconditionError(text, field="discard", reason=CANNOT_SET_ASIDE)
+    return operation
 
 
 def request_for(step: Operation) -> v1.ChangeMirrorTopicsRequest | v1.TruncateAndRestoreMirrorTopicRequest:
     """Return the call that does the same as a step of an operation."""
-    values: dict[str, Any] = {
-        each.name: reduce(getattr, each.attribute.split("."), step) for each in step.row.options if each.attribute
-    }
-    # Earlier clients pass the request on, and know only the short forms.
-    chosen = values.pop(DIFFERENCES.name).name.lower() if step.row.differences else ""
-    short = next((each.name for each in step.row.options if chosen and each.short_for == chosen), "")
-    values |= {short: True} if short else {DIFFERENCES.name: chosen if chosen != step.row.differences else ""}
+    values = options_of(step)
     if step.kind is not Verb.RESTORE:
         return messages.preview_request(step.row, step.link, step.names, values).change
     request = v1.TruncateAndRestoreMirrorTopicRequest(name=step.names[0], link=step.link)

@@ -10,7 +10,7 @@ from clusterlink_engine.checks.selection import refuses
 from clusterlink_engine.leader.wiring import Leader, Routing
 from clusterlink_engine.model.mirrors import MIRRORED
 from clusterlink_engine.model.routes import Route
-from clusterlink_engine.operations.launch import SwitchoverOptions
+from clusterlink_engine.operations.steps import SwitchoverOptions
 from clusterlink_engine.routes import source_ends
 from clusterlink_proto import v1
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import math
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
@@ -38,7 +39,9 @@ class StartRetries:
         has_failed: Set at the first such failure.
     """
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: Settings, *, gives_up: bool = True) -> None:
+        """Prepare the advice. A process that has run before does not give up, because its settings are right."""
+        self._timeout = _SILENT_SECONDS if gives_up else math.inf
         self.error, self.has_failed = "", asyncio.Event()
         grantee = Grantee.of(settings.local_cluster.bootstrap_servers, settings.local_cluster)
         rights = [right for right in RIGHTS if right.side is Side.LOCAL and right.feature in _NEEDED]
@@ -52,7 +55,7 @@ class StartRetries:
                 problem.
         """
         backoff, clock = Delays(0.1, 2.0), asyncio.get_running_loop().time
-        deadline = clock() + _SILENT_SECONDS
+        deadline = clock() + self._timeout
         logged = ""
         while True:
             try:
@@ -66,7 +69,7 @@ class StartRetries:
                     if str(error) != logged:
                         self.tell(error)
                     logged = str(error)
-                    deadline = clock() + _SILENT_SECONDS
+                    deadline = clock() + self._timeout
                 elif not (is_retriable(error) or _lacks_brokers(error)) or clock() > deadline:
                     raise
                 else:

@@ -230,6 +230,12 @@ class WrongClusterError(KafkaError):
         )
 
 
+class SameClusterError(WrongClusterError):
+    """The bootstrap servers of a link without a prefix belong to the local cluster."""
+
+    reason = "SAME_CLUSTER"
+
+
 class ProtocolViolationError(KafkaError):
     """A broker sent malformed data. The connection is closed, and none of the data is used."""
 
@@ -259,7 +265,7 @@ class StateUnavailableError(StateError):
 
 
 class StateFencedError(StateError):
-    """Another engine process has taken over this state, so this process must stop."""
+    """Another engine process has taken over this state, so this process stops writing and joins again."""
 
     reason = "TAKEN_OVER"
 
@@ -312,3 +318,11 @@ def is_retriable(error: BaseException) -> bool:
         error,
         ClusterUnavailableError | ProtocolViolationError | StateUnavailableError | NotLeadingError | TooManyCallsError,
     )
+
+
+class GroupsActiveError(FailedPreconditionError):
+    """Consumer groups have members on a topic that is to become a mirror."""
+
+    def __init__(self, message: str, groups: Sequence[str]) -> None:
+        super().__init__(message, field="name", reason="CONSUMER_GROUP_IN_USE_ERROR")
+        self.groups = groups

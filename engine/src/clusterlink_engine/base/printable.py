@@ -107,6 +107,11 @@ def counted(count: int, noun: str) -> str:
     return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
+def listed(names: Sequence[str], noun: str = "mirror topic", most: int = 5) -> str:
+    """Return the number of some things with the first names, such as "2 mirror topics (a, b)"."""
+    return f"{counted(len(names), noun)} ({some_of(names, most)})"
+
+
 def time_text(time: datetime) -> str:
     """Return a time in UTC, to the second."""
     return f"{time:%Y-%m-%d %H:%M:%S} UTC"

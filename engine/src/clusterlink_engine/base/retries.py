@@ -21,6 +21,9 @@ STALL_SECONDS = 20.0
 RETRYING = "RETRYING"
 """Code of a trouble for which there is no special advice."""
 
+CONNECTOR_FAILING = "CONNECTOR_FAILING"
+"""Code of the trouble of one connector of an inbound link."""
+
 # A trouble is over if it has not recurred for this time after it was expected to. Nothing may be left to retry.
 _SLACK_SECONDS = 10.0
 

@@ -122,6 +122,10 @@ KINDS: Mapping[str, ProblemKind] = {
         "Copying continues with the brokers that the engine knows. Give the link the addresses of running brokers.",
         (Remedy.CHECK_LINK,),
     ),
+    "CONNECTOR_FAILING": ProblemKind(
+        "A connector of the link {} is passed over",
+        "Look at the log of `clusterlink connect` on that host. Repair it, or stop it.",
+    ),
     "LINK_RETRYING": ProblemKind("The link {} cannot do some of its work", _BY_ITSELF, (Remedy.CHECK_LINK,)),
     "TOPICS_NOT_COPIED": ProblemKind(
         "The link {} does not copy all topics that it selects",
@@ -135,9 +139,14 @@ KINDS: Mapping[str, ProblemKind] = {
     ),
     "NO_SECOND_COPY": ProblemKind(
         "Topics of the link {} have no second copy",
-        "Fail back, or undo the failover after a drill. If they are to stay here, delete their mirror topics, or remove "
-        "their Terraform resources; the topics stay. The property failover.max.unprotected.ms has the time limit.",
+        "End the failover. If they are to stay here, delete their mirror topics, or remove their Terraform resources; the "
+        "topics stay. The property failover.max.unprotected.ms has the time limit.",
         (Remedy.FAILBACK, Remedy.UNDO_FAILOVER),
+    ),
+    "DRILL": ProblemKind(
+        "The link {} is in a drill",
+        "Stop the test applications, and end it with the undo. A failover without --drill makes it real.",
+        (Remedy.UNDO_FAILOVER,),
     ),
     "QUOTA_EXCEEDED": ProblemKind(
         "A quota throttles the link {}",
@@ -155,7 +164,8 @@ KINDS: Mapping[str, ProblemKind] = {
         (Remedy.REPAIR, Remedy.REBUILD, Remedy.FAILOVER),
     ),
     "MIRROR_CHANGED": _failed(
-        "Find out who has changed the topic. If it was re-created, delete it before the rebuild.",
+        "Find out who has changed the topic. If it was re-created, it may have the only copy of its records, so the engine "
+        "does not rebuild it. Save them with a consumer before you free its name.",
         (Remedy.REBUILD,),
     ),
     "RECORDS_NOT_COPYABLE": _failed(
@@ -204,14 +214,14 @@ KINDS: Mapping[str, ProblemKind] = {
     ),
     "DIVERGED": ProblemKind(
         "Mirror topic {} has a diverged range",
-        "All other records are exact, and copying continues. Retention ends this by itself.",
-        (Remedy.VERIFY, Remedy.TRIM),
+        "All other records are exact, and copying continues. A rebuild makes the whole topic exact. A trim is faster, but "
+        "the mirror loses all older records.",
+        (Remedy.VERIFY, Remedy.REBUILD, Remedy.TRIM),
         "mirror topics have diverged ranges",
     ),
     EXTRA_PARTITIONS: ProblemKind(
         "Mirror topic {} has more partitions than its source",
-        "After a cutover, producers would send keys to other partitions than before. Add the partitions to the source, too. "
-        "Or delete the mirror topic with its topic, and create it again.",
+        "After a cutover, producers would send keys to other partitions than before. Add the partitions to the source, too.",
         (Remedy.DESCRIBE,),
         "mirror topics have more partitions than their sources",
     ),
@@ -226,9 +236,9 @@ KINDS: Mapping[str, ProblemKind] = {
     ),
     "FORMER_SOURCE_WRITTEN": ProblemKind(
         "The former source of {} has records that are not here",
-        "If the failover was a drill, leave the producers there running, and undo it. Otherwise stop them, and then save or "
-        "accept these records.",
-        (Remedy.DESCRIBE, Remedy.UNDO_FAILOVER, Remedy.RESTORE, Remedy.ACKNOWLEDGE),
+        "Stop or move the producers there. A failback or restore sets these records aside for a replay. Otherwise accept "
+        "that they stay behind.",
+        (Remedy.DESCRIBE, Remedy.RESTORE, Remedy.ACKNOWLEDGE),
         "former sources have records that are not here",
     ),
     # Routes.
@@ -299,9 +309,9 @@ _RUNBOOKS: Mapping[str, tuple[str, ...]] = {
     ),
     "source-is-down": (
         *("SOURCE_DOWN", "REMOTE_DOWN", "SOURCE_PARTLY_DOWN", "MIRROR_CLUSTER_DOWN", "SOURCE_UNREADABLE"),
-        *("LINK_FAILED", "LOGIN_REFUSED", "BOOTSTRAP_DOWN"),
+        *("LINK_FAILED", "LOGIN_REFUSED", "BOOTSTRAP_DOWN", "CONNECTOR_FAILING"),
     ),
-    "failback-after-a-disaster": ("FORMER_SOURCE_DOWN", "UNSEALED", "NO_SECOND_COPY"),
+    "failback-after-a-disaster": ("FORMER_SOURCE_DOWN", "UNSEALED", "NO_SECOND_COPY", "DRILL"),
     "certificate-expires": ("CERTIFICATE_EXPIRES",),
     "former-source-has-records": ("FORMER_SOURCE_WRITTEN", "BLOCK_LIFTED"),
     "sync-has-errors": ("TASK_FAILING", "PERMISSION_MISSING", "LINK_RETRYING", "TOPICS_NOT_COPIED", "EXCLUDED_TOPICS"),

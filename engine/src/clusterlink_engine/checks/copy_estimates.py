@@ -5,9 +5,8 @@ An estimate has connections of its own. So it delays no request of a link, and n
 
 import asyncio
 import logging
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import closing, suppress
-from typing import NamedTuple
 from weakref import WeakValueDictionary
 
 from clusterlink_engine.admin.log_dirs import disks
@@ -18,17 +17,18 @@ from clusterlink_engine.admin.topic_limits import Candidate, TopicLimits
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.base.aio import all_of
 from clusterlink_engine.base.errors import KafkaError, Side
-from clusterlink_engine.base.printable import printable
 from clusterlink_engine.checks.facts.copy.source import SourceFacts, ping
+from clusterlink_engine.checks.facts.preview import SelectedTopics
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.steps.start_plan import removes_fillers
-from clusterlink_engine.model.copy_cost import CopyPath, Estimate, estimate
-from clusterlink_engine.model.copy_text import estimate_text
+from clusterlink_engine.model.copy_cost import CopyPath, estimate
 from clusterlink_engine.model.disks import Space
+from clusterlink_engine.model.estimates import Estimated, PlannedCopy
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.links import EARLIEST, Direction, Link
 from clusterlink_engine.model.names import is_internal
 from clusterlink_engine.model.properties import CHAINED_WRITES, MAX_BYTES_PER_SECOND, REPLICATION_FACTOR, value_of
+from clusterlink_engine.model.topic_settings import is_mirror
 from clusterlink_engine.replication.gap_strategy import GapFillingMethod, GapStrategy
 from clusterlink_engine.runtime.link import open_remote
 from clusterlink_engine.settings import Settings
@@ -50,53 +50,11 @@ _SPACE_SECONDS = 1.5
 # Brokers reveal their default for replicas in the validation of a new topic.
 _UNUSED_NAME = "clusterlink-check"
 
+# Maximum number of topics whose settings an estimate reads.
+_MAX_DESCRIBED = 2000
+
 # Maximum number of concurrent estimates for each link, and for all new ones. So a cluster that hangs delays no other link.
 _AT_ONCE = 4
-
-
-class PlannedCopy(NamedTuple):
-    """Copy to estimate.
-
-    Attributes:
-        link: Its link, which need not exist.
-        topics: Names of source topics.
-        direction: Direction in which they are copied.
-        start: Start offset. Empty for that of a new mirror topic.
-        with_automatic: Whether to add the topics that the link would begin to mirror by itself.
-        copied: Log ends at which topics continue, by the id of their source.
-        replicas: Replication factor of the mirrors. 0 for that of a new mirror topic.
-        passes: See `CopyPath`.
-    """
-
-    link: Link
-    topics: Collection[str]
-    direction: Direction = Direction.REMOTE_TO_LOCAL
-    start: str = ""
-    with_automatic: bool = False
-    copied: Mapping[str, Mapping[int, int]] = {}
-    replicas: int = 0
-    passes: int = 1
-
-
-class Estimated(NamedTuple):
-    """Estimate for a number of topics, with sentences about what it lacks. `cost` is None if it is unknown."""
-
-    cost: Estimate | None
-    caveats: Sequence[str]
-    topics: int = 0
-    path: CopyPath = CopyPath()
-    space: Space | None = None
-
-    @property
-    def needs_attention(self) -> bool:
-        """Whether it takes long, or does not fit on the disks."""
-        return bool((self.cost and self.cost.is_long) or (self.space and self.space.is_lacking))
-
-    @property
-    def text(self) -> str:
-        """Sentences for users."""
-        first = "The time of the copy is unknown." if self.cost is None else estimate_text(self.cost, self.topics)
-        return " ".join(filter(None, [first, self.space.text if self.space else "", *map(printable, self.caveats)]))
 
 
 class CopyEstimates:
@@ -155,8 +113,9 @@ class CopyEstimates:
             space = Space(cost.size, None, 1)
             with suppress(KafkaError, TimeoutError):
                 async with asyncio.timeout(_SPACE_SECONDS):
-                    replicas = copy.replicas or await _replicas(link, facts.most_replicated, destination)
-                    space = Space.of(cost.size, len(logs), replicas, await self._rooms(destination))
+                    # Kafka's -1 for a default is no number of replicas.
+                    replicas = max(copy.replicas, 0) or await _replicas(link, facts.most_replicated, destination)
+                    space = Space.of(cost.size, len(logs), max(replicas, 1), await self._rooms(destination))
         return Estimated(cost, list(facts.caveats()), len(facts.topics), path, space)
 
     async def _rooms(self, cluster: Cluster) -> list[int]:
@@ -169,15 +128,23 @@ class CopyEstimates:
         taken = self._state.mirrors.keys() | {name for name, left in self._state.detached.items() if not left.with_link}
         return {name for name in selected if link.topic_prefix + name not in taken} - mirrored
 
-    async def selected(self, link: Link, seconds: float = MAX_SECONDS) -> list[str]:
+    async def selected(self, link: Link, seconds: float = MAX_SECONDS) -> SelectedTopics:
         """Return the topics of the remote cluster that the filters of a link select. Empty if it does not respond."""
+        found = SelectedTopics((), filters=link.auto_create_mirror_topics.filters)
         if link.auto_create_mirror_topics.enable:
             slots = self._slots.setdefault(link.link_id, asyncio.Semaphore(_AT_ONCE))
             with suppress(KafkaError, TimeoutError):
                 async with asyncio.timeout(min(seconds, _CONNECT_SECONDS)), slots:
                     with closing(open_remote(link.remote, link.config)) as remote:
-                        return await _selected(link, remote)
-        return []
+                        found = found._replace(topics=await _selected(link, remote))
+                        found = found._replace(mirrors=await self._unmirrored_mirrors(link, remote, found.topics))
+        return found
+
+    async def _unmirrored_mirrors(self, link: Link, remote: Cluster, topics: Sequence[str]) -> list[str]:
+        mirrored = {mirror.source_topic for mirror in self._state.mirrors_of(link.name)}
+        others = [name for name in topics if name not in mirrored]
+        settings, _ = await TopicAdmin(remote).own_settings_of_each(others[:_MAX_DESCRIBED])
+        return [name for name, own in settings.items() if is_mirror(own)]
 
     async def _path(self, link: Link, source: Cluster, destination: Cluster) -> CopyPath:
         (to_source, _), (to_destination, brokers) = await all_of(map(ping, (source, destination)))
@@ -193,7 +160,7 @@ class CopyEstimates:
             destination_round_trip=to_destination,
             destination_brokers=max(brokers, 1),
             processes=max(sum(shards > 0 for _, shards in self._coordinator.processes()), 1),
-            produce_connections=settings.produce_connections,
+            buffer_bytes=settings.buffer_bytes,
             seed_connections=settings.seed_connections,
             bandwidth=min(filter(None, limits), default=0),
             merges=settings.merge_batches != "off",

@@ -11,6 +11,7 @@ from clusterlink_engine.checks.actions import allowed
 from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.checks.facts.status import TopicStatus
 from clusterlink_engine.checks.problems import Problem, of_topic
+from clusterlink_engine.checks.suggestions import Suggestions
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
 from clusterlink_engine.lifecycle.status.lags import Lags
@@ -85,6 +86,7 @@ class Descriptions:
     lags: Lags
     state_tracker: StateTracker
     overview: Overview
+    suggestions: Suggestions
 
     async def of(self, names: Iterable[str]) -> dict[str, Described]:
         """Describe the mirror topics with these names that exist, and let other tasks run meanwhile."""
@@ -117,25 +119,28 @@ class Descriptions:
             at_failover=self.lags.at_failover(mirror),
             at=at,
         )
-        link, is_marked = state.links[mirror.link], bool(now.warnings.keys() - {MirrorWarning.DIVERGED} or topic.lost)
+        is_marked = bool(now.warnings.keys() - {MirrorWarning.DIVERGED} or topic.lost)
         differs = bool(now.warnings or now.lag.deleted)
-        actions = allowed(mirror, link, entered.state, has_warnings=differs, may_clear=is_marked)
+        scope = self.suggestions.scope_of(state.links[mirror.link], [mirror])
+        actions = allowed(scope, entered.state, has_warnings=differs, may_clear=is_marked)
         is_blocked = bool(mirror.producer_block) and not topic.is_block_lifted
         described = describe(mirror, now)._replace(allowed_actions=actions, producers_blocked=is_blocked)
         problem = of_topic(TopicStatus(topic, at, runtime.error is not None, described))
-        return MirrorDetails(described._replace(problem=problem.finding.code) if problem else described, now, problem)
+        if problem is None:
+            return MirrorDetails(described, now)
+        return MirrorDetails(described._replace(problem=problem.finding.code), now, self.suggestions.checked(problem))
 
 
 def describe(stored: MirrorTopic, now: MirrorNow | None) -> Described:
     """Describe a mirror topic, without its problem and the actions that it allows."""
-    source = stored.stopping.source_at_failover
     found = Described(
         stored.name,
         stored.link,
         stored.source_topic,
         stored.direction,
         stop=stored.stop,
-        failed_over_at=source.failed_over_at if source else 0,
+        failed_over_at=stored.failed_over_at,
+        is_in_drill=stored.is_in_drill,
         is_incomplete=is_incomplete(stored),
         has_own_retention=bool(stored.origin.kept_retention or (stored.retention_ms and not is_remote(stored))),
         range_warning=diverged.warning(ranges) if stored.diverged and (ranges := stored.visible_ranges) else "",

@@ -16,6 +16,8 @@ _GRANTED = 50
 # them.
 ENGINE_PREFIX = "clusterlink-"
 
+_BY_ENGINE_PREFIX = (Scope.ENGINE_GROUP, Scope.NOTES, Scope.ENGINE_TRANSACTIONS)
+
 # IAM actions whose names are not those of the operation and the type of resource.
 _IAM_ACTIONS = {
     ("TOPIC", "READ"): "ReadData",
@@ -74,7 +76,7 @@ def _iam_advice(right: Permission, names: Sequence[str]) -> str:
     kind, operation = right.scope.resource_type.name, right.operation.name
     noun = kind.title().replace("_", "")
     action = _IAM_ACTIONS.get((kind, operation)) or operation.title() + noun
-    if right.scope in (Scope.ENGINE_GROUP, Scope.ENGINE_TRANSACTIONS):
+    if right.scope in _BY_ENGINE_PREFIX:
         names = [f"{ENGINE_PREFIX}*"]
     where = "the cluster" if right.scope is Scope.CLUSTER else f"{kind.lower().replace('_', '-')} {', '.join(names)}"
     return printable(f"# Allow kafka-cluster:{action} on {where} in the IAM policy.")
@@ -84,6 +86,6 @@ def _resource(scope: Scope, names: Sequence[str]) -> list[str]:
     if scope is Scope.CLUSTER:
         return ["--cluster"]
     option = f"--{scope.resource_type.name.lower().replace('_', '-')}"
-    if scope in (Scope.ENGINE_GROUP, Scope.ENGINE_TRANSACTIONS):
+    if scope in _BY_ENGINE_PREFIX:
         return [option, ENGINE_PREFIX, "--resource-pattern-type", "prefixed"]
     return [part for name in names for part in (option, name)]

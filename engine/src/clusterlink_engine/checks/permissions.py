@@ -34,6 +34,7 @@ class Feature(StrEnum):
     MARKERS = "gaps filled by markers"
     TRANSACTIONS = "the state, and gaps filled by transactions"
     OFFSETS = "consumer offset sync"
+    TWO_SITES = "groups at two active sites"
     ACLS = "ACL sync"
     FAILBACK = "reverse and restore"
     SWITCHOVER = "a switchover"
@@ -44,6 +45,9 @@ class Feature(StrEnum):
             return has_route
         if self is Feature.OFFSETS:
             return link.consumer_offset_sync.enable
+        if self is Feature.TWO_SITES:
+            sync = link.consumer_offset_sync
+            return sync.enable and any(entry.remote_prefix for entry in sync.group_filters)
         if self is Feature.ACLS:
             return link.acl_sync.enable
         if self is Feature.FAILBACK:
@@ -60,6 +64,9 @@ class Scope(StrEnum):
     SOURCE_TOPICS = "source topics"
     MIRROR_TOPICS = "mirror topics"
     ENGINE_GROUP = "the engine's group"
+    ORIGINALS = "topics that the other site mirrors"
+    REMOTE_MIRRORS = "mirrors of local topics"
+    NOTES = "the engine's notes, in groups named clusterlink-*"
     ENGINE_TRANSACTIONS = "the engine's transactional ids"
     ALL_TRANSACTIONS = "all transactional ids"
     SYNCED_GROUPS = "synced groups"
@@ -71,7 +78,7 @@ class Scope(StrEnum):
     @property
     def resource_type(self) -> AclResourceType:
         """Resource type in ACLs."""
-        if self in (Scope.ENGINE_GROUP, Scope.SYNCED_GROUPS, Scope.KEPT_GROUPS, Scope.CLIENT_GROUPS):
+        if self in (Scope.ENGINE_GROUP, Scope.NOTES, Scope.SYNCED_GROUPS, Scope.KEPT_GROUPS, Scope.CLIENT_GROUPS):
             return AclResourceType.GROUP
         if self in (Scope.ENGINE_TRANSACTIONS, Scope.ALL_TRANSACTIONS, Scope.CLIENT_TRANSACTIONS):
             return AclResourceType.TRANSACTIONAL_ID
@@ -157,7 +164,7 @@ RIGHTS: tuple[Permission, ...] = (
         Feature.SET_ASIDE,
         CREATE="to create it",
         READ="",
-        WRITE="without it, a command that would delete the last copy of a record needs a confirmed preview or `--discard`",
+        WRITE="without it, a command that would delete the last copy of a record needs `--save-to` or `--discard`",
         ALTER_CONFIGS="to apply a changed `set_aside.retention_ms`",
         DELETE="to free the disk space of dropped sets",
     ),
@@ -167,6 +174,10 @@ RIGHTS: tuple[Permission, ...] = (
     *_for_writing(_LOCAL, Scope.MIRROR_TOPICS, Feature.RECORDS),
     *_optional(_LOCAL, Scope.CLUSTER, Feature.MARKERS, ALTER=f"without it, {WITHOUT_MARKERS}"),
     *_on(_LOCAL, Scope.SYNCED_GROUPS, Feature.OFFSETS, READ=""),
+    *_on(_LOCAL, Scope.ORIGINALS, Feature.TWO_SITES, READ="to commit the offsets that return"),
+    *_on(_LOCAL, Scope.NOTES, Feature.TWO_SITES, READ=""),
+    *_on(_REMOTE, Scope.REMOTE_MIRRORS, Feature.TWO_SITES, DESCRIBE="to see the offsets that return"),
+    *_on(_REMOTE, Scope.NOTES, Feature.TWO_SITES, DESCRIBE=""),
     *_on(_LOCAL, Scope.CLUSTER, Feature.ACLS, ALTER=""),
     *_on(_REMOTE, Scope.SOURCE_TOPICS, Feature.RECORDS, READ="", DESCRIBE_CONFIGS=""),
     *_on(_REMOTE, Scope.SYNCED_GROUPS, Feature.OFFSETS, DESCRIBE=""),

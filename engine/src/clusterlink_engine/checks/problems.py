@@ -1,6 +1,6 @@
 """The findings that `status` shows: one for each cause, with the object that it belongs to. Pure."""
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from clusterlink_engine.checks.facts.status import EngineStatus, LinkStatus, RouteNow, TopicStatus
@@ -43,6 +43,7 @@ class Problem(NamedTuple):
         link: Name of the link; empty for the engine.
         name: Name of the object; empty for the engine.
         rank: Place among problems of the same severity: the negative number of the records that its link lacks.
+        refused: Remedies of its kind that would be refused. See `Suggestions.checked`.
     """
 
     finding: Finding
@@ -51,6 +52,7 @@ class Problem(NamedTuple):
     link: str = ""
     name: str = ""
     rank: int = 0
+    refused: Collection[str] = ()
 
     @property
     def is_outage(self) -> bool:

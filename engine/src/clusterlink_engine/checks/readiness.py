@@ -17,9 +17,10 @@ from clusterlink_engine.checks.finding import MAX_TEXT, Finding, Severity, one_f
 from clusterlink_engine.checks.rules.access import authorizers
 from clusterlink_engine.checks.selection import judge
 from clusterlink_engine.lifecycle.context import LeaderContext
-from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup, copied_groups
+from clusterlink_engine.lifecycle.status.affected_groups import copied_groups
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.model.active_side import following
+from clusterlink_engine.model.affected_group import AffectedGroup
 from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic
 from clusterlink_engine.model.protection import Protection

@@ -5,25 +5,25 @@ from typing import NamedTuple
 
 from clusterlink_engine.base.errors import Side
 from clusterlink_engine.base.printable import command_line, counted, some_of
+from clusterlink_engine.checks.actions import FAILBACK, UNDO, Suggestion
+from clusterlink_engine.model.admission import NOT_READY
+from clusterlink_engine.model.link_scope import LinkScope
 from clusterlink_engine.model.links import Direction, Link, LinkMode
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.routes import Route
 from clusterlink_proto.operations.table import Verb
 
-AFTER_A_DRILL = (
-    "If it was a drill and applications have never left the remote cluster, mirror again. That only reads its topics."
-)
+_RESTORE_ALL = Suggestion(Verb.RESTORE, ("--dry-run",))
 
 
 class Recovery(NamedTuple):
-    """See the message of this name in the API. `next_step` and `command` belong together. `undo` is a command too."""
+    """See the message of this name in the API. `next_step` and `command` belong together."""
 
     stage: str
     text: str
     next_step: str
     command: str
     terraform: list[str]
-    undo: str = ""
 
     def lines(self) -> list[str]:
         """Return all of it as text."""
@@ -31,17 +31,15 @@ class Recovery(NamedTuple):
             self.text,
             f"Next: {self.next_step}",
             *([f"  {self.command}"] if self.command else []),
-            *([f"Or: {AFTER_A_DRILL}", f"  {self.undo}"] if self.undo else []),
             *(["In Terraform:"] if self.terraform else []),
             *(f"  {line}" for line in self.terraform),
         ]
 
 
-def recovery(
-    link: Link, mirrors: Sequence[MirrorTopic], routes: Sequence[Route], local_servers: Sequence[str]
-) -> Recovery | None:
+def recovery(scope: LinkScope, local_servers: Sequence[str]) -> Recovery | None:
     """Describe a link with its mirror topics and routes. None unless it is between a failover and a failback."""
-    failed_over = [mirror for mirror in mirrors if mirror.stop is Verb.FAILOVER and mirror.phase is Phase.STOPPED]
+    link, mirrors, routes, _ = scope
+    failed_over = [mirror for mirror in mirrors if mirror.is_failed_over and mirror.phase is Phase.STOPPED]
     restored = [mirror for mirror in mirrors if mirror.has_left_remote and mirror.origin.is_restored]
     terraform = _terraform(link, failed_over, restored, routes)
     if failed_over:
@@ -55,32 +53,56 @@ def recovery(
                 f" Without a gateway, start consumers and then producers at {','.join(servers)}, and keep them away from "
                 "the former source."
             )
-        may_undo = inbound and all(route.active is Side.REMOTE for route in routes)
-        undo = command_line("failover", [link.name], undo=True, keep_diverged=True) if may_undo else ""
-        return Recovery("FAILED_OVER", text, *_after_failover(link, topics, side), terraform, undo)
+        return Recovery("FAILED_OVER", text, *_after_failover(scope, topics, side), terraform)
+    if drilled := [mirror for mirror in mirrors if mirror.is_in_drill and mirror.phase is Phase.STOPPED]:
+        text = (
+            f"A drill has made {counted(len(drilled), 'topic')} writable for test applications at {','.join(local_servers)}. "
+            "Production runs on the remote cluster, and has no current copy."
+        )
+        return Recovery("DRILL", text, *_end_of_drill(scope, drilled), [])
     if not restored:
         return None
     text = (
         f"The local cluster is the source of {counted(len(restored), 'topic')}. Their mirrors are on the remote cluster"
     )
-    command = command_line("failback", [link.name])
     if any(mirror.is_restoring for mirror in restored):
-        next_step = "Go on with the failback. It waits for the copies."
-        return Recovery("RESTORING", f"{text}, and the copies are not complete yet.", next_step, command, terraform)
-    return Recovery("REVERSED", f"{text}.", "Move the applications back to the remote cluster.", command, terraform)
+        step = _step(FAILBACK, scope, "Go on with the failback. It waits for the copies.")
+        return Recovery("RESTORING", f"{text}, and the copies are not complete yet.", *step, terraform)
+    step = _step(FAILBACK, scope, "Move the applications back to the remote cluster.")
+    return Recovery("REVERSED", f"{text}.", *step, terraform)
 
 
-def _after_failover(link: Link, topics: Sequence[MirrorTopic], side: Side) -> tuple[str, str]:
-    if link.topic_prefix or all(mirror.renamed for mirror in topics):
+def _after_failover(scope: LinkScope, topics: Sequence[MirrorTopic], side: Side) -> tuple[str, str]:
+    if scope.link.topic_prefix or all(mirror.renamed for mirror in topics):
         text = (
             "Topics with a prefix or a name of their own cannot fail back. Delete their mirror topics; the topics stay."
         )
         return text, command_line("mirror delete", [mirror.name for mirror in topics[:5]])
+    if any(mirror.is_in_drill for mirror in scope.mirrors):
+        # If the undo of the whole link were repeated, it would also take the real failover back.
+        text, command = _step(UNDO, scope, "First end the drill of the other topics:")
+        return text, command and command_line("failover", [scope.link.name], undo=True, drill=True)
     if side is Side.REMOTE:
-        command = command_line("mirror truncate-and-restore", link=link.name, all=True, dry_run=True)
-        return "Make the topics of the local cluster mirrors again.", command
+        return _step(_RESTORE_ALL, scope, "Make the topics of the local cluster mirrors again.")
     text = "Fail back when the remote cluster has returned. Its topics become mirrors, and what only they have is set aside."
-    return text, command_line("failback", [link.name])
+    return _step(FAILBACK, scope, text)
+
+
+def _end_of_drill(scope: LinkScope, drilled: Sequence[MirrorTopic]) -> tuple[str, str]:
+    if orphans := [mirror.name for mirror in drilled if mirror.name in scope.replaced_sources][:5]:
+        text = f"Production has deleted {some_of(orphans)}. First remove that from the link, which deletes no topic:"
+        return text, command_line("mirror delete", orphans)
+    return _step(UNDO, scope, "Stop the test applications, and end the drill.")
+
+
+def _step(suggestion: Suggestion, scope: LinkScope, text: str) -> tuple[str, str]:
+    """Return a text and a command. If the command would be refused, the refusal says what to do first."""
+    refusal = suggestion.refusal(scope)
+    if refusal is None:
+        return text, suggestion.command(scope.link.name)
+    if refusal.reason == NOT_READY:
+        return "Wait until all topics and routes have completed their move.", ""
+    return str(refusal), ""
 
 
 def _terraform(

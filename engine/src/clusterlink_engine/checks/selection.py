@@ -9,6 +9,7 @@ from clusterlink_engine.base.printable import counted
 from clusterlink_engine.checks import rules
 from clusterlink_engine.checks.facts import preview, status
 from clusterlink_engine.checks.facts.certificates import Certificates
+from clusterlink_engine.checks.facts.drill import DrillBecomesReal
 from clusterlink_engine.checks.facts.link.observed import LinkFact
 from clusterlink_engine.checks.facts.move import Coverage, Cutover, Failover, Principals
 from clusterlink_engine.checks.facts.route import Compatibility, GatewayClients, RouteClients, RouteContact, RouteSetup
@@ -27,14 +28,14 @@ _BY_KIND = {kind: [rule for rule in RULES if rule.kind is kind] for kind in {rul
 
 GATHERED: Mapping[str, tuple[type, ...]] = {
     "link check": get_args(LinkFact),
-    "link create": (preview.SelectedTopics,),
-    "link update": (preview.SelectedTopics, preview.LinkChange),
+    "link create": (preview.SelectedTopics, preview.ChosenFeatures),
+    "link update": (preview.SelectedTopics, preview.ChosenFeatures, preview.LinkChange),
     "status": (status.EngineStatus, status.LinkStatus, status.TopicStatus, status.RouteNow, Certificates),
     "mirror describe": (status.TopicStatus,),
     "mirror update": (preview.Retention,),
     "mirror rebuild": (preview.Rebuild,),
-    "mirror delete": (preview.RemovalRequest,),
-    "link delete": (preview.RemovalRequest,),
+    "mirror delete": (preview.RemovalRequest, preview.SetsLeft),
+    "link delete": (preview.RemovalRequest, preview.SetsLeft),
     "route describe": (status.RouteNow,),
     "link readiness": (Failover, Cutover, Coverage, Principals, Certificates),
     "mirror failover": (
@@ -46,9 +47,18 @@ GATHERED: Mapping[str, tuple[type, ...]] = {
         preview.Applications,
         preview.RoutedFailover,
         preview.LiveSource,
+        DrillBecomesReal,
     ),
     "mirror promote": (Cutover, Coverage, Principals, preview.CutoverRequest, preview.Applications),
-    "mirror reverse-and-start": (Cutover, Coverage, Principals, preview.CutoverRequest, preview.Applications),
+    "mirror create": (preview.UnseenRegistry,),
+    "mirror reverse-and-start": (
+        Cutover,
+        Coverage,
+        Principals,
+        preview.CutoverRequest,
+        preview.Applications,
+        preview.UnseenRegistry,
+    ),
     "switchover": (RouteContact, RouteSetup, GatewayClients, Compatibility, RouteClients, Coverage, Principals),
 }
 """Kinds of facts by the command that gathers them."""

@@ -37,6 +37,7 @@ def add(parser: Parser) -> None:
         help="address that the engine may reach; * matches within one part of a name; can be repeated",
     )
     add_global_options(parser)
+    parser.accepted -= {"engine_proxy", "server_name"}  # They are for the API. A connector has its own protocol.
     parser.set_defaults(run=run, asks_engine=False)
 
 
@@ -64,15 +65,15 @@ def run(options: argparse.Namespace) -> int:
         return EXIT_BAD_ARGUMENTS
     logging.configure("info")
     try:
-        asyncio.run(_serve([Connector(options.link, token, engine, tls, options.allow) for engine in engines]))
+        asyncio.run(_serve(Connector(options.link, token, engines, tls, options.allow)))
     except ClusterlinkError as error:
         print_error(str(error))
         return EXIT_FAILURE
     return 0
 
 
-async def _serve(connectors: list[Connector]) -> None:
-    running = asyncio.gather(*(each.run() for each in connectors))
+async def _serve(connector: Connector) -> None:
+    running = asyncio.create_task(connector.run())
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, running.cancel)
     with suppress(asyncio.CancelledError):

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from clusterlink_engine.base.printable import counted, printable
-from clusterlink_engine.cli.shared.output import print_error
+from clusterlink_engine.cli.shared.output import print_error, print_warning
 from clusterlink_engine.cli.shared.parser import EXIT_BAD_ARGUMENTS, Parser, add_global_options
 from clusterlink_engine.configs.errors import ConfigError
 
@@ -65,6 +65,8 @@ def run(options: argparse.Namespace, existing: Collection[str] = ()) -> int:
     if result.skipped:
         skipped = printable(", ".join(result.skipped), _MAX_SKIPPED)
         print(f"Skipped, because they describe no link: {skipped}", file=sys.stderr)
+    for warning in result.warnings:
+        print_warning(warning)
     for refusal in result.refusals:
         print_error(refusal)
     if result.drafts:

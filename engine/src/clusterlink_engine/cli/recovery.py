@@ -2,13 +2,12 @@
 
 import argparse
 import sys
-import time
 from collections.abc import Iterable, Sequence
 
 import grpc
 
 from clusterlink_engine.api.plain import to_plain
-from clusterlink_engine.base.printable import command_line, counted, printable
+from clusterlink_engine.base.printable import command_line, printable
 from clusterlink_engine.cli.mirror import restore
 from clusterlink_engine.cli.mirror.restore import save_all
 from clusterlink_engine.cli.shared import brief, waiting
@@ -19,8 +18,15 @@ from clusterlink_engine.cli.shared.common import (
     asks_engine,
     is_confirmed,
 )
-from clusterlink_engine.cli.shared.operations import add_flags, chosen, flags_of, preview_request
-from clusterlink_engine.cli.shared.output import for_scripts, is_for_scripts, print_dry_run, print_error, print_warning
+from clusterlink_engine.cli.shared.operations import add_flags, chosen, flags_of, preview_request, require_copies
+from clusterlink_engine.cli.shared.output import (
+    for_scripts,
+    is_for_scripts,
+    print_dry_run,
+    print_error,
+    print_prose,
+    print_warning,
+)
 from clusterlink_engine.cli.shared.parser import EXIT_FAILURE, Parser
 from clusterlink_proto import v1
 from clusterlink_proto.operations.table import OPERATIONS, OperationSpec, Verb
@@ -63,18 +69,33 @@ def _add_common(parser: Parser, row: OperationSpec, dry_run: str) -> None:
 
 def _fail_over(channel: grpc.Channel, options: argparse.Namespace) -> int:
     if options.undo:
-        if wrong := chosen(options, _FAILOVER):
-            raise UsageError(f"--undo does not take {flags_of(wrong)}; remove one of them")
-        return restore.run(channel, argparse.Namespace(**vars(options), row=_UNDO, names=[], all=True))
+        return _undo(channel, options)
     if wrong := chosen(options, _UNDO):
         raise UsageError(f"only --undo takes {flags_of(wrong)}; add it, or remove that")
     request = preview_request(options, _FAILOVER)
     return _run(channel, options, request, ask(channel, request))
 
 
+def _undo(channel: grpc.Channel, options: argparse.Namespace) -> int:
+    """Undo the failover of a link. With `--drill`, only that of the topics which are in a drill."""
+    only_drill = options.drill
+    options.drill = False
+    if wrong := chosen(options, _FAILOVER):
+        raise UsageError(f"--undo does not take {flags_of(wrong)}; remove one of them")
+    names = []
+    if only_drill:
+        mirrors = ask(channel, v1.ListMirrorTopicsRequest(link=options.link)).mirror_topics
+        names = [mirror.name for mirror in mirrors if mirror.stop_options.drill]
+        if not names:
+            print(f"No topic of the link {printable(options.link)} is in a drill.", file=sys.stderr)
+            return 0
+    return restore.run(channel, argparse.Namespace(**vars(options), row=_UNDO, names=names, all=not names))
+
+
 def _fail_back(channel: grpc.Channel, options: argparse.Namespace) -> int:
     request = preview_request(options, _FAILBACK, accept_risks=options.yes)
     preview: v1.Operation = ask(channel, request)
+    require_copies(options, preview)
     if options.dry_run:
         save_all(channel, preview.plan.discards, options.save_to)
     return _run(channel, options, request, preview)
@@ -92,45 +113,60 @@ def _run(
     request: v1.StartOperationRequest,
     preview: v1.Operation,
 ) -> int:
-    shown, is_failback = preview.plan, request.HasField("failback")
-    is_brief = brief.is_wanted(options) and preview.HasField("digest")  # An older engine has none.
-    question = []
-    if is_brief and shown.preview:
-        question = [
-            *(
-                brief.failback_question(options.link, preview)
-                if is_failback
-                else brief.failover_question(preview, time.time())
-            )
-        ]
+    """Show the preview of a failover or failback, ask once, and watch the operation."""
+    if brief.applies(options, preview):
+        return _run_briefly(channel, options, request, preview)
+    shown = preview.plan
     if options.dry_run:
-        _show(options, shown, question or shown.preview or [shown.text])
-        for text in () if question else shown.warnings:
+        _show(options, shown, shown.preview or [shown.text])
+        for text in shown.warnings:
             print_warning(text)
         print_dry_run("")
         return 0
-    if shown.preview and not is_confirmed(options, _text(question or [*shown.preview, *shown.warnings])):
+    if shown.preview and not is_confirmed(options, _text([*shown.preview, *shown.warnings])):
         return EXIT_FAILURE
-    found = waiting.carry_out(channel, options, request, preview, is_brief=is_brief)
-    plan = found.plan
-    if is_brief and plan.is_done and found.digest.topic_count and (shown.preview or not is_failback):
-        headline = f"Failed back {counted(found.digest.topic_count, 'topic')}."
-        lines = (
-            brief.restore_result(headline, options.link, preview, found)
-            if is_failback
-            else brief.failover_result(options.link, preview, found, time.time())
-        )
-        _show(options, plan, [*lines])
+    return _show_long_result(options, request, preview, waiting.carry_out(channel, options, request, preview))
+
+
+def _run_briefly(
+    channel: grpc.Channel, options: argparse.Namespace, request: v1.StartOperationRequest, preview: v1.Operation
+) -> int:
+    if options.dry_run:
+        brief.show_dry_run(preview)
         return 0
-    has_failed = found.state in (v1.OPERATION_STATE_FAILED, v1.OPERATION_STATE_CANCELLED) and not plan.needs_user
-    plan.warnings[:] = dict.fromkeys([*shown.warnings, *plan.warnings])
-    _show(options, plan, [] if has_failed else [plan.text] if plan.is_done else _unfinished(request, found))
+    if preview.plan.preview and not brief.is_agreed(options, preview):
+        return waiting.EXIT_WAITING if preview.digest.first_step.kind == "CLIENTS_RUNNING" else EXIT_FAILURE
+    operation = waiting.carry_out(channel, options, request, preview, is_brief=True)
+    if not operation.digest.HasField("screen"):  # It has failed, or still runs.
+        return _show_long_result(options, request, preview, operation)
+    print(brief.result(preview, operation), flush=True)
+    return 0 if operation.plan.is_done else waiting.EXIT_WAITING
+
+
+def _show_long_result(
+    options: argparse.Namespace, request: v1.StartOperationRequest, preview: v1.Operation, operation: v1.Operation
+) -> int:
+    plan = operation.plan
+    plan.warnings[:] = dict.fromkeys([*preview.plan.warnings, *plan.warnings])
+    has_ended = operation.state in (v1.OPERATION_STATE_FAILED, v1.OPERATION_STATE_CANCELLED)
+    has_failed = has_ended and not plan.needs_user
+    if has_failed:
+        lines = []
+        code = EXIT_FAILURE
+    elif plan.is_done:
+        lines = [plan.text]
+        code = 0
+    else:
+        lines = _unfinished(request, operation)
+        code = waiting.EXIT_WAITING
+    _show(options, plan, lines)
+    in_question = preview.plan.warnings if preview.plan.preview else ()
     for text in plan.warnings:
-        if not (shown.preview and text in shown.warnings):
+        if text not in in_question:
             print_warning(text)
     if has_failed:
-        print_error(found.text)
-    return EXIT_FAILURE if has_failed else 0 if plan.is_done else waiting.EXIT_WAITING
+        print_error(operation.text)
+    return code
 
 
 def _unfinished(request: v1.StartOperationRequest, found: v1.Operation) -> list[str]:
@@ -145,7 +181,7 @@ def _show(options: argparse.Namespace, message: v1.RecoveryPlan | v1.Operation, 
     if is_for_scripts(options):
         for_scripts(options, to_plain(message))
     elif texts:
-        print(_text(texts))
+        print_prose(_text(texts), sys.stdout)
     sys.stdout.flush()  # What goes to standard error comes after it.
 
 

@@ -7,7 +7,7 @@ import grpc
 
 from clusterlink_engine.api.plain import to_plain
 from clusterlink_engine.base.printable import printable
-from clusterlink_engine.cli.shared import waiting
+from clusterlink_engine.cli.shared import brief, waiting
 from clusterlink_engine.cli.shared.common import add_question, ask, asks_engine, is_confirmed, require_link, suggestion
 from clusterlink_engine.cli.shared.operations import preview_request
 from clusterlink_engine.cli.shared.output import (
@@ -15,8 +15,7 @@ from clusterlink_engine.cli.shared.output import (
     is_for_scripts,
     print_dry_run,
     print_error,
-    print_warning,
-    wrapped,
+    print_prose,
 )
 from clusterlink_engine.cli.shared.parser import EXIT_FAILURE, Parser
 from clusterlink_proto import v1
@@ -33,45 +32,55 @@ def add(parser: Parser) -> None:
         "--topic",
         dest="names",
         action="append",
-        required=True,
+        default=[],
         metavar="MIRROR_TOPIC",
-        help="mirror topic whose lost records are appended; repeatable",
+        help="only this mirror topic, also with the records of transactions; repeatable",
     )
     parser.add_argument("--dry-run", action="store_true", help="only show what would be appended, change nothing")
     parser.add_argument("--timeout", type=int, metavar="SECONDS", help="longest time to wait; the engine continues")
     parser.set_defaults(wait=True)
     add_question(parser)
+    brief.add_option(parser)
     asks_engine(parser, _replay)
 
 
 def _replay(channel: grpc.Channel, options: argparse.Namespace) -> int:
-    require_link(channel, options.link)
     request = preview_request(options, _ROW)
-    found: v1.Operation = ask(channel, request)
-    if _has_failures(channel, found):
+    if not ask(channel, v1.ListRecordSetsRequest(link=options.link)).sets:  # The sets of a deleted link stay.
+        require_link(channel, options.link)
+    preview: v1.Operation = ask(channel, request)
+    if _has_failures(channel, preview):
         print("Nothing was replayed.", file=sys.stderr)
         return EXIT_FAILURE
-    for mirror in (result.mirror_topic for result in found.changes.results if result.mirror_topic.note):
-        print(f"Nothing to do for {mirror.name}: {mirror.note}.", file=sys.stderr)
-    preview = "\n".join(line for text in found.preview for line in wrapped(printable(text), "", "  ", sys.stderr))
-    if options.dry_run or not preview:
-        _show(options, found, preview)
+    for mirror in (result.mirror_topic for result in preview.changes.results if result.mirror_topic.note):
+        print_prose(printable(f"Nothing to do for {mirror.name}: {mirror.note}."))
+    is_brief = brief.applies(options, preview)
+    question = brief.text(preview.digest.screen) if is_brief else _long_question(preview)
+    if options.dry_run or not preview.preview:
+        _show(options, preview, question if preview.preview or not options.names else "")
         if options.dry_run:
             print_dry_run("")
         return 0
-    if not is_confirmed(options, preview):
+    if not is_confirmed(options, question):
         return EXIT_FAILURE
-    found = waiting.carry_out(channel, options, request, found)
-    is_running, is_done = found.state == v1.OPERATION_STATE_RUNNING, found.state == v1.OPERATION_STATE_DONE
-    unfinished = (
-        f"Not complete: {found.text}\nThe engine continues. Repeat the command to watch it." if is_running else ""
-    )
-    _show(options, found, found.text if is_done else unfinished)
-    for text in found.warnings:
-        print_warning(text)
-    if not (_has_failures(channel, found) or is_done or is_running):
-        print_error(found.text)
-    return 0 if is_done else waiting.EXIT_WAITING if is_running else EXIT_FAILURE
+    operation = waiting.carry_out(channel, options, request, preview, is_brief=is_brief)
+    if operation.state == v1.OPERATION_STATE_DONE:
+        _show(options, operation, brief.result(preview, operation) if is_brief else operation.text)
+        return 0
+    if operation.state == v1.OPERATION_STATE_RUNNING:
+        _show(
+            options, operation, f"Not complete: {operation.text}\nThe engine continues. Repeat the command to watch it."
+        )
+        _has_failures(channel, operation)
+        return waiting.EXIT_WAITING
+    _show(options, operation, "")
+    if not _has_failures(channel, operation):
+        print_error(operation.text)
+    return EXIT_FAILURE
+
+
+def _long_question(preview: v1.Operation) -> str:
+    return "\n".join(printable(text) for text in [*(preview.preview or [preview.text]), *preview.warnings] if text)
 
 
 def _has_failures(channel: grpc.Channel, found: v1.Operation) -> bool:
@@ -87,4 +96,5 @@ def _show(options: argparse.Namespace, found: v1.Operation, text: str) -> None:
     if is_for_scripts(options):
         for_scripts(options, to_plain(found))
     elif text:
-        print(*map(printable, text.splitlines()), sep="\n", flush=True)
+        print_prose("\n".join(map(printable, text.splitlines())), sys.stdout)
+        sys.stdout.flush()

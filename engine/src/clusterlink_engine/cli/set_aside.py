@@ -2,12 +2,14 @@
 
 import argparse
 import sys
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import grpc
 
 from clusterlink_engine.base.printable import byte_size, command_line, counted, some_of
+from clusterlink_engine.cli.shared import brief
 from clusterlink_engine.cli.shared.common import UsageError, add_question, ask, is_confirmed, require_link, verb
 from clusterlink_engine.cli.shared.output import is_for_scripts, print_error, show, table
 from clusterlink_engine.cli.shared.parser import EXIT_FAILURE, Parser, add_global_options
@@ -15,7 +17,7 @@ from clusterlink_engine.cli.shared.waiting import saving
 from clusterlink_proto import v1
 from clusterlink_proto.suggestions import similar
 
-_HEADER = ("SET", "LINK", "TOPIC", "CLUSTER", "CAUSE", "RECORDS", "SIZE", "LAST DAY")
+_HEADER = ("SET", "LINK", "TOPIC", "CLUSTER", "CAUSE", "RECORDS", "SIZE", "LAST DAY", "STATUS")
 
 # Sets in `status`, so that it fits on one screen.
 _MAX_SHOWN = 5
@@ -52,19 +54,31 @@ def _not_empty(text: str) -> str:
 
 
 def status_lines(status: v1.Status) -> Iterator[str]:
-    """Yield what `status` says about sets. They are no problem, but they expire."""
+    """Yield what the long form of `status` says about sets."""
     if sets := status.record_sets[:_MAX_SHOWN]:
         yield ""
-        yield "Set aside, because they had to give up their offsets:"
+        yield "Set aside:"
         for each in sets:
             where = f"{each.mirror_topic} ({each.link}, {each.cluster} cluster)"
-            yield f"  {counted(each.records, 'record')} of {where}, last day {_last_day(each)}"
+            yield f"  {counted(each.records, 'record')} of {where}, last day {_last_day(each)}: {_fate(each)}"
         if more := status.record_set_count - len(sets):
             yield f"  and {counted(more, 'more set')}: {command_line('set-aside list')}"
-        for link in dict.fromkeys(each.link for each in sets):
-            yield f"  Save them: {command_line('set-aside save', [link, 'saved/'])}"
-            if lost := sorted({each.mirror_topic for each in sets if each.link == link and each.has_lost_records}):
-                yield f"  Give these back to the applications: {command_line('replay', [link], topic=lost)}"
+    for screen in status.screens:
+        if screen.kind == "LOST_RECORDS":
+            yield ""
+            yield brief.text(screen)
+
+
+def _fate(each: v1.RecordSet) -> str:
+    """Say what has become of the records of a set."""
+    statuses = Counter[str]()
+    for part in each.parts:
+        statuses[part.status.lower()] += part.records
+    if each.replayed_records > statuses["unmirrored"]:
+        statuses["replayed"] = each.replayed_records - statuses["unmirrored"]
+    if len(statuses) > 1:
+        return ", ".join(f"{count:,} {name}" for name, count in statuses.items())
+    return next(iter(statuses), "spare")  # The account leaves out the test records of a drill.
 
 
 def _selected(channel: grpc.Channel, options: argparse.Namespace) -> list[v1.RecordSet]:
@@ -87,12 +101,16 @@ def _list(channel: grpc.Channel, options: argparse.Namespace) -> int:
 
 def _save(channel: grpc.Channel, options: argparse.Namespace) -> int:
     sets = _selected(channel, options)
+    with_records = [each for each in sets if each.records or not each.gone_records]
+    if not options.set:  # A set that has lost all its records stays only as a notice.
+        sets = with_records
     with saving(channel, Path(options.folder)) as saver:
-        for each in sets:
+        for each in with_records:
             print(saver.save_set(each), file=sys.stderr)
+        saver.mark_saved()
     if is_for_scripts(options) or not sets:
         _show(options, sets)
-    if (missing := sum(each.records for each in sets) - saver.records) > 0:
+    if (missing := sum(each.records + each.gone_records for each in sets) - saver.records) > 0:
         print_error(f"{counted(missing, 'record')} could not be saved, because the topic of the sets has lost them.")
         return EXIT_FAILURE
     return 0
@@ -105,8 +123,11 @@ def _drop(channel: grpc.Channel, options: argparse.Namespace) -> int:
     if not sets:
         return _show(options, sets)
     table([_HEADER, *map(_row, sets)], sys.stderr)
-    records = counted(sum(each.records for each in sets), "record")
-    if not is_confirmed(options, f"This gives up {records}, which may have no other copy."):
+    records = sum(each.records for each in sets)
+    question = f"This deletes {counted(records, 'record')}, which may have no other copy."
+    if not is_confirmed(
+        options, question if records else "Their records are already gone. This removes the sets from the list."
+    ):
         return EXIT_FAILURE
     for start in range(0, len(sets), _AT_ONCE):
         ask(
@@ -126,10 +147,13 @@ def _show(options: argparse.Namespace, sets: Sequence[v1.RecordSet]) -> int:
 
 def _row(each: v1.RecordSet) -> tuple[str, ...]:
     cause = each.cause if each.is_complete else f"{each.cause} (incomplete)"
-    if each.replayed_records:
-        cause += f" ({each.replayed_records:,} replayed)"
     amounts = f"{each.records:,}", byte_size(each.bytes)
-    return each.id, each.link, each.mirror_topic, each.cluster, cause, *amounts, _last_day(each)
+    return each.id, each.link, each.mirror_topic, each.cluster, cause, *amounts, _last_day(each), _explained(each)
+
+
+def _explained(each: v1.RecordSet) -> str:
+    reasons = dict.fromkeys(part.reason for part in each.parts if part.reason)
+    return f"{_fate(each)}: {'; '.join(reasons)}" if reasons else _fate(each)
 
 
 def _last_day(each: v1.RecordSet) -> str:

@@ -21,6 +21,7 @@ from clusterlink_engine.cli.shared.parser import Parser
 from clusterlink_engine.model.properties import CLIENTS_FIRST
 from clusterlink_proto import v1
 from clusterlink_proto.follow import progress
+from clusterlink_proto.operations.table import Verb
 
 EXIT_HEALTHY, EXIT_ATTENTION, EXIT_UNKNOWN = 0, 1, 2
 
@@ -31,6 +32,8 @@ _MAX_PROBLEMS = 8
 _MAX_NAMES = 5
 
 _OUTAGES = ("SOURCE_DOWN", "FORMER_SOURCE_DOWN")
+_STOPPED_KINDS = ("FAILED_OVER", "DRILL")
+_WITH_SCREENS = (Verb.LINK_FAILOVER, Verb.FAILBACK, Verb.UNDO, Verb.REPLAY)
 
 _CLEAR_SCREEN = "\x1b[H\x1b[2J"
 
@@ -78,39 +81,60 @@ def _print(options: argparse.Namespace, status: v1.Status) -> int:
     code = EXIT_ATTENTION if status.problem_count else EXIT_HEALTHY
     if is_for_scripts(options):
         for_scripts(options, _for_scripts(status))
-    elif brief.is_wanted(options) and (links := [link for link in status.links if link.HasField("disaster")]):
-        blocks = ("\n".join(brief.status(link, status.engine, time.time())) for link in links)
-        print(*blocks, sep="\n\n")
-        _print_parts(_apart_from_disasters(status), is_complete=False)
+    elif brief.is_wanted(options) and status.screens:
+        print(*map(brief.text, status.screens), sep="\n\n")
+        _print_parts(_apart_from_screens(status), is_complete=False)
     else:
         _print_parts(status)
     return code
 
 
-def _apart_from_disasters(status: v1.Status) -> v1.Status:
-    """Return a status without all that the lines about its disasters have said."""
-    stages = {link.name: link.disaster.stage for link in status.links if link.HasField("disaster")}
-    copying = {link.name for link in status.links if link.HasField("lag")}
+def _apart_from_screens(status: v1.Status) -> v1.Status:
+    """Return a status without all that its screens have said."""
+    kinds = {screen.link: screen.kind for screen in status.screens}
     rest = v1.Status()
     rest.CopyFrom(status)
-    del rest.causes[:], rest.problems[:], rest.links[:]
-    for problem in status.causes:
-        is_idle_task = problem.kind == "task" and problem.ends_by_itself and problem.link not in copying
-        follows = (problem.follows_failover or is_idle_task) and stages.get(problem.link) == "FAILED_OVER"
-        if not (follows or (problem.code in _OUTAGES and problem.link in stages)):
-            rest.causes.append(problem)
+    del rest.causes[:], rest.problems[:], rest.links[:], rest.operations[:], rest.record_sets[:], rest.screens[:]
+    copying = {link.name for link in status.links if link.HasField("lag")}
+    rest.causes.extend(
+        problem
+        for problem in status.causes
+        if not _is_on_screen(problem, kinds.get(problem.link, ""), is_copying=problem.link in copying)
+    )
     rest.problem_count = rest.cause_count = status.cause_count - len(status.causes) + len(rest.causes)
+    rest.operations.extend(
+        each for each in status.operations if kinds.get(each.link) != "OPERATION" or each.kind not in _WITH_SCREENS
+    )
+    rest.record_sets.extend(each for each in status.record_sets if each.link not in kinds)
+    rest.record_set_count = len(rest.record_sets)
     for link in status.links:
-        # If only some topics of a link are failed over, its disaster describes either these or the others.
-        if link.name not in stages or (link.name in copying and link.HasField("recovery")):
+        kind = kinds.get(link.name)
+        # If only some topics of a link are failed over, its screen describes either these or the others.
+        is_split = link.name in copying and link.recovery.stage in _STOPPED_KINDS and kind != "OPERATION"
+        if kind is None or is_split:
             rest.links.append(link)
-            if stages.get(link.name) == "FAILED_OVER":
+            if kind in (*_STOPPED_KINDS, "SOURCE_DOWN"):  # The screen has the one next step.
                 rest.links[-1].ClearField("recovery")
+                rest.links[-1].ClearField("not_ready_reason")
     return rest
 
 
+def _is_on_screen(problem: v1.Problem, kind: str, *, is_copying: bool) -> bool:
+    """Return whether the screen of a link, which has some kind, has said what a problem of that link says."""
+    if kind in ("", "LOST_RECORDS"):
+        return False
+    is_idle_task = problem.kind == "task" and problem.ends_by_itself and not is_copying
+    is_outage = problem.code in _OUTAGES and kind in ("SOURCE_DOWN", "FAILED_OVER")
+    is_drill = problem.code == "DRILL"  # Also the screen of an outage names it.
+    return (
+        is_outage
+        or is_drill
+        or ((problem.follows_failover or is_idle_task) and (kind != "SOURCE_DOWN" or not is_copying))
+    )
+
+
 def _print_parts(status: v1.Status, *, is_complete: bool = True) -> None:
-    """Print all parts that have content. Unless it `is_complete`, they follow the lines about disasters."""
+    """Print all parts that have content. Unless it `is_complete`, they follow the screens."""
     if is_complete and status.engine.local_cluster_name:
         print(f"Cluster {printable(status.engine.local_cluster_name)}")
     if status.problem_count and not is_complete:
@@ -141,7 +165,7 @@ def _print_parts(status: v1.Status, *, is_complete: bool = True) -> None:
     for route in status.routes:
         for text in route.protection.unprotected:
             print(printable(f"Not protected by route {route.name}: {text}."))
-    for line in (*_not_ready_lines(status.links), *_slowed_lines(status.links), *set_aside.status_lines(status)):
+    for line in (*_caveat_lines(status.links), *_slowed_lines(status.links), *set_aside.status_lines(status)):
         print(line)
     if not is_complete:
         return
@@ -160,7 +184,9 @@ def _problem_lines(status: v1.Status) -> Iterator[str]:
         idle = [f"Link {link.name} protects nothing: {link.idle_reason}." for link in status.links if link.idle_reason]
         yield (
             "Nothing has failed."
-            if idle or any(link.recovery.stage or link.not_ready_reason for link in status.links)
+            if idle
+            or status.screens
+            or any(link.recovery.stage or link.not_ready_reason or link.without_effect for link in status.links)
             else "Everything is healthy."
         )
         yield from map(printable, idle)
@@ -236,12 +262,15 @@ def _copy_lines(links: Iterable[v1.LinkSummary]) -> Iterator[str]:
             yield from wrapped(printable(link.copy_progress.text), "  ", "  ", sys.stdout)
 
 
-def _not_ready_lines(links: Iterable[v1.LinkSummary]) -> Iterator[str]:
+def _caveat_lines(links: Iterable[v1.LinkSummary]) -> Iterator[str]:
     for link in links:
         if link.not_ready_reason:
             yield ""
             text = f"Link {link.name} is not ready for a failover. {link.not_ready_reason}"
             yield from wrapped(printable(text), "", "  ", sys.stdout)
+        for text in link.without_effect:
+            yield ""
+            yield from wrapped(printable(f"Link {link.name}: {text}"), "", "  ", sys.stdout)
 
 
 def _slowed_lines(links: Iterable[v1.LinkSummary]) -> Iterator[str]:
@@ -275,6 +304,7 @@ def _for_scripts(status: v1.Status) -> dict[str, object]:
         "routes": [to_plain(route) for route in status.routes],
         "record_sets": [to_plain(each) for each in status.record_sets],
         "record_set_count": status.record_set_count,
+        "screens": [to_plain(screen) for screen in status.screens],
         "processes": [
             {"host": process.host, "pid": process.pid, "shards": process.shards} for process in status.engine.processes
         ],
@@ -301,5 +331,6 @@ def _link_summary(link: v1.LinkSummary) -> dict[str, object]:
         "disaster": to_plain(link.disaster) if link.HasField("disaster") else None,
         "idle_reason": link.idle_reason,
         "not_ready_reason": link.not_ready_reason,
+        "without_effect": list(link.without_effect),
         "copy_progress": to_plain(link.copy_progress) if link.HasField("copy_progress") else None,
     }

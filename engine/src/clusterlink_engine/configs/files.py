@@ -4,7 +4,7 @@ import base64
 import os
 import re
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from clusterlink_engine.configs import java_properties, names, stores, text
@@ -12,10 +12,13 @@ from clusterlink_engine.configs.client import Translation
 from clusterlink_engine.configs.errors import ConfigError, refuse_stray_secrets
 from clusterlink_engine.configs.link_properties import CAS, CERTIFICATE, KEY, KEYTAB
 from clusterlink_engine.configs.properties import Properties
+from clusterlink_engine.model.properties import CLIENT_RACK
 
 # ${PROVIDER:KEY} or ${PROVIDER:PATH:KEY} (KIP-297).
 _REFERENCE = re.compile(r"\$\{([\w.-]{1,100}):([^}]{1,1000})\}")
 _PROVIDERS = {"EnvVarConfigProvider": "env", "FileConfigProvider": "file", "DirectoryConfigProvider": "directory"}
+
+_SET_RACK = "Set replication.rack for each engine process instead."
 
 
 def read(path: Path) -> Properties:
@@ -37,8 +40,14 @@ def read(path: Path) -> Properties:
     with found.located():
         refuse_stray_secrets(found)  # Errors about a reference quote it.
         for key, value in found.items():
-            with _about(key):
-                found[key] = value if names.has_no_effect(key) else _REFERENCE.sub(resolved, value)
+            if key == CLIENT_RACK:
+                with suppress(
+                    ValueError, ConfigError
+                ):  # It may only be known where the client runs. See `with_contents`.
+                    found[key] = _REFERENCE.sub(resolved, value)
+            elif not names.has_no_effect(key):
+                with _about(key):
+                    found[key] = _REFERENCE.sub(resolved, value)
     return found
 
 
@@ -67,10 +76,13 @@ def with_contents(translation: Translation, given: Properties) -> dict[str, str]
         ConfigError: A file cannot be read or decrypted.
     """
     found = dict(translation.properties)
+    if _REFERENCE.search(found.get(CLIENT_RACK, "")):
+        del found[CLIENT_RACK]
+        translation.warnings.append(f"{CLIENT_RACK} is left out, because its reference leads nowhere here. {_SET_RACK}")
     translation.warnings += [
         f"{given.where(key)}: {key} has a reference to an unknown provider, which is used as plain text."
         for key, value in given.items()
-        if given.where(key) and key not in translation.ignored and _REFERENCE.search(value)
+        if given.where(key) and key not in (CLIENT_RACK, *translation.ignored) and _REFERENCE.search(value)
     ]
 
     @contextmanager

@@ -19,7 +19,7 @@ WITHOUT_EFFECT = frozenset(
     """
     acks allow.auto.create.topics api.version.fallback.ms api.version.request application.id auto.commit.interval.ms
     auto.include.jmx.reporter auto.offset.reset auto.register.schemas batch.size broker.address.family
-    broker.version.fallback buffer.memory check.crcs client.dns.lookup client.id client.rack cluster.link.allow.config.providers
+    broker.version.fallback buffer.memory check.crcs client.dns.lookup client.id cluster.link.allow.config.providers
     cluster.link.id compression.type connections.max.idle.ms debug default.api.timeout.ms delivery.timeout.ms
     enable.auto.commit enable.idempotence enable.metrics.push exclude.internal.topics fetch.max.bytes fetch.max.wait.ms
     fetch.min.bytes group.id group.instance.id group.protocol group.remote.assignor heartbeat.interval.ms isolation.level

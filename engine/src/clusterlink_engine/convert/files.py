@@ -12,6 +12,7 @@ from google.protobuf import json_format
 from clusterlink_engine.api.convert import link_spec
 from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.configs import java_properties, link_properties, names, text
+from clusterlink_engine.configs.json_keys import repeated_keys
 from clusterlink_engine.convert import (
     confluent_files,
     confluent_kubernetes,
@@ -59,6 +60,7 @@ class Conversion:
     refusals: list[str] = field(default_factory=list)
     skipped: list[str] = field(default_factory=list)
     """Kinds of resources, and files in ConfigMaps, that describe no link."""
+    warnings: list[str] = field(default_factory=list)
 
 
 def convert(files: Mapping[str, bytes] | Iterable[tuple[str, bytes]]) -> Conversion:
@@ -72,7 +74,7 @@ def convert(files: Mapping[str, bytes] | Iterable[tuple[str, bytes]]) -> Convers
     for name, data in files.items() if isinstance(files, Mapping) else files:
         found.read(name, data)
     found.join()
-    result = Conversion(skipped=list(dict.fromkeys(found.skipped)))
+    result = Conversion(skipped=list(dict.fromkeys(found.skipped)), warnings=found.warnings)
     for title, make in found.links:
         try:
             result.drafts.append(_checked(make(), result.drafts))
@@ -90,6 +92,7 @@ class _Found:
         self.link_files: list[confluent_files.LinkFile | confluent_files.Filters] = []
         self.cluster_links: list[tree.Node] = []  # So are the halves of a link.
         self.skipped: list[str] = []
+        self.warnings: list[str] = []
 
     def read(self, file: str, data: bytes) -> None:
         """Add what a file describes."""
@@ -108,6 +111,7 @@ class _Found:
         content = text.decode(data, file, otherwise="iso-8859-1")
         before = self._count()
         if _JSON.match(content):
+            self.warnings += filter(None, [repeated_keys(content, file)])
             self._read_document(tree.from_json(content, file), config_map)
         elif _YAML.search(content):
             for document in tree.from_yaml(content, file):
@@ -123,6 +127,7 @@ class _Found:
         self.links += [(f"The flow {found.source}->{found.target}", partial(flow.convert, found)) for found in flows]
 
     def _read_properties(self, file: str, settings: Settings, config_map: str) -> None:
+        self.warnings += filter(None, (repeated_keys(each.text, each.place) for each in settings.values()))
         has_flows = any("->" in key for key in settings)
         is_link = any(key in link_properties.NAMES or link_settings.is_connection(key) for key in settings)
         if has_flows or is_link or "clusters" in settings or connectors.CLASS in settings:

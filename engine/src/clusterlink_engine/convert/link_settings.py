@@ -10,6 +10,7 @@ from clusterlink_engine.configs.properties import with_hint
 from clusterlink_engine.convert import placeholders
 from clusterlink_engine.convert.draft import ConvertError, Draft, Input, Settings
 from clusterlink_engine.model import topic_settings
+from clusterlink_engine.model.properties import CLIENT_RACK
 from clusterlink_proto import v1
 from clusterlink_proto.link.addresses import bootstrap_addresses
 from clusterlink_proto.link.field import Kind
@@ -106,6 +107,8 @@ def _without_placeholders(draft: Draft, properties: Mapping[str, str], settings:
         ConvertError: A placeholder decides which other attributes the link has.
     """
     kept = dict(properties)
+    if placeholders.find(kept.get(CLIENT_RACK, "")):
+        del kept[CLIENT_RACK]  # It differs from process to process, so it belongs to the engine's settings.
     for key, text in properties.items():
         if key not in settings or key not in _PATHS or _PATHS[key] == SERVERS or not placeholders.find(text):
             continue

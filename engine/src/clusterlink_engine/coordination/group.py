@@ -322,7 +322,7 @@ class Membership:
             self._on_lost(
                 StateFencedError(
                     "This engine process sent no heartbeat for longer than its session (`replication.session_ms`), so another "
-                    "process may have replaced it. This process stops."
+                    "process may have replaced it."
                 )
             )
 

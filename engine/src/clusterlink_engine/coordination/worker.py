@@ -39,6 +39,7 @@ class LocalWorker:
 
     Attributes:
         view: The state as this process knows it.
+        has_view: Whether the view comes from the state topic or a leader. Before, it is empty.
         leads: Whether this process is the leader. The leader also runs the sync tasks of all links.
         number: Number of the last command that was applied.
         on_change: Called when there may be something new to report. Set by the part that reports.
@@ -86,6 +87,7 @@ class LocalWorker:
         self._doubts: dict[str, dict[str, str]] = {}
         self._routed: set[tuple[object, ...]] = set()  # What matters of each route.
         self.use(self.view)
+        self.has_view = False
 
     def __getitem__(self, link: str) -> LinkRuntime:
         return self._runtimes[link]
@@ -131,6 +133,7 @@ class LocalWorker:
         """Use another view, because this process has become the leader or follows a new one."""
         self.view.listeners[:] = []
         self.view = view
+        self.has_view = True
         self.leads = leads
         view.listeners.append(self._changed)
         self._align()

@@ -29,6 +29,19 @@ class LogState(Enum):
     """The log cannot be continued exactly. This is permanent."""
 
 
+class WriteMode(Enum):
+    """What is in flight to the mirror. One mode follows another only through IDLE."""
+
+    IDLE = "IDLE"
+    """Nothing. Only now can the log end be read, or a gap be filled."""
+    BATCHES = "BATCHES"
+    """Batches. Their sequences keep them in order, and each gets a response."""
+    GAP = "GAP"
+    """The markers of one gap. They have no sequence, so nothing follows until the log end has shown them."""
+    CHAIN = "CHAIN"
+    """Segments of batches and markers. The broker stops at the first that it refuses. See `chain`."""
+
+
 class AppendError(Enum):
     """What a broker's error code means for a batch that was sent."""
 

@@ -12,7 +12,7 @@ markers, which have no sequence. For markers, the only owner of the partition co
 depends on another one:
 
 * `SourcePosition`: where the next fetch starts, and the plan for what was fetched,
-* `SendWindow`: batches in flight, with their epochs and sequences,
+* `SendWindow`: batches in flight (see `WriteMode`), with their epochs and sequences,
 * `Chain`: batches and gaps in flight that do not wait for each other,
 * `LogOwnership`: who wrote the end of the mirror's log,
 * `LateBatches`: whether a batch without a response could still be appended,
@@ -40,7 +40,16 @@ from clusterlink_engine.core import failures
 from clusterlink_engine.core.batch_header import CONTROL_BIT, BatchHeader, FailureReason
 from clusterlink_engine.core.chain import Chain, Segment
 from clusterlink_engine.core.copy_plan import Filler, Gap, PlanStep, with_gaps_in_order
-from clusterlink_engine.core.events import AppendError, Fetched, LogState, PartitionStep, Probe, ProbeResult, Producer
+from clusterlink_engine.core.events import (
+    AppendError,
+    Fetched,
+    LogState,
+    PartitionStep,
+    Probe,
+    ProbeResult,
+    Producer,
+    WriteMode,
+)
 from clusterlink_engine.core.gap_division import GapDivision
 from clusterlink_engine.core.gap_filling import MarkerFilling
 from clusterlink_engine.core.late_batches import LateBatches
@@ -172,17 +181,23 @@ class Partition:
 
     # What may happen now.
 
+    @property
+    def write_mode(self) -> WriteMode:
+        """What is in flight."""
+        if self._window.flights:
+            return WriteMode.BATCHES
+        if self._chain.in_flight:
+            return WriteMode.CHAIN
+        return WriteMode.IDLE if self._fill is None else WriteMode.GAP
+
     def may_send(self, end: int) -> bool:
         """Return whether the next batch may be sent. It ends at the offset `end` (exclusive)."""
-        return self._may_write(end) and self._window.has_room
+        return self._may_enter(WriteMode.BATCHES) and self._is_writable(end) and self._window.has_room
 
     def may_fill(self, end: int) -> bool:
-        """Return whether the next gap may be filled. It ends at the offset `end` (exclusive).
-
-        A gap is filled only after all batches before it are acknowledged.
-        """
-        may = self._may_write(end) and not self._window.flights
-        return may and (self.is_sealing or not self.lost_tombstones.is_sought)
+        """Return whether the next gap may be filled. It ends at the offset `end` (exclusive)."""
+        waits_for_keys = self.lost_tombstones.is_sought and not self.is_sealing
+        return self.write_mode is WriteMode.IDLE and self._is_writable(end) and not waits_for_keys
 
     def may_chain(self, end: int) -> bool:
         """Return whether the next batches and their gap, which ends at the offset `end`, may be sent as a segment.
@@ -192,13 +207,14 @@ class Partition:
         window = self._window
         is_fenced = 0 < window.epoch == window.marker_epoch < LAST_EPOCH and self._ownership.filling.leaves_producer
         is_usual = not (self.is_sealing or self.is_in_tail or self.lost_tombstones.is_sought)
-        return is_fenced and is_usual and not window.flights and self._is_writable(end)
+        return is_fenced and is_usual and self._may_enter(WriteMode.CHAIN) and self._is_writable(end)
 
-    def _may_write(self, end: int) -> bool:
-        return not self._chain.in_flight and self._is_writable(end)
+    def _may_enter(self, mode: WriteMode) -> bool:
+        current = self.write_mode
+        return current is mode or current is WriteMode.IDLE
 
     def _is_writable(self, end: int) -> bool:
-        may = self.log_state is LogState.COPYING and not self._store_request.blocks_writes and self._fill is None
+        may = self.log_state is LogState.COPYING and not self._store_request.blocks_writes
         return may and not self.must_wait(end)
 
     def must_wait(self, end: int) -> bool:
@@ -233,7 +249,7 @@ class Partition:
     @property
     def has_flights(self) -> bool:
         """Whether a batch or a gap waits for its response."""
-        return bool(self._window.flights or self._chain.in_flight) or self._fill is not None
+        return self.write_mode is not WriteMode.IDLE
 
     @property
     def may_seal(self) -> bool:
@@ -482,15 +498,15 @@ class Partition:
 
     def begin_send(self, batch: BatchHeader) -> tuple[int, int]:
         """Register that the next batch is being sent. Return its producer epoch and first sequence."""
-        assert self.may_send(batch.last_offset + 1), self  # noqa: S101 - the invariant itself
-        assert batch.base_offset == self.next_offset, (self, batch)  # noqa: S101 - the invariant itself
+        assert self.may_send(batch.last_offset + 1), self
+        assert batch.base_offset == self.next_offset, (self, batch)
         self.next_offset = batch.last_offset + 1
         return self._window.add(batch)
 
     def begin_fill(self, gap: Gap, gap_end: int = 0) -> int:
         """Register that the next gap, or a part of one that ends at `gap_end`, is being filled. Return its epoch."""
-        assert self.may_fill(gap.end), self  # noqa: S101 - the invariant itself
-        assert gap.first == self.next_offset, (self, gap)  # noqa: S101 - the invariant itself
+        assert self.may_fill(gap.end), self
+        assert gap.first == self.next_offset, (self, gap)
         self._ownership.begin_fill(gap.first, max(gap.end, gap_end))
         self._fill = Fill(gap.first, gap.end, self._window.marker_epoch)
         self.next_offset = gap.end
@@ -499,11 +515,11 @@ class Partition:
     def begin_segment(self, batches: Sequence[BatchHeader], gap: Gap) -> tuple[int, Segment]:
         """Register that the next batches and their gap are being sent in a chain. Return the epoch, and the segment."""
         first, window = self.next_offset, self._window
-        assert self.may_chain(gap.end), self  # noqa: S101 - the invariant itself
+        assert self.may_chain(gap.end), self
         for batch in batches:
-            assert batch.base_offset == self.next_offset, (self, batch)  # noqa: S101 - the invariant itself
+            assert batch.base_offset == self.next_offset, (self, batch)
             self.next_offset += batch.records
-        assert gap.first == self.next_offset, (self, gap)  # noqa: S101 - the invariant itself
+        assert gap.first == self.next_offset, (self, gap)
         segment = Segment(first, window.next_sequence, batches, gap.first, gap.end)
         self._chain.in_flight.append(segment)
         self.next_offset, window.next_sequence = gap.end, segment.sequence_at(gap.end)
@@ -563,19 +579,19 @@ class Partition:
             return None
         if error is None:
             return self._appended(flight, base_offset)
-        is_refused = error is AppendError.REFUSED
-        if self.log_state is LogState.COPYING:  # Otherwise an earlier batch caused the error.
+        is_first = self.log_state is LogState.COPYING  # Otherwise an earlier batch caused the error.
+        if is_first:
             refusal = failures.batch_refused(self.name, flight.base_offset, flight.end_offset, message)
-            self.batch_refusal = refusal if is_refused else None
+            # Another client may have changed the topic's settings, or the broker does not know the corrected ones yet.
+            self.batch_refusal = refusal if error is AppendError.REFUSED else None
             if error is AppendError.STALE_EPOCH and self._window.stays_stale(flight):
                 return self._fail(failures.epoch_refused(self.name, flight.epoch))
-        if is_refused:
-            # Another client may have changed the topic's settings, or the broker does not know the
-            # corrected settings yet.
-            return self._probe(later=True)
         if error is AppendError.OUT_OF_SEQUENCE and not self._window.is_remembered:
             self._ownership.begins_at_zero = True
-        return self._probe(settle=error is AppendError.IN_DOUBT, later=True)
+        is_new_doubt = error is AppendError.IN_DOUBT and not self.in_doubt
+        if not is_first and not is_new_doubt:
+            return None  # Each further request for the probe would double its delay.
+        return self._probe(settle=is_new_doubt, later=True)
 
     def _appended(self, flight: Flight, base_offset: int) -> PartitionStep | None:
         if base_offset != flight.base_offset:
@@ -596,7 +612,7 @@ class Partition:
         Only the log end proves that the gap was filled.
         """
         fill, self._fill = self._fill, None
-        assert fill is not None, self  # noqa: S101 - the invariant itself
+        assert fill is not None, self
         if self.log_state is LogState.FAILED:
             return None
         if log_end != fill.end:
@@ -666,21 +682,28 @@ class Partition:
 
     def _judge(self, result: ProbeResult) -> Certainty | Probe | FailureReason:
         """Decide how to continue after a probe. See `LogOwnership.judge`."""
-        end, producer = result.log_end, result.producer
         if self.chain_from(result) is None:
             found = self._ownership.judge(result, in_doubt=self.in_doubt)
-        elif not result.settled or result.high_watermark < end or result.chained is None:
-            found = Probe(settle=True, later=True)
-        elif (differing := self._chain.first_difference(result.chained)) is not None:
-            found = failures.chain_displaced(self.name, differing)
-        elif (sequence := self._chain.sequence_at(end)) is None:
-            found = failures.chain_displaced(self.name, self._chain.in_doubt[0].first)
-        elif producer is not None and producer.epoch != self._window.epoch:
-            found = self._ownership.judge(result, in_doubt=True)  # Another owner has continued it.
         else:
-            found = Certainty(end, self._window.epoch, sequence)
+            found = self._judge_broken_chain(result)
         # A broker can still be working through a chain, of this owner or of an earlier one.
-        return Probe(settle=True) if self.in_doubt and not result.is_still and isinstance(found, Certainty) else found
+        may_still_move = self.in_doubt and not result.is_still
+        return Probe(settle=True) if may_still_move and isinstance(found, Certainty) else found
+
+    def _judge_broken_chain(self, result: ProbeResult) -> Certainty | Probe | FailureReason:
+        """Decide about a log that reaches into a chain in doubt. It must be a beginning of what was sent."""
+        end, producer = result.log_end, result.producer
+        if not result.settled or result.high_watermark < end or result.chained is None:
+            return Probe(settle=True, later=True)
+        differing = self._chain.first_difference(result.chained)
+        if differing is not None:
+            return failures.chain_displaced(self.name, differing)
+        sequence = self._chain.sequence_at(end)
+        if sequence is None:
+            return failures.chain_displaced(self.name, self._chain.in_doubt[0].first)
+        if producer is not None and producer.epoch != self._window.epoch:
+            return self._ownership.judge(result, in_doubt=True)  # Another owner has continued it.
+        return Certainty(end, self._window.epoch, sequence)
 
     def probed(self, result: ProbeResult) -> PartitionStep | None:
         """Process the result of a probe. Continue at the log end if this link wrote everything before it."""

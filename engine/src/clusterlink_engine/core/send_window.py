@@ -13,9 +13,13 @@ from clusterlink_engine.core.events import SEQUENCE_MASK, Producer
 from clusterlink_engine.core.gap_filling import MarkerFilling
 from clusterlink_engine.core.log_ownership import LAST_EPOCH, Certainty
 
-# Maximum number of batches in flight. A broker remembers only the last five batches of a producer
-# (ProducerStateEntry), so it could not deduplicate more.
-WINDOW: Final = 5
+MAX_IN_FLIGHT: Final = 256
+"""Most batches in flight to a partition, and so the most that the write of another client can shift.
+
+Kafka's producer stops at five, because it retries, and a broker recognizes only the last five batches as duplicates. It
+refuses an older one as out of sequence. That is just as safe here, because the engine never retries: after any refusal or
+doubt, it reads the log end. `request_window` decides how many are worth sending.
+"""
 
 # Number of times in a row that an epoch may be refused as stale. After a refusal, a probe reads the partition's epoch.
 # So Apache Kafka refuses an epoch only once, or a few times if its leaders change.
@@ -70,7 +74,7 @@ class SendWindow:
         # A broker that forgot the producer may refuse all batches except the one with sequence 0. That
         # batch would then be appended before the others, so it is sent only when none is in flight.
         may_follow = self.is_remembered and self.next_sequence != 0
-        return len(self.flights) < (WINDOW if may_follow else 1)
+        return len(self.flights) < (MAX_IN_FLIGHT if may_follow else 1)
 
     def add(self, batch: BatchHeader) -> tuple[int, int]:
         """Add the next batch. Return its epoch and first sequence."""

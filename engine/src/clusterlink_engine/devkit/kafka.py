@@ -73,6 +73,7 @@ class KafkaCluster:
         log_directory: Path | None = None,
         java_options: Sequence[str] = SMALL,
         first_id: int = 1,
+        racks: Sequence[str] = (),
     ) -> None:
         """Configure a cluster. Nothing is created before `launch`.
 
@@ -90,12 +91,14 @@ class KafkaCluster:
             log_directory: Directory for the log files, which is kept. Default: the same as the data.
             java_options: Options for the Java runtime of each broker.
             first_id: Id of the first broker. The others follow it.
+            racks: `broker.rack` of the brokers, in the order of their ids.
         """
         self.name = name
         self.version = version
         self.cluster_id = prepared.random_id()
         self.nodes: list[KafkaNode] = []
         self._ids = range(first_id, first_id + nodes)
+        self._racks = dict(zip(self._ids, racks, strict=False))
         self._settings = dict(settings or {})
         self._users = dict(users or {})
         self._listeners = {**({SASL: Listener("SASL_PLAINTEXT")} if users else {}), **(listeners or {})}
@@ -151,6 +154,8 @@ class KafkaCluster:
             ready.format(home / "data", self.cluster_id, address.node_id)
             settings = home / "server.properties"
             more = listening(address, self._listeners) if self._listeners else {}
+            if address.node_id in self._racks:
+                more["broker.rack"] = self._racks[address.node_id]
             if self._users:
                 more |= authenticating(self._listeners, self._users, self._issuer)
             settings.write_text(render(properties(address, quorum, home / "data", {**more, **self._settings})))

@@ -1,6 +1,7 @@
 """Demo of a mirror topic, with Terraform if it is there. The mirror is verified offset by offset."""
 
 import shlex
+import sys
 import time
 from pathlib import Path
 
@@ -15,6 +16,7 @@ from clusterlink_engine.verify.reading import Clients, Topic
 from clusterlink_proto import v1
 
 _RECORDS = 100_000
+_SECOND_TOPIC = "payments"  # For the quickstarts.
 _CATCH_UP_SECONDS = 60.0
 
 _CONFIGURATION = Path(__file__).with_name("demo.tf")
@@ -136,11 +138,25 @@ class MirrorDemo:
         self._console.say("exit code 1 at plan time: nothing was changed")
 
     def _stay(self) -> None:
-        settings = self._stage.directory / "environment.sh"
-        settings.write_text("".join(f"export {k}={shlex.quote(v)}\n" for k, v in self._terraform.settings.items()))
-        plan = f"cd {self._terraform.configuration} && . ../{settings.name} && {self._name} plan"
+        self._stage.create_topic(_SECOND_TOPIC)
         commands = (f"mirror describe {TOPIC}", f"mirror failover {TOPIC} --dry-run")
-        self._stage.stay({} if self._obstacle else {"terraform": plan}, commands)
+        places = {"topics": f'"{TOPIC}" is mirrored, and "{_SECOND_TOPIC}" is only at the source'}
+        if not self._obstacle:
+            places["terraform"] = (
+                f"cd {shlex.quote(str(self._terraform.configuration))} && . ../{self._write_environment()}"
+            )
+        self._stage.stay(places, commands)
+
+    def _write_environment(self) -> str:
+        """Write the script that lets another terminal use the demo, and return its name."""
+        variables = {**self._terraform.settings, "CLUSTERLINK_ENDPOINT": self._stage.engine.endpoint}
+        lines = [f"export {name}={shlex.quote(value)}" for name, value in variables.items()]
+        # After `make demo`, neither program is on the user's path.
+        folders = [shlex.quote(str(Path(program).parent)) for program in (sys.executable, self._terraform.program)]
+        lines.append(":".join(['export PATH="$PATH"', *folders]))
+        script = self._stage.directory / "environment.sh"
+        script.write_text("".join(f"{line}\n" for line in lines))
+        return script.name
 
     def _mirrored(self, api: EngineApi) -> int:
         try:

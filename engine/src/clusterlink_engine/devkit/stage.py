@@ -113,6 +113,11 @@ class DemoStage:
             self.stack.enter_context(self.engine)
             self.console.say(f"API at {self.engine.endpoint}")
 
+    def create_topic(self, name: str) -> None:
+        """Create a topic at the source."""
+        admin = AdminClient({"bootstrap.servers": self.source.bootstrap_servers, "log_level": 0})
+        admin.create_topics([NewTopic(name, num_partitions=PARTITIONS)])[name].result(30)
+
     def run(self, *arguments: str) -> str:
         """Show and run a command of `clusterlink`, and return what it has printed.
 
@@ -203,6 +208,5 @@ class DemoStage:
         self.stack.enter_context(kafka.running(self.source, self.destination))
         for cluster in (self.source, self.destination):
             self.console.say(f"{cluster.name:12} Kafka {cluster.version} at {cluster.bootstrap_servers}")
-        admin = AdminClient({"bootstrap.servers": self.source.bootstrap_servers, "log_level": 0})
-        admin.create_topics([NewTopic(TOPIC, num_partitions=PARTITIONS)])[TOPIC].result(30)
+        self.create_topic(TOPIC)
         self.console.say(f'topic "{TOPIC}" with {PARTITIONS} partitions at the source, none at the destination')

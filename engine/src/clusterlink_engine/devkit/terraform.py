@@ -61,12 +61,8 @@ class Terraform:
 
     @property
     def settings(self) -> dict[str, str]:
-        """Environment variables that keep Terraform inside the directory."""
-        return {
-            "TF_CLI_CONFIG_FILE": str(self._settings),
-            "TF_DATA_DIR": str(self.configuration / ".terraform"),
-            "HOME": str(self._home),
-        }
+        """Environment variables with which Terraform finds the provider."""
+        return {"TF_CLI_CONFIG_FILE": str(self._settings)}
 
     def install_provider(self) -> None:
         """Install the provider of this Python environment into the scratch directory.
@@ -96,7 +92,14 @@ class Terraform:
     def _environment(self) -> dict[str, str]:
         foreign = ("TF_", "TERRAFORM_", "CLUSTERLINK_")
         kept = {key: value for key, value in os.environ.items() if not key.startswith(foreign)}
-        return {**kept, **self.settings, "TF_IN_AUTOMATION": "1", "TF_INPUT": "0", "CHECKPOINT_DISABLE": "1"}
+        return {
+            **kept,
+            **self.settings,
+            "HOME": str(self._home),
+            "TF_IN_AUTOMATION": "1",
+            "TF_INPUT": "0",
+            "CHECKPOINT_DISABLE": "1",
+        }
 
 
 def find() -> str | None:

@@ -9,8 +9,18 @@ address. The connector dials it, and from then on both only pass bytes on. All m
     connector: 200, or 403 if the address is not allowed, or 502
 
 A load balancer or the kernel chooses the hub of a new connection. So a connector dials until each hub has enough.
+To tell it how many hubs there are, and to see that it runs, a hub sends this on a parked connection, which stays parked:
+
+    hub:       PING HUBS
+    connector: PONG
+
+Connectors of version 0.4 do not know these two lines. Those that do have an id of the form ID@HOST.
 """
 
 GREETING = "clusterlink/1"
 PARKED, ENOUGH, REFUSED = "PARKED", "ENOUGH", "REFUSED"
+PING, PONG = "PING", "PONG"
 PORT = 7174
+
+PARKED_AT_HUB = 8
+"""Connections that a connector parks at each hub."""

@@ -34,6 +34,12 @@ class Stream(NamedTuple):
                 own.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), _OPTIONS[name])
         return self
 
+    @property
+    def peer(self) -> tuple[str, int]:
+        """IP address and port of the other end."""
+        host, port, *_ = self.writer.get_extra_info("peername") or ("", 0)
+        return host, port
+
     def say(self, *words: object) -> None:
         """Send a line."""
         self.writer.write(" ".join(map(str, words)).encode() + b"\n")

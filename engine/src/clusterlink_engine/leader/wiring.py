@@ -10,13 +10,16 @@ from clusterlink_engine import __version__
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.base.aio import CallerTurns, FatalHandler, Tasks
 from clusterlink_engine.base.errors import CutOffError, KafkaError
+from clusterlink_engine.checks.accounts import Accounts
 from clusterlink_engine.checks.certificate_watch import CertificateWatch
 from clusterlink_engine.checks.copy_estimates import CopyEstimates
 from clusterlink_engine.checks.descriptions import Descriptions
+from clusterlink_engine.checks.drills import Drills
 from clusterlink_engine.checks.facts.link.gathering import EngineSettings
 from clusterlink_engine.checks.link_check import LinkCheck
 from clusterlink_engine.checks.permission_watch import PermissionWatch
 from clusterlink_engine.checks.readiness import Readiness
+from clusterlink_engine.checks.suggestions import Suggestions
 from clusterlink_engine.checks.switchover import RouteChecks
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.coordination.group import Membership
@@ -31,10 +34,13 @@ from clusterlink_engine.lifecycle.commands.bulk_changes import BulkChanges
 from clusterlink_engine.lifecycle.commands.links import Links
 from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
 from clusterlink_engine.lifecycle.commands.rebuild import Rebuilds
+from clusterlink_engine.lifecycle.commands.remote_contact import RemoteContact
 from clusterlink_engine.lifecycle.commands.repair import Repairs
 from clusterlink_engine.lifecycle.commands.restore import Restores
 from clusterlink_engine.lifecycle.commands.stopping import StopCommands
 from clusterlink_engine.lifecycle.context import LeaderContext
+from clusterlink_engine.lifecycle.first_contacts import FirstContacts
+from clusterlink_engine.lifecycle.landings import Landings
 from clusterlink_engine.lifecycle.last_copies import LastCopies
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
 from clusterlink_engine.lifecycle.status.bootstraps import Bootstraps
@@ -262,20 +268,27 @@ class Leader:
 
     def _services(self, context: LeaderContext) -> LeaderServices:
         status, commands, launch = self.status, self.commands, self.routing.launch
+        suggestions = Suggestions(self.state, status.former_sources)
         descriptions = Descriptions(
-            context, self.reconciler, self.guard, status.lags, status.state_tracker, status.overview
+            context, self.reconciler, self.guard, status.lags, status.state_tracker, status.overview, suggestions
         )
+        accounts = Accounts(self.state, self.sets, status.former_sources)
+        drills = Drills(context, self.last_copies, self.estimates, status.former_sources)
         return LeaderServices(
             self.state,
             commands.links,
             commands.bulk_changes,
             launch,
             descriptions,
-            Previews(context, descriptions, status.lags, self.readiness, launch, self.turns),
+            Previews(context, descriptions, status.lags, self.readiness, launch, accounts, drills, self.turns),
             self.estimates,
             status.lags,
             self.last_copies,
             status.overview,
+            suggestions,
+            accounts,
+            drills,
+            Landings(context, self.last_copies.sets),
             self.settings.local_cluster.servers_for_clients,
         )
 
@@ -285,7 +298,7 @@ class Leader:
         changes = BulkChanges(
             self.state,
             mirror_topics,
-            StopCommands(context, self.reconciler, status.lags),
+            StopCommands(context, self.reconciler, status.lags, status.former_sources),
             Restores(context, *comparing),
             Repairs(context, *comparing, self.journal),
             Rebuilds(context, mirror_topics, *comparing, status.lags),
@@ -293,7 +306,9 @@ class Leader:
             self.turns,
             tasks,
         )
-        links = Links(context, self.local, settings.limits, settings.state.topic)
+        contact = RemoteContact(self.local, settings.state.topic)
+        self._first_contacts = FirstContacts(context, contact, tasks)
+        links = Links(context, self.local, settings.limits, contact)
         return Commands(links, mirror_topics, changes, verifications)
 
     def start(self) -> None:
@@ -305,9 +320,11 @@ class Leader:
         self.status.start(self._tasks)
         self._tasks.start("comparing the clusters of links", self.readiness.run())
         self._tasks.start("listing older source topics", older_sources.add_missing(self.state))
-        self._tasks.start("identifying the clusters of inbound links", self.commands.links.identify_clusters())
+        self._tasks.start("first contacts of inbound links", self._first_contacts.run())
         self._tasks.start("repairing mirror topics", self.commands.bulk_changes.repairs.keep())
-        self._tasks.start("forgetting expired sets", self.sets.forget_gone())
+        self._tasks.start("watching sets", self.sets.watch())
+        self._tasks.start("watching replayed records", self.services.landings.run())
+        self._tasks.start("watching drills", self.services.drills.run())
         self._tasks.start("permissions", self.permissions.run())
         self._tasks.start("state topic", self.state.keep())
         self._tasks.start("guarding mirror topics with ACLs", self.guard.run())

@@ -5,22 +5,29 @@ A command asks `given_up` what its request allows. Its step calls `secure` until
 
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import replace
+from hashlib import blake2b
 
 from clusterlink_engine.admin.destruction import OtherCopies
+from clusterlink_engine.base.aio import now_ms
 from clusterlink_engine.base.errors import FailedPreconditionError, KafkaError, Side
 from clusterlink_engine.base.printable import counted
 from clusterlink_engine.core.memory import newest_epoch
 from clusterlink_engine.lifecycle.context import LeaderContext
-from clusterlink_engine.lifecycle.status.continuations import ClusterTopic
+from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, TopicPair
+from clusterlink_engine.lifecycle.status.former_sources import offsets_beyond
 from clusterlink_engine.model import spans
-from clusterlink_engine.model.continuation import Continuation
+from clusterlink_engine.model.continuation import Continuation, offsets_of
+from clusterlink_engine.model.lost_records import is_of_this_failover
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.operations import Operation
-from clusterlink_engine.model.record_sets import AtFailover, Cause, RecordCount
+from clusterlink_engine.model.record_sets import AtFailover, Cause, RecordCount, RecordSet
 from clusterlink_engine.model.spans import Spans
 from clusterlink_engine.set_aside.reading import RecordCounter, TopicLog
 from clusterlink_engine.set_aside.sets import Occasion, RecordSets
 from clusterlink_engine.set_aside.topic import CANNOT_SET_ASIDE
+
+HOW_TO_GO_ON = "Correct that, or delete them for good with --discard (`discard` in the API and in Terraform)."
 
 
 class LastCopies:
@@ -33,6 +40,11 @@ class LastCopies:
     def __init__(self, context: LeaderContext, sets: RecordSets) -> None:
         self.sets, self._state, self._local_worker = sets, context.state, context.local_worker
         self._tallies = RecordCounter()
+        self._handed_out: dict[str, Spans] = {}  # By topic id.
+
+    def hand_out(self, topic_id: str, offsets: Spans) -> None:
+        """Note that an admin has read the records at some offsets of a topic, in order to save them."""
+        self._handed_out[topic_id] = spans.union(self._handed_out.get(topic_id, {}), offsets)
 
     async def tally(self, mirror: MirrorTopic, own: ClusterTopic, offsets: Spans) -> RecordCount:
         """Return the amount of the records at some offsets of one of the topics of a mirror topic."""
@@ -46,8 +58,7 @@ class LastCopies:
         Args:
             mirror: Its record before the command.
             own: The topic.
-            request: It gives records up with `discards`. If they cannot be set aside, it also does so if its user has seen
-                that in a preview, or has saved them.
+            request: Only `discards` gives records up. If they cannot be set aside, a copy that its user has saved counts too.
             deleted: Last copies that the command deletes.
             kept: Last copies that stay in a diverged range.
 
@@ -58,19 +69,19 @@ class LastCopies:
         if request.discards or not offsets:
             return offsets
         why = await self.sets.topic.obstacle()
-        if why and (request.discards_shown or request.saves_records):
-            return offsets
-        tally = await self.tally(mirror, own, deleted)
-        if why and tally.records:
+        if not why:
+            await self.sets.require_room((await self.tally(mirror, own, deleted)).size)
+            return {}
+        # A claim alone is no evidence, because an operator may make it, and may not discard records.
+        saved = spans.common(offsets_of(request.accepted.saved), self._handed_out.get(own.topic.topic_id, {}))
+        if records := (await self.tally(mirror, own, spans.without(deleted, saved))).records:
             raise FailedPreconditionError(
-                f'The topic "{own.topic.name}" was not changed: it has {counted(tally.records, "record")} that the other '
-                f"cluster lacks, and that cannot be set aside, because {why}. Correct that, or delete them for good with "
-                "--discard (`discard` in the API and in Terraform).",
+                f'The topic "{own.topic.name}" was not changed: it has {counted(records, "record")} that the other '
+                f"cluster lacks, and that cannot be set aside, because {why}. {HOW_TO_GO_ON}",
                 field="name",
                 reason=CANNOT_SET_ASIDE,
             )
-        await self.sets.require_room(tally.size)
-        return {}
+        return deleted
 
     async def secure(
         self,
@@ -87,12 +98,62 @@ class LastCopies:
             FailedPreconditionError: They cannot be set aside.
             StateError: The progress was not stored.
         """
-        evidence = OtherCopies(own.topic.topic_id, ends, found.elsewhere, given_up=given_up)
+        evidence = OtherCopies(own.topic.topic_id, found.source_id, ends, found.elsewhere, given_up=given_up)
         # A topic is deleted only once. It continues or is trimmed each time at other log ends.
         key = str(sum(log.end for log in found.logs.values())) if cause in (Cause.TRIM, Cause.OLDER) else ""
         lost = found.tails if cause is Cause.RESTORE else _kept_tails(mirror, own.topic.topic_id)
         aside = await self.sets.fill(Occasion(mirror, self._log(mirror, own), cause, key, lost), evidence.last_copies)
-        return OtherCopies(own.topic.topic_id, ends, found.elsewhere, aside, given_up)
+        return replace(evidence, set_aside=aside)
+
+    async def secure_tails(self, mirror: MirrorTopic, own: ClusterTopic, found: Continuation) -> bool:
+        """Set the tails of a former source aside before its restore, which goes on with the same set. Return if that is done.
+
+        Raises:
+            FailedPreconditionError: They cannot be set aside.
+            StateError: The progress was not stored.
+        """
+        if await self.sets.topic.obstacle():
+            return True  # The restore says so.
+        # An open transaction may still be decided by then.
+        due = spans.common(found.tails, spans.below(await own.site.topics.stable_ends(own.topic)))
+        aside = await self.sets.fill(Occasion(mirror, self._log(mirror, own), Cause.RESTORE, "", found.tails), due)
+        return not spans.without(due, aside)
+
+    async def withdraw_tails(self, mirror: MirrorTopic, source_starts: Mapping[int, int]) -> None:
+        """Take `secure_tails` back for an undo. The mirror gets what the source still has, so a replay would double it."""
+        for record_set in [each for each in self._state.sets.values() if is_of_this_failover(each, mirror)]:
+            if deleted := spans.common(record_set.lost_offsets, spans.below(source_starts)):
+                loss = record_set.loss.model_copy(update={"offsets": spans.union(deleted)})
+                await self._state.write(record_set.with_loss(loss))
+            else:
+                await self.sets.drop([record_set.name])
+
+    def notice_of_expired(self, mirror: MirrorTopic, pair: TopicPair) -> RecordSet | None:
+        """Return a set that has no records, and stands for those that a former source has deleted before its restore."""
+        if not mirror.is_failed_over or pair.own is None or pair.own.topic_id != mirror.source_topic_id:
+            return None
+        starts = {index: log.start for index, log in pair.found.logs.items()}
+        known = dict(mirror.stopping.acknowledged_ends)
+        for record_set in (each for each in self._state.sets.values() if is_of_this_failover(each, mirror)):
+            known |= {index: max(known.get(index, 0), some[-1][1]) for index, some in record_set.lost_offsets.items()}
+        if not (count := offsets_beyond(mirror, starts, known)):
+            return None
+        return RecordSet(
+            # A restore that is repeated replaces it.
+            name=blake2b(f"{mirror.source_topic_id}/{mirror.failed_over_at}".encode(), digest_size=6).hexdigest(),
+            link=mirror.link,
+            mirror_topic=mirror.name,
+            source_topic=mirror.source_topic,
+            topic=pair.own.name,
+            topic_id=pair.own.topic_id,
+            side=pair.site.cluster.side,
+            cause=Cause.RESTORE,
+            occasion="expired",
+            tally=RecordCount(count),
+            created_at=now_ms(),
+            gone=count,
+            missed=count,
+        )
 
     async def secure_ranges(self, mirror: MirrorTopic) -> None:
         """Set both sides of the diverged ranges aside, as far as the logs have reached: the step of such a mirror topic.

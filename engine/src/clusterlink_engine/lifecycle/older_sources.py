@@ -42,5 +42,5 @@ async def add_missing(state: StateStore) -> None:
     while links := [
         link for link in state.links.values() if link.mirror_start_offset == LATEST and not state.older_sources(link)
     ]:
-        await asyncio.gather(*(add(link) for link in links if not link.paused))
+        await asyncio.gather(*(add(link) for link in links if link.has_made_contact and not link.paused))
         await asyncio.sleep(_AGAIN_SECONDS)

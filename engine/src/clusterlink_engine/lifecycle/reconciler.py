@@ -15,8 +15,8 @@ from clusterlink_engine.base.aio import Tasks, wait_for
 from clusterlink_engine.base.errors import ClusterlinkError, NotLeadingError
 from clusterlink_engine.base.retries import Delays, Trouble
 from clusterlink_engine.lifecycle.step import LOOK_SECONDS, Step, Subject, Waits
-from clusterlink_engine.lifecycle.steps.late_seals import describe_unsealed
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.model.states import describe_unsealed
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.state.store import StateStore
 

@@ -161,3 +161,19 @@ def check_acl_filters(filters: Collection[AclFilter], at: str) -> None:
         raise InvalidArgumentError(
             "ACL sync is enabled without a filter; add one. An empty filter ({}) selects every ACL.", field=at
         )
+
+
+def read_more(acls: Collection[Acl], topic: str, others: Collection[str]) -> list[str]:
+    """Return the principals that may read a topic, but not all of some other topics. Hosts are ignored."""
+    by_principal: dict[str, list[Acl]] = {}
+    for acl in acls:
+        if acl.operation in ("READ", "ALL"):
+            by_principal.setdefault(acl.principal, []).append(acl)
+    for principal in by_principal.keys() - {"User:*"}:
+        by_principal[principal] += by_principal.get("User:*", [])
+
+    def may_read(principal: str, name: str) -> bool:
+        return {acl.permission_type for acl in by_principal[principal] if acl.covers(name)} == {"ALLOW"}
+
+    readers = (principal for principal in sorted(by_principal) if may_read(principal, topic))
+    return [principal for principal in readers if not all(may_read(principal, name) for name in others)]

@@ -20,6 +20,11 @@ _REPARTITION = re.compile(r"-repartition$|-subscription-(registration|response)(
 _CHANGELOG = "-changelog"
 
 
+def is_of_streams(topic: str) -> bool:
+    """Return whether a topic has the name of an internal topic of Kafka Streams."""
+    return topic.endswith(_CHANGELOG) or bool(_REPARTITION.search(topic))
+
+
 def is_purged_by_streams(topic: str, settings: Mapping[str, str]) -> bool:
     """Return whether only Kafka Streams deletes records of a topic. It does after it has committed their offsets."""
     limits = (settings.get(name, "-1") for name in ("retention.ms", "retention.bytes"))
@@ -53,7 +58,7 @@ class WorkingGroup(NamedTuple):
 
     def owns(self, topic: str) -> bool:
         """Return whether a topic has the name that Kafka Streams gives the internal topics of this group."""
-        return topic.startswith(f"{self.name}-") and (topic.endswith(_CHANGELOG) or bool(_REPARTITION.search(topic)))
+        return topic.startswith(f"{self.name}-") and is_of_streams(topic)
 
 
 @dataclass(slots=True)

@@ -1,35 +1,18 @@
-"""Where an existing topic continues as a mirror: the one rule of restore, undo, repair and adoption. Pure.
+"""Logs of a topic that is to become a mirror, beside those of its source. Pure.
 
-No client can cut off the end of a log, so copying can only continue at that end. If the log has a *tail* that its source
-lacks, the user chooses between a new copy and a stored range in which the two logs differ.
+No client can cut off the end of a log, so copying can only continue at that end. `treatment` decides what happens if the log
+has a *tail* that its source lacks.
 """
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from enum import StrEnum
 from types import MappingProxyType
 from typing import NamedTuple
 
 from clusterlink_engine.model import diverged, spans
 from clusterlink_engine.model.common_end import Common
-from clusterlink_engine.model.diverged import MAX_RANGES, Diverged, Ranges
+from clusterlink_engine.model.diverged import Diverged, Ranges
 from clusterlink_engine.model.spans import Spans
-
-
-class Differences(StrEnum):
-    """What a user has chosen for a topic with records that its source lacks. The option has the names in lower case."""
-
-    REFUSE = "REFUSE"
-    KEEP = "KEEP"
-    TRIM = "TRIM"
-    """They are set aside, and all records of the partition up to the end of the tail are deleted."""
-    RECOPY = "DELETE"
-    """They are set aside, and the topic is deleted and copied again."""
-
-    @property
-    def needs_equal_logs(self) -> bool:
-        """Whether a topic continues only if it has no such records."""
-        return self in (Differences.REFUSE, Differences.RECOPY)
 
 
 class Truncation(NamedTuple):
@@ -51,8 +34,8 @@ def offsets_of(truncations: Iterable[Truncation]) -> Spans:
 class LogPair:
     """Log of a partition that is to become the mirror, beside that of its source.
 
-    Invariant: 0 <= start <= end, and common.end <= end. Records from `common.end` on are only in this log. The offsets of
-    the source are read at another moment, and `expected` is stored, so they can be anywhere.
+    Records from `common.end` on are only in this log. The offsets of the source are read at another moment, and `expected`
+    is stored, so they can be anywhere.
 
     Attributes:
         start: Log start.
@@ -74,10 +57,21 @@ class LogPair:
     expired: int = 0
     source_expired: int = 0
 
+    def __post_init__(self) -> None:
+        """Assert the order of the offsets of its own log. A wrong one would decide which records are deleted."""
+        assert self.start >= 0, self
+        assert self.start <= self.end, self
+        assert self.common.end <= self.end, self
+
     @classmethod
     def equal_to(cls, end: int) -> "LogPair":
         """Return two logs that are known to be equal from 0 to their common end."""
         return cls(start=0, end=end, source_start=0, source_end=end, expected=end, common=Common.assumed(end))
+
+    @classmethod
+    def alone(cls, start: int, end: int, expected: int = 0) -> "LogPair":
+        """Return a log of which the source has no record."""
+        return cls(start=start, end=end, source_start=0, source_end=0, expected=expected, common=Common.assumed(start))
 
     @property
     def first_kept(self) -> int:
@@ -109,7 +103,7 @@ class LogPair:
     @property
     def read_until(self) -> int:
         """Offset up to which a consumer of this log has read records of the source. The log may have been longer."""
-        return self.common.end if self.tail else max(self.end, min(self.expected, self.source_end))
+        return min(self.common.end if self.tail else max(self.end, self.expected), self.source_end)
 
 
 class Continuation(NamedTuple):
@@ -125,6 +119,7 @@ class Continuation(NamedTuple):
         working: The other partitions, in a repair. A trim can delete their records too.
         begins_to_follow: Whether it will delete the records that its source has deleted before.
         begins_to_compact: Whether only its source is compacted, which may therefore lack any of its records.
+        source_id: Id of the topic with which it was compared. Empty if there is none.
     """
 
     partitions: Mapping[int, LogPair]
@@ -136,6 +131,7 @@ class Continuation(NamedTuple):
     working: Mapping[int, LogPair] = MappingProxyType({})
     begins_to_follow: bool = False
     begins_to_compact: bool = False
+    source_id: str = ""
 
     @property
     def ends(self) -> dict[int, int]:
@@ -151,32 +147,6 @@ class Continuation(NamedTuple):
     def is_empty(self) -> bool:
         """Whether no record was ever written to it."""
         return not any(self.ends.values())
-
-    def why_not(self, differences: Differences) -> str:
-        """Return why the topic cannot continue with this choice, as a clause. Empty if it can."""
-        if self.obstacle:
-            return self.obstacle
-        for index, log in self.partitions.items():
-            if log.is_contradicted:
-                return (
-                    f"partition {index} has no record in common with its source, and differs at offset {log.common.end}"
-                )
-        for index, log in self.partitions.items():
-            if log.tail and (self.is_compacted or differences.needs_equal_logs):
-                what = "" if differences.needs_equal_logs else "it is compacted, and "
-                return f"{what}partition {index} differs from its source from offset {log.common.end} on"
-        for index, log in self.partitions.items():
-            if differences.needs_equal_logs and not log.is_shown:
-                return f"its source has deleted the records of partition {index} that could show that both are equal"
-            if differences is Differences.KEEP and log.tail and len(self.ranges.get(index, ())) >= MAX_RANGES:
-                return f"partition {index} has {MAX_RANGES} diverged ranges already"
-        return "a transaction on it has not ended" if self.is_open and differences.needs_equal_logs else ""
-
-    def is_copied_again(self, differences: Differences) -> bool:
-        """Return whether a restore or undo deletes the topic. If it cannot continue either, that is refused."""
-        cannot_keep = self.is_compacted and self.tail > 0 and not differences.needs_equal_logs
-        is_allowed = differences is Differences.RECOPY or self.is_empty or cannot_keep
-        return is_allowed and bool(self.why_not(differences))
 
     def kept(self, ranges: Ranges, now: int) -> dict[int, tuple[Diverged, ...]]:
         """Return the ranges of the mirror topic after it has continued at the time `now`."""
@@ -224,39 +194,8 @@ class Continuation(NamedTuple):
         followed = {index: min(log.source_start, log.end) for index, log in logs.items() if self.begins_to_follow}
         return followed | {index: max(end, followed.get(index, 0)) for index, end in trimmed.items()}
 
-    def removed(self, differences: Differences) -> dict[int, int]:
-        """Return the offsets below which records are deleted with this choice."""
-        if self.is_copied_again(differences):
-            return self.ends
-        return self.new_starts(self.trimmed() if differences is Differences.TRIM else {})
-
-    def trim_sizes(self, differences: Differences) -> dict[int, int]:
-        """Return how many offsets each partition loses by a trim, with those whose records its source has."""
-        logs, is_trim = self.logs, differences is Differences.TRIM and not self.is_copied_again(differences)
-        ends = self.trimmed() if is_trim else {}
-        return {index: max(end - logs[index].start, 0) for index, end in ends.items() if index in logs}
-
     def lacks(self, index: int, first: int, end: int) -> bool:
         """Return whether the source lacks the records of a partition from the offset `first` to `end`."""
         log = self.logs.get(index)
         is_outside = log is not None and (first >= log.common.end or end <= log.source_start or self.begins_to_compact)
         return is_outside or any(each.first <= first and end <= each.end for each in self.ranges.get(index, ()))
-
-    def losses(self, differences: Differences) -> list[Truncation]:
-        """Return the records that are deleted and that the source lacks.
-
-        Each partition that continues has a last entry that ends at its log end, also if it is empty.
-        """
-        removed, found = self.removed(differences), []
-        only_here = spans.without(spans.below(removed), self.elsewhere)
-        for index, log in self.logs.items():
-            tail = max(log.common.end, log.start) if removed.get(index, 0) >= log.end else log.end
-            for first, end in spans.common({index: only_here.get(index, ())}, {index: [(0, tail)]}).get(index, ()):
-                older = min(max(log.source_start, first), end)
-                if first < older:
-                    found.append(Truncation(index, first, older - first, is_before_log_start=True))
-                if older < end:
-                    found.append(Truncation(index, older, end - older))
-            if index in self.partitions:
-                found.append(Truncation(index, tail, log.end - tail))
-        return found

@@ -27,8 +27,9 @@ _HEAD_CLEANUP_SECONDS, _GAP_CLEANUP_SECONDS = 15.0, 30.0  # Time until brokers h
 _CLEANED_FILLERS = 1e6  # The log cleaner of a broker has one thread by default, and reads each filler twice.
 
 # Sizes of the data path, which this package may not import. A test compares them.
-_IN_FLIGHT = 5  # Batches of a partition, and requests of a connection.
-_MERGED_BYTES, _REQUEST_BYTES, _FETCH_BYTES = 1e6, 4 * 2**20, 48 * 2**20
+_IN_FLIGHT = 256  # Batches of a partition.
+_PARTITION_BUFFER, _BROKER_BUFFER = 1 / 5, 1 / 2  # Shares of the buffer that can be in flight.
+_MERGED_BYTES, _FETCH_BYTES = 1e6, 48 * 2**20
 _MERGED_RECORDS, _BATCH_FILLERS = 500, 100_000
 _ROUND_TRIP_MARKERS = 500
 _TRANSACTION_ROUND_TRIPS = 5  # An empty transaction fills one offset.
@@ -124,7 +125,7 @@ class CopyPath(NamedTuple):
     destination_round_trip: float = 0.0
     destination_brokers: int = 1
     processes: int = 1
-    produce_connections: int = 2
+    buffer_bytes: int = 256 * 2**20
     seed_connections: int = 4
     bandwidth: int = 0
     merges: bool = True
@@ -290,7 +291,7 @@ def _bottlenecks(logs: Sequence[SourceLog], works: Sequence[_Work], path: CopyPa
         fetched[log.leader] += work.size
     size, brokers = sum(fetched.values()), path.destination_brokers
     batches, markers = sum(work.batches for work in works), sum(work.markers for work in works)
-    in_flight = brokers * path.processes * path.produce_connections * _IN_FLIGHT * _REQUEST_BYTES
+    in_flight = path.processes * path.buffer_bytes * _BROKER_BUFFER
     fetches = max(fetched.values(), default=0) / _FETCH_BYTES / path.processes
     chained = min(_CHAINED_GAPS, CHAINS * path.processes * _chain_rate(path))
     appends = Limit.GAPS if 2 * markers > batches else Limit.DESTINATION
@@ -318,9 +319,10 @@ def _of_partition(topic: str, work: _Work, path: CopyPath) -> Bottleneck:
         if path.may_chain
         else work.gaps * write + filling
     )
+    windows = max((work.batches - work.gaps) / _IN_FLIGHT, work.size / (path.buffer_bytes * _PARTITION_BUFFER))
     steps = (
         (gaps, Limit.GAPS),
-        ((work.batches - work.gaps) / _IN_FLIGHT * write, Limit.ROUND_TRIPS),
+        (windows * write, Limit.ROUND_TRIPS),
         (_filler_seconds(work.fillers, path), Limit.FILLERS),
     )
     writing = sum(seconds for seconds, _ in steps), max(steps)[1]

@@ -11,7 +11,7 @@ _LIMITS: Mapping[Limit, str] = {
     Limit.FILLERS: "fillers: to keep offsets equal, the engine writes and deletes one for each old offset without a record",
     Limit.CLEANUP: "the wait for the destination's brokers to remove fillers",
     Limit.GAPS: "transactions or compaction: each gap costs its partition at least two round trips to the destination",
-    Limit.ROUND_TRIPS: "the round trip to the destination: a partition writes five batches in each",
+    Limit.ROUND_TRIPS: "the round trip to the destination: the batches in flight are limited by their number and by memory",
     Limit.BANDWIDTH_LIMIT: f"the bandwidth limit ({MAX_BYTES_PER_SECOND} or replication.max_bytes_per_second)",
     Limit.CLIENTS_FIRST: "the clients of the destination, for which it is throttled",
     Limit.CPU: "the CPU time of the engine's processes",
@@ -21,7 +21,7 @@ _LIMITS: Mapping[Limit, str] = {
 
 _REMEDIES: Mapping[Limit, str] = {
     Limit.GAPS: "If transactions cause the gaps, commit less often, or stop the producers during the copy.",
-    Limit.ROUND_TRIPS: 'Use larger batches or more partitions, and replication.merge_batches = "auto".',
+    Limit.ROUND_TRIPS: 'Set replication.merge_batches = "auto", and raise replication.buffer_bytes.',
     Limit.BANDWIDTH_LIMIT: "Raise the limit.",
     Limit.CPU: "Add processes with --workers.",
 }

@@ -84,7 +84,7 @@ def ahead_of(ranges: Ranges, offsets: Mapping[int, int], source_ends: Mapping[in
 def until(ends_at: int) -> str:
     """Return for how long a range lasts, as a part of a sentence."""
     if not ends_at:
-        return "until the mirror is trimmed"
+        return "for ever, because the topic has no time limit"
     return f"until about {day_of(ends_at)}"
 
 

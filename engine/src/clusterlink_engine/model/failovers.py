@@ -43,7 +43,7 @@ Ends = Mapping[str, Mapping[int, int]]
 
 def failover_of(route: Route) -> RouteFailover:
     """Return the failover of a route that has had one."""
-    assert route.failover is not None, route.name  # noqa: S101 - only a failover enters the phase FENCING
+    assert route.failover is not None, route.name
     return route.failover
 
 
@@ -143,7 +143,7 @@ def still_abandoned(route: Route, mirrors: Mirrors) -> tuple[str, ...]:
     def is_abandoned(name: str) -> bool:
         mirror = mirrors.get(name)
         if route.active is Side.REMOTE:
-            return mirror is None or mirror.stop is Verb.FAILOVER
+            return mirror is None or mirror.is_failed_over
         return (
             mirror is not None and mirror.phase is not Phase.STOPPED and mirror.direction is Direction.REMOTE_TO_LOCAL
         )
@@ -166,7 +166,7 @@ def left_behind(route: Route, mirrors: Mirrors) -> list[str]:
     stopped = [
         mirror.name
         for mirror in route.mirrors_among(mirrors.values())
-        if mirror.stop is Verb.FAILOVER and source_side(mirror.direction) is route.active
+        if mirror.is_failed_over and source_side(mirror.direction) is route.active
     ]
     return [] if route.is_switching else sorted({*stopped, *route.abandoned_topics})
 

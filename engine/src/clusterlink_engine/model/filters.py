@@ -18,7 +18,7 @@ class Filter(Stored):
     pattern_type: Literal["LITERAL", "PREFIXED", "REGEX"] = "LITERAL"
     filter_type: Literal["INCLUDE", "EXCLUDE"] = "INCLUDE"
     remote_prefix: str = ""
-    """Only for groups that move between two active sites. See `sync.two_sites`."""
+    """Only for groups that move between two active sites. See `model.two_sites`."""
 
     @model_serializer(mode="wrap")
     def _as_earlier_engines_read_it(self, dump: SerializerFunctionWrapHandler) -> dict[str, str]:
@@ -69,6 +69,11 @@ def remote_prefixes(filters: Collection[Filter], groups: Collection[str]) -> dic
         if entry.remote_prefix
         for name in select([entry, *excludes], groups)
     }
+
+
+def written(entry: Filter) -> str:
+    """Return the name of a filter as the command line writes it."""
+    return f"{entry.name}*" if entry.pattern_type == "PREFIXED" else entry.name
 
 
 def patterns_of(filters: Iterable[Filter]) -> list[str]:

@@ -1,13 +1,13 @@
 """Stored record of a link."""
 
 from enum import StrEnum
-from typing import Literal
+from typing import Annotated, Literal
 
 from pydantic import Field
 
 from clusterlink_engine.model.acls import AclFilter
 from clusterlink_engine.model.filters import Filter
-from clusterlink_engine.model.stored import Named, Stored
+from clusterlink_engine.model.stored import Named, Since, Stored
 from clusterlink_engine.security.connection import RemoteSecurity, Security, Tls
 from clusterlink_engine.security.proxy import Proxy, to_connectors
 from clusterlink_engine.security.sasl import Sasl
@@ -142,6 +142,13 @@ class Link(LinkSpec):
     contain it. Immutable."""
     remote_producer_id: int = -1
     """Producer id from the remote cluster. It is -1 until the link writes there, and changes only with the cluster."""
+    is_id_unconfirmed: Annotated[bool, Since(15)] = False
+    """Whether a user has named the id of the remote cluster, and no connector has let the engine check that cluster yet."""
+
+    @property
+    def has_made_contact(self) -> bool:
+        """Whether the remote cluster has passed the checks of a new link. Only an INBOUND link is stored before that."""
+        return bool(self.remote.cluster_id) and not self.is_id_unconfirmed
 
     @property
     def is_managed_by_terraform(self) -> bool:

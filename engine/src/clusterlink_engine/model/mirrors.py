@@ -11,6 +11,7 @@ from clusterlink_engine.model.diverged import Diverged, Ranges, above, offsets
 from clusterlink_engine.model.doubts import LastBatches
 from clusterlink_engine.model.lag import TopicLag, missing
 from clusterlink_engine.model.links import EARLIEST, Direction, Link
+from clusterlink_engine.model.owner_settings import FormerSettings, SourceSettings
 from clusterlink_engine.model.spans import Span, Spans
 from clusterlink_engine.model.states import MirrorError, MirrorWarning
 from clusterlink_engine.model.stored import Named, Since, Stored
@@ -62,6 +63,9 @@ MIRRORED = frozenset({Phase.SEEDING, Phase.ACTIVE, Phase.PROMOTING})
 # Phases of a new or rebuilt mirror topic before anything is written to it.
 STARTING = (Phase.CLEARING, Phase.CREATING, Phase.COMPARING, Phase.CONTINUING)
 
+MAX_NEW_COPIES = 5
+"""Topics of a link that restores and undos copy again at the same time. Until then, the old records exist only once."""
+
 
 class TopicDisposal(StrEnum):
     """What happens to the topic when a mirror topic is deleted."""
@@ -105,6 +109,8 @@ class SourceAtFailover(Stored):
     """Time of the failover in milliseconds since 1970."""
     lag_ms: int = -1
     """Milliseconds by which the mirror topic was behind, -1 if unknown."""
+    drill_ends: Annotated[dict[int, int], Since(15)] = Field(default_factory=dict)
+    """Log ends of the topic itself when its drill became real. The records below are test data, or copied ones."""
 
 
 class Origin(Stored):
@@ -126,6 +132,8 @@ class Origin(Stored):
     kept_settings: Annotated[dict[str, str], Since(12)] = Field(default_factory=dict)
     """Settings that the local topic had as the source, and that the link did not synchronize. They take the place of
     the cluster's defaults. They are not added to `config`, which Terraform may declare."""
+    former_settings: Annotated[FormerSettings, Since(15)] = FormerSettings()
+    """What it needs to get its own settings back when it is the source again."""
     is_restored: Annotated[bool, Since(12)] = False
     """Whether a truncate-and-restore has made it the mirror."""
     has_stale_groups: Annotated[bool, Since(13)] = False
@@ -165,11 +173,14 @@ class StopOptions(Stored):
     offsets of groups itself."""
     skip_offsets: Annotated[int, Since(12)] = 0
     """Offsets that each partition skips after a failover, beyond those that its source is known to have had."""
+    is_drill: Annotated[bool, Since(15)] = False
+    """Whether production stays at the source during a failover, so that only test applications use the topic."""
 
     @model_serializer(mode="wrap")
     def _without_unused(self, dump: SerializerFunctionWrapHandler) -> dict[str, Any]:
         """Leave out later fields unless they are used, because earlier engines reject them."""
-        return {name: value for name, value in dump(self).items() if value or name not in ("is_held", "skip_offsets")}
+        later = ("is_held", "skip_offsets", "is_drill")
+        return {name: value for name, value in dump(self).items() if value or name not in later}
 
     def plus(self, more: "StopOptions") -> "StopOptions":
         """Return these options with all that are chosen in `more`."""
@@ -186,6 +197,8 @@ class Stopping(Stored):
     """Whether the mirror topic was paused before a promote or reverse. It is paused again if that is cancelled."""
     source_at_failover: SourceAtFailover | None = None
     """Set when a failover begins."""
+    source_settings: Annotated[SourceSettings | None, Since(15)] = None
+    """Set while a promote or reverse is SEALING, which must not depend on the source."""
     unsealed: tuple[int, ...] = ()
     """Partitions that were unreachable when the others were sealed. Each one is sealed, and removed
     from this list, as soon as it has a leader."""
@@ -238,6 +251,7 @@ class MirrorTopicChanges(TypedDict, total=False):
     warnings: dict[MirrorWarning, str]
     end_offsets: dict[int, int]
     producer_block: dict[str, str]
+    blocks_explicit_limit: bool
     seed: Seed
     stopping: Stopping
     replacement: Replacement
@@ -309,6 +323,8 @@ class MirrorTopic(Named):
     producer_block: dict[str, str] = Field(default_factory=dict, alias="held_off")  # words: stored name
     """Settings of the source that block its producers, with their original values. Stored before
     they are changed, and emptied after they are restored."""
+    blocks_explicit_limit: Annotated[bool, Since(15)] = False
+    """Whether the owner of the source had set those values, which may equal the defaults."""
     warnings: dict[MirrorWarning, str] = Field(default_factory=dict)
     """Reasons why the mirror may differ from its source, as sentences. Warnings of single
     partitions are in `PartitionProgress`."""
@@ -341,6 +357,11 @@ class MirrorTopic(Named):
     def visible_ranges(self) -> Ranges:
         """Diverged ranges that were not trimmed."""
         return above(self.diverged, self.origin.first_offsets)
+
+    @property
+    def has_lasting_range(self) -> bool:
+        """Whether it has a diverged range that no retention will delete."""
+        return any(not each.ends_at for some in self.visible_ranges.values() for each in some)
 
     def unsecured(self, topic_id: str) -> Spans:
         """Return the offsets in diverged ranges at which one of both topics may have the only copy of a record."""
@@ -402,6 +423,22 @@ class MirrorTopic(Named):
         return self.stopping.stop
 
     @property
+    def is_in_drill(self) -> bool:
+        """Whether its failover is a drill that has neither ended nor become real."""
+        return self.stopping.options.is_drill and self.phase in (Phase.SEALING, Phase.RELEASING, Phase.STOPPED)
+
+    @property
+    def is_failed_over(self) -> bool:
+        """Whether a real failover has begun or is complete, so that applications use this topic instead of its source."""
+        return self.stop is Verb.FAILOVER and not self.stopping.options.is_drill
+
+    @property
+    def failed_over_at(self) -> int:
+        """Time of its failover in milliseconds since 1970, or 0."""
+        source = self.stopping.source_at_failover
+        return source.failed_over_at if source else 0
+
+    @property
     def is_being_reversed(self) -> bool:
         """Whether a reverse has begun, and the direction has not changed yet."""
         return self.stop is not None and self.stop.is_reverse
@@ -430,6 +467,11 @@ class MirrorTopic(Named):
     def needs_block(self) -> bool:
         """Whether the producers of the source are to be blocked, or to stay blocked."""
         return self.is_being_reversed or self.phase is Phase.REVERSING or self.stopping.options.blocks_producers
+
+    def without_block(self, explicit: Mapping[str, str]) -> dict[str, str]:
+        """Return the explicit settings of the source as they were before its producers were blocked."""
+        others = {name: value for name, value in explicit.items() if name not in self.producer_block}
+        return others | (self.producer_block if self.blocks_explicit_limit else {})
 
     def write_limit(self, index: int) -> int | None:
         """Return the offset up to which a partition may be written at first, because it is being seeded.

@@ -9,6 +9,9 @@ _LEGAL = re.compile(r"[a-zA-Z0-9._-]+")
 MAX_TOPIC_NAME = 249
 MAX_PREFIX = MAX_TOPIC_NAME - 1
 
+NOTES_PREFIX = "clusterlink-notes-"
+"""Beginning of the groups in which an engine tells that of another active site about offsets."""
+
 OFFSETS_TOPIC = "__consumer_offsets"
 
 

@@ -6,11 +6,17 @@ from typing import Annotated, NamedTuple
 
 from pydantic import Field
 
-from clusterlink_engine.model.continuation import Differences, Truncation
+from clusterlink_engine.model.continuation import Continuation, Truncation
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, StopOptions, TopicDisposal
 from clusterlink_engine.model.stored import Named, Since, Stored
+from clusterlink_engine.model.treatment import Differences, Treatment
 from clusterlink_proto.operations.table import OPERATIONS, OperationSpec, Verb
+
+
+def unsaved(discarded: Iterable[Truncation], saved: Iterable[Truncation]) -> list[int]:
+    """Return the partitions that would lose records of which the user has no copy."""
+    return sorted({cut.partition for cut in set(discarded) - set(saved) if cut.size})
 
 
 def checksum(name: str, direction: Direction) -> int:
@@ -93,9 +99,11 @@ class Operation(Named):
     discards: Annotated[bool, Since(14)] = False
     disposal: TopicDisposal | None = Field(default=None, exclude=True)
 
+    skips_transactions: Annotated[bool, Since(15)] = False
+    """Whether a replay leaves out the records of transactions, because its user has named no topics."""
     saves_records: bool = False
     discards_shown: Annotated[bool, Since(14)] = False
-    """Whether its user has seen a preview which said that records cannot be set aside, and so are discarded."""
+    """Only earlier engines use it."""
     resumes: bool = False
     """Whether a failback still has to resume what is paused. It does not undo a later pause."""
     is_automatic: bool = Field(default=False, exclude=True)
@@ -118,6 +126,25 @@ class Operation(Named):
     def topic_verb(self) -> Verb:
         """What it first does with each of its mirror topics."""
         return {Verb.FAILBACK: Verb.RESTORE, Verb.LINK_FAILOVER: Verb.FAILOVER}.get(self.kind, self.kind)
+
+    @property
+    def trims(self) -> bool:
+        """Whether it deletes the records of a partition up to the end of its last diverged range."""
+        return self.differences is Differences.TRIM
+
+    @property
+    def recopies(self) -> bool:
+        """Whether it deletes each topic that cannot continue, and copies it again."""
+        return self.differences is Differences.RECOPY
+
+    @property
+    def needs_equal_logs(self) -> bool:
+        """Whether a topic continues only if its source has all its records."""
+        return self.differences.needs_equal_logs
+
+    def treatment(self, logs: Continuation) -> Treatment:
+        """Return what it does with a topic that becomes a mirror."""
+        return Treatment(logs, self.differences)
 
     def step(self, verb: Verb, names: Iterable[str], **changes: object) -> "Operation":
         """Return the request for some mirror topics that has its options."""

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from difflib import get_close_matches
 
 from clusterlink_engine.base.errors import InvalidArgumentError
+from clusterlink_engine.base.printable import quoted_name
 from clusterlink_engine.security import pem
 from clusterlink_proto.link.table import FIELDS
 
@@ -29,6 +30,37 @@ class Property:
     is_live: bool = False
     since: int = 0
 
+    @property
+    def allowed(self) -> str:
+        """Values that it takes, as a phrase."""
+        return f"a whole number from {self.minimum} to {self.maximum}"
+
+    def allows(self, text: str) -> bool:
+        """Return whether it takes a value."""
+        digits = text.removeprefix("-")
+        is_number = digits.isascii() and digits.isdecimal() and len(digits) <= _MAX_DIGITS
+        return is_number and self.minimum <= int(text) <= self.maximum
+
+
+@dataclass(frozen=True, slots=True)
+class TextProperty:
+    """Property whose value is a name. See `Property`."""
+
+    name: str
+    meaning: str
+    default: str = ""
+    is_live: bool = False
+    since: int = 0
+
+    @property
+    def allowed(self) -> str:
+        """Values that it takes, as a phrase."""
+        return f"up to {_MAX_TEXT} printable characters"
+
+    def allows(self, text: str) -> bool:
+        """Return whether it takes a value."""
+        return len(text) <= _MAX_TEXT and text.isprintable()
+
 
 # Cluster Linking does not have these properties.
 MAX_BYTES_PER_SECOND = "cluster.link.io.max.bytes.per.second"
@@ -40,12 +72,18 @@ REPLICATION_FACTOR = "mirror.topic.replication.factor"
 ADOPT = "mirror.topic.adopt"
 AUTO_REPAIR = "mirror.topic.auto.repair"
 CHAINED_WRITES = "destination.chained.writes"
+CLIENT_RACK = "client.rack"
 MAX_FAILOVER_MS = "failover.max.unprotected.ms"
+
+# Longer than the defaults of what a link waits for. Kafka Connect commits every 60 s, and may need 5 s for that. Kafka
+# Streams commits every 30 s. A transaction times out after 60 s, which its coordinator notices within 10 s.
+_LONGER_THAN_CLIENTS_MS = 90_000
 
 _INT32 = 2**31 - 1
 _MAX_DIGITS = 19
+_MAX_TEXT = 255
 
-PROPERTIES: Mapping[str, Property] = {
+PROPERTIES: Mapping[str, Property | TextProperty] = {
     entry.name: entry
     for entry in (
         Property(
@@ -93,6 +131,11 @@ PROPERTIES: Mapping[str, Property] = {
             100,
             3_600_000,
             "milliseconds until topic ids, leaders and partition counts are refreshed",
+        ),
+        TextProperty(
+            CLIENT_RACK,
+            "rack or zone of the engine; records are read from an in-sync replica with this broker.rack, if there is one",
+            since=15,
         ),
         Property(
             MAX_BYTES_PER_SECOND,
@@ -168,7 +211,7 @@ PROPERTIES: Mapping[str, Property] = {
         ),
         Property(
             GROUP_WAIT_MS,
-            45_000,
+            _LONGER_THAN_CLIENTS_MS,
             0,
             _INT32,
             "milliseconds that a promote waits for a consumer group that has members and unprocessed records, but "
@@ -178,7 +221,7 @@ PROPERTIES: Mapping[str, Property] = {
         ),
         Property(
             OFFSET_WAIT_MS,
-            60_000,
+            _LONGER_THAN_CLIENTS_MS,
             0,
             _INT32,
             "milliseconds that offsets of consumer groups wait until the mirror topics have everything that was written "
@@ -207,13 +250,9 @@ def check_config(config: Mapping[str, str], field: str) -> None:
         entry = PROPERTIES.get(name)
         if entry is None:
             raise InvalidArgumentError(f'The property "{name}" cannot be set here: {_correction(name)}', field=at)
-        digits = text.removeprefix("-")
-        number = digits.isascii() and digits.isdecimal() and len(digits) <= _MAX_DIGITS
-        if not number or not entry.minimum <= int(text) <= entry.maximum:
+        if not entry.allows(text):
             raise InvalidArgumentError(
-                f'The property "{name}" ({entry.meaning}) is "{text}"; use a whole number from {entry.minimum} to '
-                f"{entry.maximum}.",
-                field=at,
+                f'The property "{name}" ({entry.meaning}) is {quoted_name(text)}; use {entry.allowed}.', field=at
             )
 
 

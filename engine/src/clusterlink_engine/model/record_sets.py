@@ -1,15 +1,15 @@
 """Stored description of records that were set aside, because they had to give up their offsets. Pure."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from enum import StrEnum
-from typing import NamedTuple
+from typing import Annotated, NamedTuple
 
 from pydantic import Field
 
 from clusterlink_engine.base.errors import Side
 from clusterlink_engine.model import spans
 from clusterlink_engine.model.spans import Span, Spans
-from clusterlink_engine.model.stored import Named, Stored
+from clusterlink_engine.model.stored import Named, Since, Stored
 
 # A failover asks a living source for its log ends right before it begins.
 _JUST_BEFORE_MS = 1_000
@@ -88,21 +88,108 @@ class PageAttempt(Stored):
     """No record of the page lies below these offsets."""
 
 
+class Census(Stored):
+    """What a replay has to know about the lost records of a set. Those that may not be committed are not counted."""
+
+    records: int = 0
+    transactional: int = 0
+    max_size: int = 0
+    """Bytes of the largest one. If its batch was smaller because of compression, that size counts."""
+    min_timestamp: int = 0
+    """0 if none has a timestamp."""
+    is_of_connect: bool = False
+    """Whether their keys are those of an internal topic of Kafka Connect, which can have any name."""
+    partition_count: int = 0
+    """Number of the partitions among which their producers have spread the keys."""
+    cuts: dict[int, int] = Field(default_factory=dict)
+    """Ends of the mirror at the failover. Records from there on are newer than the lost ones."""
+
+
+class Landing(Stored):
+    """Records that a replay has appended, and that the mirror is not known to have. A failover would lose them again."""
+
+    topic_id: str
+    offsets: dict[int, Span]
+    """Offsets of that topic at which they lie, between the records of producers."""
+    done: dict[int, tuple[Span, ...]]
+    """Their old offsets, with those of the records that were rightly left out."""
+    records: int
+    skips_transactions: bool
+    at: int
+    """Time of the last write in milliseconds since 1970."""
+
+    def plus(self, later: "Landing") -> "Landing":
+        """Return it together with the next page of the same replay."""
+        extended = {index: (self.offsets.get(index, span)[0], span[1]) for index, span in later.offsets.items()}
+        return later.model_copy(
+            update={
+                "offsets": self.offsets | extended,
+                "done": spans.union(self.done, later.done),
+                "records": self.records + later.records,
+            }
+        )
+
+
 class LostRecords(Stored):
     """Records of a former source that applications lack since they have left it, and how far their replay is.
 
-    Invariant: `replayed` lies within `offsets`. Each record there was appended, unless it was undecided or gone.
+    Invariant: `replayed` lies within `offsets`. Each record there was appended, unless it was undecided or gone, or its key
+    in a compacted topic has or may have a newer record.
     """
 
     offsets: dict[int, tuple[Span, ...]] = Field(default_factory=dict)
     at: int = 0
     """Time of the failover in milliseconds since 1970, or 0."""
+    census: Annotated[Census | None, Since(15)] = None
+    """None if an earlier engine has set them aside."""
     replayed: dict[int, tuple[Span, ...]] = Field(default_factory=dict)
+    plain_replayed: Annotated[dict[int, tuple[Span, ...]], Since(15)] = Field(default_factory=dict)
+    """The same for a replay that leaves out the records of transactions."""
     records: int = 0
     """Number of the records that were appended."""
+    doubtful: Annotated[int, Since(15)] = 0
+    """Number of those that a compacted topic did not get, because their keys may have been deleted since."""
     position: int = 0
     """Offset in the topic of the sets at which the next page begins."""
+    skips_transactions: Annotated[bool, Since(15)] = False
+    """Kind of the replay to which `position` and `attempt` belong."""
     attempt: PageAttempt | None = None
+    landings: Annotated[tuple[Landing, ...], Since(15)] = ()
+
+    def after_page(self, done: Spans, position: int, landing: Landing | None, doubtful: int = 0) -> "LostRecords":
+        """Return the progress after a page whose records are all acknowledged. `landing` is None if it had none to append."""
+        landings = self.landings
+        if landing is not None and landings and _is_same_replay(landings[-1], landing):
+            landings = (*landings[:-1], landings[-1].plus(landing))
+        elif landing is not None:
+            landings = (*landings, landing)
+        field = _progress_field(skips_transactions=self.skips_transactions)
+        return self.model_copy(
+            update={
+                field: spans.union(getattr(self, field), done),
+                "records": self.records + (landing.records if landing else 0),
+                "doubtful": self.doubtful + doubtful,
+                "position": position,
+                "attempt": None,
+                "landings": landings,
+            }
+        )
+
+    def reopened(self, landing: Landing, offsets: Spans) -> "LostRecords":
+        """Return the progress without some old offsets of a landing, because no cluster has their records any more."""
+        field = _progress_field(skips_transactions=landing.skips_transactions)
+        # A page that was begun belongs to a topic that is gone too.
+        return self.model_copy(
+            update={field: spans.without(getattr(self, field), offsets), "position": 0, "attempt": None}
+        )
+
+
+def _is_same_replay(landing: Landing, later: Landing) -> bool:
+    return (landing.topic_id, landing.skips_transactions) == (later.topic_id, later.skips_transactions)
+
+
+def _progress_field(*, skips_transactions: bool) -> str:
+    return "plain_replayed" if skips_transactions else "replayed"
 
 
 class RecordSet(Named):
@@ -131,17 +218,62 @@ class RecordSet(Named):
     extents: tuple[Span, ...] = ()
     """Offsets in that topic that have its records, between those of other sets. Interrupted writes lie outside."""
     loss: LostRecords = LostRecords()
+    is_of_drill: Annotated[bool, Since(15)] = False
+    """Whether it has the test records of a declared drill."""
+    gone: Annotated[int, Since(15)] = 0
+    """Number of its records that the topic of the sets has lost. If these are all, it stays only as a notice of that."""
+    missed: Annotated[int, Since(15)] = 0
+    """Number of those that were neither replayed nor saved by then. A later replay or save does not return them."""
+    saved_at: Annotated[int, Since(15)] = 0
+    """Time at which a client has saved all its records, in milliseconds since 1970, or 0."""
+
+    @property
+    def records(self) -> int:
+        """Number of the records that it still has."""
+        return self.tally.records - self.gone
+
+    @property
+    def is_gone(self) -> bool:
+        """Whether it has lost all its records."""
+        return self.gone > 0 and self.records <= 0
+
+    @property
+    def lost_offsets(self) -> Spans:
+        """Offsets of its lost records."""
+        return spans.common(self.spans, self.loss.offsets)
 
     @property
     def to_replay(self) -> Spans:
         """Offsets of its lost records that were not replayed yet."""
-        return spans.without(spans.common(self.spans, self.loss.offsets), self.loss.replayed)
+        return {} if self.is_gone else spans.without(self.lost_offsets, self.loss.replayed)
+
+    def due(self, *, skips_transactions: bool) -> Spans:
+        """Return the offsets that a replay of this kind still has to pass."""
+        return spans.without(self.to_replay, self.loss.plain_replayed) if skips_transactions else self.to_replay
 
     @property
-    def is_replayed(self) -> bool:
-        """Whether all its records are in the topic of the applications again."""
-        return self.loss.records >= self.tally.records > 0
+    def has_transactions(self) -> bool:
+        """Whether some of its lost records are from transactions, or may be."""
+        return self.loss.census is None or self.loss.census.transactional > 0
+
+    @property
+    def cuts(self) -> Mapping[int, int]:
+        """Offsets from which the topic of the applications has records that are newer than its lost ones."""
+        firsts = {index: some[0][0] for index, some in self.loss.offsets.items()}
+        return firsts | (self.loss.census.cuts if self.loss.census else {})
+
+    def with_loss(self, loss: LostRecords) -> "RecordSet":
+        """Return the set with another progress of its replay."""
+        return self.model_copy(update={"loss": loss})
 
     def oldest_format(self) -> int:
         """See `Stored`."""
         return 14
+
+
+def by_mirror_topic(sets: Iterable[RecordSet]) -> dict[str, list[RecordSet]]:
+    """Group sets by the name of their mirror topic, in their order."""
+    groups: dict[str, list[RecordSet]] = {}
+    for record_set in sets:
+        groups.setdefault(record_set.mirror_topic, []).append(record_set)
+    return groups

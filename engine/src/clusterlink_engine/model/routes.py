@@ -354,6 +354,14 @@ class Route(RouteSpec):
         """Whether a failover began the current generation."""
         return self.failover is not None and self.failover.generation == self.generation
 
+    def is_moving_to(self, side: Side) -> bool:
+        """Return whether a switchover or failover to a cluster is in progress."""
+        return self.is_switching and self.switchover is not None and self.switchover.to is side
+
+    def has_begun_to_move(self, side: Side, *, after: int) -> bool:
+        """Return whether its last switchover or failover leads to a cluster, and has begun after a time."""
+        return self.switchover is not None and self.switchover.to is side and self.switchover.started_at > after
+
     @property
     def is_switching(self) -> bool:
         """Whether a switchover runs."""

@@ -41,6 +41,11 @@ def common(spans: Spans, other: Spans) -> dict[int, tuple[Span, ...]]:
     return without(spans, without(spans, other))
 
 
+def contains(spans: Spans, index: int, offset: int) -> bool:
+    """Return whether a set has an offset of a partition."""
+    return any(first <= offset < end for first, end in spans.get(index, ()))
+
+
 def size(spans: Spans) -> int:
     """Return the number of offsets."""
     return sum(end - first for some in spans.values() for first, end in some)

@@ -1,9 +1,12 @@
 """States and error names of links and mirror topics, as in Cluster Linking, and the rules that derive them."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from enum import StrEnum
 from typing import Generic, TypeVar
+
+from clusterlink_engine.base.printable import some_of
 
 
 class LinkState(StrEnum):
@@ -236,3 +239,11 @@ class Entered(Generic[S]):
 def follow(before: Entered[S] | None, state: S, now: datetime) -> Entered[S]:
     """Return the current state with the time of its first observation."""
     return before if before is not None and before.state is state else Entered(state, now)
+
+
+def describe_unsealed(indexes: Sequence[int]) -> str | None:
+    """Return a sentence for operators about unsealed partitions. None if there are none."""
+    if not indexes:
+        return None
+    noun, verb = ("partition", "has") if len(indexes) == 1 else ("partitions", "have")
+    return f"{noun} {some_of(indexes, 10)} {verb} no leader that accepts writes; producers can write to all others"

@@ -61,7 +61,7 @@ class SwitchoverChanges(TypedDict, total=False):
 
 def switchover_of(route: Route) -> Switchover:
     """Return the switchover of a route that has had one."""
-    assert route.switchover is not None, route.name  # noqa: S101 - only a switchover leaves the phase READY
+    assert route.switchover is not None, route.name
     return route.switchover
 
 
@@ -278,7 +278,7 @@ def unwritable(route: Route, mirrors: Mirrors) -> list[str]:
 
 def is_failed_over(route: Route, mirrors: Mirrors) -> bool:
     """Return whether a user has given the old cluster up."""
-    return any(mirror.stop is Verb.FAILOVER for mirror in moving(route, mirrors))
+    return any(mirror.is_failed_over for mirror in moving(route, mirrors))
 
 
 def switched(

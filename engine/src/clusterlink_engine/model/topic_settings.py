@@ -104,6 +104,7 @@ _OF_MIRRORS = _MARKS | {"compression.type", "message.timestamp.type"}
 
 
 CLEANUP_POLICY = "cleanup.policy"
+IN_SYNC = "min.insync.replicas"
 RETENTION = ("retention.ms", "retention.bytes")
 
 BLOCK: Mapping[str, str] = {"max.message.bytes": "78"}
@@ -111,6 +112,13 @@ BLOCK: Mapping[str, str] = {"max.message.bytes": "78"}
 
 This is the size of a control batch, so that open transactions can still end. A batch with one record of a
 few bytes is accepted too, and is detected like other new records of producers.
+"""
+
+FINAL_BLOCK: Mapping[str, str] = {**BLOCK, "compression.type": "gzip"}
+"""Settings that block all producers of a topic that is about to be deleted.
+
+A broker compresses each batch, and then checks its size again. With the framing of gzip, even an empty record needs more
+than 78 bytes. Control batches are not compressed. A lower limit would refuse them, and leave a transaction open for good.
 """
 
 # Values with which none of these settings can be the reason why a broker rejects a batch. A mirror
@@ -349,6 +357,12 @@ def retention_while_mirrored(retention: Mapping[str, str], own: Mapping[str, str
     return {name: FORCED[name] for name in RETENTION} | ({} if is_only_compacted(own) else dict(retention))
 
 
+def in_sync_while_mirrored(chosen: str | None, replication_factor: int) -> str:
+    """Return `min.insync.replicas` of a mirror. With three replicas, a batch must survive the loss of a broker."""
+    lowest = 2 if replication_factor >= 3 else 1
+    return str(min(max(whole_number(chosen, 1), lowest), replication_factor))
+
+
 def mirror_settings(
     source: Mapping[str, str],
     *,
@@ -380,7 +394,5 @@ def mirror_settings(
     if keeps_all and not retention:
         wanted[CLEANUP_POLICY] = "delete"
     wanted.update(retention_while_mirrored(retention or {}, wanted))
-    replicas = whole_number(wanted.get("min.insync.replicas"), 1)
-    # With three or more replicas, an acknowledged batch must survive the loss of one broker.
-    wanted["min.insync.replicas"] = str(min(max(replicas, 2 if replication_factor >= 3 else 1), replication_factor))
+    wanted[IN_SYNC] = in_sync_while_mirrored(wanted.get(IN_SYNC), replication_factor)
     return {name: value for name, value in sorted(wanted.items()) if name in known}

@@ -9,7 +9,7 @@ from typing import Unpack
 
 from clusterlink_engine.base.errors import FailedPreconditionError
 from clusterlink_engine.model import diverged, spans
-from clusterlink_engine.model.continuation import Continuation, Differences
+from clusterlink_engine.model.continuation import Continuation
 from clusterlink_engine.model.diverged import Ranges
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import (
@@ -27,6 +27,7 @@ from clusterlink_engine.model.mirrors import (
     Stopping,
     TopicDisposal,
 )
+from clusterlink_engine.model.owner_settings import FormerSettings, SourceSettings
 from clusterlink_engine.model.setting_limits import TIERING
 from clusterlink_engine.model.spans import NO_END, Spans
 from clusterlink_engine.model.states import MirrorWarning
@@ -47,6 +48,7 @@ from clusterlink_engine.model.transition_table import (
     is_remote,
     outcome,
 )
+from clusterlink_engine.model.treatment import Treatment
 from clusterlink_proto.operations.table import Verb
 
 
@@ -74,7 +76,8 @@ def _next(mirror: MirrorTopic, trigger: Trigger, **changes: Unpack[_Changes]) ->
         return phase
     fields = MirrorTopic.model_fields
     emptied = {name: fields[name].default for name, phases in VALID_IN.items() if phase not in phases}
-    return mirror.model_copy(update={**changes, **emptied, "phase": phase})
+    changed = mirror.model_copy(update={**changes, **emptied, "phase": phase})
+    return changed if changed.producer_block else changed.changed(blocks_explicit_limit=False)
 
 
 def _after(mirror: MirrorTopic, result: StepResult, **changes: Unpack[_Changes]) -> MirrorTopic:
@@ -208,7 +211,7 @@ def fail_over(
     options: StopOptions | None = None,
     cuts: Mapping[int, int] | None = None,
 ) -> MirrorTopic | Unchanged:
-    """Stop now. This replaces a promote, a reverse that is not complete, and a detach that waits.
+    """Stop now. This replaces a promote, a reverse that is not complete, a detach that waits, and a drill.
 
     `cuts` has the ends of the copied records in partitions that have foreign ones behind them.
     """
@@ -216,7 +219,10 @@ def fail_over(
         mirror = mirror.before or mirror
     if mirror.phase is Phase.CONTINUING:
         mirror = mirror.model_copy(update={"origin": _untrimmed(mirror)})
-    options = mirror.stopping.options.plus(options or StopOptions())
+    options = options or StopOptions()
+    if mirror.is_in_drill and not options.is_drill:
+        return _made_real(mirror, source, options)
+    options = mirror.stopping.options.plus(options)
     return _next(
         mirror,
         Verb.FAILOVER,
@@ -228,6 +234,20 @@ def fail_over(
         # After the turn, the topic that blocks producers is the mirror itself, and gets its own settings anyway.
         producer_block={} if mirror.phase is Phase.REVERSING else mirror.producer_block,
     )
+
+
+def _made_real(mirror: MirrorTopic, source: SourceAtFailover, options: StopOptions) -> MirrorTopic:
+    """End a drill with a real failover. The topic is writable already, so only what is known of its source changes."""
+    if options.skip_offsets:
+        raise FailedPreconditionError(
+            f'The topic "{mirror.name}" cannot skip offsets any more, because a drill has made it writable. Fail over without '
+            "that option.",
+            field="skip_offsets",
+            reason="DRILL",
+        )
+    options = mirror.stopping.options.plus(options).model_copy(update={"is_drill": False})
+    stopping = mirror.stopping.model_copy(update={"source_at_failover": source, "options": options})
+    return mirror.changed(stopping=stopping)
 
 
 def unblock(mirror: MirrorTopic) -> MirrorTopic | Unchanged:
@@ -260,6 +280,7 @@ def restore(
     replication_factor: int,
     source_config: dict[str, str],
     kept_retention: Mapping[str, str] | None = None,
+    former_settings: FormerSettings | None = None,
 ) -> MirrorTopic | Unchanged:
     """Delete the former source, whose id is `replaces`, and re-create it as the mirror."""
     return _next(
@@ -276,6 +297,7 @@ def restore(
             start=start,
             kept_retention=dict(kept_retention or {}),
             kept_settings=_kept_settings(mirror, source_config),
+            former_settings=former_settings or FormerSettings(),
             is_restored=True,
         ),
         replacement=Replacement(replaces=replaces, restoring=True),
@@ -310,14 +332,14 @@ def restoring(mirror: MirrorTopic, found: Continuation, given_up: Spans, now: in
 
 def in_place(
     mirror: MirrorTopic,
-    found: Continuation,
-    differences: Differences,
+    treatment: Treatment,
     now: int,
     *,
     desired: dict[str, str],
     warnings: dict[MirrorWarning, str],
 ) -> MirrorTopic:
     """Change the result of `restoring` so that the topic continues at its end, instead of being deleted."""
+    found = treatment.logs
     before = mirror.before or mirror
     is_undo = before.direction is mirror.direction
     origin = before.origin if is_undo else mirror.origin.model_copy(update={"own_until": found.ends})
@@ -333,23 +355,23 @@ def in_place(
         desired=desired,
         warnings=warnings,
     )
-    continued = _at_ends(kept, found, before.diverged if is_undo else before.visible_ranges, differences, now)
+    continued = _at_ends(kept, treatment, before.diverged if is_undo else before.visible_ranges, now)
     return continued.with_secured({kept.topic_id: kept.replacement.given_up})
 
 
 def repair(
     mirror: MirrorTopic,
-    found: Continuation,
-    differences: Differences,
+    treatment: Treatment,
     now: int,
     warnings: Mapping[MirrorWarning, str],
     given_up: Spans | None = None,
 ) -> MirrorTopic | Unchanged:
-    """Continue the partitions of `found`, which have failed. A trim also ends the ranges of the others.
+    """Continue the compared partitions, which have failed. A trim also ends the ranges of the others.
 
     The records at the offsets `given_up` are not set aside.
     """
-    after = _at_ends(mirror, found, mirror.diverged, differences, now).with_secured({mirror.topic_id: given_up or {}})
+    found = treatment.logs
+    after = _at_ends(mirror, treatment, mirror.diverged, now).with_secured({mirror.topic_id: given_up or {}})
     firsts = after.origin.first_offsets.items() - mirror.origin.first_offsets.items()
     counts = {index: mirror.origin.repairs.get(index, 0) + 1 for index in {*found.partitions, *dict(firsts)}}
     return _next(
@@ -361,11 +383,10 @@ def repair(
     )
 
 
-def _at_ends(
-    mirror: MirrorTopic, found: Continuation, ranges: Ranges, differences: Differences, now: int
-) -> MirrorTopic:
+def _at_ends(mirror: MirrorTopic, treatment: Treatment, ranges: Ranges, now: int) -> MirrorTopic:
     """Return the record of a mirror whose partitions continue at their log ends."""
-    firsts = mirror.origin.first_offsets | (found.trimmed() if differences is Differences.TRIM else {})
+    found = treatment.logs
+    firsts = mirror.origin.first_offsets | treatment.new_first_offsets
     offsets = {"start_offsets": mirror.origin.start_offsets | found.ends, "first_offsets": firsts}
     # A log that was cut can have new records at offsets that were secured before.
     secured = {topic_id: spans.without(some, found.tails) for topic_id, some in mirror.secured.items()}
@@ -458,7 +479,7 @@ def attached(
         desired=desired,
         knows_groups=False,
     )
-    return _at_ends(continued, found, found.ranges, Differences.KEEP, 0)
+    return _at_ends(continued, Treatment.keeping(found), found.ranges, 0)
 
 
 def adopting(
@@ -483,7 +504,7 @@ def adopting(
         desired=desired,
         knows_groups=False,
     )
-    return _at_ends(continued, found, found.ranges, Differences.KEEP, 0)
+    return _at_ends(continued, Treatment.keeping(found), found.ranges, 0)
 
 
 def compared(mirror: MirrorTopic) -> MirrorTopic:
@@ -513,9 +534,16 @@ def abandoned(mirror: MirrorTopic) -> MirrorTopic:
     return _after(mirror, StepResult.ABANDONED, paused=mirror.stopping.was_paused)
 
 
-def caught_up(mirror: MirrorTopic, ends: dict[int, int], warnings: Mapping[MirrorWarning, str]) -> MirrorTopic:
+def caught_up(
+    mirror: MirrorTopic,
+    ends: dict[int, int],
+    warnings: Mapping[MirrorWarning, str],
+    source_settings: SourceSettings | None = None,
+) -> MirrorTopic:
     """Note that the mirror has all records of its source, which ends at these offsets."""
-    return _after(mirror, StepResult.CAUGHT_UP, end_offsets=ends, warnings={**mirror.warnings, **warnings})
+    stopping = mirror.stopping.model_copy(update={"source_settings": source_settings})
+    all_warnings = {**mirror.warnings, **warnings}
+    return _after(mirror, StepResult.CAUGHT_UP, end_offsets=ends, warnings=all_warnings, stopping=stopping)
 
 
 def sealed(
@@ -526,7 +554,7 @@ def sealed(
     seals: Collection[int] = (),
 ) -> MirrorTopic:
     """Note that the topic has its own settings. The partitions `seals` have a seal, and `unsealed` will get one."""
-    stopping = mirror.stopping.model_copy(update={"unsealed": unsealed})
+    stopping = mirror.stopping.model_copy(update={"unsealed": unsealed, "source_settings": None})
     return _after(
         mirror,
         StepResult.SEALED,
@@ -550,6 +578,7 @@ def turned(
     desired: dict[str, str],
     warnings: dict[MirrorWarning, str],
     kept_retention: Mapping[str, str] | None = None,
+    former_settings: FormerSettings | None = None,
 ) -> MirrorTopic:
     """Make the source the mirror. Nothing is written to it yet, and its producers are still blocked."""
     ends = mirror.end_offsets
@@ -567,6 +596,7 @@ def turned(
             own_until=ends,
             kept_retention=dict(kept_retention or {}),
             kept_settings=_kept_settings(mirror, source_config),
+            former_settings=former_settings or FormerSettings(),
         ),
         producer_block=mirror.producer_block,
         diverged=diverged.below(mirror.visible_ranges, ends),

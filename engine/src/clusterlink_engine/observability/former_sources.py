@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 from prometheus_client.metrics_core import GaugeMetricFamily, Metric
 
-from clusterlink_engine.lifecycle.status.former_sources import FormerSource
+from clusterlink_engine.model.former_source import FormerSource
 from clusterlink_engine.model.mirrors import MirrorTopic
 
 

@@ -4,7 +4,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from clusterlink_engine.base.errors import FailedPreconditionError, Side
+from clusterlink_engine.base.errors import FailedPreconditionError
 from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.checks.finding import Finding
 from clusterlink_engine.checks.selection import refuses
@@ -12,25 +12,12 @@ from clusterlink_engine.checks.switchover import RouteChecks
 from clusterlink_engine.model import failovers
 from clusterlink_engine.model.route_rules import check_max_pause
 from clusterlink_engine.model.routes import Loss, Route
+from clusterlink_engine.operations.steps import SwitchoverOptions
 from clusterlink_engine.routes.clusters import RouteClusters
 from clusterlink_engine.routes.enrollment import Enrollment
 from clusterlink_engine.routes.gateways import OVERDUE_SECONDS, Gateways
 from clusterlink_engine.routes.switchover import Switchovers
 from clusterlink_engine.state.store import StateStore
-
-
-class SwitchoverOptions(NamedTuple):
-    """Choices of a user for a switchover. The .proto file describes them."""
-
-    to: Side
-    max_pause_ms: int = 0
-    accepts_risks: bool = False
-    dead_gateways: Collection[str] = ()
-    accepted_codes: Collection[str] = ()
-
-    def accepts(self, finding: Finding) -> bool:
-        """Return whether a switchover may start in spite of a finding."""
-        return not refuses(finding) and (self.accepts_risks or finding.code in self.accepted_codes)
 
 
 class Launched(NamedTuple):
@@ -71,7 +58,7 @@ class Launch:
                 findings = await self.checks.findings(
                     route, wanted.max_pause_ms, wanted.dead_gateways, may_start=not validate_only
                 )
-                if any(refuses(found) if validate_only else not wanted.accepts(found) for found in findings):
+                if any(refuses(found) if validate_only else not is_accepted(found, wanted) for found in findings):
                     return Launched(self.state.route(name), findings)
                 if not validate_only:
                     await self.clusters.refresh(route)  # A topic or a broker may be only a moment old.
@@ -113,3 +100,8 @@ class Launch:
             return route
         await self.state.change(self.state.routes, name, lambda now: self.enrollment.without_dead(now, dead))
         return self.state.route(name)
+
+
+def is_accepted(finding: Finding, options: SwitchoverOptions) -> bool:
+    """Return whether a switchover may start in spite of a finding."""
+    return not refuses(finding) and (options.accepts_risks or finding.code in options.accepted_codes)

@@ -3,21 +3,21 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import NamedTuple, Protocol
+from typing import NamedTuple
 
-from clusterlink_engine.base.printable import counted, some_of
-from clusterlink_engine.checks.copy_estimates import Estimated
-from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.model.continuation import Truncation
+from clusterlink_engine.model.estimates import Estimated
 from clusterlink_engine.model.operations import Confirmation
-from clusterlink_engine.model.record_totals import RecordTotal
-from clusterlink_engine.operations.last_copies import Fate
-from clusterlink_engine.operations.previews import Preview
+from clusterlink_engine.operations.facts import Preview
+from clusterlink_engine.operations.findings import Found, LastCopies, Notice
 from clusterlink_engine.operations.steps import Step
 
-UNFINISHED, NOT_CONFIRMED = "UNFINISHED", "NOT_CONFIRMED"
+UNFINISHED = "UNFINISHED"
+NOT_CONFIRMED = "NOT_CONFIRMED"
 NOT_FAILED_OVER = "NOT_FAILED_OVER"
-UNATTENDED, SAVE_RECORDS = "UNATTENDED", "SAVE_RECORDS"
+CLIENTS_RUNNING = "CLIENTS_RUNNING"
+UNATTENDED = "UNATTENDED"
+SAVE_RECORDS = "SAVE_RECORDS"
 
 
 class OperationState(StrEnum):
@@ -61,17 +61,15 @@ class TopicResult(NamedTuple):
     is_pending: bool = False
     trimmed: Mapping[int, int] = {}
 
-    @classmethod
-    def of(cls, outcome: Outcome) -> "TopicResult":
-        """Return the result of a command."""
-        if (error := outcome.error) is not None:
-            return cls(error.reason, str(error), is_pending=error.is_pending)
-        return cls(note=outcome.note, truncations=outcome.truncations or (), trimmed=outcome.trimmed)
-
     @property
     def is_unfinished(self) -> bool:
         """Whether the mirror topic is being changed."""
         return self.reason == UNFINISHED
+
+    @property
+    def changes(self) -> bool:
+        """Whether a preview says that the mirror topic would change, or is changing already."""
+        return self.is_unfinished or not (self.reason or self.note)
 
     @property
     def has_failed(self) -> bool:
@@ -79,97 +77,52 @@ class TopicResult(NamedTuple):
         return self.reason not in ("", UNFINISHED)
 
 
-@dataclass(slots=True)
-class Digest:
-    """See the message of this name in the API. `details` are the notes and warnings whose facts it has."""
-
-    topic_count: int = 0
-    records: RecordTotal | None = None
-    set_aside_until: int = 0
-    copied_again: Sequence[str] = ()
-    returned_records: RecordTotal | None = None
-    returned_group_count: int = 0
-    has_direct_clients: bool = False
-    has_routes: bool = False
-    is_guarded: bool = False
-    next_step: tuple[str, str] = ("", "")
-    remarks: list[str] = field(default_factory=list)
-    details: set[str] = field(default_factory=set)
-
-    def covers(self, text: str) -> str:
-        """Return a note or warning, which a short output leaves out."""
-        self.details.add(text)
-        return text
-
-    def shorten(self, texts: Sequence[str], most: int = 3) -> None:
-        """Keep only the first of the warnings about single mirror topics, and count the others."""
-        if others := texts[most:]:
-            self.details.update(others)
-            self.remarks.append(f"--verbose shows {counted(len(others), 'more warning')} about single topics.")
-
-
-@dataclass(slots=True)
+@dataclass(frozen=True, slots=True)
 class OperationPlan:
     """Result of a look at an operation. See the message Operation in the API.
 
     Attributes:
+        status: Where it stands.
         steps: What to do now, in this order.
         discards: Last copies that restores delete, by mirror topic: in a preview all, otherwise those to save.
-        notes: Sentences of a preview about all that `topics` does not describe.
-        fate: What becomes of the last copies in a preview, if it has any.
+        notes: Findings of a preview about all that `topics` does not describe.
         topics: Preview of the change of the mirror topics in `results`.
+        is_shown_before_steps: Whether a waiting client gets it at once. Otherwise it gets the plan after these steps.
     """
 
     state: OperationState = OperationState.RUNNING
     reason: str = ""
     stage: OperationStage | None = None
-    text: str = ""
+    status: Found = Notice.NONE
     steps: Sequence[Step] = ()
-    warnings: list[str] = field(default_factory=list)
+    warnings: Sequence[Found] = ()
     results: Mapping[str, TopicResult] = field(default_factory=dict)
     discards: Mapping[str, Sequence[Truncation]] = field(default_factory=dict)
     done: int = 0
     total: int = 0
     seconds_left: float | None = None
     has_started: bool = False
-    notes: list[str] = field(default_factory=list)
-    fate: Fate | None = None
+    notes: Sequence[Found] = ()
     topics: Preview | None = None
     estimate: Estimated | None = None
     confirmation: Confirmation | None = None
-    digest: Digest = field(default_factory=Digest)
+    is_shown_before_steps: bool = False
 
     @classmethod
-    def waiting(cls, stage: OperationStage | None, reason: str, text: str) -> "OperationPlan":
+    def waiting(cls, stage: OperationStage | None, reason: str, status: Found) -> "OperationPlan":
         """Return the plan of an operation that cannot go on before the user has done something."""
-        return cls(OperationState.WAITING, reason, stage, text)
+        return cls(OperationState.WAITING, reason, stage, status)
 
     @classmethod
     def unattended(cls, stage: OperationStage | None) -> "OperationPlan":
         """Return the plan of an operation whose next step needs a user who watches."""
-        return cls.waiting(stage, UNATTENDED, "The next step blocks or moves applications, and no client watches.")
+        return cls.waiting(stage, UNATTENDED, Notice.UNATTENDED)
+
+    @property
+    def last_copies(self) -> LastCopies | None:
+        """The note of a preview about records that only one cluster has, if there are any."""
+        return next((note for note in self.notes if isinstance(note, LastCopies)), None)
 
 
 Saved = Mapping[str, Sequence[Truncation]]
 """Discarded records of which the user has a copy, by mirror topic."""
-
-
-class Planner(Protocol):
-    """Rules of one kind of operation. An error of a method ends the operation, unless it is retriable."""
-
-    async def preview(self) -> OperationPlan:
-        """Return what the operation would do, with the confirmation for that."""
-
-    async def next(self, saved: Saved, *, is_attended: bool) -> OperationPlan:
-        """Return what is left of what the user has confirmed."""
-
-    def took(self, outcomes: Sequence[Outcome]) -> None:
-        """Learn what a step has done with mirror topics."""
-
-    def undo(self) -> Sequence[Step] | None:
-        """Return the steps that cancel the operation, or None if that is impossible."""
-
-
-def listed(names: Sequence[str]) -> str:
-    """Return the number of mirror topics, with the first names."""
-    return f"{counted(len(names), 'mirror topic')} ({some_of(names)})"

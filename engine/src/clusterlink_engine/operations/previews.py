@@ -4,13 +4,16 @@ import asyncio
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple
 
-from clusterlink_engine.base.aio import CallerTurns, now_ms
-from clusterlink_engine.base.errors import NotFoundError
-from clusterlink_engine.base.printable import printable
+from clusterlink_engine.admin.registries import unseen_registry
+from clusterlink_engine.base.aio import CallerTurns, both, now_ms
+from clusterlink_engine.base.errors import KafkaError, NotFoundError
+from clusterlink_engine.base.printable import shown_name, some_of
+from clusterlink_engine.checks.accounts import Accounts
 from clusterlink_engine.checks.descriptions import Descriptions
+from clusterlink_engine.checks.drills import Drills
 from clusterlink_engine.checks.facts.described import Described
+from clusterlink_engine.checks.facts.drill import DrillBecomesReal
 from clusterlink_engine.checks.facts.move import MaxLag
 from clusterlink_engine.checks.facts.preview import (
     Applications,
@@ -19,20 +22,24 @@ from clusterlink_engine.checks.facts.preview import (
     LiveSource,
     RemovalRequest,
     RoutedFailover,
+    SetsLeft,
+    UnseenRegistry,
 )
-from clusterlink_engine.checks.finding import MAX_TEXT, Finding, Severity
+from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.readiness import Readiness
 from clusterlink_engine.checks.selection import judge
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.lifecycle.context import LeaderContext
-from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup, copied_groups, groups_with_members
+from clusterlink_engine.lifecycle.status.affected_groups import copied_groups, groups_with_members
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.model import failovers
+from clusterlink_engine.model.affected_group import AffectedGroup
 from clusterlink_engine.model.lag import combined
 from clusterlink_engine.model.lag_text import beyond_gateways, missing_records
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, TopicDisposal
 from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.routes import Route
+from clusterlink_engine.operations.facts import Preview
 from clusterlink_engine.operations.launch import Launch, Launched
 from clusterlink_proto.operations.table import Verb
 
@@ -43,41 +50,6 @@ WAIT_SECONDS = 4.0
 _FAILOVER_SECONDS = 0.7
 
 _MAX_GROUPS = 1000
-
-# Findings of the readiness check, by the code of the consequence that says the same.
-_REPEATED = {"NO_FAILBACK": "FAILBACK", "FAILBACK_NEEDS_MODE": "FAILBACK", "GROUPS_NOT_COPIED": "GROUP_OFFSETS"}
-
-# Findings that the digest of a failover has as facts, or that concern only the time after it.
-_DETAILS = ("IRREVERSIBLE", "GROUPS_CONTINUE", "SOURCE", "LAG", "FAILBACK_NEEDS_MODE", "FAILBACK", "FAILBACK_SPEED")
-
-
-class Preview(NamedTuple):
-    """See ChangeMirrorTopicsResponse in the API. `readiness` has each finding with the name of its link."""
-
-    groups: Sequence[AffectedGroup] = ()
-    groups_error: str = ""
-    readiness: Sequence[tuple[str, Finding]] = ()
-    source_text: str = ""
-    consequences: Sequence[Finding] = ()
-    applications: Sequence[Finding] = ()
-    lag_text: str = ""
-
-    def without_repetitions(self) -> "Preview":
-        """Leave out the findings of the readiness check that a consequence says too."""
-        said = {_REPEATED.get(found.code) for found in self.consequences}
-        return self._replace(readiness=[(link, found) for link, found in self.readiness if found.code not in said])
-
-    def sentences(self) -> list[str]:
-        """Return what it says about applications, its consequences, and what is not ready."""
-        unready = (found for _, found in self.readiness if found.severity is not Severity.OK)
-        texts = [found.text for found in (*self.applications, *self.consequences)]
-        return [*texts, *(printable(found.text, MAX_TEXT) for found in unready)]
-
-    def remarks(self) -> list[str]:
-        """Return those of its sentences that a short output needs. It omits the checks that need the lost source."""
-        unready = (found for _, found in self.readiness if found.severity in (Severity.WARNING, Severity.ERROR))
-        found = (*self.applications, *self.consequences, *unready)
-        return [each.text[:MAX_TEXT] for each in found if each.code not in _DETAILS]
 
 
 def with_texts(
@@ -92,7 +64,9 @@ def with_texts(
     if not change.kind.is_stop:
         return preview
     if changed:
-        preview = preview._replace(consequences=severe_first(CutoverRequest(change.kind, changed, links)))
+        preview = preview._replace(
+            consequences=severe_first(CutoverRequest(change.kind, changed, links, change.options.is_drill))
+        )
     if live := [mirror for mirror in possible if not mirror.is_stopped]:
         facts = Applications(change, live, preview.groups, preview.groups_error, now_ms())
         text = missing_records(combined(mirror.lag for mirror in live), facts.at)
@@ -114,6 +88,8 @@ class Previews:
     lags: Lags
     readiness: Readiness
     launch: Launch
+    accounts: Accounts
+    drills: Drills
     turns: CallerTurns
 
     async def of_change(self, change: Operation, outcomes: Sequence[Outcome]) -> Preview:
@@ -124,7 +100,7 @@ class Previews:
         if change.kind is not Verb.DELETE:
             is_orderly = change.kind is not Verb.FAILOVER
             source, (groups, error), findings = await asyncio.gather(
-                self.source_text(() if is_orderly else mirrors),
+                self.source_text(() if is_orderly or change.options.is_drill else mirrors),
                 self._groups(mirrors, change.kind),
                 self._readiness(mirrors, is_orderly=is_orderly),
             )
@@ -132,9 +108,42 @@ class Previews:
         possible = await self.descriptions.of(mirror.name for mirror in mirrors)
         unchanged = {outcome.name for outcome in outcomes if outcome.note}
         preview = with_texts(preview, change, list(possible.values()), unchanged, self.context.state.links)
-        if change.kind is Verb.FAILOVER:
-            preview = preview._replace(consequences=[*preview.consequences, *self._routes(possible.keys() - unchanged)])
+        if change.kind is Verb.FAILOVER and not change.options.is_drill:
+            more = [*self._routes(possible.keys() - unchanged), *await self._ends_of_drills(mirrors)]
+            preview = preview._replace(consequences=[*preview.consequences, *more])
+        if change.kind is Verb.DELETE:
+            preview = preview._replace(consequences=[*preview.consequences, *self._sets_left(mirrors)])
+        if change.kind.is_reverse:
+            preview = preview._replace(consequences=[*preview.consequences, *await self._registries(mirrors)])
         return preview
+
+    async def _ends_of_drills(self, mirrors: Sequence[MirrorTopic]) -> list[Finding]:
+        """Return what a real failover of some mirror topics gets from their drill. It asks only the local cluster."""
+        stored = self.context.state.mirrors
+        drilled = [
+            stored[mirror.name] for mirror in mirrors if mirror.name in stored and stored[mirror.name].is_in_drill
+        ]
+        if not drilled:
+            return []
+        names = [mirror.name for mirror in drilled]
+        try:
+            traces = both(self.drills.test_records(drilled), self.drills.moved_groups(drilled))
+            return judge(DrillBecomesReal(names, *await asyncio.wait_for(traces, WAIT_SECONDS)))
+        except (KafkaError, TimeoutError):  # A failover must not wait for that.
+            last_look = self.drills.traces(drilled[0].link)
+            return judge(DrillBecomesReal(names, last_look.records if last_look else None))
+
+    def _sets_left(self, mirrors: Sequence[MirrorTopic]) -> Iterator[Finding]:
+        names = {mirror.name for mirror in mirrors}
+        for link in sorted({mirror.link for mirror in mirrors}):
+            parts = [part for part in self.accounts.in_sets(link) if part.topic in names]
+            yield from judge(SetsLeft(link, parts, now_ms()))
+
+    async def _registries(self, mirrors: Sequence[MirrorTopic]) -> list[Finding]:
+        """Return a warning for each source with schemas that becomes a mirror, although its registry may be running."""
+        flow = self.context.local_worker.flow
+        doubts = [await unseen_registry(flow(mirror).source.cluster, mirror.source_topic) for mirror in mirrors]
+        return judge(*map(UnseenRegistry, filter(None, doubts)))
 
     async def of_route(self, name: str, dead: Collection[str], skip_offsets: int) -> tuple[Launched, str]:
         """Check the failover of a route, and also return what it would lose. It raises the errors of `Launch.fail_over`."""
@@ -147,7 +156,14 @@ class Previews:
         now = now_ms()
         lag = combined(self.lags.now(mirror, now) for mirror in mirrors if mirror.phase in MIRRORED)
         seen = failovers.describe_loss(loss, is_synchronous=launched.route.is_synchronous)
-        return launched, seen + beyond_gateways(lag, loss.records, now)
+        text = seen + beyond_gateways(lag, loss.records, now) + await self._skipping_groups(mirrors)
+        return launched, " ".join([text, *(finding.text for finding in await self._ends_of_drills(mirrors))])
+
+    async def _skipping_groups(self, mirrors: Sequence[MirrorTopic]) -> str:
+        """Return a sentence, after a space, about the groups that may skip records after a failover. Empty if none may."""
+        groups, _ = await self._groups(mirrors, Verb.FAILOVER)
+        names = [shown_name(group.name) for group in groups if group.may_skip]
+        return f" These groups MAY SKIP RECORDS: {some_of(names)}." if names else ""
 
     def lost_by(self, route: Route) -> str:
         """Return what the last failover of a route has lost. Empty while that is not known."""

@@ -4,124 +4,65 @@ An operation with `is_stored` in its row is stored while it has topics left to s
 Of the others, the phases of mirror topics and routes say everything, and their clients ask the new leader to look again.
 """
 
-import asyncio
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Mapping
+from dataclasses import replace
 from math import inf
 from secrets import token_hex
 from time import monotonic
 
 from clusterlink_engine.base.aio import Tasks, all_of, now_ms, wait_for
-from clusterlink_engine.base.errors import ClusterlinkError, FailedPreconditionError, NotFoundError, is_retriable
+from clusterlink_engine.base.errors import ClusterlinkError, FailedPreconditionError, NotFoundError
 from clusterlink_engine.lifecycle.reconciler import Reconciler
 from clusterlink_engine.lifecycle.step import alone
-from clusterlink_engine.model.continuation import Truncation
 from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.lost_records import RecordStatus, having
 from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.operations import Operation, checksum
 from clusterlink_engine.model.record_sets import RecordSet
-from clusterlink_engine.operations.adoptions import Adoptions
-from clusterlink_engine.operations.failback import Failback
-from clusterlink_engine.operations.failover import LinkFailover
+from clusterlink_engine.operations import findings
+from clusterlink_engine.operations.decisions import attendance
+from clusterlink_engine.operations.findings import FailbackReplaced, Notice, SetAside
 from clusterlink_engine.operations.plan import (
     SAVE_RECORDS,
     UNATTENDED,
     OperationPlan,
     OperationStage,
     OperationState,
-    Planner,
     Saved,
-    TopicResult,
 )
-from clusterlink_engine.operations.replay import Replay
+from clusterlink_engine.operations.planners.adoptions import AdoptionPlanner
+from clusterlink_engine.operations.planners.failback import FailbackPlanner
+from clusterlink_engine.operations.planners.failover import FailoverPlanner
+from clusterlink_engine.operations.planners.planner import Planner
+from clusterlink_engine.operations.planners.replay import ReplayPlanner
+from clusterlink_engine.operations.planners.topics import TopicPlanner
+from clusterlink_engine.operations.runs import LOOK_SECONDS, OperationRun
 from clusterlink_engine.operations.services import LeaderServices
-from clusterlink_engine.operations.steps import Step, Taken, moves_applications, side_by_side, take
-from clusterlink_engine.operations.topics import TopicChanges
+from clusterlink_engine.operations.steps import Step, side_by_side
+from clusterlink_engine.operations.taking import Taken, take
 from clusterlink_engine.state.records import key_of
 from clusterlink_proto.operations.table import Planning, Verb
 
-# A client counts as watching for this time after a call.
-_WATCHED_SECONDS = 5.0
-
-# Times between two looks: without a client, also while it waits for its user, and for each mirror topic.
-_LOOK_SECONDS, _WAITING_SECONDS, _SECONDS_PER_TOPIC = 1.0, 10.0, 0.0005
+# Longest delay after an error.
 _ERROR_SECONDS = 5.0
 
-# A shorter time says little about the speed of a stage.
-_MEASURED_SECONDS = 3.0
-
 # Times for which a call waits for a new look.
-_START_SECONDS, _WATCH_SECONDS = 20.0, 0.3
+_START_SECONDS = 20.0
+_WATCH_SECONDS = 0.3
 
 # An operation is known for this time after its end. One that is not stored also waits no longer for its user.
-_KEPT_SECONDS, _MAX_KEPT = 600.0, 1000
+_KEPT_SECONDS = 600.0
+_MAX_KEPT = 1000
 
 _PLANNERS: Mapping[Planning, Callable[..., Planner]] = {
-    Planning.TOPICS: TopicChanges,
-    Planning.ADOPTION: Adoptions,
-    Planning.LINK_FAILOVER: LinkFailover,
-    Planning.FAILBACK: Failback,
-    Planning.REPLAY: Replay,
+    Planning.TOPICS: TopicPlanner,
+    Planning.ADOPTION: AdoptionPlanner,
+    Planning.LINK_FAILOVER: FailoverPlanner,
+    Planning.FAILBACK: FailbackPlanner,
+    Planning.REPLAY: ReplayPlanner,
 }
 
 Report = Callable[[Operation, Step, Taken | ClusterlinkError], None]
-
-
-@dataclass(slots=True, eq=False)
-class OperationRun:
-    """An operation, and what this engine leader knows about it.
-
-    Attributes:
-        plan: Result of the last look.
-        warnings: Those of all plans so far.
-        saved: Discarded records of which the user has a copy. A new engine leader asks for them again.
-        only_reports: Whether it was started before, under another leader, and may have been cancelled since.
-        watched_at: Time of the last call of a client that watches.
-        looked_at: Time at which the last look ended.
-        looked: Set when a look has ended that has a result for clients.
-        lock: Held during a look and its steps.
-        stage_began: Current stage, the time of its first look, and the topics that were done then.
-    """
-
-    operation: Operation
-    planner: Planner
-    plan: OperationPlan = field(default_factory=lambda: OperationPlan(text="starting"))
-    warnings: dict[str, None] = field(default_factory=dict)
-    saved: dict[str, Sequence[Truncation]] = field(default_factory=dict)
-    only_reports: bool = False
-    watched_at: float = -inf
-    looked_at: float = -inf
-    looked: asyncio.Event = field(default_factory=asyncio.Event)
-    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
-    stage_began: tuple[OperationStage | None, float, int] = (None, -inf, 0)
-
-    def seconds_left(self, plan: OperationPlan) -> float | None:
-        """Return how long the stage of a new plan takes at its speed so far. None until that speed is known."""
-        if plan.stage is not self.stage_began[0]:
-            self.stage_began = plan.stage, monotonic(), plan.done
-        _, began, before = self.stage_began
-        is_known = before < plan.done < plan.total and _MEASURED_SECONDS < monotonic() - began < inf
-        return (monotonic() - began) * (plan.total - plan.done) / (plan.done - before) if is_known else None
-
-    @property
-    def name(self) -> str:
-        """Id of the operation."""
-        return self.operation.name
-
-    @property
-    def phase(self) -> OperationState:
-        """State of the operation."""
-        return self.plan.state
-
-    @property
-    def is_watched(self) -> bool:
-        """Whether a client watches."""
-        return monotonic() - self.watched_at < _WATCHED_SECONDS
-
-    @property
-    def can_cancel(self) -> bool:
-        """Whether it can be cancelled now."""
-        return not self.phase.is_final and (self.phase is OperationState.WAITING or self.planner.undo() is not None)
 
 
 class Operations:
@@ -129,9 +70,10 @@ class Operations:
 
     def __init__(self, services: LeaderServices, tasks: Tasks) -> None:
         self.report: Report = lambda *_: None
-        self._services, self._state = services, services.state
+        self._services = services
+        self._state = services.state
         self._runs: dict[str, OperationRun] = {}
-        step = alone(self._is_due, self._attempt, _LOOK_SECONDS)
+        step = alone(self._is_due, self._attempt, LOOK_SECONDS)
         self.reconciler = Reconciler("operation", self._runs, [step], tasks, _ERROR_SECONDS)
 
     def start(self) -> None:
@@ -141,16 +83,15 @@ class Operations:
             self._runs[name] = OperationRun(operation, self.planner(operation))
         self.reconciler.start()
 
-    def planner(self, operation: Operation, *, has_started: bool = False) -> Planner:
-        """Return the rules of an operation."""
-        return _PLANNERS[operation.row.planning](self._services, operation, has_started=has_started)
+    def planner(self, operation: Operation, *, only_reports: bool = False) -> Planner:
+        """Return the rules of an operation. One that `only_reports` has begun under another leader, and may have ended."""
+        return _PLANNERS[operation.row.planning](self._services, operation, only_reports=only_reports)
 
     async def preview(self, wanted: Operation) -> OperationPlan:
         """Return what an operation would do. See `Planner.preview`."""
         plan = await self.planner(wanted).preview()
-        for run in self._replaced_by(wanted):
-            plan.state = OperationState.RUNNING
-            plan.notes.append(f"The failback that is in progress ({run.name}) is cancelled.")
+        if replaced := [FailbackReplaced(run.name) for run in self._replaced_by(wanted)]:
+            return replace(plan, state=OperationState.RUNNING, notes=[*plan.notes, *replaced])
         return plan
 
     async def begin(self, wanted: Operation, *, only_reports: bool = False) -> OperationRun:
@@ -167,7 +108,7 @@ class Operations:
             return await self._attend(running[0], _WATCH_SECONDS)
         # It must not wait for a step that hangs on the lost cluster. The failover takes back what blocks producers.
         for run in [] if only_reports else self._replaced_by(wanted):
-            self._end(run, "The link was failed over again.")
+            self._end(run, Notice.REPLACED_BY_FAILOVER)
             await self._delete_record(run)
         async with self._state.locked("operation", f"{wanted.kind} {wanted.link}"):
             same = next(iter(self._same(wanted)), None)
@@ -177,11 +118,12 @@ class Operations:
                 saves = wanted.saves_records or same.operation.saves_records
                 kept = {"started_at": same.operation.started_at, "saves_records": saves}
                 operation = operation.model_copy(update=kept)
-            planner = self.planner(operation, has_started=only_reports)
+            planner = self.planner(operation, only_reports=only_reports)
             if operation.row.is_stored and not only_reports:
                 await self._state.write(operation)
             run = self._runs.setdefault(name, OperationRun(operation, planner))
-            run.operation, run.planner, run.only_reports = operation, planner, only_reports
+            run.operation = operation
+            run.planner = planner
             run.plan = replace(run.plan, state=OperationState.RUNNING, reason="", has_started=False)
             run.saved.clear()  # They may be in the folder of another client.
         return await self._attend(run, _START_SECONDS)
@@ -191,7 +133,7 @@ class Operations:
         run = self.get(name)
         run.saved.update((topic, cuts) for topic, cuts in saved.items() if topic in run.plan.discards)
         if run.plan.reason == UNATTENDED or (saved and run.plan.reason == SAVE_RECORDS):
-            run.plan = replace(run.plan, state=OperationState.RUNNING, reason="", text="going on", discards={})
+            run.plan = replace(run.plan, state=OperationState.RUNNING, reason="", status=Notice.GOING_ON, discards={})
         return run if run.phase.is_final else await self._attend(run, _WATCH_SECONDS)
 
     def get(self, name: str) -> OperationRun:
@@ -201,18 +143,26 @@ class Operations:
             raise NotFoundError(text, field="id", reason="OPERATION_NOT_FOUND")
         return self._runs[name]
 
-    def sets_of(self, operation: Operation) -> list[RecordSet]:
+    def set_aside_by(self, operation: Operation) -> SetAside | None:
         """Return what an operation has set aside, for the topics that are past the step in which it can still be more."""
-        since, confirmed = min(operation.started_at, operation.confirmation.at), operation.confirmation.topics
+        if not operation.row.makes_mirrors:
+            return None
+        since = min(operation.started_at, operation.confirmation.at)
 
-        def is_own(found: RecordSet) -> bool:
-            mirror = self._state.mirrors.get(found.mirror_topic)
+        def is_own(record_set: RecordSet) -> bool:
+            name = record_set.mirror_topic
+            mirror = self._state.mirrors.get(name)
             is_past = mirror is None or mirror.phase not in (Phase.CLEARING, Phase.CONTINUING)
-            is_named = any(checksum(found.mirror_topic, way) in confirmed for way in Direction)
-            return is_past and is_named and found.is_complete
+            is_confirmed = any(checksum(name, direction) in operation.confirmation.topics for direction in Direction)
+            return is_past and is_confirmed and record_set.is_complete
 
-        recent = (found for found in self._services.last_copies.sets.list(operation.link) if found.updated_at >= since)
-        return list(filter(is_own, recent)) if operation.row.differences else []
+        sets = self._services.last_copies.sets
+        own = [each for each in sets.list(operation.link) if each.updated_at >= since and is_own(each)]
+        if not own:
+            return None
+        parts = [part for some in self._services.accounts.by_set(own).values() for part in some]
+        replayable = having(parts, RecordStatus.REPLAYABLE)
+        return SetAside(own, replayable, sets.expires_at(min(each.created_at for each in own)))
 
     def unfinished(self) -> list[OperationRun]:
         """Return the operations that have not ended, the oldest first."""
@@ -235,7 +185,7 @@ class Operations:
             for step in run.planner.undo() or ():
                 await self._take(run, step)
             await self._delete_record(run)
-            self._end(run, "It was cancelled. What it had done stays.")
+            self._end(run, Notice.CANCELLED)
         return run
 
     def _same(self, wanted: Operation) -> list[OperationRun]:
@@ -245,7 +195,7 @@ class Operations:
         return [run for run in self.unfinished() if key(run.operation) == key(wanted)]
 
     def _replaced_by(self, wanted: Operation) -> list[OperationRun]:
-        is_failover = wanted.kind is Verb.LINK_FAILOVER
+        is_failover = wanted.kind is Verb.LINK_FAILOVER and not wanted.options.is_drill
         return self._same(wanted.model_copy(update={"kind": Verb.FAILBACK})) if is_failover else []
 
     def _forget_old(self) -> None:
@@ -256,7 +206,7 @@ class Operations:
 
     async def _attend(self, run: OperationRun, seconds: float) -> OperationRun:
         if not run.is_watched or run.plan.stage is None:
-            run.looked_at = -inf
+            run.skips_pause = True
         run.watched_at = monotonic()
         run.looked.clear()
         self.reconciler.wake(run.name)
@@ -266,12 +216,8 @@ class Operations:
         run.watched_at = -inf if is_left else monotonic()
         return run
 
-    def _end(self, run: OperationRun, text: str) -> None:
-        cancelled = TopicResult("CANCELLED", "the operation was cancelled")
-        results = {name: cancelled if result.is_unfinished else result for name, result in run.plan.results.items()}
-        run.plan = replace(
-            run.plan, state=OperationState.CANCELLED, reason="CANCELLED", text=text, results=results, discards={}
-        )
+    def _end(self, run: OperationRun, why: Notice) -> None:
+        run.plan = attendance.cancelled(run.plan, why)
         run.looked_at = monotonic()
         run.looked.set()
         self.reconciler.wake(run.name)
@@ -280,10 +226,8 @@ class Operations:
         return not run.phase.is_final or run.name in self._state.operations
 
     async def _attempt(self, run: OperationRun) -> None:
-        idle = _WAITING_SECONDS if run.phase is OperationState.WAITING else _LOOK_SECONDS / 2
-        pause = max(run.plan.total * _SECONDS_PER_TOPIC, 0.0 if run.is_watched else idle)
         async with run.lock:
-            if not run.phase.is_final and monotonic() - run.looked_at >= pause:
+            if run.is_look_due:
                 await self._look(run)
             if run.phase.is_final or run.plan.has_started:
                 await self._delete_record(run)
@@ -292,9 +236,11 @@ class Operations:
 
     async def _look(self, run: OperationRun) -> None:
         """Ask the planner, and take its steps."""
-        planner, before = run.planner, run.plan
+        planner = run.planner
+        steps_before = run.plan.steps
 
         def is_current() -> bool:
+            """Return whether no user has cancelled the operation, or has repeated it with other options."""
             return run.planner is planner and not run.phase.is_final
 
         try:
@@ -302,57 +248,42 @@ class Operations:
             if is_current():
                 await self._show(run, plan)
             for steps in side_by_side(plan.steps):
-                results = await all_of(self._take(run, step) for step in steps) if is_current() else ()
-                planner.took([outcome for taken in results if isinstance(taken, list) for outcome in taken])
+                if is_current():
+                    results = await all_of(self._take(run, step) for step in steps)
+                    planner.took([outcome for taken in results if isinstance(taken, list) for outcome in taken])
         except Exception as error:
-            if isinstance(error, ClusterlinkError) and not is_retriable(error):
-                state, reason, text = OperationState.FAILED, error.reason, str(error)
-            else:
-                cause = error if isinstance(error, ClusterlinkError) else "unexpected error in the engine; see its log"
-                state, reason, text = OperationState.RUNNING, "", f"waiting: {cause}"
+            plan = attendance.after_error(run.plan, error)
             if is_current():
-                await self._show(run, replace(run.plan, state=state, reason=reason, text=text, steps=()))
-            if state is OperationState.RUNNING:
+                await self._show(run, plan)
+            if plan.state is OperationState.RUNNING:
                 raise  # The reconciler logs it, and tries again.
-        run.looked_at = monotonic() if is_current() or run.phase.is_final else -inf
-        if run.plan.steps and run.plan.steps != before.steps:  # Steps without an effect must not be repeated at once.
-            run.looked_at = -inf
+        # Steps that are the same as before have had no effect, so they must not be repeated at once.
+        has_advanced = bool(run.plan.steps) and run.plan.steps != steps_before
+        run.looked_at = monotonic()
+        run.skips_pause = has_advanced or run.planner is not planner
+        if has_advanced:
             self.reconciler.wake(run.name)
 
     async def _plan(self, run: OperationRun) -> OperationPlan:
-        operation, before = run.operation, run.plan
+        operation = run.operation
+        before = run.plan
         is_attended = operation.is_unattended or run.is_watched
         plan = await run.planner.next(run.saved, is_attended=is_attended)
-        if run.only_reports and operation.kind is Verb.FAILBACK and not plan.state.is_final:
-            return OperationPlan(
-                OperationState.CANCELLED, "CANCELLED", text="It has failed or was cancelled; see `clusterlink events`."
-            )
-        stored = self._state.operations.get(run.name)
-        if (
-            stored is not None
-            and stored.resumes
-            and plan.stage is not OperationStage.PREPARING
-            and run.operation is operation
-        ):
-            await self._state.change(
-                self._state.operations, run.name, lambda record: record.model_copy(update={"resumes": False})
-            )
-        if not is_attended and any(map(moves_applications, plan.steps)):
-            plan = replace(OperationPlan.unattended(plan.stage), results=plan.results, done=plan.done, total=plan.total)
-        if plan.reason == UNATTENDED and before.state is OperationState.WAITING and before.stage is plan.stage:
-            plan = before  # The user still has to know what it was waiting for.
-        is_abandoned = plan.state is OperationState.WAITING and now_ms() - operation.started_at > _KEPT_SECONDS * 1000
-        if is_abandoned and not (operation.row.is_stored or run.is_watched):
-            return replace(
-                plan, state=OperationState.CANCELLED, text="It was given up, because no client watches any more."
-            )
-        if plan.stage is OperationStage.COPYING and operation.link:
+        if not is_attended:
+            plan = attendance.without_user(plan, before)
+        if plan.state is OperationState.WAITING and _is_forgotten(run):
+            return attendance.abandoned(plan)
+        return replace(plan, seconds_left=await self._seconds_left(run, plan))
+
+    async def _seconds_left(self, run: OperationRun, plan: OperationPlan) -> float | None:
+        if isinstance(plan.status, findings.GroupsStillThere):  # Only a user can end that.
+            return None
+        if plan.stage is OperationStage.COPYING and run.operation.link:
             links = (await self._services.overview.look()).links
-            copy = next((link.copy for link in links if link.link.name == operation.link), None)
-            plan.seconds_left = copy.seconds_left if copy else None
-        if plan.seconds_left is None and plan.state is OperationState.RUNNING:
-            plan.seconds_left = run.seconds_left(plan)
-        return plan
+            copy = next((link.copy for link in links if link.link.name == run.operation.link), None)
+            if copy is not None and copy.seconds_left is not None:
+                return copy.seconds_left
+        return run.seconds_left(plan) if plan.state is OperationState.RUNNING else None
 
     async def _show(self, run: OperationRun, plan: OperationPlan) -> None:
         """Let clients see a plan. After the end of an operation they may roll the engine back, so its record goes first."""
@@ -362,7 +293,7 @@ class Operations:
         if run.planner is planner and not run.phase.is_final:
             run.plan = plan
             run.warnings |= dict.fromkeys(plan.warnings)
-            if not plan.steps or run.operation.kind is Verb.FAILBACK:
+            if plan.is_shown_before_steps or not plan.steps:
                 run.looked.set()
 
     async def _take(self, run: OperationRun, step: Step) -> Taken:
@@ -377,3 +308,10 @@ class Operations:
     async def _delete_record(self, run: OperationRun) -> None:
         if run.name in self._state.operations:
             await self._state.write(gone=[key_of("operation", run.name)])
+
+
+def _is_forgotten(run: OperationRun) -> bool:
+    """Return whether the user of an operation has left long ago. A stored one waits for ever, and `status` shows it."""
+    if run.operation.row.is_stored or run.is_watched:
+        return False
+    return now_ms() - run.operation.started_at > _KEPT_SECONDS * 1000

@@ -3,10 +3,14 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from clusterlink_engine.checks.accounts import Accounts
 from clusterlink_engine.checks.copy_estimates import CopyEstimates
 from clusterlink_engine.checks.descriptions import Descriptions
+from clusterlink_engine.checks.drills import Drills
+from clusterlink_engine.checks.suggestions import Suggestions
 from clusterlink_engine.lifecycle.commands.bulk_changes import BulkChanges
 from clusterlink_engine.lifecycle.commands.links import Links
+from clusterlink_engine.lifecycle.landings import Landings
 from clusterlink_engine.lifecycle.last_copies import LastCopies
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.overview import Overview
@@ -29,4 +33,8 @@ class LeaderServices:
     lags: Lags
     last_copies: LastCopies
     overview: Overview
+    suggestions: Suggestions
+    accounts: Accounts
+    drills: Drills
+    landings: Landings
     local_servers: Sequence[str]

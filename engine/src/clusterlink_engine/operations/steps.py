@@ -4,11 +4,8 @@ from collections.abc import Collection, Iterable, Iterator
 from itertools import groupby
 from typing import NamedTuple
 
-from clusterlink_engine.lifecycle.commands.outcomes import Outcome
-from clusterlink_engine.model.links import LinkMode
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.model.operations import Operation
-from clusterlink_engine.operations.launch import Launched, SwitchoverOptions
-from clusterlink_engine.operations.services import LeaderServices
 from clusterlink_proto.operations.table import Verb
 
 
@@ -22,6 +19,16 @@ class ChangeMode(NamedTuple):
     """Make a link BIDIRECTIONAL."""
 
     link: str
+
+
+class SwitchoverOptions(NamedTuple):
+    """Choices of a user for a switchover. The .proto file describes them."""
+
+    to: Side
+    max_pause_ms: int = 0
+    accepts_risks: bool = False
+    dead_gateways: Collection[str] = ()
+    accepted_codes: Collection[str] = ()
 
 
 class SwitchOver(NamedTuple):
@@ -47,8 +54,6 @@ class FailRouteOver(NamedTuple):
 
 Step = Operation | ResumeLink | ChangeMode | SwitchOver | CancelSwitchover | FailRouteOver
 
-Taken = list[Outcome] | Launched
-
 
 def moves_applications(step: Step) -> bool:
     """Return whether a step blocks applications, or lets them write to another cluster."""
@@ -59,34 +64,6 @@ def moves_applications(step: Step) -> bool:
 
 def side_by_side(steps: Iterable[Step]) -> Iterator[list[Step]]:
     """Yield the steps of a plan in their order. Neighbouring restores, undos and repairs are independent, and come together."""
-    for is_restore, some in groupby(steps, lambda step: isinstance(step, Operation) and bool(step.row.differences)):
+    for is_restore, some in groupby(steps, lambda step: isinstance(step, Operation) and step.row.makes_mirrors):
         run = list(some)
         yield from [run] if is_restore else ([step] for step in run)
-
-
-async def take(services: LeaderServices, step: Step) -> Taken:
-    """Take a step.
-
-    Raises:
-        ClusterlinkError: The step of a link or route has failed. Errors of mirror topics are in their outcomes.
-    """
-    match step:
-        case Operation():
-            return await services.changes.run(step)
-        case SwitchOver(route, options):
-            return await services.launch.run(route, options, validate_only=False)
-        case FailRouteOver(route, dead, skip_offsets):
-            return await services.launch.fail_over(route, dead, skip_offsets, validate_only=False)
-        case CancelSwitchover(route):
-            return Launched(await services.launch.switchovers.cancel(route))
-        case ResumeLink(link):
-            await services.links.set_paused(link, paused=False)
-        case ChangeMode(link):
-            await change_mode(services, link, validate_only=False)
-    return []
-
-
-async def change_mode(services: LeaderServices, link: str, *, validate_only: bool) -> None:
-    """Make a link BIDIRECTIONAL. It raises the errors of `Links.update`."""
-    spec = services.state.link(link).model_copy(update={"mode": LinkMode.BIDIRECTIONAL})
-    await services.links.update(spec, ["mode"], validate_only=validate_only)

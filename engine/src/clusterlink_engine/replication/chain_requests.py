@@ -1,4 +1,4 @@
-"""The requests of a chain, and the test whether a broker keeps their order.
+"""The requests of a chain.
 
 A broker handles the requests of a connection one after another. For each segment, it gets:
 
@@ -12,24 +12,22 @@ A broker handles the requests of a connection one after another. For each segmen
 
 import asyncio
 from collections.abc import Iterable
-from contextlib import closing
-from time import monotonic
 from typing import Final
 
 from clusterlink_engine.admin.single_batches import LogOffset, fetch_version
-from clusterlink_engine.base.errors import ClusterTimeoutError, ClusterUnavailableError
 from clusterlink_engine.wire.connection import Connection, choose_version
-from clusterlink_engine.wire.error_codes import name_of
 from clusterlink_engine.wire.protocol import fetch, produce
 from clusterlink_engine.wire.protocol import write_txn_markers as markers
-from clusterlink_engine.wire.records import record
 
 _MARKER_BYTES: Final = 78
 _MOST: Final = 2**31 - 1
 _MAX_RESPONSE_BYTES: Final = 1024 * 1024
 _NO_MARKERS: Final = markers.encode([])
 
-_TEST_WAIT_MS: Final = 300
+NO_PARTITION: Final = _MOST
+"""Index that no partition has."""
+
+MAX_MARKERS_OF_GUARD: Final = _MOST // _MARKER_BYTES
 
 Response = asyncio.Future[memoryview]
 
@@ -73,12 +71,22 @@ class ChainRequests:
         )
         return self._send(fetch.API_KEY, self._fetch, body, flexible=self._fetch >= fetch.FLEXIBLE)
 
-    def read(self, response: memoryview) -> tuple[int, memoryview]:
-        """Return the error code and the records in the response to `guard`. Raise ProtocolViolationError."""
+    def in_session(self, session: fetch.Session) -> Response:
+        """Add a Fetch that reads nothing. It only opens, advances or ends a fetch session."""
+        nothing = fetch.FetchPartition(self._at.topic, self._at.topic_id, NO_PARTITION, 0, 1)
+        body = fetch.encode(self._fetch, [nothing], max_wait_ms=0, min_bytes=0, max_bytes=1, session=session)
+        return self._send(fetch.API_KEY, self._fetch, body, flexible=self._fetch >= fetch.FLEXIBLE)
+
+    def decode(self, response: memoryview) -> fetch.FetchResponse:
+        """Decode the response to a Fetch. Raise ProtocolViolationError."""
         try:
-            found = fetch.decode(self._fetch, response, 1)
+            return fetch.decode(self._fetch, response, 1)
         except Exception as error:
             raise self.connection.violated(f"sent an undecodable Fetch response ({error!r})") from error
+
+    def read(self, response: memoryview) -> tuple[int, memoryview]:
+        """Return the error code and the records in the response to `guard`. Raise ProtocolViolationError."""
+        found = self.decode(response)
         for entry in found.partitions:
             return entry.error, entry.records
         return found.error, response[:0]  # A quota leaves the response empty.
@@ -88,32 +96,3 @@ class ChainRequests:
         return self.connection.send(
             key, version, [body], flexible=flexible, most=most, timeout=self._timeout, flush=False
         )
-
-
-async def obstacle(connection: Connection, end: LogOffset, timeout: float, round_trip: float = 0.0) -> str:
-    """Test both guards at the end of a log, without writing, and close the connection. Return why they fail, or nothing.
-
-    Raises:
-        KafkaError: The broker does not respond.
-    """
-    with closing(connection):
-        await connection.drain()
-        requests, began = ChainRequests(connection, end, timeout), monotonic()
-        waiting = requests.guard(end.offset, _MOST // _MARKER_BYTES, _TEST_WAIT_MS)
-        batch = record.tombstones(0, 1, record.FILLER_KEY, 0).view
-        requests.batches(
-            [produce.ProducePartition(end.topic, end.topic_id, _MOST, batch)]
-        )  # No topic has this partition.
-        behind = requests.sign_of_life()
-        connection.flush()
-        if code := requests.read(await waiting)[0]:
-            return f"it refuses a Fetch up to the log end with {name_of(code)}"
-        if monotonic() - began - round_trip < 0.9 * _TEST_WAIT_MS / 1000:
-            return "its Fetch does not wait at the log end"
-        try:
-            await behind
-        except ClusterTimeoutError:
-            raise
-        except ClusterUnavailableError:
-            return ""
-        return "it goes on after it has refused a batch with acks=0"

@@ -6,6 +6,7 @@ stops all requests behind it. See `chain_requests` for these, and `core.chain` f
 
 import asyncio
 import logging
+import math
 import struct
 from collections import deque
 from collections.abc import Callable
@@ -18,8 +19,9 @@ from clusterlink_engine.base.aio import Tasks, wait_for
 from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.base.retries import Delays
 from clusterlink_engine.model.copy_cost import CHAINS, chains_pay
-from clusterlink_engine.replication.chain_requests import ChainRequests, Response, obstacle
+from clusterlink_engine.replication.chain_requests import ChainRequests, Response
 from clusterlink_engine.replication.cursor import Cursor
+from clusterlink_engine.replication.guard_check import GuardTest, Verdict, check_guards
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection
 from clusterlink_engine.wire.error_codes import name_of
@@ -49,7 +51,7 @@ _TURN_SECONDS: Final = 5.0
 # A batch with acks=0 reports no throttle time. A broker that holds the request behind it for so long has a quota.
 _HELD_SECONDS: Final = 1.0
 
-# Pause after that, and longest time for the test of the guards.
+# Pause after that.
 _PAUSE_SECONDS: Final = 60.0
 
 # Segments after which a chain has worked, however it ends.
@@ -64,11 +66,13 @@ class Chains:
     """Chains of one process to one broker.
 
     Attributes:
-        obstacle: Why the broker has failed the test of the guards. Empty if it has passed, and None before the test.
+        guard_test: How the broker has done in the test of the guards.
+        obstacle: Why it has failed. Empty unless it has.
     """
 
     def __init__(self, cluster: Cluster, node: int, timeout: float, tasks: Tasks) -> None:
-        self.obstacle: str | None = None
+        self.guard_test = GuardTest.NOT_RUN
+        self.obstacle = ""
         self._cluster, self._node, self._timeout, self._tasks = cluster, node, timeout, tasks
         self._running = 0
         self._offered_at: dict[Cursor, float] = {}  # In the order of these times.
@@ -82,11 +86,11 @@ class Chains:
             return
         if self._running >= CHAINS:
             self._refused_at = now
-        elif self.obstacle is not None and not self.obstacle:
+        elif self.guard_test is GuardTest.PASSED:
             self._running += 1
             self._tasks.start(f"writing a chain to {cursor.core.name}", self._run(_Chain(cursor, self._goes_on)))
         else:
-            self._not_before = now + _PAUSE_SECONDS
+            self._not_before = math.inf  # Until the test has ended.
             self._tasks.start(f"testing chains at broker {self._node}", self._test(cursor))
 
     def _goes_on(self, chain: "_Chain") -> bool:
@@ -108,15 +112,23 @@ class Chains:
         return chains_pay(len(offered), _round_trip(cursor))
 
     async def _test(self, cursor: Cursor) -> None:
-        end = _end_of(cursor)
+        connect = partial(self._cluster.open, self._node)
         try:
-            found = await obstacle(await self._cluster.open(self._node), end, self._timeout, _round_trip(cursor))
+            verdict = await check_guards(connect, _end_of(cursor), self._timeout, _round_trip(cursor))
         except KafkaError as error:
-            found = f"it does not respond to their test: {error}"
-        if found != self.obstacle:
-            way = f"are not chained, because {found}" if found else "are chained"
+            verdict = Verdict(f"it does not respond to their test: {error}")
+        result = GuardTest.FAILED if verdict.obstacle else GuardTest.PASSED
+        if result is not self.guard_test or verdict.obstacle != self.obstacle:
+            way = "are chained" if result is GuardTest.PASSED else f"are not chained, because {verdict.obstacle}"
             log.info("writes to broker %d of the %s cluster %s", self._node, self._cluster.side, way)
-        self.obstacle, self._not_before = found, monotonic() + (self._delays.next() if found else 0.0)
+        self.guard_test = result
+        self.obstacle = verdict.obstacle
+        if verdict.is_final:
+            self._not_before = math.inf
+        elif result is GuardTest.FAILED:
+            self._not_before = monotonic() + self._delays.next()
+        else:
+            self._not_before = monotonic()
 
     async def _run(self, chain: "_Chain") -> None:
         try:

@@ -182,8 +182,7 @@ class Cursor:
 
     def is_mergeable(self, batch: BatchHeader) -> bool:
         """Return whether a fetched batch is worth merging if it has to wait."""
-        round_trip = self.prober.round_trip if self.prober is not None else 0.0
-        return self.write.merging.is_worthwhile(batch, round_trip, monotonic())
+        return self.write.merging.is_worthwhile(batch, monotonic())
 
     def queue_changed(self) -> None:
         """Notify the loops after batches were queued or encoded."""

@@ -86,3 +86,24 @@ class CursorSeal:
         if ends:
             self.is_done, self.wants_log_end = True, False
         return ends
+
+
+class FollowerRead:
+    """Read of a partition from the follower `node`, instead of from `leader`.
+
+    Attributes:
+        began_at: Time at which the follower was chosen, on the loop's clock.
+        leader_start: Log start of the leader at the last check.
+        leader_end: Its high watermark at that time.
+        high_watermark: That of the follower, or -1 before its first response.
+        last_stable: Last stable offset of the follower, or -1.
+    """
+
+    def __init__(self, node: int, leader: int, leader_start: int, leader_end: int, began_at: float) -> None:
+        self.node = node
+        self.began_at = began_at
+        self.leader = leader
+        self.leader_start = leader_start
+        self.leader_end = leader_end
+        self.high_watermark = -1
+        self.last_stable = -1

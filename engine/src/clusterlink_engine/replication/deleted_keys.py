@@ -261,7 +261,7 @@ class DeletedKeys:
         if cursor.fetch.source is None or cursor.prober is None:
             raise ClusterUnavailableError(f"{cursor.core.name} currently has no leader.", side=self._source.side)
         # The cursor can lose both while the source responds.
-        node, local_node, key = cursor.fetch.source.node, cursor.prober.node, (cursor.source_topic, cursor.index)
+        node, local_node, key = cursor.fetch.leader, cursor.prober.node, (cursor.source_topic, cursor.index)
         start = (await partitions.log_starts(self._source, node, [key]))[key]
         end = (await partitions.last_stable_offsets(self._source, node, [key]))[key]
         if start.error or end.error:

@@ -134,6 +134,8 @@ class Destination:
         # A topic with a different id was created by another client, so nothing may be written to it.
         self._assign(cursor, metadata.leader_of(cursor.topic, cursor.topic_id, cursor.index))
         cursor.lookup.at_mirror |= cursor.topic in metadata.topics
+        if (partition := metadata.partition(cursor.topic, cursor.topic_id, cursor.index)) is not None:
+            cursor.write.merging.replicas = len(partition.replicas)
 
     def _unassign_all(self) -> None:
         for cursor in self._cursors.values():
@@ -173,6 +175,7 @@ class Destination:
     def _sink(self, node: int) -> Sink:
         def make() -> Sink:
             timeout = self._settings.request_timeout_ms / 1000
+            prober = self._prober(node)
             return Sink(
                 self.cluster,
                 node,
@@ -181,6 +184,7 @@ class Destination:
                 self._settings.produce_connections,
                 self._is_own,
                 self._settings.seed_connections,
+                lambda: prober.round_trip,
             )
 
         return self._sinks.get(node, make)

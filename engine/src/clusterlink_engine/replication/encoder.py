@@ -1,11 +1,11 @@
 """Encode the batches at the front of the write queues, shortly before they are sent.
 
-So a backlog waits in the compact form in which it was fetched, and fetching does not wait for the encoder. A batch that
-can be sent unchanged does not wait for it either. If the encoder has no time left, such batches pass it by.
+So a backlog waits in the compact form in which it was fetched, and fetching does not wait for the encoder.
 """
 
 import asyncio
 import logging
+from contextlib import nullcontext
 from functools import partial
 from time import monotonic
 from typing import Final
@@ -15,7 +15,7 @@ from clusterlink_engine.core.copy_plan import Filler, Gap, Tombstones
 from clusterlink_engine.replication.broker_writer import ReadyQueue
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.encoding_job import MAX_PLAIN_BYTES, Job, job_at
-from clusterlink_engine.replication.memory_budget import Budget, Frame
+from clusterlink_engine.replication.memory_budget import ENCODER_THREADS, Budget, Frame
 from clusterlink_engine.replication.merging import MAX_RECORDS, MAX_SPAN_MS
 from clusterlink_engine.replication.write_queue import MERGEABLE, MERGED, READY, Waiting
 from clusterlink_engine.wire.error_codes import Code
@@ -61,7 +61,8 @@ class Encoder:
 
     async def run(self) -> None:
         """Encode until the task is cancelled."""
-        await run_all([self._run_quick_jobs(), self._run_long_jobs(self._live), self._run_long_jobs(self._behind)])
+        queues = [self._live, *[self._behind] * ENCODER_THREADS]
+        await run_all([self._run_quick_jobs(), *map(self._run_long_jobs, queues)])
 
     async def _run_quick_jobs(self) -> None:
         while True:
@@ -84,22 +85,29 @@ class Encoder:
 
     async def encode_next(self, cursor: Cursor) -> bool:
         """Run the next job of a cursor in a thread. Return False if it has none."""
-        async with self._budget.turn:
-            job = self._job(cursor)
+        job = self._job(cursor)
+        is_large = job is not None and job.plain_bytes > MAX_PLAIN_BYTES
+        # A large job waits for its turn first, so that it keeps no thread from the others meanwhile.
+        async with self._budget.turn if is_large else nullcontext(), self._budget.encoders:
+            job = self._job(cursor)  # The queue may have changed meanwhile.
             if job is not None:
                 await self._run_job(cursor, job, in_thread=True)
         return job is not None
 
     def _job(self, cursor: Cursor) -> Job | None:
+        """Return the next job of a cursor. A batch that was waiting for a merge, and gets none, is sent as it is."""
         write = cursor.write
         while (index := write.next_to_encode) >= 0:
-            if self._budget.room < self._budget.limit // 4 and (index or not cursor.core.is_idle):
-                return None  # With little memory, a partition gets only the batch that it waits for.
+            is_needed_now = index == 0 and write.runs_dry
+            if self._budget.room < self._budget.limit // 4 and not is_needed_now:
+                # A wide backlog can fill the budget. Its batches wait, because unmerged ones cost the destination more.
+                return None
             job = job_at(index, write.queue, cursor.core, write.merging, monotonic())
             only = job.batches[0]
             if only.stage != MERGEABLE or (only.first, only.end) != (job.first, job.end):
                 return job
             only.stage = READY  # There is nothing to merge it with.
+            write.offer_to_writers()
         return None
 
     async def _run_job(self, cursor: Cursor, job: Job, *, in_thread: bool) -> None:

@@ -35,7 +35,7 @@ _MIN_BYTES = 1024 * 1024
 _SLOW_DIVISOR = 4
 MIN_SLOW_BYTES = 64 * 1024
 
-# Minimum read-ahead of a partition. Two small responses may contain too few batches to keep five in flight.
+# Minimum read-ahead of a partition. Two small responses may contain too few batches to fill the window.
 _MIN_READ_AHEAD_BYTES = 16 * 1024 * 1024
 
 # Shorter delays do not count as a long round trip, because a busy machine can cause them.

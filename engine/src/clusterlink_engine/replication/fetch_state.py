@@ -7,7 +7,7 @@ from typing import Generic
 
 from clusterlink_engine.core.events import LogState
 from clusterlink_engine.core.partition import Partition
-from clusterlink_engine.replication.cursor_parts import FetchRetry
+from clusterlink_engine.replication.cursor_parts import FetchRetry, FollowerRead
 from clusterlink_engine.replication.lag import Lag
 from clusterlink_engine.replication.recent_batches import RecentBatches
 from clusterlink_engine.replication.roles import C, FetchLoop
@@ -25,6 +25,9 @@ class FetchState(Generic[C]):
         splitter: Function that splits fetched records into batches.
         recent: Last batches of the source's producers, if a route may fail over to this mirror. Set by the worker.
         is_awaited: Whether clients wait for the mirror. Set by the replicator.
+        is_final: Whether a promote waits for its last records. Set by the replicator.
+        follower: State of the read, if `source` is a follower. See `Followers`.
+        leader_until: Time before which no follower is read, on the loop's clock.
     """
 
     def __init__(self, cursor: C, topic: str, source_name: str, splitter: Splitter) -> None:
@@ -35,9 +38,19 @@ class FetchState(Generic[C]):
         self.lag = Lag()
         self.recent: RecentBatches | None = None
         self.is_awaited = False
+        self.is_final = False
+        self.follower: FollowerRead | None = None
+        self.leader_until = 0.0
         self._cursor = cursor
         self._source_name = source_name
         self._trim_due_at: int | None = None
+
+    @property
+    def leader(self) -> int:
+        """Node id of the source's leader, or -1 if the partition is not fetched."""
+        if self.follower is not None:
+            return self.follower.leader
+        return -1 if self.source is None else self.source.node
 
     def is_served_by(self, source: object) -> bool:
         """Return whether the partition is still with a fetch loop. That can change during each `await`."""

@@ -23,6 +23,7 @@ from clusterlink_engine.replication.broker_writer import ReadyQueue
 from clusterlink_engine.replication.chain_writer import Chains
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.gap_writers import MarkerWriter, TransactionWriter
+from clusterlink_engine.replication.guard_check import GuardTest
 from clusterlink_engine.replication.per_broker import PerBroker
 from clusterlink_engine.settings import Replication
 from clusterlink_engine.wire.cluster import Cluster
@@ -226,20 +227,24 @@ class GapStrategy:
         return self._markers.get(node, make) if self.method is GapFillingMethod.MARKERS else self._transactions
 
     @property
-    def chain_obstacle(self) -> str | None:
-        """Why gaps cannot be chained. Empty if a broker has passed the test, and None if none has needed it yet."""
+    def chain_obstacle(self) -> str:
+        """Why gaps cannot be chained. Empty if no reason is known."""
         if self.method is GapFillingMethod.TRANSACTIONS:
             return "the cluster allows no markers"
-        tested = {writer.node: writer.chains.obstacle for writer in self._markers if writer.chains is not None}
-        failed = (f"broker {node} has failed their test: {found}" for node, found in tested.items() if found)
-        return next(failed, "" if "" in tested.values() else None)
+        for writer in self._markers:
+            if writer.chains is not None and writer.chains.guard_test is GuardTest.FAILED:
+                return f"broker {writer.node} has failed their test: {writer.chains.obstacle}"
+        return ""
 
     @property
     def chain_text(self) -> str:
-        """The same in words for users."""
-        if (obstacle := self.chain_obstacle) is None:
-            return "each waits for the one before, as no backlog at a distant broker has needed a chain"
-        return f"each waits for the one before, because {obstacle}" if obstacle else "chained while they have a backlog"
+        """How gaps are written, in words for users."""
+        if obstacle := self.chain_obstacle:
+            return f"each waits for the one before, because {obstacle}"
+        tests = [writer.chains.guard_test for writer in self._markers if writer.chains is not None]
+        if GuardTest.PASSED in tests:
+            return "chained while they have a backlog"
+        return "each waits for the one before, as no backlog at a distant broker has needed a chain"
 
     def pending(self, node: int) -> set[TopicPartition]:
         """Return the partitions to which a broker can still append a marker, even if their cursors have given it up.

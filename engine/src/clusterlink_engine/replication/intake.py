@@ -37,6 +37,8 @@ async def process_response(cursor: Cursor, response: FetchedPartition, most: int
     while True:
         portion = portions.next()
         batches = _cut(cursor, portion)  # Await nothing before `fetched`, because the limits of spans could change.
+        if source is not None and not source.accepts(cursor, batches):
+            return
         has_more = portions.advance(batches)
         cursor.fetched(_event(batches, portion), batches, frame)
         if not has_more:

@@ -18,11 +18,12 @@ class Contact:
     Attributes:
         asked_at: Time at which the last fetch was sent.
         heard_at: Time at which the last fetch that got a response was sent.
+        due_at: Time at which the long poll of the fetch in flight ends. 0 if there is none.
     """
 
     def __init__(self) -> None:
         self.responses = 0
-        self.asked_at = self.heard_at = 0
+        self.asked_at = self.heard_at = self.due_at = 0
 
     def responded(self) -> None:
         """Register the response to the last fetch."""
@@ -67,6 +68,11 @@ class Lag:
     def is_followed(self) -> bool:
         """Whether fetches from a broker ask for the partition now."""
         return self._contact is not None
+
+    def overdue_ms(self, now: int) -> int:
+        """Return how late the response to the fetch in flight is. The engine's own waits between fetches do not count."""
+        due_at = self._contact.due_at if self._contact is not None else 0
+        return max(now - due_at, 0) if due_at else 0
 
     def follow(self, contact: Contact) -> None:
         """Count responses of a broker from now on, because its next fetch asks for the partition."""

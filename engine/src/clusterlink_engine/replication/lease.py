@@ -62,16 +62,23 @@ class Lease:
         self._until = Moment(0.0, 0.0)
         self._doubted_at: float | None = None  # On the clock of `clock`. None if there is no doubt.
         self._settled = asyncio.Event()
+        self._is_revoked = False
 
     def extend(self, start: Moment, seconds: float) -> None:
         """Extend the lease to some seconds after `start`. `start` must be later than in the last call."""
-        self._until = Moment(start.running + seconds, start.wall + seconds)
-        self.confirm(start)
+        if not self._is_revoked:
+            self._until = Moment(start.running + seconds, start.wall + seconds)
+            self.confirm(start)
 
     def end(self) -> None:
         """End the lease."""
         self._until = Moment(0.0, 0.0)
         self._settled.set()
+
+    def revoke(self) -> None:
+        """End the lease for good. A response of the coordinator that is under way does not extend it."""
+        self._is_revoked = True
+        self.end()
 
     def is_valid(self) -> bool:
         """Return whether the lease is currently valid, as far as the clocks show."""

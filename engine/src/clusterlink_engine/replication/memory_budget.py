@@ -23,6 +23,9 @@ _PARTITION_SHARE = 0.25
 _BATCH_BYTES = 1024
 _MANY_BATCHES = 64
 
+ENCODER_THREADS = 2
+"""Jobs of the encoder that a process runs at the same time. Each takes about 11 MB of the budget."""
+
 
 class BufferUsage:
     """Memory that a partition or a broker holds. Shared frames count with their whole size.
@@ -50,7 +53,8 @@ class Budget:
     Attributes:
         limit: Maximum size of the frames in bytes.
         used: Size of the frames that are held now, in bytes.
-        turn: Lock for work that needs much more memory than its frame, such as encoding.
+        turn: Lock for work that needs much more memory than its frame, such as converting old formats.
+        encoders: Threads for jobs of the encoder. One of unusual size also needs `turn`.
         search_turn: Lock that allows only one search for deleted keys to read logs.
         frames: Pool of the buffers for received frames.
     """
@@ -61,8 +65,8 @@ class Budget:
         self.used = 0
         self._room = asyncio.Event()
         self._room.set()
-        # Work that needs much more memory than its frame runs one at a time.
         self.turn = asyncio.Lock()
+        self.encoders = asyncio.Semaphore(ENCODER_THREADS)
         self.search_turn = asyncio.Lock()
 
     @property

@@ -3,7 +3,6 @@
 from typing import Final
 
 from clusterlink_engine.core.batch_header import KNOWN_BITS, BatchHeader
-from clusterlink_engine.core.send_window import WINDOW
 from clusterlink_engine.wire.records.batch import CODEC_BITS
 
 MAX_BYTES: Final = 1_000_000
@@ -22,11 +21,8 @@ _CAUTIOUS_BYTES: Final = 64 * 1024
 # Seconds for which a refusal counts. Each retry can cost two refused batches.
 RETRY_SECONDS = 600.0
 
-# CPU seconds that a batch costs the engine and the brokers, whatever its size.
+# CPU seconds that a batch costs each replica, and its share of the engine's time, whatever its size.
 _BATCH_SECONDS: Final = 200e-6
-
-# So much of a round trip does not count as distance, because a busy machine can cause it.
-_NEARBY_SECONDS: Final = 0.003
 
 # CPU seconds of the encoder for an uncompressed byte, by codec, and what its Python form adds for a record.
 _BYTE_SECONDS: Final = (5e-9, 20e-9, 5e-9, 5e-9, 10e-9)
@@ -42,11 +38,13 @@ class Merging:
 
     Attributes:
         topic_bytes: `max.message.bytes` of the source topic. Set by the replicator.
+        replicas: Number of brokers that append each batch of the mirror. Set by the destination.
         expansion: Factor by which its batches last grew when they were decompressed. Set by the encoder.
     """
 
     def __init__(self, *, is_wanted: bool, is_compiled: bool = True) -> None:
         self.topic_bytes = MAX_BYTES
+        self.replicas = 1
         self.expansion = _USUAL_EXPANSION
         self._is_wanted = is_wanted
         self._record_seconds = 0.0 if is_compiled else _PYTHON_RECORD_SECONDS
@@ -65,8 +63,8 @@ class Merging:
         """Return the expected size of a batch without compression."""
         return int(batch.size * self.expansion) if batch.attributes & CODEC_BITS else batch.size
 
-    def is_worthwhile(self, batch: BatchHeader, round_trip: float, now: float) -> bool:
-        """Return whether encoding a batch of a backlog takes less time than writing it on its own."""
+    def is_worthwhile(self, batch: BatchHeader, now: float) -> bool:
+        """Return whether encoding a batch of a backlog takes less CPU time than writing it on its own."""
         size = min(self.plain_bytes(batch), int(batch.size * _MAX_EXPANSION))
         if (
             batch.attributes & ~KNOWN_BITS
@@ -75,7 +73,7 @@ class Merging:
         ):
             return False
         seconds = size * _BYTE_SECONDS[batch.attributes & CODEC_BITS] + batch.records * self._record_seconds
-        return seconds < _BATCH_SECONDS + max(round_trip - _NEARBY_SECONDS, 0.0) / WINDOW
+        return seconds < _BATCH_SECONDS * self.replicas
 
     def reduce(self, size: int, now: float) -> None:
         """Merge less or nothing for RETRY_SECONDS, because a merged batch of this size has failed."""

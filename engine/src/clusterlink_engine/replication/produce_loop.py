@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from time import monotonic
 
-from clusterlink_engine.core.send_window import WINDOW
+from clusterlink_engine.core.request_window import RequestWindow
 from clusterlink_engine.replication.broker_writer import BrokerWriter, Sent
 from clusterlink_engine.replication.clients_first import ClientsFirst
 from clusterlink_engine.replication.cursor import Cursor
@@ -38,7 +38,11 @@ _FILLER_WEIGHT = 8
 
 
 class ProduceLoop(BrokerWriter):
-    """Produce loop of one connection. `sink_cursors` always has all cursors of its sink."""
+    """Produce loop of one connection. `sink_cursors` always has all cursors of its sink.
+
+    Attributes:
+        bytes_in_flight: Size of the batches that wait for their response.
+    """
 
     def __init__(
         self,
@@ -49,11 +53,15 @@ class ProduceLoop(BrokerWriter):
         sink_cursors: Iterable[Cursor],
         clients: ClientsFirst,
         quota: Quota,
+        round_trip: Callable[[], float],
     ) -> None:
         super().__init__(cluster, node, timeout, on_moved)
+        self.bytes_in_flight = 0
         self._sink_cursors = sink_cursors
         self._clients = clients
         self._quota = quota
+        self._round_trip = round_trip
+        self._window = RequestWindow()
         self._responded_at = self._paced_until = 0.0
 
     def _possible_cursors(self) -> Iterable[Cursor]:
@@ -70,8 +78,9 @@ class ProduceLoop(BrokerWriter):
         return len(self._ready) + (self._connection.pending if self._connection is not None else 0)
 
     def _may_send(self, connection: Connection) -> bool:
-        window = 1 if self._quota.is_tight else WINDOW
-        return connection.pending < window and (not self._paced_until or self._paced_until <= monotonic())
+        now = monotonic()
+        window = 1 if self._quota.is_tight else self._window.size(now)
+        return connection.pending < window and self._paced_until <= now
 
     def _send(self, connection: Connection) -> None:
         """Send one large produce request, or as many small ones as the window allows."""
@@ -109,6 +118,7 @@ class ProduceLoop(BrokerWriter):
         future = connection.send(
             produce.API_KEY, version, body, flexible=True, most=_MAX_RESPONSE_BYTES, timeout=timeout, flush=False
         )
+        self.bytes_in_flight += size
         future.add_done_callback(partial(self._responded, connection, version, sent, size, monotonic()))
         for cursor, _ in sent:
             cursor.write.offer()
@@ -134,6 +144,7 @@ class ProduceLoop(BrokerWriter):
         future: "asyncio.Future[memoryview]",
     ) -> None:
         """Pass the results in a response to the cursors."""
+        self.bytes_in_flight -= size
         self._wake_if_needed()
         if future.cancelled() or future.exception() is not None:
             self._lose(sent)
@@ -157,6 +168,10 @@ class ProduceLoop(BrokerWriter):
         previous_at, self._responded_at = self._responded_at, monotonic()
         if sent_at >= self._paused_until:  # A delay by a quota says nothing about the load.
             self._clients.responded(sent_at, previous_at, self._responded_at, size)
+        if throttle_ms > 0 or any(response.error for response in partitions):
+            self._window.reset()
+        else:
+            self._window.acknowledged(self._responded_at, self._round_trip())
         missing = [(cursor, generation) for cursor, generation, response in matched if response is None]
         if missing:
             log.warning(

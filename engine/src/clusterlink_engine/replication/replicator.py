@@ -12,7 +12,7 @@ from clusterlink_engine.model.applications import purge_delay_ms
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic, PartitionProgress, Phase
 from clusterlink_engine.model.numbers import whole_number
-from clusterlink_engine.model.properties import CHAINED_WRITES, value_of
+from clusterlink_engine.model.properties import CHAINED_WRITES, CLIENT_RACK, value_of
 from clusterlink_engine.model.setting_limits import MAX_BYTES
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.replication import merging
@@ -21,6 +21,8 @@ from clusterlink_engine.replication.deleted_keys import DeletedKeys
 from clusterlink_engine.replication.destination import Destination
 from clusterlink_engine.replication.encoder import Encoder
 from clusterlink_engine.replication.fetch_sizes import FetchLimits
+from clusterlink_engine.replication.follower_source import FollowerSource
+from clusterlink_engine.replication.followers import Followers
 from clusterlink_engine.replication.lease import WriteGrant
 from clusterlink_engine.replication.memory_budget import Budget
 from clusterlink_engine.replication.metadata import FormerLeaders, MetadataWatch
@@ -46,7 +48,7 @@ _AWAITED_LOOPS = 8
 
 
 class Replicator:
-    """Owner of the cursors. It assigns each cursor to the fetch loop of its leader.
+    """Owner of the cursors. It assigns each cursor to the fetch loop of its leader, or of a follower in its rack.
 
     Attributes:
         cluster: Source cluster.
@@ -69,6 +71,7 @@ class Replicator:
         watcher: Watcher[Cursor],
         splitter: Splitter,
         merges: bool,
+        rack: str = "",
     ) -> None:
         """Create the replication of a link.
 
@@ -87,6 +90,7 @@ class Replicator:
             watcher: Callbacks of the cursors.
             splitter: Function that splits fetched records into batches.
             merges: Whether to merge small batches.
+            rack: Rack of this process, which replaces that of the link. Empty if it is unknown.
         """
         self.cluster = cluster
         max_age = value_of(link.config, "metadata.max.age.ms") / 1000
@@ -124,6 +128,9 @@ class Replicator:
             PerBroker[Source](tasks, f"fetching from {cluster.side} broker") for _ in range(1 + _AWAITED_LOOPS)
         ]
         self._former = FormerLeaders(self.watch)
+        self._rack = rack or link.config.get(CLIENT_RACK, "")
+        self._followers = Followers(self._rack, self.watch, self._all, self._assign)
+        self._follower_sources = PerBroker[Source](tasks, f"fetching from {cluster.side} follower")
 
     @property
     def destination_watch(self) -> MetadataWatch:
@@ -135,6 +142,8 @@ class Replicator:
         self._tasks.start("encoding batches", self._encoder.run())
         self._tasks.start(f"reading metadata of the {self.cluster.side} cluster", self.watch.run())
         self._tasks.start("checking idle partitions", SecondOpinion(self.watch, self._all).run())
+        if self._rack:
+            self._tasks.start("choosing followers", self._followers.run())
 
     def cursors(self, topic: str) -> list[Cursor]:
         """Return this process's cursors of a mirror topic, including those that are being retired."""
@@ -184,14 +193,19 @@ class Replicator:
         follows = mirror.follows_log_start
         for cursor in self.cursors(mirror.name):
             cursor.retain(by_itself=not follows)
+            cursor.fetch.is_final = mirror.phase is Phase.PROMOTING
+            if cursor.fetch.is_final and cursor.fetch.follower is not None:
+                self._move(cursor, cursor.fetch.leader)  # A follower has each record up to half a second later.
             cursor.write.merging.topic_bytes = max(whole_number(mirror.desired.get(MAX_BYTES), merging.MAX_BYTES), 0)
 
     def set_awaited(self, topic: str, *, is_awaited: bool) -> None:
         """Set whether clients wait for the records of a mirror topic."""
         for cursor in self.cursors(topic):
+            if cursor.fetch.is_awaited == is_awaited:
+                continue  # A move would take it away from its follower.
             cursor.fetch.is_awaited = is_awaited
             if cursor.fetch.source is not None:
-                self._move(cursor, cursor.fetch.source.node)
+                self._move(cursor, cursor.fetch.leader)
 
     def _core(self, mirror: MirrorTopic, index: int, grant: WriteGrant) -> Partition:
         progress = self._progress(mirror.name, mirror.topic_id, index)
@@ -308,7 +322,7 @@ class Replicator:
             self._assigned_by = None
             self._former.ask_another()
         in_use = {cursor.fetch.source.node for cursor in left_alone if cursor.fetch.source is not None}
-        for loops in self._sources:
+        for loops in (*self._sources, self._follower_sources):
             loops.end_others(metadata.brokers.keys() | in_use)
         self._on_metadata(metadata)
 
@@ -319,7 +333,10 @@ class Replicator:
 
     def _place(self, cursor: Cursor, metadata: Metadata) -> None:
         # Fetch before version 13 uses topic names, so a re-created topic could be fetched instead of the old one.
-        self._move(cursor, metadata.leader_of(cursor.source_topic, cursor.source_topic_id, cursor.index))
+        leader = metadata.leader_of(cursor.source_topic, cursor.source_topic_id, cursor.index)
+        read = cursor.fetch.follower
+        if read is None or read.leader != leader or read.node != self._followers.choice(cursor, metadata):
+            self._move(cursor, leader)
         cursor.lookup.at_source |= cursor.source_topic in metadata.topics
         cursor.lookup.is_denied = metadata.denies(cursor.source_topic, cursor.source_topic_id, cursor.index)
 
@@ -328,7 +345,17 @@ class Replicator:
             self._move(cursor, -1)
 
     def _move(self, cursor: Cursor, leader: int) -> None:
-        source = self._source(cursor, leader) if leader >= 0 else None
+        """Fetch a partition from its leader, or not at all for -1."""
+        cursor.fetch.follower = None
+        self._assign(cursor, leader)
+
+    def _assign(self, cursor: Cursor, node: int) -> None:
+        if node < 0:
+            source = None
+        elif cursor.fetch.follower is None:
+            source = self._source(cursor, node)
+        else:
+            source = self._follower_source(node)
         if cursor.fetch.source is not source:
             if cursor.fetch.source is not None:
                 cursor.fetch.source.remove(cursor)
@@ -350,3 +377,18 @@ class Replicator:
 
         number = 1 + (crc32(cursor.topic.encode()) + cursor.index) % _AWAITED_LOOPS if cursor.fetch.is_awaited else 0
         return self._sources[number].get(node, make)
+
+    def _follower_source(self, node: int) -> Source:
+        def make() -> Source:
+            return FollowerSource(
+                self.cluster,
+                node,
+                self._budget,
+                self._throttle,
+                self._limits,
+                self.watch.refresh_soon,
+                rack=self._rack,
+                give_back=self._followers.give_back,
+            )
+
+        return self._follower_sources.get(node, make)

@@ -3,7 +3,7 @@
 This module does not import the cursor, so there is no import cycle. The type variable `C` stands for it.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Generic, Protocol, TypeVar
 
 from clusterlink_engine.core.batch_header import FailureReason
@@ -11,6 +11,7 @@ from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.replication.clients_first import ClientsFirst
 from clusterlink_engine.replication.memory_budget import BufferUsage
 from clusterlink_engine.replication.throttle import Quota
+from clusterlink_engine.wire.records.batch import Batch
 
 C = TypeVar("C")
 Served = TypeVar("Served", contravariant=True)
@@ -24,6 +25,9 @@ class FetchLoop(Protocol[Served]):
 
     def changed(self, cursor: Served) -> None:
         """Re-evaluate this cursor before the next fetch, because its offset or eligibility may have changed."""
+
+    def accepts(self, cursor: Served, batches: Sequence[Batch]) -> bool:
+        """Return whether the cursor may copy these batches of a response."""
 
     def renew(self, cursor: Served) -> None:
         """Make the source report the log start and high watermark again. It reports them only when they change."""
@@ -51,6 +55,10 @@ class BatchWriter(Writer[Served], Protocol[Served]):
     clients: ClientsFirst
     quota: Quota
     on_moved: Callable[[], None]
+
+    @property
+    def bytes_in_flight(self) -> int:
+        """Size of the batches that wait for their response."""
 
 
 class LogReader(Protocol[Served]):

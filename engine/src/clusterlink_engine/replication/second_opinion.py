@@ -38,7 +38,7 @@ class SecondOpinion:
             by_leader: dict[int, list[Cursor]] = {}
             for cursor in self._cursors():
                 if cursor.fetch.source is not None and cursor.fetch.lag.is_followed and not cursor.write.queue:
-                    by_leader.setdefault(cursor.fetch.source.node, []).append(cursor)
+                    by_leader.setdefault(cursor.fetch.leader, []).append(cursor)
             if by_leader:
                 ends = (self._read_ends(node, cursors) for node, cursors in by_leader.items())
                 await asyncio.gather(self._compare_leaders(turn), *ends)

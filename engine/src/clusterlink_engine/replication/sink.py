@@ -48,6 +48,7 @@ class Sink:
         connections: int = 1,
         is_own: Callable[[str], bool] = lambda _: True,
         seed_connections: int = 1,
+        round_trip: Callable[[], float] = lambda: 0.0,
     ) -> None:
         """Create the sink. `run` opens each connection when it is first needed.
 
@@ -59,6 +60,7 @@ class Sink:
             connections: Maximum number of connections, at least 1.
             is_own: Function that returns whether the engine itself writes to a topic.
             seed_connections: Maximum number of further connections for fillers, at least 1.
+            round_trip: Function that returns the round trip of the network to the broker, in seconds.
         """
         self.node = node
         self.on_moved = on_moved
@@ -67,7 +69,9 @@ class Sink:
         self.quota = Quota()
         self._routes: dict[Cursor, _Route] = {}
         self._added = 0
-        make = partial(ProduceLoop, cluster, node, timeout, on_moved, self._routes, self.clients, self.quota)
+        make = partial(
+            ProduceLoop, cluster, node, timeout, on_moved, self._routes, self.clients, self.quota, round_trip
+        )
         self._loops: list[ProduceLoop] = [make() for _ in range(connections)]
         self._seed_loops: list[ProduceLoop] = [make() for _ in range(seed_connections)]
 
@@ -75,6 +79,11 @@ class Sink:
     def paused_seconds(self) -> float:
         """Seconds that writes were throttled by quotas of the broker, summed over the connections."""
         return sum((loop.paused_seconds for loop in self._loops + self._seed_loops), 0.0)
+
+    @property
+    def bytes_in_flight(self) -> int:
+        """Size of the batches that wait for their response, on all connections for records."""
+        return sum(loop.bytes_in_flight for loop in self._loops)
 
     async def run(self) -> None:
         """Write until the task is cancelled. Back off and reconnect after errors."""

@@ -1,4 +1,4 @@
-"""Fetch from one broker of the source cluster, for some cursors whose partitions it leads.
+"""Fetch from one broker of the source cluster, for some of the cursors.
 
 One request is in flight at a time. The next one is sent while the records of the last response are
 written to the mirrors.
@@ -6,7 +6,7 @@ written to the mirrors.
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from time import monotonic, time_ns
 from typing import NamedTuple
@@ -112,6 +112,7 @@ class Source:
         self.node = node
         self.quota = Quota()
         self._is_awaited = is_awaited
+        self._rack = ""  # A leader that gets one would refer to a follower instead of returning records.
         self._throttle = throttle
         self._limits = limits
         self._sizes = FetchSizes(limits, cluster.timeout)
@@ -180,6 +181,10 @@ class Source:
         self._session.renew(self._partition(cursor).key(self._version))
         self.changed(cursor)
 
+    def accepts(self, cursor: Cursor, batches: Sequence[batch.Batch]) -> bool:  # noqa: ARG002 - for FollowerSource
+        """Return whether the cursor may copy these batches of a response. Those of a leader it always may."""
+        return True
+
     async def run(self) -> None:
         """Fetch until the task is cancelled. Back off and reconnect after errors."""
         while True:
@@ -190,19 +195,22 @@ class Source:
             try:
                 await self._use_connection()
             except KafkaError as error:
-                log.warning("cannot fetch from broker %d of the %s cluster: %s", self.node, self._cluster.side, error)
-                self._backoff.failed(error)
-                self._on_moved()
-                if isinstance(error, ClusterTimeoutError):
-                    self._sizes.shrink()
-                self._faults += 1
-                if self._faults > 1:  # Each restart of a broker causes one error.
-                    for cursor in self._cursors.values():
-                        cursor.fetch.retry.error = _code_of(error)
+                self._connection_failed(error)
             if not self._cursors:  # They have other leaders now, or are not mirrored any more.
                 self._backoff.reset()
             else:
                 await self._backoff.wait()
+
+    def _connection_failed(self, error: KafkaError) -> None:
+        log.warning("cannot fetch from broker %d of the %s cluster: %s", self.node, self._cluster.side, error)
+        self._backoff.failed(error)
+        self._on_moved()
+        if isinstance(error, ClusterTimeoutError):
+            self._sizes.shrink()
+        self._faults += 1
+        if self._faults > 1:  # Each restart of a broker causes one error.
+            for cursor in self._cursors.values():
+                cursor.fetch.retry.error = _code_of(error)
 
     async def _use_connection(self) -> None:
         connection = await self._cluster.open(self.node, self._budget.frames)
@@ -332,12 +340,15 @@ class Source:
             max_bytes=max_bytes,
             session=request.session,
             forgotten=request.forgotten,
+            rack=self._rack,
         )
         asked_at = monotonic()
         self._contact.asked_at = time_ns() // 1_000_000
+        self._contact.due_at = self._contact.asked_at + max_wait_ms
         most = fetch.largest_response(max_bytes)
         flexible = self._version >= fetch.FLEXIBLE
         view = await connection.send(fetch.API_KEY, self._version, [body], flexible=flexible, most=most)
+        self._contact.due_at = 0
         response = await self._decoded(connection, view, max_bytes)
         came_at = monotonic()
         self._needs_confirmation = came_at - asked_at > _CONFIRM_SECONDS
@@ -364,7 +375,9 @@ class Source:
                 has_moved = False
             else:
                 session.responded(response.session_id)
-                has_moved = await self._process_response(response, frame, min(delay, max_wait_ms / 1000))
+                has_moved = await self._process_response(
+                    self._screened(response), frame, min(delay, max_wait_ms / 1000)
+                )
                 # Afterwards, because a partition with an error has not been heard.
                 if _confirms_the_rest(request, response):
                     self._contact.responded()
@@ -418,6 +431,10 @@ class Source:
             return await asyncio.to_thread(decode) if is_long else decode()
         except Exception as error:
             raise connection.violated(f"sent an undecodable Fetch response ({error})") from error
+
+    def _screened(self, response: fetch.FetchResponse) -> fetch.FetchResponse:
+        """Return what the cursors may see of a response. For a leader, that is all of it."""
+        return response
 
     async def _unproven(self, response: fetch.FetchResponse, waited: float) -> set[Cursor]:
         """Return the cursors whose part of a response may come from another log than the mirrored one."""

@@ -6,7 +6,6 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from clusterlink_engine.core.copy_plan import Filler, Gap, Tombstones
-from clusterlink_engine.core.send_window import WINDOW
 from clusterlink_engine.replication.memory_budget import Part
 from clusterlink_engine.wire.records import record
 from clusterlink_engine.wire.records.batch import Batch
@@ -20,11 +19,14 @@ _SMALL_BATCH_BYTES = 16 * 1024
 # Stages of a batch. They are plain numbers, because compiled code compares them for each batch.
 READY: Final = 0
 MERGED: Final = 1  # Ready too, but the source's own batches may be accepted if it is refused.
-MERGEABLE: Final = 2  # It is sent unchanged, unless the encoder takes it first.
+MERGEABLE: Final = 2  # It is sent unchanged, unless it is part of a backlog.
 UNENCODED: Final = 3  # It cannot be sent.
 
 # Most batches before the gap of a segment. A longer run takes few round trips anyway.
 _SEGMENT_BATCHES: Final = 16
+
+# The encoder works only on so many items at the front. The others wait in their compact form.
+_ENCODED_AHEAD: Final = 5
 
 _UNCLAIMED: Final = -1
 
@@ -111,6 +113,12 @@ class WriteQueue:
         return None
 
     @property
+    def is_next_mergeable(self) -> bool:
+        """Whether the next item is a batch that is worth merging."""
+        piece = self._waiting[0] if self._waiting else None
+        return isinstance(piece, Waiting) and piece.stage == MERGEABLE
+
+    @property
     def next_gap_end(self) -> int | None:
         """Offset after the next gap. None if the queue is empty, or something else is next."""
         piece = self._waiting[0] if self._waiting else None
@@ -168,7 +176,7 @@ class WriteQueue:
     def next_to_encode(self, *, has_backlog: bool) -> int:
         """Return the place of a batch for the encoder among the items that are sent next, or -1."""
         if self._claimed == _UNCLAIMED:
-            for index in range(self._passed, min(len(self._waiting), WINDOW)):
+            for index in range(self._passed, min(len(self._waiting), _ENCODED_AHEAD)):
                 piece = self._waiting[index]
                 if not isinstance(piece, Waiting) or not piece.is_for_encoder:
                     self._passed += index == self._passed

@@ -9,7 +9,7 @@ from clusterlink_engine.base.retries import Backoff
 from clusterlink_engine.core.copy_plan import Gap
 from clusterlink_engine.core.events import AppendError, LogState
 from clusterlink_engine.core.partition import Partition
-from clusterlink_engine.core.send_window import WINDOW
+from clusterlink_engine.core.request_window import MIN_IN_FLIGHT
 from clusterlink_engine.replication.cursor_parts import Written
 from clusterlink_engine.replication.disk_guard import DiskGuard
 from clusterlink_engine.replication.lease import WriteGrant
@@ -96,8 +96,14 @@ class WriteState(Generic[C]):
         return self.sink.seed_usage if self._core.writes_fillers else self.sink.usage
 
     def has_read_ahead(self, size: int) -> bool:
-        """Return whether several responses wait to be written or acknowledged, and take at least `size` bytes."""
-        return self._usage.frames > 1 and self._usage.bytes >= size
+        """Return whether several responses are not acknowledged, and at least `size` bytes of them are not sent yet.
+
+        Partitions share their frames, so what any of them has sent to the broker counts. That is too much if they have
+        other source brokers. Then only the share of the budget limits the partition.
+        """
+        if self._usage.frames <= 1 or self._usage.bytes < size:
+            return False
+        return self.sink is None or self._usage.bytes - self.sink.bytes_in_flight >= size
 
     def has_room(self, budget: Budget) -> bool:
         """Return whether there is enough memory to fetch more records for this partition."""
@@ -124,6 +130,11 @@ class WriteState(Generic[C]):
         return sum(each.batch.header.size for each in self._in_flight)
 
     @property
+    def runs_dry(self) -> bool:
+        """Whether the broker has nothing of this partition to append after its next response."""
+        return self._core.is_idle or len(self._in_flight) == 1
+
+    @property
     def waits_for_disk(self) -> bool:
         """Whether it has something to write, and a disk with one of its replicas is nearly full."""
         return self.disks is not None and self.disks.is_full((self._topic, self._index)) and bool(self.queue)
@@ -132,12 +143,29 @@ class WriteState(Generic[C]):
     def _has_batch_to_send(self) -> bool:
         """Whether a batch may be sent if the write lease is valid. The sink checks the lease when it sends."""
         end = self.queue.next_batch_end
-        return end is not None and not self.is_stopping and self.chain is None and self._core.may_send(end)
+        if end is None or self.is_stopping or self._is_lent_to_chain:
+            return False
+        return self._core.may_send(end) and not self._waits_for_merge
+
+    @property
+    def _is_lent_to_chain(self) -> bool:
+        """Whether only a chain may write, also between two of its segments."""
+        return self.chain is not None
+
+    @property
+    def _has_backlog(self) -> bool:
+        """Whether more batches wait than live traffic explains. The few of live traffic are not delayed for a merge."""
+        return len(self.queue) > MIN_IN_FLIGHT
+
+    @property
+    def _waits_for_merge(self) -> bool:
+        """Whether the next batch is left to the encoder. Sending it would cost the brokers more than it saves here."""
+        return self.encoder is not None and self.queue.is_next_mergeable and self._has_backlog
 
     @property
     def may_fill(self) -> bool:
         """Whether `next_gap` can return a gap."""
-        is_next = self.queue.next_gap_end is not None and not self.is_stopping and self.chain is None
+        is_next = self.queue.next_gap_end is not None and not self.is_stopping and not self._is_lent_to_chain
         return is_next and self._core.may_fill(self._core.next_offset + 1) and self.grant.is_valid()
 
     @property
@@ -166,8 +194,8 @@ class WriteState(Generic[C]):
 
     @property
     def next_to_encode(self) -> int:
-        """Place in the queue at which the encoder has work, or -1. It merges only if more waits than can be in flight."""
-        return self.queue.next_to_encode(has_backlog=len(self.queue) + len(self._in_flight) > WINDOW)
+        """Place in the queue at which the encoder has work, or -1. It merges only a backlog."""
+        return self.queue.next_to_encode(has_backlog=self._has_backlog)
 
     @property
     def awaits_encoder(self) -> bool:
@@ -178,6 +206,10 @@ class WriteState(Generic[C]):
         """Notify the loops that have work for this partition."""
         if self.encoder is not None and self.next_to_encode >= 0:
             self.encoder.ready(self._cursor)
+        self.offer_to_writers()
+
+    def offer_to_writers(self) -> None:
+        """Notify the loop that can write the next item, if there is one."""
         if self.chain is not None:
             self.chain.ready(self._cursor)
         elif self.sink is not None and self._has_batch_to_send:
@@ -255,10 +287,10 @@ class WriteState(Generic[C]):
         A refused merged batch does not count as refused, because the batches of the source may still be accepted.
         """
         name, meaning, now = self._core.name, append_error(code), monotonic()
-        log.info("%s: the broker refused a batch: %s", name, detail)
         self.failed(code, f"Produce to {name} ends with {detail}.")
         if self._core.log_state is not LogState.COPYING:
             return meaning  # An earlier batch caused the refusal.
+        log.info("%s: the broker refused a batch: %s", name, detail)
         if meaning is AppendError.REFUSED and sent.stage == MERGED:
             self.merging.reduce(sent.batch.header.size, now)
             effect = "reduced" if self.merging.max_bytes(now) else "paused"

@@ -10,7 +10,7 @@ from math import inf
 from clusterlink_engine.admin.topic_admin import TopicAdmin
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.base.aio import Tasks
-from clusterlink_engine.base.errors import KafkaError, Side, WrongClusterError
+from clusterlink_engine.base.errors import ClusterUnavailableError, KafkaError, Side, WrongClusterError
 from clusterlink_engine.model.acls import Acl
 from clusterlink_engine.model.links import Direction, Link, LinkMode, RemoteCluster
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Phase
@@ -47,6 +47,8 @@ from clusterlink_engine.sync.topic_configs import TopicConfigSyncTask
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.records.splitting import Splitter
 from clusterlink_proto.operations.table import Verb
+
+_NO_CONTACT = "The engine has not reached the remote cluster yet. Run `clusterlink connect` at its site."
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,6 +90,11 @@ def is_mirrored(view: View, direction: Direction, topic: str) -> bool:
     """Return whether a link of this direction writes to a topic, so that other clients do not."""
     mirror = view.mirrors.get(topic)
     return mirror is not None and mirror.direction is direction and mirror.phase is not Phase.STOPPED
+
+
+def _essentials(link: Link) -> tuple[object, ...]:
+    """Return what a runtime reads of its link only once."""
+    return link.link_id, link.mode, link.remote, link.has_made_contact, without_live(link.config)
 
 
 class LinkRuntime:
@@ -164,6 +171,13 @@ class LinkRuntime:
                 AutoCreateOutbound(local.end.cluster, local.end.admin, self._now, view, outward, listeners.leader.store)
             )
         self._directions: set[Direction] = set()  # Those in which topics were mirrored at the last `lead`.
+        if not link.has_made_contact:
+            self.refuse(ClusterUnavailableError(_NO_CONTACT, side=Side.REMOTE))
+
+    def refuse(self, error: KafkaError) -> None:
+        """Let every use of the remote cluster fail, because it has not passed the checks of a new link."""
+        self._remote.cluster.refusal = error
+        self.error = error
 
     def _return_flow(self) -> ReplicationFlow:
         producers, link_id = self._local.gaps.producers, self._link.link_id
@@ -218,6 +232,7 @@ class LinkRuntime:
             forget=listeners.leader.forget_groups,
             failed_over_within=partial(self._failed_over, direction),
             is_moving=self._is_moving,
+            is_mirror=lambda topic: is_mirrored(self._view(), Direction.REMOTE_TO_LOCAL, topic),
         )
         return ReplicationFlow(
             direction,
@@ -237,6 +252,7 @@ class LinkRuntime:
                 watcher=listeners.watcher,
                 splitter=self._local.splitter,
                 merges=self._local.settings.merge_batches == "auto",
+                rack=self._local.settings.rack,
             ),
             config_sync=TopicConfigSyncTask(source.admin, destination.admin, self._now, access),
             offset_sync=ConsumerOffsetSyncTask(
@@ -261,13 +277,7 @@ class LinkRuntime:
 
     def is_outdated(self, link: Link) -> bool:
         """Return whether a link has changed so much that it needs a new runtime."""
-        was = self._link
-        return (link.link_id, link.mode, link.remote, without_live(link.config)) != (
-            was.link_id,
-            was.mode,
-            was.remote,
-            without_live(was.config),
-        )
+        return _essentials(link) != _essentials(self._link)
 
     @property
     def written_paused_seconds(self) -> float:

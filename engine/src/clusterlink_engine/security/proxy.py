@@ -1,6 +1,7 @@
 """Proxy through which a link reaches its remote cluster."""
 
 import re
+from collections.abc import Callable
 from typing import Self
 
 from pydantic import Field, field_validator, model_validator
@@ -17,6 +18,7 @@ HUB_USER = "connector-"
 """Beginning of the user names at the hub of inbound links."""
 
 _hub: dict[str, str] = {}
+_told_of_clusters: list[Callable[[int, bool], bool]] = []
 _NO_HUB = "http://127.0.0.1:1"  # It is never dialled.
 
 
@@ -86,9 +88,15 @@ def use_no_hub() -> None:
     _hub.update(url=_NO_HUB, password=_NO_HUB)
 
 
-def use_hub(port: int, password: str) -> None:
-    """Register the hub of this process."""
+def use_hub(port: int, password: str, saw_cluster: Callable[[int, bool], bool]) -> None:
+    """Register the hub of this process. See `saw_cluster` for the function."""
+    _told_of_clusters[:] = [saw_cluster]
     _hub.update(url=f"http://127.0.0.1:{port}", password=password)
+
+
+def saw_cluster(local_port: int, *, is_expected: bool) -> bool:
+    """Tell the hub which cluster a connection through it has reached. Return whether it has another connector."""
+    return any(tell(local_port, is_expected) for tell in _told_of_clusters)
 
 
 def to_connectors(token_sha256: str) -> Proxy | None:

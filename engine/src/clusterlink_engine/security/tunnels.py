@@ -21,7 +21,7 @@ _OF_HUB: Mapping[object, str] = {
     HTTPStatus.TOO_MANY_REQUESTS: "has too many connections",
     HTTPStatus.BAD_GATEWAY: "cannot reach it",
 }
-_NO_CONNECTOR = "is not connected; start it at the source, because the link is INBOUND"
+_NO_CONNECTOR = "is not connected, or shows another token; start it at the source, because the link is INBOUND"
 
 
 class TunnelError(OSError):

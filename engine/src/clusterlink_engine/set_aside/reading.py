@@ -1,6 +1,7 @@
 """Read the records of a topic that may be their last copy: all of them, or enough to count them."""
 
 import asyncio
+from collections import deque
 from collections.abc import AsyncGenerator, Mapping
 from contextlib import aclosing
 from types import MappingProxyType
@@ -19,12 +20,17 @@ from clusterlink_engine.runtime.flow import ClusterHandle
 from clusterlink_engine.wire.metadata import TopicInfo
 from clusterlink_engine.wire.protocol import fetch
 from clusterlink_engine.wire.records.batch import Batch, TornBatchError
+from clusterlink_engine.wire.records.contents import Record, records_of
 
 # A tally reads so much of each span, and extrapolates the rest.
 _SAMPLE_BYTES = 1024 * 1024
 
 # What the engine's headers add to a record after compression.
 _HEADER_BYTES = 8
+
+# A small response can be gigabytes without compression, so it is decoded in slices of about this size.
+_DECODED_BYTES = 4 * 1024 * 1024
+_OBJECT_BYTES = 100
 
 # Spans that are counted at the same time. Each holds one response.
 _AT_ONCE = 100
@@ -83,6 +89,41 @@ async def portions(log: TopicLog, index: int, span: Span, stable_end: int) -> As
         if offset < end:  # Silence is no evidence that a log has no records. Tiered storage can be slow.
             text = f"{topic.name}-{index} has returned no records from offset {offset} on."
             raise ClusterTimeoutError(text, side=cluster.side)
+
+
+async def records_in(
+    log: TopicLog, index: int, span: Span, stable_end: int
+) -> AsyncGenerator[tuple[list[Record], int], None]:
+    """Yield the decoded records of `portions`, each time with the offset up to which it has read."""
+
+    def decode_some(batches: deque[Batch]) -> tuple[list[Record], int]:
+        records: list[Record] = []
+        size = reached = 0
+        while batches and size < _DECODED_BYTES:
+            batch = batches.popleft()
+            reached = batch.header.last_offset + 1
+            for record in (each for each in records_of(batch) if span[0] <= each.offset < span[1]):
+                records.append(record)
+                size += _size_of(record)
+        return records, reached
+
+    async with aclosing(portions(log, index, span, stable_end)) as found:
+        async for portion in found:
+            batches = deque(portion.batches)
+            while True:
+                try:
+                    records, reached = await asyncio.to_thread(decode_some, batches)
+                except TornBatchError as error:
+                    raise torn(log, index, error) from error
+                yield records, reached if batches else portion.until
+                if not batches:
+                    break
+
+
+def _size_of(record: Record) -> int:
+    """Return roughly how much memory a record takes."""
+    fields = (record.key, record.value, *(value for _, value in record.headers))
+    return sum(_OBJECT_BYTES + len(field or b"") for field in fields)
 
 
 def torn(log: TopicLog, index: int, error: TornBatchError) -> ProtocolViolationError:

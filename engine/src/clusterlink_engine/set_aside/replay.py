@@ -3,47 +3,67 @@
 A page has its own producer id, which is stored with the log ends before its first write. Its records have fixed sequence
 numbers, so the broker refuses one that it has, also from a former engine leader that was frozen. Brokers forget producers
 after a day, so an attempt that continues a page first reads what the log has got since these ends.
+
+`compacted` has the rules for a compacted topic.
 """
 
 import asyncio
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Container, Iterable, Sequence
 from contextlib import aclosing
+from typing import NamedTuple
 
 from clusterlink_engine.admin.log_writer import LogWriter
 from clusterlink_engine.admin.own_producer import ProducerState, init_producer_id, producer_states
-from clusterlink_engine.base.aio import both
+from clusterlink_engine.base.aio import both, now_ms
 from clusterlink_engine.model import spans
-from clusterlink_engine.model.record_sets import LostRecords, PageAttempt, RecordSet
-from clusterlink_engine.model.spans import Spans
-from clusterlink_engine.set_aside.encoding import UNDECIDED
+from clusterlink_engine.model.record_sets import Landing, LostRecords, PageAttempt, RecordSet
+from clusterlink_engine.set_aside.appending import OLD_OFFSET, append, fingerprint, offset_in
+from clusterlink_engine.set_aside.compacted import ByPartition, NewestValues, let_producers_win
+from clusterlink_engine.set_aside.encoding import UNDECIDED, as_written, is_transactional
 from clusterlink_engine.set_aside.reading import TopicLog, portions
 from clusterlink_engine.set_aside.sets import RecordSets
 from clusterlink_engine.state.store import StateStore
-from clusterlink_engine.wire.protocol.primitives import signed_varint
 from clusterlink_engine.wire.records.batch import Batch
-from clusterlink_engine.wire.records.compression import GZIP, NONE
 from clusterlink_engine.wire.records.contents import Record, records_of
-from clusterlink_engine.wire.records.record import Run
-
-OLD_OFFSET = "clusterlink.original.offset"
-"""Header that a replayed record gets after its own."""
-
-# The header of a batch, and the length and deltas of one more record.
-_OVERHEAD_BYTES = 128
-
-_MAX_BATCH_BYTES = 512 * 1024
 
 # Partitions that are written at the same time, each on its own connection.
 _AT_ONCE = 8
 
+# Producer id of an attempt whose records have no fixed sequence numbers.
+_ANY_PRODUCER = -1
+
+
+class Replay(NamedTuple):
+    """Replay of one set.
+
+    Attributes:
+        max_bytes: Size of the largest batch that the target accepts.
+        newest: Only for a compacted target. It has caught up just now.
+    """
+
+    set_name: str
+    target: TopicLog
+    max_bytes: int
+    skips_transactions: bool = False
+    newest: NewestValues | None = None
+
+
+class _Written(NamedTuple):
+    """Result of the writes of a page. Its records lie behind the log ends of `attempt`."""
+
+    attempt: PageAttempt | None = None
+    records: int = 0
+    doubtful: int = 0
+
 
 class PageWriter:
-    """Replay of the next page of one set. `max_bytes` is the size of the largest batch that the target accepts."""
+    """Replay of the next page of one set."""
 
-    def __init__(self, state: StateStore, sets: RecordSets, name: str, target: TopicLog, max_bytes: int) -> None:
-        self._state, self._sets, self._name, self._target = state, sets, name, target
-        self._max_bytes = min(max_bytes, _MAX_BATCH_BYTES) - _OVERHEAD_BYTES
-        self._slots = asyncio.Semaphore(_AT_ONCE)
+    def __init__(self, state: StateStore, sets: RecordSets, replay: Replay) -> None:
+        self._state = state
+        self._sets = sets
+        self._replay = replay
+        self._target = replay.target
 
     async def write(self) -> None:
         """Append the records of the page that the target lacks, and store that.
@@ -53,64 +73,96 @@ class PageWriter:
             NotFoundError: The set is gone.
             StateError: The progress was not stored. Repeat it.
         """
-        async with self._state.locked("set", self._sets.get(self._name).topic_id):
-            before = self._sets.get(self._name)
-            page, position = await self._sets.read(self._name, before.loss.position)
-            due = _due(page, self._missing(before))
-            if due:
-                await self._append_all(before.loss, due)
-            passed = spans.below({index: record.offset + 1 for index, record in page})
-            done = before.to_replay if position is None else spans.common(before.to_replay, passed)
-            await self._store(
-                replayed=spans.union(before.loss.replayed, done),
-                records=before.loss.records + sum(map(len, due.values())),
-                position=position or 0,
-                attempt=None,
-            )
+        name = self._replay.set_name
+        async with self._state.locked("set", self._sets.get(name).topic_id):
+            before = await self._of_this_kind()
+            skips_transactions = before.loss.skips_transactions
+            page, position = await self._sets.read(name, before.loss.position)
+            lost = _lacking(page, before, self._state.sets.values())
+            if self._replay.newest is not None:
+                written = await self._append_newest(before.loss, lost, self._replay.newest)
+            else:
+                written = await self._append_once(before.loss, lost)
+            done = before.due(skips_transactions=skips_transactions)
+            if position is not None:
+                done = spans.common(done, spans.below({index: record.offset + 1 for index, record in page}))
+            landing = await self._landing(written, done, skips_transactions=skips_transactions)
+            await self._store(lambda loss: loss.after_page(done, position or 0, landing, written.doubtful))
 
-    def _missing(self, record_set: RecordSet) -> Spans:
-        """Return the offsets to replay. A command that was interrupted may have put the same records into another set."""
-        others = (each.loss.replayed for each in self._sets.list() if each.topic_id == record_set.topic_id)
-        return spans.without(record_set.to_replay, *others)
+    async def _of_this_kind(self) -> RecordSet:
+        """Return the set. Rewind it if the last replay differed in whether it took transactions, unless a page is begun."""
+        loss = self._sets.get(self._replay.set_name).loss
+        if loss.attempt is None and loss.skips_transactions != self._replay.skips_transactions:
+            changes = {"skips_transactions": self._replay.skips_transactions, "position": 0}
+            await self._store(lambda stored: stored.model_copy(update=changes))
+        return self._sets.get(self._replay.set_name)
 
-    async def _append_all(self, loss: LostRecords, due: Mapping[int, Sequence[Record]]) -> None:
+    async def _append_once(self, loss: LostRecords, due: ByPartition) -> _Written:
+        if not due:
+            return _Written()
         site, topic, _ = self._target
         stable, ends = await both(site.topics.stable_ends(topic), site.topics.log_ends(topic))
         earlier = attempt = loss.attempt
-        if attempt is None or attempt.topic_id != topic.topic_id:
-            # After a reverse, the other topic has the writes of the earlier attempt at the same offsets.
-            known = earlier.log_ends if earlier else {}
-            since = {index: min(ends[index], known.get(index, ends[index])) for index in due}
-            producer_id = await init_producer_id(site.cluster)
-            attempt = PageAttempt(topic_id=topic.topic_id, producer_id=producer_id, log_ends=since)
-            await self._store(attempt=attempt)
+        if attempt is None or attempt.topic_id != topic.topic_id or attempt.producer_id == _ANY_PRODUCER:
+            since = {index: ends[index] for index in due}
+            attempt = await self._begin(earlier, await init_producer_id(site.cluster), since)
 
-        async def append(index: int) -> None:
-            async with self._slots:
-                present, sequence = set[bytes | None](), 0
-                if earlier is not None:
-                    present, sequence = await self._written(attempt, index, ends[index], stable[index])
-                if earlier is attempt:  # The log may have deleted what the broker still remembers.
-                    sequence = max(sequence, await self._next_sequence(attempt, index))
-                    present |= {str(record.offset).encode() for record in due[index][:sequence]}
-                missing = [record for record in due[index] if str(record.offset).encode() not in present]
-                await self._append(LogWriter(site.cluster, index, attempt.producer_id, sequence), missing)
+        async def write(index: int) -> None:
+            present: set[int | None] = set()
+            sequence = 0
+            if earlier is not None:
+                present, sequence = await self._written(attempt, index, due[index], ends[index], stable[index])
+            if earlier is attempt:  # The log may have deleted what the broker still remembers.
+                sequence = max(sequence, await self._next_sequence(attempt, index))
+                present |= {record.offset for record in due[index][:sequence]}
+            missing = [record for record in due[index] if record.offset not in present]
+            writer = LogWriter(site.cluster, index, attempt.producer_id, sequence)
+            await append(writer, topic, missing, self._replay.max_bytes)
 
-        # Each partition ends its writes before the lock is released.
-        for result in await asyncio.gather(*map(append, due), return_exceptions=True):
-            if result is not None:
-                raise result
+        await _each(due, write)
+        return _Written(attempt, sum(map(len, due.values())))
+
+    async def _append_newest(self, loss: LostRecords, lost: ByPartition, newest: NewestValues) -> _Written:
+        due, doubtful = newest.select(lost)
+        if not due and loss.attempt is None:
+            return _Written(doubtful=doubtful)
+        # What an earlier attempt has written counts as newer by now, but it may still have overwritten a producer.
+        begun = [*due, *(loss.attempt.log_ends if loss.attempt else ())]
+        attempt = await self._begin(loss.attempt, _ANY_PRODUCER, {index: newest.read_until[index] for index in begun})
+        site, topic, _ = self._target
+        max_bytes = self._replay.max_bytes
+        counts = []
+
+        async def write(index: int) -> None:
+            try:
+                await append(LogWriter(site.cluster, index), topic, due.get(index, ()), max_bytes)
+            finally:  # A broker can refuse one batch after it has taken others, and that ends the replay.
+                since = attempt.log_ends[index]
+                counts.append(await let_producers_win(self._target, index, lost.get(index, ()), since, max_bytes))
+
+        await _each(attempt.log_ends, write)
+        return _Written(attempt, sum(counts), doubtful)
+
+    async def _begin(self, earlier: PageAttempt | None, producer_id: int, ends: dict[int, int]) -> PageAttempt:
+        """Store an attempt. After a reverse, the other topic has the writes of the earlier one at the same offsets."""
+        known = earlier.log_ends if earlier else {}
+        since = {index: min(end, known.get(index, end)) for index, end in ends.items()}
+        attempt = PageAttempt(topic_id=self._target.topic.topic_id, producer_id=producer_id, log_ends=since)
+        await self._store(lambda loss: loss.model_copy(update={"attempt": attempt}))
+        return attempt
 
     async def _written(
-        self, attempt: PageAttempt, index: int, end: int, stable_end: int
-    ) -> tuple[set[bytes | None], int]:
+        self, attempt: PageAttempt, index: int, due: Sequence[Record], end: int, stable_end: int
+    ) -> tuple[set[int | None], int]:
         """Return the old offsets of the replayed records since an attempt began, and the next sequence of its producer."""
         site, topic, _ = self._target
         first = max(attempt.log_ends.get(index, end), (await site.topics.log_starts(topic))[index])
-        present, sequence = set[bytes | None](), 0
+        wanted = {(record.offset, fingerprint(record)) for record in due}
+        present: set[int | None] = set()
+        sequence = 0
         async with aclosing(portions(self._target, index, (first, end), stable_end)) as found:
             async for batches, *_ in found:
-                present |= await asyncio.to_thread(_old_offsets, batches, first)
+                present |= await asyncio.to_thread(_old_offsets, batches, first, wanted)
                 for header in (each.header for each in batches if each.header.producer_id == attempt.producer_id):
                     sequence = max(sequence, header.base_sequence + header.records)
         return present, sequence
@@ -124,57 +176,57 @@ class PageWriter:
         (state,) = (await producer_states(site.cluster, topic.partitions[index].leader, wanted)).values()
         return state.last_sequence + 1 if isinstance(state, ProducerState) else 0
 
-    async def _append(self, writer: LogWriter, records: Sequence[Record]) -> None:
-        batches = _batches(records, self._max_bytes)
-        try:
-            while (batch := await asyncio.to_thread(next, batches, None)) is not None:
-                await writer.append(self._target.topic, batch)
-        finally:
-            writer.close()
+    async def _landing(self, written: _Written, done: spans.Spans, *, skips_transactions: bool) -> Landing | None:
+        if written.attempt is None or not written.records:
+            return None
+        site, topic, _ = self._target
+        ends = await site.topics.log_ends(topic)
+        return Landing(
+            topic_id=topic.topic_id,
+            offsets={index: (first, ends[index]) for index, first in written.attempt.log_ends.items()},
+            done=spans.union(done),
+            records=written.records,
+            skips_transactions=skips_transactions,
+            at=now_ms(),
+        )
 
-    async def _store(self, **changes: object) -> None:
-        def changed(stored: RecordSet) -> RecordSet:
-            return stored.model_copy(update={"loss": stored.loss.model_copy(update=changes)})
-
-        await self._state.change(self._state.sets, self._name, changed)
-        self._sets.get(self._name)  # Nothing may be written for a set that was dropped meanwhile.
+    async def _store(self, change: Callable[[LostRecords], LostRecords]) -> None:
+        name = self._replay.set_name
+        await self._state.change(self._state.sets, name, lambda stored: stored.with_loss(change(stored.loss)))
+        self._sets.get(name)  # Nothing may be written for a set that was dropped meanwhile.
 
 
-def _due(page: Iterable[tuple[int, Record]], missing: Spans) -> dict[int, list[Record]]:
-    """Return the records of a page to append, by partition. After a crash, a set can have a record twice."""
-    due: dict[int, list[Record]] = {}
+async def _each(indexes: Iterable[int], write: Callable[[int], Awaitable[None]]) -> None:
+    """Write to partitions side by side. Each one ends its writes before the error of another is raised."""
+    slots = asyncio.Semaphore(_AT_ONCE)
+
+    async def in_turn(index: int) -> None:
+        async with slots:
+            await write(index)
+
+    for result in await asyncio.gather(*map(in_turn, indexes), return_exceptions=True):
+        if result is not None:
+            raise result
+
+
+def _lacking(page: Iterable[tuple[int, Record]], record_set: RecordSet, sets: Iterable[RecordSet]) -> ByPartition:
+    """Return the lost records of a page that were not replayed yet. After a crash, a set can have a record twice."""
+    # A command that was interrupted may have put the same records into another set.
+    progress = [each.loss for each in sets if each.topic_id == record_set.topic_id]
+    missing = spans.without(record_set.to_replay, *(loss.replayed for loss in progress))
+    missing_plain = spans.without(missing, *(loss.plain_replayed for loss in progress))
+    missing_transactional = {} if record_set.loss.skips_transactions else missing
+    lacking: dict[int, list[Record]] = {}
     for index, record in page:
-        is_new = index not in due or due[index][-1].offset < record.offset
-        is_missing = any(first <= record.offset < end for first, end in missing.get(index, ()))
-        if is_new and is_missing and UNDECIDED not in dict(record.headers):
-            due.setdefault(index, []).append(record)
-    return due
+        is_new = index not in lacking or lacking[index][-1].offset < record.offset
+        wanted = missing_transactional if is_transactional(record) else missing_plain
+        if is_new and spans.contains(wanted, index, record.offset) and UNDECIDED not in dict(record.headers):
+            lacking.setdefault(index, []).append(as_written(record))
+    return lacking
 
 
-def _old_offsets(batches: Iterable[Batch], first: int) -> set[bytes | None]:
+def _old_offsets(batches: Iterable[Batch], first: int, wanted: Container[tuple[int | None, int]]) -> set[int | None]:
+    """Return the old offsets of those records from an offset on that are `wanted`, by old offset and fingerprint."""
     records = (record for batch in batches for record in records_of(batch) if record.offset >= first)
-    return {record.headers[-1][1] for record in records if record.headers and record.headers[-1][0] == OLD_OFFSET}
-
-
-def _batches(records: Iterable[Record], max_bytes: int) -> Iterator[Batch]:
-    """Yield batches of at most some bytes. A larger record is compressed, with the codec that every client has."""
-    run = Run(0)
-    for record in records:
-        headers = [*record.headers, (OLD_OFFSET, str(record.offset).encode())]
-        fields = (_field(part) for name, value in headers for part in (name.encode(), value))
-        rest = b"".join([_field(record.key), _field(record.value), signed_varint(len(headers)), *fields])
-        if run.count and len(run.records) + len(rest) > max_bytes:
-            yield _finished(run, max_bytes)
-            run = Run(0)
-        run.add(b"\0", record.timestamp, rest)
-    if run.count:
-        yield _finished(run, max_bytes)
-
-
-def _finished(run: Run, max_bytes: int) -> Batch:
-    is_large = run.count == 1 and len(run.records) > max_bytes
-    return run.batch(GZIP, 9) if is_large else run.batch(NONE)
-
-
-def _field(value: bytes | None) -> bytes:
-    return signed_varint(-1) if value is None else signed_varint(len(value)) + value
+    found = ((offset_in(record, OLD_OFFSET), fingerprint(record)) for record in records)
+    return {each[0] for each in found if each in wanted}

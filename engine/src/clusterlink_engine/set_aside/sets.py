@@ -24,9 +24,10 @@ from clusterlink_engine.base.printable import byte_size, counted
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.model import spans
 from clusterlink_engine.model.events import Event, EventKind
+from clusterlink_engine.model.lost_records import FOR_EVER_MS, RecordStatus, TopicLoss, account, having
 from clusterlink_engine.model.mirrors import MirrorTopic
-from clusterlink_engine.model.record_sets import Cause, RecordSet
-from clusterlink_engine.model.spans import Spans
+from clusterlink_engine.model.record_sets import Cause, Census, RecordSet
+from clusterlink_engine.model.spans import Span, Spans
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.set_aside.encoding import unpacked
 from clusterlink_engine.set_aside.reading import TopicLog
@@ -47,13 +48,13 @@ _AT_ONCE = 4
 # The same for sets of few offsets. They take the time of their round trips, and share these.
 _SHORT_AT_ONCE, _SHORT_OFFSETS = 25, 100
 
-_LOOK_SECONDS = 30.0
+_LOOK_SECONDS = 5.0
+
+# Brokers that have just started may not know the topic for some time.
+_MISSING_SECONDS = 30.0
 
 # After a failover, applications write to the same disks.
 _MAX_SHARE_OF_FREE = 0.8
-
-# A retention of a hundred years has no last day.
-_FOR_EVER_MS = 100 * 365 * 86_400_000
 
 # A set that has rested for longer is not continued, because its records would expire too early.
 _RESUME_SHARE = 30
@@ -83,6 +84,7 @@ class RecordSets:
         self.topic, self._state, self._journal = topic, state, journal
         self._slots, self._short_slots = asyncio.Semaphore(_AT_ONCE), asyncio.Semaphore(_SHORT_AT_ONCE)
         self._filling: Counter[str] = Counter()
+        self._counted_at: dict[str, int] = {}  # Log start at which a damaged set was last counted.
 
     def list(self, link: str = "") -> Sequence[RecordSet]:
         """Return the sets of a link, or all, the oldest first."""
@@ -96,9 +98,14 @@ class RecordSets:
             raise NotFoundError(text, field="id", reason="RECORD_SET_NOT_FOUND")
         return self._state.sets[name]
 
+    @property
+    def retention_ms(self) -> int:
+        """Time for which records stay in a set, or 0 for no limit."""
+        return max(self.topic.retention_ms, 1) if 0 <= self.topic.retention_ms < FOR_EVER_MS else 0
+
     def expires_at(self, created_at: int) -> int:
         """Return the time from which brokers may delete the first records of a set, or 0 if they never do."""
-        return created_at + self.topic.retention_ms if 0 <= self.topic.retention_ms < _FOR_EVER_MS else 0
+        return created_at + self.retention_ms if self.retention_ms else 0
 
     async def fill(self, occasion: Occasion, wanted: Spans) -> Spans:
         """Set records aside for a few seconds, and return all offsets that the set has then. Repeat it for the rest.
@@ -116,8 +123,7 @@ class RecordSets:
             before = await self._open(occasion)
             self._filling[before.name] += 1
             try:
-                after = await self._filled(before, occasion.log, wanted)
-                after = _with_loss(after, occasion)
+                after = await self._filled(_with_loss(before, occasion), occasion.log, wanted)
                 if after.extents and after != before:
                     await self._state.write(after)
             finally:
@@ -151,6 +157,7 @@ class RecordSets:
             side=end.cluster.side,
             cause=cause,
             occasion=key,
+            is_of_drill=cause is Cause.UNDO and mirror.stopping.options.is_drill,
         )
 
     async def _filled(self, record_set: RecordSet, source: TopicLog, wanted: Spans) -> RecordSet:
@@ -164,6 +171,7 @@ class RecordSets:
                     raise
                 text = f'The records of "{record_set.topic}" cannot be set aside: {error}'
                 raise FailedPreconditionError(text, reason=CANNOT_SET_ASIDE) from error
+            record_set = record_set.model_copy(update={"saved_at": 0})
         return record_set.model_copy(update={"is_complete": not spans.without(wanted, record_set.spans)})
 
     async def require_room(self, size: int) -> None:
@@ -211,6 +219,20 @@ class RecordSets:
             raise ProtocolViolationError(f"In {self.topic.name}, {error}.", side=Side.LOCAL) from error
         return [*zip(partitions, page.records, strict=True)], end if end < left[-1][1] else None
 
+    async def mark_saved(self, name: str, records: int) -> None:
+        """Store that a client has saved some records of a set, if these are all.
+
+        Raises:
+            NotFoundError: The set does not exist.
+            StateError: Nothing was stored.
+        """
+
+        def saved(stored: RecordSet) -> RecordSet | None:
+            return stored.model_copy(update={"saved_at": now_ms()}) if records >= stored.records > 0 else None
+
+        async with self._state.locked("set", self.get(name).topic_id):
+            await self._state.change(self._state.sets, name, saved)
+
     async def drop(self, names: Collection[str]) -> None:
         """Forget sets, and delete their records unless those of other sets come before them.
 
@@ -236,9 +258,10 @@ class RecordSets:
         contents = await self.topic.contents()
         if contents is None or self._filling:
             return
-        own = ({0: each.extents} for each in dropped if each.kept_in == contents.topic.topic_id)
-        (_, end), *_ = spans.union({0: [(-1, contents.start)]}, *own)[0]
-        end = min([end, *(each.extents[0][0] for each in self._state.sets.values() if _has_records(each, contents))])
+        extents = [extent for each in dropped if each.kept_in == contents.topic.topic_id for extent in each.extents]
+        others = [each.extents[0][0] for each in self._state.sets.values() if _has_records(each, contents)]
+        # Sets that were written at the same time share extents, so the first record of another one ends the run.
+        end = min([_end_of_run(contents.start, extents), *others])
         if end > contents.start:
             await self.topic.delete_below(contents.topic, end)
 
@@ -247,45 +270,77 @@ class RecordSets:
         if names := [each.name for each in self.list() if (each.topic_id, each.cause) == (topic_id, cause)]:
             await self.drop(names)
 
-    async def forget_gone(self) -> None:
-        """Forget the sets whose records have expired or were deleted, again and again."""
+    async def watch(self) -> None:
+        """Notice the records of sets that have expired or were deleted, again and again."""
         while True:
             with suppress(ClusterlinkError):  # The next look tries again.
-                await self._forget_gone()
+                await self.look()
             await asyncio.sleep(_LOOK_SECONDS)
 
-    async def _forget_gone(self) -> None:
-        known = self.list()
-        if not known or await self.topic.obstacle():
+    async def look(self) -> None:
+        """Store which sets have lost records, and report that.
+
+        Raises:
+            KafkaError: The local cluster does not respond.
+            StateError: Nothing was stored.
+        """
+        known = [each for each in self.list() if not each.is_gone]
+        if not known:
             return
         contents = await self.topic.contents()
-        if contents is None:  # Brokers that have just started may not know the topic yet.
-            await asyncio.sleep(_LOOK_SECONDS)
+        if not any(self._has_changed(each, contents) for each in known) or await self.topic.obstacle():
+            return
+        if contents is None:
+            await asyncio.sleep(_MISSING_SECONDS)
             contents = await self.topic.contents()
-        lost = [each for each in known if self._has_changed(each, contents) and self._state.sets.get(each.name) is each]
-        if lost:
-            await self._state.transact(lambda: self._without(lost, contents))
-        for each in lost:
-            is_early, how = self._is_early(each), "partly deleted" if _has_records(each, contents) else "deleted"
-            why = f'was {how} from the topic "{self.topic.name}" by another client' if is_early else "has expired"
-            text, together = f"The set {each.name} with {_described(each)} {why}.", "Sets of {topics} topics are gone."
-            self._report(each, "SET_LOST" if is_early else "SET_EXPIRED", text, together, is_loss=is_early)
+        damaged = [await self._counted(each, contents) for each in known if self._has_changed(each, contents)]
+        before = {each.name: each for each in known}
+        # A set that has changed meanwhile is looked at again.
+        damaged = [each for each in damaged if self._state.sets.get(each.name) is before[each.name]]
+        await self._state.transact(lambda: self._after_damage(damaged))
+        for each in damaged:
+            self._counted_at[each.name] = contents.start if contents else 0
+            if each.gone > before[each.name].gone:
+                self._report_damage(each, each.gone - before[each.name].gone)
 
     def _has_changed(self, record_set: RecordSet, contents: Contents | None) -> bool:
-        """Return whether a set is gone, or has lost a part before its last day."""
-        is_damaged = record_set.is_complete and self._is_early(record_set) and not _is_whole(record_set, contents)
-        return is_damaged or not _has_records(record_set, contents)
+        """Return whether a set has lost records that were not counted yet."""
+        if contents is None or not _has_records(record_set, contents):
+            return True
+        return not _is_whole(record_set, contents) and self._counted_at.get(record_set.name) != contents.start
+
+    async def _counted(self, record_set: RecordSet, contents: Contents | None) -> RecordSet:
+        """Return a damaged set with the number of the records that it has lost."""
+        left = 0
+        position = 0 if _has_records(record_set, contents) else None
+        while position is not None:
+            page, position = await self.read(record_set.name, position)
+            left += len(page)
+        damaged = record_set.model_copy(update={"gone": max(record_set.tally.records - left, 0)})
+        return damaged.model_copy(update={"missed": _missed(damaged)})
+
+    def _report_damage(self, record_set: RecordSet, records: int) -> None:
+        how = "deleted" if record_set.is_gone else "partly deleted"
+        named = f"The set {record_set.name} with {_described(record_set)}"
+        together = "Sets of {topics} topics are gone."
+        if self._is_early(record_set):
+            text = f'{named} was {how} from the topic "{self.topic.name}" by another client.'
+            self._report(record_set, "SET_LOST", text, together, records_lost=records)
+        elif record_set.is_gone:
+            self._report(record_set, "SET_EXPIRED", f"{named} has expired.", together)
 
     def _is_early(self, record_set: RecordSet) -> bool:
         return not 0 < self.expires_at(record_set.created_at) <= now_ms()
 
-    def _without(self, gone: Sequence[RecordSet], contents: Contents | None) -> dict[str, Stored | None]:
+    def _after_damage(self, damaged: Sequence[RecordSet]) -> dict[str, Stored | None]:
         """Return the changes for sets that have lost records. Those of a diverged range are set aside again."""
         changes: dict[str, Stored | None] = {}
-        for each in gone:
-            rest = each.model_copy(update={"is_complete": False}) if _has_records(each, contents) else None
-            changes[key_of("set", each.name)] = rest
-        lost = [each for each in gone if each.cause is Cause.DIVERGED and self._is_early(each)]
+        for each in (each for each in damaged if each.name in self._state.sets):
+            if each.is_gone or not each.tally.records:
+                changes[key_of("set", each.name)] = each if each.missed else None
+            elif each.gone:
+                changes[key_of("set", each.name)] = each.model_copy(update={"is_complete": False})
+        lost = [each for each in damaged if each.gone and each.cause is Cause.DIVERGED and self._is_early(each)]
         for name in {each.mirror_topic for each in lost} & self._state.mirrors.keys():
             mirror, secured = self._state.mirrors[name], {}
             for topic_id, some in mirror.secured.items():
@@ -311,24 +366,53 @@ class RecordSets:
         )
         self._journal.add(event)
 
-    def _report(self, record_set: RecordSet, state: str, text: str, together: str, *, is_loss: bool = False) -> None:
+    def _report(self, record_set: RecordSet, state: str, text: str, together: str, *, records_lost: int = 0) -> None:
         event = Event(
             time=datetime.now(UTC),
-            kind=EventKind.DATA_LOSS if is_loss else EventKind.STATE,
+            kind=EventKind.DATA_LOSS if records_lost else EventKind.STATE,
             link=record_set.link,
             mirror_topics=(record_set.mirror_topic,),
             state=state,
             message=text,
-            records_lost=record_set.tally.records if is_loss else 0,
+            records_lost=records_lost,
         )
         self._journal.add(event, together)
 
 
+def _end_of_run(start: int, extents: Iterable[Span]) -> int:
+    """Return the first offset from `start` on that no extent covers. From 10, (8, 12), (12, 20) and (25, 30) reach 20."""
+    end = start
+    for first, extent_end in sorted(extents):
+        if first > end:
+            break
+        end = max(end, extent_end)
+    assert end >= start
+    return end
+
+
 def _with_loss(record_set: RecordSet, occasion: Occasion) -> RecordSet:
-    source = occasion.mirror.stopping.source_at_failover
-    offsets = spans.union(record_set.loss.offsets, occasion.lost)
-    at = record_set.loss.at or (source.failed_over_at if source and offsets else 0)
-    return record_set.model_copy(update={"loss": record_set.loss.model_copy(update={"offsets": offsets, "at": at})})
+    """Return a set that knows which of its records are lost ones, before it gets more."""
+    loss = record_set.loss
+    offsets = spans.union(loss.offsets, occasion.lost)
+    if not offsets:
+        return record_set
+    mirror = occasion.mirror
+    census = loss.census
+    # An earlier engine may have begun the set, and has not counted its part.
+    if census is None and not spans.common(record_set.spans, offsets):
+        source = mirror.stopping.source_at_failover
+        drill_ends = source.drill_ends if source else {}
+        cuts = mirror.end_offsets | drill_ends if mirror.stop is not None else {}
+        # Producers have spread their keys over the partitions of either topic.
+        census = Census(partition_count=min(len(occasion.log.topic.partitions), mirror.partition_count), cuts=cuts)
+    changes = {"offsets": offsets, "at": loss.at or mirror.failed_over_at, "census": census}
+    return record_set.with_loss(loss.model_copy(update=changes))
+
+
+def _missed(record_set: RecordSet) -> int:
+    """Return how many of the records that a set has lost were neither replayed nor saved."""
+    parts = account(TopicLoss(record_set.mirror_topic, None, None, [record_set]), now_ms())
+    return sum(part.records for part in having(parts, RecordStatus.GONE))
 
 
 def _only_in(record_set: RecordSet) -> Spans:

@@ -1,12 +1,13 @@
 """Topic of the sets: a topic with one partition on the local cluster. All methods raise KafkaError."""
 
 import asyncio
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
 from contextlib import aclosing, suppress
+from itertools import islice
 from typing import NamedTuple
 
 from clusterlink_engine.admin import destruction
-from clusterlink_engine.admin.joint_requests import shared
+from clusterlink_engine.admin.joint_requests import jointly, shared
 from clusterlink_engine.admin.log_dirs import free_bytes
 from clusterlink_engine.admin.log_reader import committed_batches
 from clusterlink_engine.admin.log_writer import LogWriter
@@ -20,6 +21,7 @@ from clusterlink_engine.base.errors import BrokerRefusedError, FailedPreconditio
 from clusterlink_engine.model.acls import AclOperation, AclResourceType
 from clusterlink_engine.model.spans import Span
 from clusterlink_engine.model.topic_settings import FORCED
+from clusterlink_engine.set_aside.readers import unwanted_readers
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.metadata import TopicInfo
@@ -77,6 +79,10 @@ class SetTopic:
             else ""
         )
 
+    async def unwanted_readers(self, topics: Collection[str]) -> str:
+        """Return a warning if users could read records of these topics here, but not there."""
+        return await unwanted_readers(self._cluster, self.name, topics)
+
     async def _may(self, operation: AclOperation) -> bool:
         codes = await shared(attempt, self._cluster, AclResourceType.TOPIC, operation, (self.name,))
         return verdict(codes[self.name]) is not False
@@ -93,6 +99,9 @@ class SetTopic:
 
     async def contents(self) -> Contents | None:
         """Return what the topic has now, or None if it does not exist."""
+        return await shared(self._contents)
+
+    async def _contents(self) -> Contents | None:
         topic = await self._topics.find(self.name)
         return None if topic is None else Contents(topic, *await self._own.ends(topic))
 
@@ -102,6 +111,9 @@ class SetTopic:
         Raises:
             FailedPreconditionError: It would delete records early.
         """
+        return await shared(self._prepared)
+
+    async def _prepared(self) -> Contents:
         topic = await self._own.present()
         contents = Contents(topic, *await self._own.ends(topic))
         if why := await self._wrong_settings(contents):
@@ -120,19 +132,37 @@ class SetTopic:
 
         return min((free for free in await all_of(map(of, nodes)) if free is not None), default=None)
 
-    async def append(self, topic: TopicInfo, batch: Batch) -> Span:
-        """Append a batch, and return its offsets when all in-sync replicas have it."""
+    async def append(self, topic: TopicInfo, batches: Sequence[Batch]) -> Span:
+        """Append batches, and return their offsets when all in-sync replicas have them. Callers share round trips."""
+        # Each call needs a name of its own. An error fails all of them, because a broker refuses what follows a refusal.
+        name = str(id(batches))
+        found: Span = await jointly(self._append_all, topic.topic_id).ask(name, (topic, batches))
+        return found
+
+    async def _append_all(
+        self, _topic_id: str, calls: Mapping[str, tuple[TopicInfo, Sequence[Batch]]]
+    ) -> dict[str, Span]:
+        topic, _ = [*calls.values()][-1]  # The latest caller knows the leader best.
+        offsets = iter(await self._write(topic, [batch for _, batches in calls.values() for batch in batches]))
+        spans = {}
+        for name, (_, batches) in calls.items():
+            own = list(islice(offsets, len(batches)))
+            spans[name] = own[0], own[-1] + batches[-1].header.records
+        return spans
+
+    async def _write(self, topic: TopicInfo, batches: Sequence[Batch]) -> list[int]:
+        """Append batches, and return the first offset of each."""
         async with self._writing:
-            offset = -1
             try:
-                offset = await self._writer.append(topic, batch)
-            finally:
-                if offset < 0:  # The broker would take the next batch of this producer for a repetition.
-                    self._writer.close()
-                    self._writer = LogWriter(self._cluster)
-        if offset < 0:
-            raise broker_error(Code.REQUEST_TIMED_OUT, f"Writing to {self.name}", self._cluster.side)
-        return offset, offset + batch.header.records
+                offsets = await self._writer.append_all(topic, batches)
+                if min(offsets) < 0:
+                    raise broker_error(Code.REQUEST_TIMED_OUT, f"Writing to {self.name}", self._cluster.side)
+            except BaseException:
+                # The broker would take the next batch of this producer for a repetition.
+                self._writer.close()
+                self._writer = LogWriter(self._cluster)
+                raise
+        return offsets
 
     def batches(self, topic: TopicInfo, first: int, end: int) -> aclosing[AsyncGenerator[list[Batch], None]]:
         """Return the batches between two offsets, several at a time."""

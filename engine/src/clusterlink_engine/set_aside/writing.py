@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Iterator, Sequence
 from contextlib import aclosing
+from itertools import islice
 from time import monotonic
 
 from clusterlink_engine.base.aio import all_of, now_ms
@@ -19,6 +20,9 @@ from clusterlink_engine.wire.records.batch import Batch, TornBatchError
 
 # Time after which the progress is stored. A crash repeats at most this much work.
 _SLICE_SECONDS = 5.0
+
+# Batches of a set that share a round trip.
+_BATCHES_AT_ONCE = 4
 
 # Beyond this number, the last extent grows instead. Then a reader may see the records of an interrupted write twice.
 _MAX_EXTENTS = 500
@@ -55,6 +59,7 @@ class Slice:
         changes: dict[str, object] = {
             "spans": spans.union(self._set.spans, gone, done),
             "tally": total([self._set.tally, self._tally._replace(size=self._size)]),
+            "loss": self._set.loss.model_copy(update={"census": self._packer.census}),
         }
         if self._target is not None and self._written is not None:
             changes |= {
@@ -93,11 +98,11 @@ class Slice:
             self._tally = total([self._tally, self._log.tally(index, batch.header, self._packer.records - before)])
 
     async def _append(self, batches: Iterator[Batch]) -> None:
-        while (batch := await asyncio.to_thread(next, batches, None)) is not None:
+        while some := await asyncio.to_thread(list, islice(batches, _BATCHES_AT_ONCE)):
             self._target = self._target or (await self._topic.prepared()).topic
-            first, end = await self._topic.append(self._target, batch)
+            first, end = await self._topic.append(self._target, some)
             self._written = first if self._written is None else self._written[0], end
-            self._size += batch.header.size
+            self._size += sum(batch.header.size for batch in some)
 
 
 def _extended(extents: Sequence[Span], new: Span) -> tuple[Span, ...]:

@@ -34,7 +34,7 @@ ENVIRONMENT_PREFIX = "CLUSTERLINK_"
 
 # Other programs of the project read these, so they are not settings of the engine.
 _FOREIGN_VARIABLES = (
-    "CLUSTERLINK_CA_FILE",
+    *("CLUSTERLINK_CA_FILE", "CLUSTERLINK_PROXY", "CLUSTERLINK_SERVER_NAME"),
     *("CLUSTERLINK_ENDPOINT", "CLUSTERLINK_TOKEN", "CLUSTERLINK_REMOTE_PASSWORD", "CLUSTERLINK_OUTPUT_VERSION"),
     *("CLUSTERLINK_BUILD", "CLUSTERLINK_TERRAFORM_", "CLUSTERLINK_TEST_"),
 )
@@ -252,6 +252,11 @@ class Replication(Section):
     """Whether small batches are merged. `auto`, the default, merges those of a backlog, up to 500
     records, and 1 MB or the max.message.bytes of the source topic. Records, offsets and timestamps do not
     change. `off` never merges, so batches also keep their bytes."""
+
+    rack: str = Field(default="", max_length=255, pattern=r"^[^\x00-\x1f\x7f]*$")
+    """Rack or zone of this process. If a source has an in-sync replica on a broker with this
+    broker.rack, records are read from there. It replaces the property client.rack of a link. Default:
+    none, so only that property counts."""
 
     record_code: Literal["auto", "python"] = "auto"
     """Code that splits fetched data into batches and encodes batches. `auto`, the default, uses

@@ -43,7 +43,7 @@ from clusterlink_engine.model.synced import GuardAcl, SavedOffsets, SyncedAcls, 
 from clusterlink_engine.state.keyring import Keyring, key_id_of
 from clusterlink_proto.link.table import FIELDS
 
-VERSION = 14
+VERSION = 15
 
 # A record is written in the oldest version that has all it uses, down to this one, so that a rollback stays possible.
 PLAIN_VERSION = 9
@@ -131,7 +131,9 @@ _NO_KEYS = Keyring()
 def encode(key: str, value: Stored, keyring: Keyring = _NO_KEYS) -> bytes:
     """Encode a record, and encrypt its secrets if there is a key."""
     content = value.model_dump(mode="json")
-    versions = _shorten_link(value, content) if isinstance(value, Link) else _shorten(value, content)
+    versions = _shorten(value, content)
+    if isinstance(value, Link):
+        versions += _shorten_link(value, content)
     version = max([PLAIN_VERSION, *versions])
     if isinstance(value, MirrorTopic):
         content = _flat(content)

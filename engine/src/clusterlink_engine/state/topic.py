@@ -129,7 +129,7 @@ class StateTopic:
         """Write records in one transaction. None deletes a record. If an error is raised, nothing was stored.
 
         Raises:
-            StateFencedError: Another process has taken over the state, so this one must stop.
+            StateFencedError: Another process has taken over the state, so this session must end.
             StateUnavailableError: The local cluster does not accept the write at the moment.
         """
         await self._run(self._writing, self._writer.write, changes)
@@ -145,7 +145,7 @@ class StateTopic:
         """Write the claim and all records in one transaction, into the topic that replaced the deleted one.
 
         Raises:
-            StateFencedError: Another process has claimed the new topic, so this one must stop.
+            StateFencedError: Another process has claimed the new topic, so this session must end.
             StateUnavailableError: The local cluster does not accept the write at the moment.
                 Nothing was stored.
         """
@@ -161,6 +161,7 @@ class StateTopic:
         self._reading.shutdown()
         self._writing.shutdown()
         self._reader.close()
+        self._writer.close()
 
     @staticmethod
     async def _run(executor: ThreadPoolExecutor, function: Callable[..., Response], *arguments: Any) -> Response:

@@ -219,9 +219,8 @@ def unavailable(what: str, error: LibraryError) -> StateUnavailableError:
 
 
 def taken_over(other: Claim) -> StateFencedError:
-    """Create the error with which a process stops when another one has claimed the state."""
+    """Create the error that ends the session of a process when another one has claimed the state."""
     return StateFencedError(
         f"Another engine process (pid {other.pid} on {other.host}, version {other.version}) has taken over the "
-        "state topic. This process stops. If it was paused or cut off, start it again, and it joins the other one. "
-        "If the two belong to different engines, give each engine its own state topic."
+        "state topic. If the two belong to different engines, give each engine its own state topic."
     )

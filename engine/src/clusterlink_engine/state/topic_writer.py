@@ -101,6 +101,10 @@ class TopicWriter:
         self._claim_again(connection_settings(self._cluster, self._settings) or self._settings)
         self.write({CLAIM_KEY: self._claim, **records})
 
+    def close(self) -> None:
+        """Drop the producer, with its threads and connections."""
+        self._producer, self._settings = None, {}
+
     def reencrypt(self, values: Values, records: Mapping[str, Stored]) -> None:
         """Encrypt secrets again that are in plain text, or encrypted with an older key.
 

@@ -8,22 +8,25 @@ the parts on which an earlier run still works. So a coordinator that does not re
 import asyncio
 import time
 from collections import Counter
-from collections.abc import Awaitable, Callable, Collection, Hashable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Hashable, Mapping, Sequence
 from functools import partial
 
+from clusterlink_engine.admin.consumer_groups import SHARE, list_groups
 from clusterlink_engine.base.aio import all_of
 from clusterlink_engine.base.errors import KafkaError, StateUnavailableError
 from clusterlink_engine.base.printable import duration, some_of
+from clusterlink_engine.model.filters import remote_prefixes
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.properties import OFFSET_WAIT_MS, value_of
 from clusterlink_engine.sync.group_settings import GroupSettingsSync
+from clusterlink_engine.sync.moving_groups import MovingGroups, OtherSite
 from clusterlink_engine.sync.offset_ages import OffsetAges
 from clusterlink_engine.sync.offset_writer import Mirrors, OffsetWriter
 from clusterlink_engine.sync.output_gate import OutputGate, OutputLostError
+from clusterlink_engine.sync.returned_offsets import Offered, ReturnedOffsets
 from clusterlink_engine.sync.source_offsets import SourceOffsets, SourceOffsetSnapshot, group_prefix
 from clusterlink_engine.sync.task import NOTHING_SELECTED, OFFSETS_AHEAD, MirrorSyncTask, TaskError, task_error
-from clusterlink_engine.sync.two_sites import ReturnedOffsets
 from clusterlink_engine.wire.cluster import Cluster
 
 Part = Callable[[], Awaitable[list[TaskError]]]
@@ -65,7 +68,9 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
         self._gate = OutputGate(source, mirrors.copying, mirrors.logs)
         self._writer = OffsetWriter(destination, link, mirrors, self.ages, may_write)
         self._settings = GroupSettingsSync(source, destination, may_write)
-        self._returned = ReturnedOffsets(source, destination, may_write)
+        self._destination = destination
+        self._moving = MovingGroups(self._source, destination, link, mirrors, self._writer, self.ages, may_write)
+        self._returned = ReturnedOffsets(source, destination, mirrors.is_mirror, may_write)
         # Parts that are running, and the errors of each part when it last ended. A key begins with the coordinator at
         # the source, or with None.
         self._running: set[tuple[Hashable, ...]] = set()
@@ -146,6 +151,7 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
             self._topics = {node: topics for node, topics in self._topics.items() if node in nodes}
             if not any(await all_of([self._copy(node, mirrors) for node in nodes])):
                 return None
+            await self._once((None, "local groups"), partial(self._sync_local_groups, nodes, mirrors))
             await self._once((None, "rest"), partial(self._finish, nodes, mirrors))
         errors = dict.fromkeys(error for errors in self._results.values() for error in errors)
         return list(errors) if self._is_active else []
@@ -172,22 +178,24 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
             self._selected[node] = snapshot.types.keys()
             self._topics[node] = {name: {topic for topic, _ in offsets} for name, offsets in snapshot.offsets.items()}
             parts[node, "settings"] = partial(self._settings.sync, snapshot.types, group_prefix(link))
-            returning = await self._returned.read(node, link) if self._has_two_sites else None
             parts[node, "skipped"] = partial(self._count_skipped, snapshot, mirrors)
+            moving = self._moving_among(snapshot)
+            other, offered, unread = await self._read_other_site(moving, snapshot, mirrors)
+            has_moved = (offered is not None and offered.has_offers) or (
+                other is not None and _has_moved(snapshot, other)
+            )
             try:
-                has_moved = returning is not None and self._returned.has_moved(node, returning)
                 late = await self._await_output(snapshot, mirrors, has_moved=has_moved)
             except OutputLostError:
                 return snapshot.errors
             if late:
                 # This fails if the source is gone. The output will never arrive then, so the older offsets must stay.
                 await self._source.read(node, link, mirrors, is_last=False)
-            if returning is not None:
-                parts[node, "returned"] = partial(self._returned.write, node, returning)
-            by_node, refused = await self._writer.coordinators(snapshot.offsets) if snapshot.offsets else ({}, [])
-            for there, names in by_node.items():
-                parts[node, there] = partial(self._writer.write, there, names, snapshot, mirrors, is_ahead=bool(late))
-            return [*snapshot.errors, *refused, *late]
+            if offered is not None:
+                parts[node, "returned"] = partial(self._returned.take, offered)
+            writes, errors = await self._writes(snapshot, other, moving, mirrors, is_ahead=bool(late))
+            parts.update(((node, *key), part) for key, part in writes.items())
+            return [*errors, *unread, *late]
 
         if not await self._once((node,), prepare):
             return False
@@ -195,6 +203,69 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
             del self._results[key]
         await all_of([self._once(key, part) for key, part in parts.items()])
         return True
+
+    async def _read_other_site(
+        self, moving: Mapping[str, str], snapshot: SourceOffsetSnapshot, mirrors: Sequence[MirrorTopic]
+    ) -> tuple[OtherSite | None, Offered | None, list[TaskError]]:
+        """Read what the groups that move between two sites need. Its failure must not stop the other groups."""
+        if not moving:
+            return None, None, []
+        try:
+            other = await self._moving.read(moving, snapshot.working, mirrors)
+            return other, await self._returned.read(moving, snapshot.working), []
+        except KafkaError as error:  # Their notes can be at any broker.
+            return None, None, [task_error(error)]
+
+    def _moving_among(self, snapshot: SourceOffsetSnapshot) -> dict[str, str]:
+        """Return the groups of a snapshot that move between two sites, with their `remote_prefix`."""
+        groups = [name for name, kind in snapshot.types.items() if kind != SHARE]
+        return remote_prefixes(self._link().consumer_offset_sync.group_filters, groups)
+
+    async def _writes(
+        self,
+        snapshot: SourceOffsetSnapshot,
+        other: OtherSite | None,
+        moving: Collection[str],
+        mirrors: Sequence[MirrorTopic],
+        *,
+        is_ahead: bool = False,
+        is_last: bool = False,
+    ) -> tuple[dict[tuple[Hashable, ...], Part], list[TaskError]]:
+        """Return the parts that commit the offsets of a snapshot at each coordinator, and the errors so far.
+
+        `other` has the offsets of the groups that are `moving` between two sites.
+        """
+        by_node, refused = await self._writer.coordinators(snapshot.offsets.keys() - moving)
+        errors = [*snapshot.errors, *refused]
+        parts: dict[tuple[Hashable, ...], Part] = {
+            (node,): partial(self._writer.write, node, names, snapshot, mirrors, is_ahead=is_ahead, is_last=is_last)
+            for node, names in by_node.items()
+        }
+        if other is not None:
+            by_node, refused = await self._writer.coordinators(other.snapshot.offsets)
+            errors += [*other.snapshot.errors, *refused]
+            for node, names in by_node.items():
+                parts[node, "moving"] = partial(
+                    self._moving.sync, node, names, other, is_ahead=is_ahead, is_last=is_last
+                )
+        return parts, errors
+
+    async def _sync_local_groups(self, nodes: Collection[int], mirrors: Sequence[MirrorTopic]) -> list[TaskError]:
+        """Offer the offsets of the groups that move between two sites, and that the other site does not have."""
+        if not self._has_two_sites or not self._selected.keys() >= set(nodes):
+            return []
+        brokers = (await self._destination.metadata([])).brokers
+        listed = [
+            name for some in await all_of(list_groups(self._destination, node) for node in brokers) for name in some
+        ]
+        at_source = {name for groups in self._selected.values() for name in groups}
+        local = remote_prefixes(self._link().consumer_offset_sync.group_filters, set(listed) - at_source)
+        self._moving.keep({*local, *at_source})
+        other = await self._moving.read(local, (), mirrors) if local else None
+        if other is not None:  # A group that has offsets there by now has to wait for its output, in the next run.
+            other.snapshot.offsets = {name: offsets for name, offsets in other.snapshot.offsets.items() if not offsets}
+        parts, errors = await self._writes(SourceOffsetSnapshot(0.0), other, local, mirrors)
+        return [*errors, *await _errors_of_all(list(parts.values()))]
 
     async def _await_output(
         self, snapshot: SourceOffsetSnapshot, mirrors: Sequence[MirrorTopic], *, has_moved: bool = False
@@ -281,17 +352,20 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
             selected.update(snapshot.types)
             if not snapshot.offsets:
                 return snapshot.errors
-            by_node, refused = await self._writer.coordinators(snapshot.offsets)
+            moving = self._moving_among(snapshot).keys() & snapshot.offsets.keys()
+            other = await self._moving.read(moving, snapshot.working, mirrors) if moving else None
+            writes, errors = await self._writes(snapshot, other, moving, mirrors, is_last=True)
             readers = {name: kind for name, kind in snapshot.types.items() if prefix + name in snapshot.offsets}
-            parts: list[Part] = [
-                partial(self._writer.write, there, names, snapshot, mirrors, is_last=True)
-                for there, names in by_node.items()
-            ]
-            parts.append(partial(self._settings.sync, readers, prefix, at_once=True))
-            return [*snapshot.errors, *refused, *await _errors_of_all(parts)]
+            settings = partial(self._settings.sync, readers, prefix, at_once=True)
+            return [*errors, *await _errors_of_all([*writes.values(), settings])]
 
         errors = await _errors_of_all([partial(copy, node) for node in await self._source.coordinators()])
         return [*errors, *await self._source.unlisted(link, selected)]
+
+
+def _has_moved(snapshot: SourceOffsetSnapshot, other: OtherSite) -> bool:
+    """Return whether a group has committed between both readings."""
+    return any(offsets != snapshot.offsets.get(name, {}) for name, offsets in other.snapshot.offsets.items())
 
 
 async def _errors_of(part: Part) -> list[TaskError]:

@@ -22,6 +22,7 @@ from clusterlink_engine.base.errors import AlreadyExistsError, ClusterlinkError
 from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.model.active_side import OlderTopics, following
 from clusterlink_engine.model.filters import Filter, named, select
+from clusterlink_engine.model.ineffective import only_mirrors
 from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.names import MAX_TOPIC_NAME, is_internal
@@ -44,7 +45,7 @@ log = logging.getLogger(__name__)
 
 # Maximum number of mirror topics that are created at the same time. They take the same steps together, so
 # they share the requests to the clusters. While a busy broker creates the logs of a thousand topics, it may
-# not respond to heartbeats for longer than a session, and then the engine process would stop.
+# not respond to heartbeats for longer than a session, and then the engine process would lose its work.
 _CREATES_AT_ONCE = 100
 
 # Maximum number of mirror topics for a link that still creates new ones automatically. The remote
@@ -69,6 +70,7 @@ class AutoCreateMirror(SyncTask):
 
     Attributes:
         chained: Selected topics that the last run left out because they are mirrors of a third cluster.
+        useless_filters: Sentences about the filters that matched only mirror topics in the last run.
     """
 
     name = "AutoCreateMirror"
@@ -103,6 +105,7 @@ class AutoCreateMirror(SyncTask):
         self._detached = detached
         self._destination = destination
         self.chained: Sequence[str] = ()
+        self.useless_filters = ""
         self._mirrors: dict[str, float] = {}  # Source topics that were mirrors, with the time of that observation.
 
     @property
@@ -123,7 +126,7 @@ class AutoCreateMirror(SyncTask):
         errors = await self._forbidden(named(filters).difference(names))
         selected, new = await asyncio.to_thread(_selected, filters, names, known)
         if not selected and not errors:
-            self.chained = ()
+            self.chained, self.useless_filters = (), ""
             text = f"No topic of the {self._source.side} cluster matches the filters."
             return [TaskError(NOTHING_SELECTED, text, is_retriable=False)]
         new = await self._eligible(new, names)
@@ -140,7 +143,6 @@ class AutoCreateMirror(SyncTask):
             try:
                 await self._create(link.name, topic)
             except AlreadyExistsError as error:
-                # It may have been promoted, so deleting it must not be the only advice.
                 text = f"{error} To keep the topic as it is, exclude it with the filters of the link."
                 errors.append(TaskError(TOPIC_EXISTS_ERROR, text, is_retriable=False))
             except ClusterlinkError as error:
@@ -158,7 +160,10 @@ class AutoCreateMirror(SyncTask):
         }  # The link's own mirrors are no originals.
         self.chained = [name for name in mirrors if not is_named_after(name, there)]
         detached = sorted(name for name in self._detached() if name in selected)
-        return [
+        filters = self._link().auto_create_mirror_topics.filters
+        self.useless_filters = await asyncio.to_thread(only_mirrors, filters, selected, mirrors) if mirrors else ""
+        notes = [TaskError(NOTHING_SELECTED, self.useless_filters, is_retriable=False)] if self.useless_filters else []
+        return notes + [
             TaskError(LEFT_ALONE, f"Left out, because {why}: {some_of(names)}. `mirror create` mirrors them.", False)
             for names, why in ((self.chained, "they are mirror topics themselves"), (detached, "they were detached"))
             if names
@@ -236,7 +241,11 @@ class AutoCreateOutbound(AutoCreateMirror):
     @property
     def is_enabled(self) -> bool:
         """Whether the link has enabled automatic mirror topics, and a reverse or restore has made it write there."""
-        return super().is_enabled and self._has_mirrors(Direction.LOCAL_TO_REMOTE)
+        if not (super().is_enabled and self._has_mirrors(Direction.LOCAL_TO_REMOTE)):
+            return False
+        # Topics that test applications create must not reach production's cluster.
+        link = self._link().name
+        return not any(mirror.is_in_drill and mirror.link == link for mirror in self._view().mirrors.values())
 
     def _has_mirrors(self, direction: Direction) -> bool:
         return bool(following(self._view().mirrors.values(), self._link().name, direction))

@@ -18,6 +18,9 @@ from clusterlink_engine.wire.protocol.types import TopicPartition
 # Log start offset and log end offset of a mirror partition.
 LogRange = tuple[int, int]
 
+REPEAT_SECONDS = 3600.0
+"""Interval at which a commit is repeated. Without members, it expires after offsets.retention.minutes, 7 days by default."""
+
 
 @dataclass(slots=True)
 class PlannedCommits:
@@ -158,15 +161,6 @@ def known_commits(
         if had_everything or is_stale or was_moved or (is_older and 0 <= there.offset <= source[index].offset):
             written[index] = (*written.get(index, ()), mark_of(there))
     return SyncedGroup(name=f"{mirror.name}/{group}", topic_id=mirror.topic_id, written=written)
-
-
-def replaceable(record: SyncedGroup, present: Mapping[int, Committed], partitions: Collection[int]) -> SyncedGroup:
-    """Return a record by which the engine may replace the present offsets in some partitions."""
-    written = {
-        index: (mark_of(present[index]),) for index in partitions if index in present and present[index].offset >= 0
-    }
-    lacking = {index: marks for index, marks in written.items() if marks[0] not in record.written.get(index, ())}
-    return record.model_copy(update={"written": {**record.written, **lacking}}) if lacking else record
 
 
 def with_changes(

@@ -13,11 +13,10 @@ from collections import defaultdict, deque
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field
-from functools import partial
 from sys import maxsize
 
 from clusterlink_engine.admin.consumer_groups import describe_listed
-from clusterlink_engine.admin.group_membership import GROUP, find_coordinators
+from clusterlink_engine.admin.group_membership import by_coordinator
 from clusterlink_engine.admin.group_offsets import (
     Committed,
     Offsets,
@@ -31,17 +30,16 @@ from clusterlink_engine.admin.share_offsets import alter_start_offsets, read_sta
 from clusterlink_engine.base.aio import Turns
 from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.base.printable import some_of
-from clusterlink_engine.model.filters import remote_prefixes
 from clusterlink_engine.model.links import Link, LinkMode
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.synced import SyncedGroup
 from clusterlink_engine.sync.group_offsets import (
+    REPEAT_SECONDS,
     LogRange,
     PlannedCommits,
     known_commits,
     past_ranges,
     plan,
-    replaceable,
     with_changes,
     with_restored,
 )
@@ -59,16 +57,11 @@ from clusterlink_engine.sync.task import (
     TaskError,
     task_error,
 )
-from clusterlink_engine.sync.two_sites import Following, at_both_sites
 from clusterlink_engine.sync.unused_groups import UnusedGroups
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import Connection
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.protocol.types import TopicPartition
-
-# The offsets of a group that never had a member expire offsets.retention.minutes (7 days by
-# default) after their last commit, so they are committed again long before.
-_REPEAT_SECONDS = 3600.0
 
 # Delay before metadata that was too long for the destination is tried again. The offset waits for the run after that.
 _LONG_AGAIN_SECONDS = 600.0
@@ -99,6 +92,7 @@ class Mirrors:
         forget: Deletes records by name.
         failed_over_within: Returns the topics that were failed over in the last seconds.
         is_moving: Returns whether a switchover looks after the offsets of a group, so that the sync must not.
+        is_mirror: Returns whether a local topic is the mirror of any link now.
     """
 
     all: Callable[[], Sequence[MirrorTopic]]
@@ -112,6 +106,7 @@ class Mirrors:
     forget: Callable[[Sequence[str]], Awaitable[None]]
     failed_over_within: Callable[[float], Sequence[MirrorTopic]] = lambda _: ()
     is_moving: Callable[[str], bool] = lambda _: False
+    is_mirror: Callable[[str], bool] = lambda _: False
 
 
 @dataclass(slots=True)
@@ -155,7 +150,6 @@ class OffsetWriter:
         self._ages = ages
         self._may_write = may_write
         self._unused = UnusedGroups(destination)
-        self._following = Following()
         self._forgetting = asyncio.Lock()
         self._turns: defaultdict[int, asyncio.Lock] = defaultdict(asyncio.Lock)  # By coordinator.
         self._in_flight: set[asyncio.Future[None]] = set()
@@ -181,10 +175,7 @@ class OffsetWriter:
         Raises:
             KafkaError: The cluster does not respond.
         """
-        found, refusals = await self._destination.hedged(partial(find_coordinators, self._destination, groups, GROUP))
-        by_node: dict[int, list[str]] = {}
-        for group, node in found.items():
-            by_node.setdefault(node, []).append(group)
+        by_node, refusals = await by_coordinator(self._destination, groups)
         return by_node, reading_errors(self._destination, refusals)
 
     async def write(
@@ -196,6 +187,7 @@ class OffsetWriter:
         *,
         is_ahead: bool = False,
         is_last: bool = False,
+        decided_logs: Mapping[str, Mapping[int, LogRange]] | None = None,
     ) -> list[TaskError]:
         """Commit the offsets of some groups of a snapshot, and return one error for each group and reason.
 
@@ -206,6 +198,8 @@ class OffsetWriter:
             mirrors: Mirror topics for which the snapshot was read.
             is_ahead: Whether mirror topics lack records that were written before these offsets.
             is_last: Whether no later run can make up for a commit that was left out.
+            decided_logs: For groups that move between two sites: the logs for which their copies were announced. A commit
+                that follows a later log end would count as a change by the group.
 
         Raises:
             KafkaError: The coordinator does not respond.
@@ -218,9 +212,12 @@ class OffsetWriter:
             async with self._forgetting:
                 wanted = {name: offsets for name, offsets in wanted.items() if offsets}
             used = {topic for offsets in wanted.values() for topic, _ in offsets}
-            logs = {(topic, index): log for topic in used for index, log in self._mirrors.logs(topic).items()}
+            logs_of = self._mirrors.logs if decided_logs is None else decided_logs.__getitem__
+            logs = {(topic, index): log for topic in used for index, log in logs_of(topic).items()}
             groups = await self._plan(node, wanted, snapshot, {mirror.name: mirror for mirror in mirrors}, logs, errors)
-            await self._store(groups)
+            if decided_logs is None:
+                _drop_agreements(groups)
+            await self.store([record for group in groups for record in group.records.values()])
             await self._carry_out(node, groups, logs, errors)
             for group in groups:
                 self._note(group, by_topic(wanted[group.name]), logs, snapshot.read_at, is_ahead=is_ahead)
@@ -299,7 +296,6 @@ class OffsetWriter:
     ) -> list[_Group]:
         """Plan the commits for the groups of one coordinator, and report the groups that are not changed."""
         shared = snapshot.shared
-        moving = remote_prefixes(self._link().consumer_offset_sync.group_filters, wanted.keys() - shared)
         listed = {group.group_id: group for group in await describe_listed(self._destination, node)}
         present, refusals = await fetch_offsets(self._destination, node, wanted.keys() - shared, with_undecided=True)
         errors.extend(reading_errors(self._destination, refusals))
@@ -312,10 +308,6 @@ class OffsetWriter:
         for name, offsets in sorted(present.items()):
             await turns.share()
             theirs = self._acceptable(name, past_ranges(wanted[name], mirrors), errors)
-            if name in moving:
-                # An offset that was moved past a diverged range would return to the source, and skip its records.
-                theirs = {key: value for key, value in theirs.items() if value == wanted[name][key]}
-                theirs = self._following.taken(name, theirs, offsets, has_members_there=name in snapshot.working)
             source, there = by_topic(theirs), by_topic(offsets)
             at_rest = listed.get(name)
             records = {
@@ -330,17 +322,10 @@ class OffsetWriter:
                 )
                 for topic, committed in source.items()
             }
-            if name in moving:  # Whichever site has committed these offsets.
-                records = {
-                    topic: replaceable(record, there.get(topic, {}), source[topic]) for topic, record in records.items()
-                }
             group = _Group(name, source, records, PlannedCommits(), is_shared=name in shared)
             group.plan = self._planned(group, offsets, logs)
             if at_rest is not None and at_rest.has_members:
-                if name in moving:
-                    errors.extend([at_both_sites(name)] if name in snapshot.working else [])
-                    group.records = {}  # Its own commits are not worth storing.
-                elif group.plan.changes:
+                if group.plan.changes:
                     errors.append(self._in_use(name))
                 group.plan = PlannedCommits(
                     kept=group.plan.kept
@@ -379,7 +364,7 @@ class OffsetWriter:
                 for topic, record in group.records.items()
                 for index, marks in record.written.items()
             },
-            lambda key: now - committed_at.get(key, -_REPEAT_SECONDS) >= _REPEAT_SECONDS,
+            lambda key: now - committed_at.get(key, -REPEAT_SECONDS) >= REPEAT_SECONDS,
         )
 
     def _prepare(self, group: _Group, present: Mapping[str, Mapping[int, Committed]]) -> None:
@@ -396,18 +381,19 @@ class OffsetWriter:
                 may_turn=self._link().mode is LinkMode.BIDIRECTIONAL,
             )
 
-    async def _store(self, groups: Sequence[_Group]) -> None:
-        """Store the changed records of groups.
+    async def store(self, records: Sequence[SyncedGroup]) -> None:
+        """Store those records of groups that have changed. The caller has the `turn` of their coordinator.
 
         Raises:
             StateUnavailableError: The state topic is not writable at the moment.
         """
-        changed = [
-            record
-            for group in groups
-            for topic, record in group.records.items()
-            if (stored := self._mirrors.group(topic, group.name)) != record and (record.written or stored is not None)
-        ]
+
+        def is_news(record: SyncedGroup) -> bool:
+            topic, _, group = record.name.partition("/")
+            stored = self._mirrors.group(topic, group)
+            return stored != record and bool(record.written or record.agreements or stored is not None)
+
+        changed = list(filter(is_news, records))
         for start in range(0, len(changed), _STORED_AT_ONCE):
             await self._mirrors.store(changed[start : start + _STORED_AT_ONCE])
 
@@ -524,3 +510,11 @@ class OffsetWriter:
 
 def _some(partitions: Collection[TopicPartition]) -> str:
     return some_of([f"{topic}-{index}" for topic, index in sorted(partitions)], 1)
+
+
+def _drop_agreements(groups: Sequence[_Group]) -> None:
+    """Remove what groups have stored while they moved between two sites. It would be stale if they moved again."""
+    for group in groups:
+        for topic, record in group.records.items():
+            if record.agreements:
+                group.records[topic] = record.model_copy(update={"agreements": {}})

@@ -66,10 +66,14 @@ class SourceOffsetSnapshot:
 
 
 class SourceOffsets:
-    """Reads the source of one link, within limits for all its coordinators together."""
+    """Reads the source of one link, within limits for all its coordinators together.
+
+    Attributes:
+        cluster: Source cluster.
+    """
 
     def __init__(self, source: Cluster) -> None:
-        self._source = source
+        self.cluster = source
         self._reading = asyncio.Semaphore(_AT_ONCE)
         # By coordinator: the groups and bytes of its latest snapshot.
         self._sizes: dict[int, tuple[int, int]] = {}
@@ -80,7 +84,7 @@ class SourceOffsets:
         Raises:
             KafkaError: The cluster does not respond.
         """
-        nodes = (await self._source.hedged(partial(self._source.metadata, []))).brokers
+        nodes = (await self.cluster.hedged(partial(self.cluster.metadata, []))).brokers
         self._sizes = {node: size for node, size in self._sizes.items() if node in nodes}
         return sorted(nodes)
 
@@ -101,7 +105,7 @@ class SourceOffsets:
         names = {mirror.source_topic: mirror.name for mirror in mirrors}
         async with self._reading:
             snapshot = SourceOffsetSnapshot(asyncio.get_running_loop().time())
-            described = await describe_listed(self._source, node)
+            described = await describe_listed(self.cluster, node)
             listed = {group.group_id: group.type for group in described}
             working = {group.group_id for group in described if group.has_members}
             selected = await asyncio.to_thread(_selected, link.consumer_offset_sync.group_filters, listed, working)
@@ -114,7 +118,7 @@ class SourceOffsets:
                 # Groups without members of other coordinators may have used up the limit.
                 factor = _MEMBERS_FACTOR if selected[done] in working else 1
                 if memory > factor * _MAX_BYTES or groups >= factor * _MAX_GROUPS:
-                    snapshot.errors.append(_too_many(self._source, groups, selected[done:]))
+                    snapshot.errors.append(_too_many(self.cluster, groups, selected[done:]))
                     break
                 found = await self._fetch(node, {name: listed[name] for name in some}, names, snapshot, is_last=is_last)
                 committed.update((group, offsets) for group, offsets in found.items() if offsets)
@@ -123,7 +127,7 @@ class SourceOffsets:
         used = {topic for offsets in committed.values() for topic, _ in offsets}
         # Offsets belong to the name of a topic. After it was re-created, they may be those of the new topic.
         ids = {mirror.source_topic: mirror.source_topic_id for mirror in mirrors if mirror.source_topic in used}
-        same = await self._source.hedged(partial(self._source.unchanged, ids))
+        same = await self.cluster.hedged(partial(self.cluster.unchanged, ids))
         prefix, turns = group_prefix(link), Turns()
         snapshot.working = {prefix + name for name in working}
         for group, offsets in committed.items():
@@ -144,7 +148,7 @@ class SourceOffsets:
         is_last: bool,
     ) -> dict[str, Offsets]:
         """Return the offsets of some groups, and add their errors to the snapshot."""
-        source, shared = self._source, [name for name, kind in types.items() if kind == SHARE]
+        source, shared = self.cluster, [name for name, kind in types.items() if kind == SHARE]
         found, refusals = await fetch_offsets(
             source, node, types.keys() - shared, topics, with_undecided=True, stable=is_last
         )
@@ -167,12 +171,12 @@ class SourceOffsets:
         async def ask(
             node: int, some: list[TopicPartition]
         ) -> tuple[dict[TopicPartition, int], dict[TopicPartition, int]]:
-            starts = await partitions.log_starts(self._source, node, some)
+            starts = await partitions.log_starts(self.cluster, node, some)
             found.update((key, start.offset) for key, start in starts.items() if not start.error)
             return dict.fromkeys(some, 0), {}
 
         with suppress(KafkaError, TimeoutError):
-            await asyncio.wait_for(at_leaders(self._source, keys, ask, "Reading the start of"), _STARTS_SECONDS)
+            await asyncio.wait_for(at_leaders(self.cluster, keys, ask, "Reading the start of"), _STARTS_SECONDS)
         return found
 
     async def unlisted(self, link: Link, listed: Collection[str]) -> list[TaskError]:
@@ -186,8 +190,8 @@ class SourceOffsets:
         unseen = named(link.consumer_offset_sync.group_filters).difference(listed)
         if not unseen:
             return []
-        _, refusals = await self._source.hedged(partial(find_coordinators, self._source, unseen, GROUP))
-        return reading_errors(self._source, refusals)
+        _, refusals = await self.cluster.hedged(partial(find_coordinators, self.cluster, unseen, GROUP))
+        return reading_errors(self.cluster, refusals)
 
 
 def group_prefix(link: Link) -> str:

@@ -6,16 +6,18 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from clusterlink_engine.admin.topic_admin import LastSettings, Settings, TopicAdmin
+from clusterlink_engine.admin.topic_admin import LastSettings, Settings, TopicAdmin, TopicSettings
 from clusterlink_engine.base.errors import BrokerRefusedError
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.numbers import whole_number
+from clusterlink_engine.model.owner_settings import SourceSettings
 from clusterlink_engine.model.setting_damage import damage_of
 from clusterlink_engine.model.setting_limits import MAX_BYTES, TIERED, is_tiered, tiering
 from clusterlink_engine.model.topic_settings import (
     BLOCK,
     CLEANUP_POLICY,
+    IN_SYNC,
     differing,
     has_policy,
     is_mirror,
@@ -43,8 +45,6 @@ _KNOWN_SECONDS = 2.0
 # Most seconds that each topic adds to the time between two slow runs.
 _REST_PER_TOPIC = 0.01
 
-_IN_SYNC = "min.insync.replicas"
-
 
 class _State(NamedTuple):
     """Everything on which the settings of a mirror topic depend, except for rejected batches and its current replicas."""
@@ -65,12 +65,14 @@ class _Memory:
             change is pending.
         outdated: Previous values of the settings that the engine could not change in the last run.
         settled: State in the last run if there was nothing to do. Otherwise None.
+        source: Settings of its source in the last run.
     """
 
     writer: SettingWriter
     compacted_at: float | None = None
     outdated: dict[str, str] = field(default_factory=dict)
     settled: _State | None = None
+    source: TopicSettings | None = None
 
 
 class TopicConfigSyncTask(MirrorSyncTask):
@@ -110,6 +112,11 @@ class TopicConfigSyncTask(MirrorSyncTask):
     def source_is_mirror(self, mirror: MirrorTopic) -> bool:
         """Return whether the source of a mirror topic was itself a mirror topic when its settings were last read."""
         return (mirror.source_topic, mirror.source_topic_id) in self._mirror_sources
+
+    def source_settings(self, mirror: MirrorTopic) -> SourceSettings | None:
+        """Return what the last run has seen of the source of a mirror topic. None if this process has had no run."""
+        seen = self._memories[mirror.name].source
+        return SourceSettings.of(seen.effective, mirror.without_block(seen.own)) if seen else None
 
     @property
     def is_enabled(self) -> bool:
@@ -166,6 +173,7 @@ class TopicConfigSyncTask(MirrorSyncTask):
             # If the mirror topic was reversed during the request, its former source is its own mirror now.
             if mirror.source_topic in described and self._access.following(mirror.name) is not None:
                 self.source_seen(mirror, described[mirror.source_topic].own)
+                self._memories[mirror.name].source = described[mirror.source_topic]
         read_at = asyncio.get_running_loop().time()
         ours, not_ours = await self._destination.settings_of_each([mirror.name for mirror in mirrors], self._ours)
         mirrors = [mirror for mirror in mirrors if mirror.source_topic in theirs and mirror.name in ours]
@@ -243,7 +251,7 @@ class TopicConfigSyncTask(MirrorSyncTask):
         if damage:
             await self._access.warn(mirror, damage)
         wanted = self._wanted(mirror, source, present)
-        needs_replicas = _IN_SYNC in differing(wanted, present)
+        needs_replicas = IN_SYNC in differing(wanted, present)
         if needs_replicas:
             # An operator may just have changed it together with the number of replicas.
             replicas = await self._access.replicas(mirror.name) or mirror.replication_factor

@@ -3,7 +3,7 @@
 import json
 from typing import Any
 
-from clusterlink_proto.operations.options import DIFFERENCES, Clients, Option, OptionType
+from clusterlink_proto.operations.options import DIFFERENCES, STOP_OPTIONS, Clients, Option, OptionType
 from clusterlink_proto.operations.table import OPERATIONS, OperationSpec, Planning
 
 PATH = "commands/operation_table.js"
@@ -34,7 +34,7 @@ def _row(row: OperationSpec) -> dict[str, Any]:
 
 def _field(row: OperationSpec, option: Option) -> dict[str, Any]:
     """Describe a field for `fields.js`. The labels of a choice say enough."""
-    is_nested = option.attribute.startswith("options.") and not row.is_for_link
+    is_nested = option in STOP_OPTIONS and not row.is_for_link
     return {
         "name": option.name,
         "label": option.label,

@@ -16,7 +16,7 @@ from kafka.protocol.metadata.metadata import MetadataRequest, MetadataResponse
 
 from clusterlink_engine import __version__
 from clusterlink_engine.base.address import format_address, parse_address
-from clusterlink_engine.base.aio import Turns
+from clusterlink_engine.base.aio import Turns, wait_for
 from clusterlink_engine.base.errors import (
     ClusterTimeoutError,
     ClusterUnavailableError,
@@ -26,7 +26,7 @@ from clusterlink_engine.base.errors import (
     WrongClusterError,
 )
 from clusterlink_engine.base.retries import Backoff
-from clusterlink_engine.security import expiry, oauth_client
+from clusterlink_engine.security import expiry, oauth_client, proxy
 from clusterlink_engine.security.connection import Security, Tls
 from clusterlink_engine.security.validity import Expiry
 from clusterlink_engine.wire import rpc
@@ -82,6 +82,8 @@ class Cluster:
         last_responder: Advertised address of the broker that returned the last metadata. Empty if it is
             unknown, because a bootstrap server can be a second name of a broker, or lead to any.
         timeout: Timeout of a request in seconds.
+        avoided_id: Id of a cluster that is probably the wrong one. A connector that leads there is passed over.
+        refusal: Error that each new connection gets, because the cluster must not be used. None if it may.
         turns: Share of the event loop for processing the records of all brokers together.
     """
 
@@ -97,6 +99,8 @@ class Cluster:
         self.side = side
         self.cluster_id = cluster_id
         self.last_responder = ""
+        self.avoided_id = ""
+        self.refusal: KafkaError | None = None
         self.turns = Turns()
         self._bootstrap = _bootstrap(bootstrap_servers, security.security_protocol)
         self._authenticator = Authenticator(security.sasl, side, security.via) if security.sasl is not None else None
@@ -115,6 +119,7 @@ class Cluster:
         self._control = ControlConnections(self.open)
         self._connections: list[Connection] = []  # The compiled class has no weak references.
         self._bootstrapped: Connection | None = None
+        self._connecting: asyncio.Event | None = None  # Set when the first attempt to replace it has ended.
         # Connection to the controller of a cluster with ZooKeeper. Its responses can take long, so it has its own.
         self._controller: Connection | None = None
         self._controller_lock = asyncio.Lock()
@@ -493,7 +498,24 @@ class Cluster:
             raise WrongClusterError(text, side=self.side, found=found)
 
     async def _any(self) -> Connection:
-        """Return the shared connection for metadata. Several callers may connect at once, so none waits for another."""
+        """Return the shared connection for metadata.
+
+        Callers wait briefly for the first one, because a step of 250 topics would otherwise open 250 connections. They do not
+        wait for its result, which may be the timeout of a cluster that has returned since.
+        """
+        if self._bootstrapped is not None and self._bootstrapped.is_open:
+            return self._bootstrapped
+        if self._connecting is not None:
+            await wait_for(self._connecting, _HEAD_START_SECONDS)
+            return await self._connected()
+        connecting = self._connecting = asyncio.Event()
+        try:
+            return await self._connected()
+        finally:
+            self._connecting = None
+            connecting.set()
+
+    async def _connected(self) -> Connection:
         if self._bootstrapped is not None and self._bootstrapped.is_open:
             return self._bootstrapped
         connection = await self.open_any()
@@ -513,6 +535,8 @@ class Cluster:
         return await (self._any() if node < 0 else self._control.get(node, api_key))
 
     async def _open(self, host: str, port: int, frames: FramePool | None = None) -> Connection:
+        if self.refusal is not None:
+            raise self.refusal.again()
         if self._limits is None:
             return await self._open_now(host, port, frames)
         async with self._limits.opening():
@@ -540,9 +564,7 @@ class Cluster:
             Capabilities(self.side, connection.versions).require_metadata()
             if self._authenticator is not None:
                 await self._authenticator.authenticate(connection)
-            # IP addresses are reused, so a different cluster with topics of the same names may be
-            # at this address now.
-            await self._read_metadata(connection, (), *await self._ask_metadata(connection, ()))
+            await self._check_cluster(connection)
         except ClusterUnavailableError as error:
             # A broker that requires a login closes the connection at the first request after ApiVersions.
             is_closed = connection.versions and not connection.is_open
@@ -558,6 +580,23 @@ class Cluster:
             connection.close()
             raise
         return connection
+
+    async def _check_cluster(self, connection: Connection) -> None:
+        """Check where a new connection leads. IP addresses are reused, and connectors can run at the wrong site."""
+        via = self._security.via
+        port = connection.local_port if via is not None and via.is_hub else 0
+        is_first = not self.cluster_id
+        try:
+            await self._read_metadata(connection, (), *await self._ask_metadata(connection, ()))
+        except WrongClusterError as error:
+            if port and proxy.saw_cluster(port, is_expected=False):
+                raise ClusterUnavailableError(f"One connector is passed over. {error}", side=self.side) from error
+            raise
+        if port and (not self.avoided_id or self.cluster_id != self.avoided_id):
+            proxy.saw_cluster(port, is_expected=True)
+        elif port and is_first and proxy.saw_cluster(port, is_expected=False):
+            self.cluster_id = ""
+            raise ClusterUnavailableError("One connector is passed over. It reaches the local cluster.", side=self.side)
 
     async def _check_node(self, connection: Connection, node: int) -> None:
         """Check that the connection leads to the intended broker, because its address may belong to another one now.

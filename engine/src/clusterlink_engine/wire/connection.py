@@ -245,6 +245,12 @@ class Connection:
         return connection
 
     @property
+    def local_port(self) -> int:
+        """Port of this end. 0 if there is none."""
+        name = self._transport.get_extra_info("sockname") if self._transport is not None else None
+        return int(name[1]) if name else 0
+
+    @property
     def tls(self) -> ssl.SSLObject | None:
         """TLS session, if there is one."""
         return self._transport.get_extra_info("ssl_object") if self._transport is not None else None

@@ -8,6 +8,9 @@ from kafka import errors as kafka_errors
 from clusterlink_engine.base.errors import BrokerRefusedError, Side
 from clusterlink_engine.core.events import AppendError
 
+# Not a `Code`, because programs know it by the library's name for it.
+UNKNOWN_SERVER_ERROR = -1
+
 
 class Code(IntEnum):
     """Error codes of the Kafka protocol that the engine handles individually."""

@@ -1,7 +1,7 @@
 """Metadata of a cluster, as a broker reports them: its brokers, and the topics with their leaders."""
 
 from collections.abc import Container
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 from uuid import UUID
 
@@ -15,11 +15,12 @@ NO_TOPIC_ID = "0" * 32
 
 @dataclass(frozen=True, slots=True)
 class PartitionInfo:
-    """Leader of a partition (node id, or -1 if there is none), leader epoch, and node ids of its replicas."""
+    """Leader of a partition (node id, or -1 if there is none), leader epoch, and node ids of its replicas and in-sync ones."""
 
     leader: int
     leader_epoch: int
     replicas: tuple[int, ...]
+    in_sync: tuple[int, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,13 +42,15 @@ class TopicInfo:
 class Metadata:
     """Metadata of a cluster, as reported by one broker.
 
-    `controller` is the node id of the controller, or -1 if there is none. With KRaft it is a random broker.
+    `controller` is the node id of the controller, or -1 if there is none. With KRaft it is a random broker. `racks` has
+    the brokers that have a rack.
     """
 
     cluster_id: str
     brokers: dict[int, tuple[str, int]]
     topics: dict[str, TopicInfo]
     controller: int = -1
+    racks: dict[int, str] = field(default_factory=dict)
 
     def partition(self, name: str, topic_id: str, index: int) -> PartitionInfo | None:
         """Return the metadata of a partition, or None if it is missing or the topic has a different id."""
@@ -58,6 +61,13 @@ class Metadata:
         """Return the node id of a partition's leader, or -1 if there is none or the topic has a different id."""
         partition = self.partition(name, topic_id, index)
         return partition.leader if partition is not None and partition.leader in self.brokers else -1
+
+    def follower_in(self, rack: str, partition: PartitionInfo) -> int:
+        """Return the node id of an in-sync follower in a rack. Return -1 if there is none, or the leader is there."""
+        if self.racks.get(partition.leader) == rack:
+            return -1
+        nearby = (node for node in partition.replicas if self.racks.get(node) == rack)
+        return next((node for node in nearby if node in partition.in_sync), -1)
 
     def denies(self, name: str, topic_id: str, index: int) -> bool:
         """Return whether the broker says that a partition does not exist: its topic was deleted or re-created."""
@@ -93,7 +103,9 @@ def metadata_of(response: Any, *, wanted: Container[str]) -> Metadata:
                 topic.name,
                 topic_id_of(topic.topic_id),
                 {
-                    p.partition_index: PartitionInfo(p.leader_id, p.leader_epoch, tuple(p.replica_nodes))
+                    p.partition_index: PartitionInfo(
+                        p.leader_id, p.leader_epoch, tuple(p.replica_nodes), tuple(p.isr_nodes)
+                    )
                     for p in topic.partitions
                 },
                 topic.error_code,
@@ -102,6 +114,7 @@ def metadata_of(response: Any, *, wanted: Container[str]) -> Metadata:
             if topic.name in wanted
         },
         controller=response.controller_id,
+        racks={broker.node_id: broker.rack for broker in response.brokers if broker.rack},
     )
 
 

@@ -37,6 +37,8 @@ class Field(NamedTuple):
     """Value that replaces an empty one. The default of a flag is false, because the API cannot tell false from unset."""
     if_unset: str = "none"
     """Words that describe the default, if it is not a value."""
+    if_empty: str = ""
+    """Why Terraform refuses an empty value, as a sentence. Without it, an empty value of an optional field means unset."""
     choices: tuple[str, ...] = ()
     minimum: int | None = None
     max_size: int | None = None

@@ -330,6 +330,7 @@ _TOPIC_CONFIG_SYNC = (
         "Names of the topic settings to copy.",
         Kind.TEXTS,
         if_unset="the engine's list",
+        if_empty="An empty set could mean the engine's list, or no settings.",
         on_change="A change is made in place; removing the attribute restores the engine's list.",
         kafka_name="topic.config.sync.include",
     ),

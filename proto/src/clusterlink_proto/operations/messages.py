@@ -55,12 +55,24 @@ def options_in(request: Any) -> dict[str, Any]:
     return found
 
 
-def differences_in(options: Mapping[str, Any]) -> list[str]:
-    """Return the values of `differences` that options choose, also by its short forms. Several contradict each other."""
+def choices_in(options: Mapping[str, Any]) -> list[str]:
+    """Return the values of `differences` that options choose, also by its short forms."""
     chosen = (
         value if name == DIFFERENCES.name else OPTIONS[name].short_for for name, value in options.items() if value
     )
     return [*dict.fromkeys(filter(None, chosen))]
+
+
+def contradicting(options: Mapping[str, Any]) -> list[str]:
+    """Return the names of the options that exclude each other, or none."""
+    if len(choices_in(options)) < 2:
+        return []
+    return [name for name, value in options.items() if value and (name == DIFFERENCES.name or OPTIONS[name].short_for)]
+
+
+def admin_choices(row: OperationSpec, options: Mapping[str, Any]) -> list[str]:
+    """Return the choices among options that need the role admin."""
+    return [choice for choice in choices_in(options) if choice in row.admin_differences]
 
 
 def set_options(request: Any, options: Mapping[str, Any]) -> None:

@@ -33,7 +33,6 @@ class Option(NamedTuple):
 
     Attributes:
         name: Its name in Terraform and the console. The flag has hyphens instead of underscores.
-        attribute: Path of its value in the engine's `Operation`. Empty if the engine has none for it.
         text: Imperative sentences for the help and the reference.
         label: Its label in the console.
         history: Sentence of the history if it is set.
@@ -44,7 +43,6 @@ class Option(NamedTuple):
     """
 
     name: str
-    attribute: str
     text: str
     label: str = ""
     history: str = ""
@@ -79,7 +77,6 @@ _SCRIPTS = Clients.COMMAND_LINE | Clients.TERRAFORM
 
 TOGETHER = Option(
     "together",
-    "is_together",
     "Change all these mirror topics at one moment, or none. They must have the same direction.",
     "Change all topics at one moment, or none",
     "All mirror topics stop together, or none.",
@@ -87,7 +84,6 @@ TOGETHER = Option(
 )
 QUIET_FOR = Option(
     "quiet_for",
-    "options.quiet_ms",
     "Wait until nothing has been written to the source for this time, such as `30s` or `2m`. Choose more than the longest "
     "pause of its producers.",
     "Wait until the source is quiet for",
@@ -97,7 +93,6 @@ QUIET_FOR = Option(
 )
 BLOCK_PRODUCERS = Option(
     "block_producers",
-    "options.blocks_producers",
     "Block the producers of the source until you unblock them, so that no record stays behind. This needs ALTER_CONFIGS "
     "and WRITE on the source topic.",
     "Block the producers of the source until you unblock them",
@@ -106,7 +101,6 @@ BLOCK_PRODUCERS = Option(
 )
 IGNORE_GROUPS = Option(
     "ignore_groups",
-    "options.ignores_groups",
     "Do not wait for consumer groups that still work at the source, or whose offsets cannot be copied. They process "
     "records again when they move.",
     "Do not wait for consumer groups",
@@ -114,20 +108,17 @@ IGNORE_GROUPS = Option(
 )
 WAIT_FOR_COPY = Option(
     "wait_for_copy",
-    "waits_for_copy",
     "Wait for a first copy that is not complete, instead of refusing. Terraform always waits.",
     "Wait for the first copy",
     clients=Clients.COMMAND_LINE | Clients.CONSOLE,
 )
 FORCE = Option(
     "force",
-    "is_forced",
     "Go on although gateways of a route use the topics.",
     "Go on although gateways use the topics",
     "Its gateways may still run.",
 )
 DIRECTION = Option(
-    "direction",
     "direction",
     "Lead to this direction: with `LOCAL_TO_REMOTE` the remote topic is the mirror, and with `REMOTE_TO_LOCAL` the local "
     "one. Mirror topics that have it already stay as they are, so the command can be repeated.",
@@ -137,7 +128,6 @@ DIRECTION = Option(
 )
 IGNORE_TRANSACTIONS = Option(
     "ignore_transactions",
-    "ignores_transactions",
     "Go on although the engine may not describe all transactional ids, so that it cannot wait for open transactions. If "
     "such a transaction ends later, the new mirror fails.",
     "Go on if the engine cannot see open transactions",
@@ -145,14 +135,20 @@ IGNORE_TRANSACTIONS = Option(
 )
 SKIP_OFFSETS = Option(
     "skip_offsets",
-    "options.skip_offsets",
     "Let each partition go on this many offsets after the last one known of its source, so that applications that store "
     "offsets skip no new record.",
     "Offsets to skip",
     type=OptionType.COUNT,
 )
+DRILL = Option(
+    "drill",
+    "Declare a drill. Production and routes stay at the source, and a failback is refused. The undo ends it, and a failover "
+    "without this option makes it real.",
+    "This is only a drill",
+    "It is a drill.",
+    is_rare=False,
+)
 DEAD_GATEWAYS = Option(
-    "dead_gateways",
     "dead_gateways",
     "Remove these silent gateways from their routes. Name only processes that you know have ended.",
     "Dead gateways",
@@ -161,14 +157,12 @@ DEAD_GATEWAYS = Option(
 )
 START_OFFSET = Option(
     "start_offset",
-    "start",
     "Start the mirror at `earliest`, which is the default. `latest` or an RFC 3339 time re-create the topic.",
     "Start offset",
     type=OptionType.OFFSET,
     is_rare=False,
 )
 DIFFERENCES = Option(
-    "differences",
     "differences",
     "Choose what happens to a topic with records that its source lacks. `refuse` changes nothing. `keep` continues behind "
     "them, and the clusters differ there until retention deletes them. `trim` deletes "
@@ -186,7 +180,6 @@ DIFFERENCES = Option(
 )
 KEEP_DIVERGED = Option(
     "keep_diverged",
-    "",
     "Keep records that the source lacks, and continue behind them. This is the same as the choice `keep`.",
     history="Records that the source lacks are kept in diverged ranges.",
     short_for="keep",
@@ -194,7 +187,6 @@ KEEP_DIVERGED = Option(
 )
 TRIM = Option(
     "trim",
-    "",
     "Delete all records of a partition that differs from its source, so that it is exact at once. This is the same as "
     "the choice `trim`.",
     history="Partitions that differ from their source lose their records up to there.",
@@ -204,7 +196,6 @@ TRIM = Option(
 )
 DISCARD = Option(
     "discard",
-    "discards",
     "Delete the records that the other cluster lacks for good, instead of setting them aside.",
     "Do not set records aside",
     "Records that the other cluster lacks are not set aside.",
@@ -212,7 +203,6 @@ DISCARD = Option(
 )
 SAVE_TO = Option(
     "save_to",
-    "",
     "Also save the records that the topics lose in this folder, in one file of JSON lines for each topic.",
     type=OptionType.FOLDER,
     clients=_SCRIPTS,
@@ -220,7 +210,6 @@ SAVE_TO = Option(
 )
 UNATTENDED = Option(
     "unattended",
-    "is_unattended",
     "Let the engine move applications also while no client watches. Otherwise it goes on until they have to move, and "
     "waits for you.",
     "Also move applications when this dialog is closed",
@@ -229,7 +218,6 @@ UNATTENDED = Option(
 )
 ACCEPT_RISKS = Option(
     "accept_risks",
-    "accepts_risks",
     "Move routes although their checks find risks that no preview has shown. On the command line, `--yes` does that.",
     "Accept risks that are found later",
     "Risks that the checks find are accepted.",
@@ -237,7 +225,6 @@ ACCEPT_RISKS = Option(
 )
 TOPIC_DISPOSAL = Option(
     "topic_disposal",
-    "disposal",
     "Choose what happens to the topics. The command line keeps them, unless it gets `--delete-topic`.",
     "What happens to the topics on the local cluster?",
     type=OptionType.CHOICE,
@@ -251,28 +238,28 @@ TOPIC_DISPOSAL = Option(
 )
 
 _ALL = (
-    *(
-        TOGETHER,
-        QUIET_FOR,
-        BLOCK_PRODUCERS,
-        IGNORE_GROUPS,
-        WAIT_FOR_COPY,
-        FORCE,
-        DIRECTION,
-        IGNORE_TRANSACTIONS,
-        SKIP_OFFSETS,
-    ),
-    *(
-        DEAD_GATEWAYS,
-        START_OFFSET,
-        DIFFERENCES,
-        KEEP_DIVERGED,
-        TRIM,
-        DISCARD,
-        SAVE_TO,
-        UNATTENDED,
-        ACCEPT_RISKS,
-        TOPIC_DISPOSAL,
-    ),
+    TOGETHER,
+    QUIET_FOR,
+    BLOCK_PRODUCERS,
+    IGNORE_GROUPS,
+    WAIT_FOR_COPY,
+    FORCE,
+    DIRECTION,
+    IGNORE_TRANSACTIONS,
+    SKIP_OFFSETS,
+    DRILL,
+    DEAD_GATEWAYS,
+    START_OFFSET,
+    DIFFERENCES,
+    KEEP_DIVERGED,
+    TRIM,
+    DISCARD,
+    SAVE_TO,
+    UNATTENDED,
+    ACCEPT_RISKS,
+    TOPIC_DISPOSAL,
 )
+STOP_OPTIONS = (QUIET_FOR, BLOCK_PRODUCERS, IGNORE_GROUPS, SKIP_OFFSETS, DRILL)
+"""Options that the requests for mirror topics have in their field `options`."""
+
 OPTIONS: Mapping[str, Option] = {each.name: each for each in _ALL}

@@ -112,6 +112,11 @@ class OperationSpec(NamedTuple):
         """Its summary with the details."""
         return f"{self.summary} {self.details}".rstrip()
 
+    @property
+    def makes_mirrors(self) -> bool:
+        """Whether it compares existing topics with their sources, and makes them mirrors again."""
+        return o.DIFFERENCES in self.options
+
     def offered(self, client: Clients) -> list[Option]:
         """Return its options in a client."""
         return [option for option in self.options if client in option.clients]
@@ -155,7 +160,7 @@ _ROWS = (
         action="clusterlink_failover",
         details="It fails them over to the local cluster. Records that the mirror topics lack stay behind.",
         is_for_link=True,
-        options=(o.DEAD_GATEWAYS, o.SKIP_OFFSETS),
+        options=(o.DRILL, o.DEAD_GATEWAYS, o.SKIP_OFFSETS),
         is_final=True,
         planning=Planning.LINK_FAILOVER,
         timeout="5m",
@@ -184,7 +189,7 @@ _ROWS = (
         "failover --undo",
         "Undo of the failover",
         "mirrored again",
-        "Make topics that were failed over mirrors again, after a drill.",
+        "End a drill, or take a failover back: the topics become mirrors again.",
         "Started to undo the failover.",
         action="clusterlink_undo_failover",
         details="What was written to them is set aside. It is refused while applications or a route use them.",
@@ -205,8 +210,8 @@ _ROWS = (
         "Replayed the records that a failover had lost.",
         action="clusterlink_replay",
         details="After a failback has set them aside, it appends them to the topics that applications use now. Each is "
-        "written once, also if you repeat it.",
-        of_all="",
+        "written once, also if you repeat it. Records of transactions are left out unless you name their topic.",
+        of_all="mirror topics that have lost records",
         is_final=True,
         planning=Planning.REPLAY,
         is_stored=True,
@@ -262,7 +267,7 @@ _ROWS = (
         method="FailoverMirrorTopic",
         details="Mirror topics become normal topics, whatever the state of their sources.",
         effect="The topics become normal topics now, with the records that they have.",
-        options=(o.SKIP_OFFSETS,),
+        options=(o.DRILL, o.SKIP_OFFSETS),
         is_final=True,
         timeout="5m",
     ),

@@ -6,7 +6,7 @@ from typing import Any
 
 from clusterlink_proto import stray_secrets
 from clusterlink_proto.generated import tfplugin6_pb2 as pb
-from clusterlink_provider.framework import cty
+from clusterlink_provider.framework import cty, empty_values
 from clusterlink_provider.framework.cty import InvalidValueError, Type, Value
 from clusterlink_provider.framework.diagnostics import Diagnostic, DiagnosticError, Diagnostics, Severity
 from clusterlink_provider.framework.identity import Identity
@@ -49,6 +49,16 @@ def value_to_pb(kind: Type, value: Value) -> pb.DynamicValue:
 def state_to_pb(schema: Schema, state: dict[str, Value] | None) -> pb.DynamicValue:
     """Encode a state without its write-only values."""
     return value_to_pb(schema.type, None if state is None else schema.without_write_only(state))
+
+
+def refreshed_to_pb(schema: Schema, state: dict[str, Value] | None) -> pb.DynamicValue:
+    """Encode a state that a refresh has read, so that Terraform decodes the same as from its state file.
+
+    Terraform 1.11 also compares the precision of numbers, which differs between text and msgpack's integers. Its
+    `plan -refresh-only -detailed-exitcode` would exit with 2 for every resource that has a number.
+    """
+    plain = None if state is None else schema.without_write_only(state)
+    return pb.DynamicValue(msgpack=cty.encode(schema.type, plain, numbers_as_text=True))
 
 
 def path_to_pb(path: Path) -> pb.AttributePath:
@@ -142,6 +152,11 @@ def identity_from_pb(identity: Identity, message: pb.ResourceIdentityData) -> di
 def identity_to_pb(identity: Identity, value: dict[str, Value]) -> pb.ResourceIdentityData:
     """Encode an identity."""
     return pb.ResourceIdentityData(identity_data=value_to_pb(identity.type, value))
+
+
+def config_from_pb(schema: Schema, message: pb.DynamicValue) -> dict[str, Value]:
+    """Decode a configuration, with null for its empty values. A missing one has no attributes."""
+    return empty_values.in_config(schema.attributes, value_from_pb(schema.type, message) or {})
 
 
 def private_from_pb(data: bytes) -> dict[str, Any]:

@@ -166,9 +166,11 @@ def decode(kind: Type, data: bytes) -> Value:
     return _decoding(lambda: _from_raw(kind, msgpack.unpackb(data, strict_map_key=False, ext_hook=_extension)))
 
 
-def encode(kind: Type, value: Value) -> bytes:
+def encode(kind: Type, value: Value, *, numbers_as_text: bool = False) -> bytes:
     """Encode a value of this type as msgpack."""
-    return bytes(msgpack.packb(_to_raw(kind, value), use_bin_type=True))
+    return bytes(
+        msgpack.packb(_to_raw(kind, value, _number_to_text if numbers_as_text else _number_to_raw), use_bin_type=True)
+    )
 
 
 def load_json(text: bytes) -> Any:
@@ -274,7 +276,7 @@ def _number(raw: Any) -> int | Decimal:
     return int(number) if number == number.to_integral_value() else number
 
 
-def _to_raw(kind: Type, value: Value) -> Any:
+def _to_raw(kind: Type, value: Value, of_number: Callable[[Any], Any]) -> Any:
     if value is None:
         return None
     if isinstance(value, Unknown):
@@ -283,12 +285,16 @@ def _to_raw(kind: Type, value: Value) -> Any:
         return msgpack.ExtType(_REFINED_CODE, value.refinement)
     if kind.element is not None:
         if kind.name == "map":
-            return {key: _to_raw(kind.element, inner) for key, inner in value.items()}
+            return {key: _to_raw(kind.element, inner, of_number) for key, inner in value.items()}
         items = SetValue(value) if kind.name == "set" else value
-        return [_to_raw(kind.element, inner) for inner in items]
+        return [_to_raw(kind.element, inner, of_number) for inner in items]
     if kind.attributes is not None:
-        return {name: _to_raw(part, value.get(name)) for name, part in kind.attributes.items()}
-    return _number_to_raw(value) if kind.name == "number" else _primitive(kind, value)
+        return {name: _to_raw(part, value.get(name), of_number) for name, part in kind.attributes.items()}
+    return of_number(value) if kind.name == "number" else _primitive(kind, value)
+
+
+def _number_to_text(value: Any) -> str:
+    return str(_number(value))
 
 
 def _number_to_raw(value: Any) -> int | float | str:

@@ -60,6 +60,8 @@ class Attribute:
         create_only: Whether only a create uses the value, so that a change of it is not planned. It needs a default.
         keep_prior: Whether a computed value stays the same in an update.
         write_only: Whether the value is never part of a plan or a state (protocol 6.8).
+        if_empty: Why an empty value is refused, as a sentence. Without it, an empty value of an optional attribute means
+            the same as null (see `empty_values`).
         validators: Checks of a known value.
     """
 
@@ -76,6 +78,7 @@ class Attribute:
     create_only: bool = False
     keep_prior: bool = False
     write_only: bool = False
+    if_empty: str = ""
     validators: tuple[Validator, ...] = ()
 
     def cty_type(self) -> Type:
@@ -176,11 +179,19 @@ def required(description: str, kind: Type, *validators: Validator, replace: bool
     return Attribute(description=description, type=kind, required=True, replace=replace, validators=validators)
 
 
-def optional(description: str, kind: Type, *validators: Validator, default: Any = NO_DEFAULT) -> Attribute:
+def optional(
+    description: str, kind: Type, *validators: Validator, default: Any = NO_DEFAULT, if_empty: str = ""
+) -> Attribute:
     """Return an attribute that a configuration may set. Terraform accepts a default only for a computed attribute."""
     has_default = default is not NO_DEFAULT
     return Attribute(
-        description=description, type=kind, optional=True, computed=has_default, default=default, validators=validators
+        description=description,
+        type=kind,
+        optional=True,
+        computed=has_default,
+        default=default,
+        if_empty=if_empty,
+        validators=validators,
     )
 
 
@@ -297,6 +308,9 @@ def _validate_object(
         if value is None or isinstance(value, Unknown):
             continue
         here = (*path, name)
+        if attribute.if_empty and not len(value):
+            diagnostics.error("Empty value", f"{attribute.if_empty} To use the default, set it to null.", here)
+            continue
         for validator in attribute.validators:
             validator(value, here, diagnostics)
         if attribute.nested is not None:

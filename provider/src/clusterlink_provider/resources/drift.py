@@ -178,8 +178,7 @@ def _find(schema: Schema, state: Object, path: str) -> tuple[Value, Attribute | 
 
 def _text(schema: Schema, state: Object, path: str) -> str:
     value, attribute = _find(schema, state, path)
-    # An empty map and null mean the same to the engine.
-    return hcl.expression(None if value == {} else value, attribute)
+    return hcl.expression(value, attribute)
 
 
 def _is_chosen(schema: Schema, config: Object, path: str) -> bool:

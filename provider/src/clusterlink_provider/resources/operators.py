@@ -5,10 +5,10 @@ The state shows the real values. The plan keeps them, which Terraform accepts in
 
 from collections import defaultdict
 from collections.abc import Callable, Sequence
-from typing import Final
+from typing import Any, Final
 
 from clusterlink_proto import v1
-from clusterlink_provider.framework.provider import PlanContext, StateContext
+from clusterlink_provider.framework.provider import ApplyContext, PlanContext, StateContext
 from clusterlink_provider.resources.session import Session
 from clusterlink_provider.resources.texts import counted, some_of
 
@@ -16,6 +16,7 @@ SETTING: Final = 'failover_managed_by = "OPERATORS"'
 ADVICE: Final = f"To let plan and apply succeed without such edits, set {SETTING} in the provider."
 
 _MOVED: Final = "has_moved"  # Key in the private data.
+_DRILL: Final = "begun a drill with"
 _STOPS: Final = {v1.MIRROR_TOPIC_STOP_FAILOVER: "failed over", v1.MIRROR_TOPIC_STOP_PROMOTE: "promoted"}
 
 
@@ -24,11 +25,16 @@ def are_in_charge(session: Session | None) -> bool:
     return session is not None and session.has_operators
 
 
-def store_moved(context: StateContext[Session], has_moved: Callable[[], bool]) -> None:
-    """Store whether a refresh has found a moved mirror topic. Apply repeats the plan, and must get the same result."""
-    context.private.pop(_MOVED, None)
+def store_moved(context: StateContext[Session] | ApplyContext[Session], has_moved: Callable[[], bool]) -> None:
+    """Store whether a mirror topic has moved. Apply repeats the plan, and must get the same result."""
+    forget_moved(context.private)
     if are_in_charge(context.session) and has_moved():
         context.private[_MOVED] = True
+
+
+def forget_moved(private: dict[str, Any]) -> None:
+    """Store that no mirror topic has moved."""
+    private.pop(_MOVED, None)
 
 
 def have_moved(context: PlanContext[Session]) -> bool:
@@ -57,7 +63,8 @@ def warn(context: PlanContext[Session], link: str, kept: Sequence[str] = ()) -> 
         sentences.append(f"These values differ from the configuration: {', '.join(kept)}.")
     sentences.append(f"Terraform leaves this as it is ({SETTING}), and applies all other changes.")
     if moved:
-        sentences.append(f"`clusterlink status` shows the next step, such as `clusterlink failback {link}`.")
+        step = f"failover {link} --undo" if _DRILL in moved else f"failback {link}"
+        sentences.append(f"`clusterlink status` shows the next step, such as `clusterlink {step}`.")
     else:
         sentences.append("To end this warning, write the values into the configuration.")
     context.diagnostics.warning(f"Operators have changed the link {link}", " ".join(sentences))
@@ -65,4 +72,6 @@ def warn(context: PlanContext[Session], link: str, kept: Sequence[str] = ()) -> 
 
 def _move(topic: v1.MirrorTopic) -> str:
     """Return what has happened to a mirror topic, or nothing if it is mirrored to the local cluster."""
+    if topic.stop_options.drill:
+        return _DRILL
     return _STOPS.get(topic.stop) or ("reversed" if topic.direction == v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE else "")

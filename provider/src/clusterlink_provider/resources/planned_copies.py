@@ -55,7 +55,8 @@ class PlannedCopies:
         if link.auto_create_mirror_topics.enable:
             found = self._ask(link.name, _INBOUND, [])
             for said in found.consequences if found else ():
-                diagnostics.warning(f"Filters of the link {link.name} may select too much", said.text)
+                what = "select nothing" if said.code == "ONLY_MIRRORS" else "may select too much"
+                diagnostics.warning(f"Filters of the link {link.name} {what}", said.text)
             self._warn(diagnostics, link.name, found)
 
     def has_link(self, name: str) -> bool:

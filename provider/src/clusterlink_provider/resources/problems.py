@@ -1,6 +1,6 @@
 """Problems of a link that do not end by themselves. Each plan warns of them, and they can count as drift."""
 
-from typing import Final
+from typing import Any, Final
 
 from clusterlink_proto import v1
 from clusterlink_provider.engine_errors import try_read
@@ -46,10 +46,15 @@ def record(context: StateContext[Session], link: str, *, is_link: bool) -> None:
         EngineError: The problems count as drift, and are unknown.
     """
     session = require(context)
-    context.private.pop(_DRIFT, None)
+    forget(context.private)
     is_drift = session.problems_are_drift and lasting(session, session.status(), link)
     if is_drift and (is_link or (not session.link_names.contains(link) and session.problem_carriers.add(link) == 1)):
         context.private[_DRIFT] = True
+
+
+def forget(private: dict[str, Any]) -> None:
+    """Stop carrying the problems. An apply may have ended them, and the next refresh finds those that remain."""
+    private.pop(_DRIFT, None)
 
 
 def check(context: PlanContext[Session], schema: Schema, link: str) -> None:

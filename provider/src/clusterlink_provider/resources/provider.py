@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
-from clusterlink_proto.channel import CredentialsError, Tls, addresses
+from clusterlink_proto.channel import PROXY_VARIABLE, SERVER_NAME_VARIABLE, CredentialsError, Tls, addresses
 from clusterlink_proto.link.addresses import quoted
 from clusterlink_proto.operations.table import OPERATIONS
 from clusterlink_provider import __version__
@@ -72,10 +72,19 @@ class ClusterlinkProvider:
                 f"`{ENDPOINT_VARIABLE}`, or `{DEFAULT_ENDPOINT}` if that is not set.",
                 cty.STRING,
                 _valid_endpoint,
+                if_empty="An empty address could select another engine.",
             ),
             "token": Attribute(
                 description=f"Token for the engine's API. Create one with `clusterlink token new`. Except on the engine's own "
                 f"machine, a token requires `tls`. Default: the environment variable `{TOKEN_VARIABLE}`.",
+                type=cty.STRING,
+                optional=True,
+                sensitive=True,
+            ),
+            "proxy_url": Attribute(
+                description="HTTP proxy for the connection to the engine: `http://HOST:PORT`, or "
+                "`http://USER:PASSWORD@HOST:PORT`. It must allow CONNECT. Default: the environment variable "
+                f"`{PROXY_VARIABLE}`. `HTTPS_PROXY` has no effect, but `no_proxy` exempts hosts.",
                 type=cty.STRING,
                 optional=True,
                 sensitive=True,
@@ -111,7 +120,8 @@ class ClusterlinkProvider:
                     "certificate_pem": _pem("Client certificate (PEM) for the engine. Default: none."),
                     "key_pem": _pem("Private key (PEM) of `certificate_pem`. Required with it.", sensitive=True),
                     "server_name": optional(
-                        "Host name that the engine's certificate must have. Default: the host of each address in `endpoint`.",
+                        "Host name that the engine's certificate must have. Default: the environment variable "
+                        f"`{SERVER_NAME_VARIABLE}`, or the host of each address in `endpoint`.",
                         cty.STRING,
                     ),
                 },
@@ -161,11 +171,13 @@ class ClusterlinkProvider:
             if diagnostics.has_errors:
                 return None
         token = config.get("token") or self._environment.get(TOKEN_VARIABLE, "")
+        proxy = config.get("proxy_url") or self._environment.get(PROXY_VARIABLE, "")
         try:
-            client = EngineClient(endpoint, token=token, tls=self._tls(tls))
+            client = EngineClient(endpoint, token=token, tls=self._tls(tls), proxy=proxy)
         except CredentialsError as error:
             diagnostics.error(
-                "Invalid credentials", f"{error} Check the provider's `endpoint`, `token` and `tls` settings."
+                "Invalid credentials",
+                f"{error} Check the provider's `endpoint`, `token`, `proxy_url` and `tls` settings.",
             )
             return None
         engine = client.get_engine(
@@ -186,6 +198,8 @@ class ClusterlinkProvider:
 
     def _tls(self, given: Object | None) -> Tls | None:
         name = self._environment.get(CA_VARIABLE)
+        if (given is not None or name) and not (given or {}).get("server_name"):
+            given = {**(given or {}), "server_name": self._environment.get(SERVER_NAME_VARIABLE) or None}
         if not name or (given or {}).get("ca_pem") is not None:
             return None if given is None else Tls(**given)
         try:

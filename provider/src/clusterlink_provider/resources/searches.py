@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterable, Sequence
 from typing import TypeVar
 
+from clusterlink_proto import v1
 from clusterlink_provider.framework import cty, planning
 from clusterlink_provider.framework.cty import Value
 from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics
@@ -19,26 +20,53 @@ from clusterlink_provider.resources.mirror_topic.schema import STATUSES
 from clusterlink_provider.resources.route import convert as route_convert
 from clusterlink_provider.resources.route.schema import SCHEMA as ROUTE_SCHEMA
 from clusterlink_provider.resources.session import Session, require
+from clusterlink_provider.resources.texts import some_of
 
-M = TypeVar("M")
+M = TypeVar("M", v1.Link, v1.MirrorTopic, v1.Route)
+
+_MANAGED = " (managed by Terraform)"
+# The engine does not know who has created a route.
+_LINK_IS_MANAGED = " (its link is managed by Terraform)"
 
 
 def _exclude(ids: str, objects: str) -> Attribute:
     return optional(
-        f"{ids} of {objects} to leave out, for example those in the state: the engine does not know which {objects} "
-        "Terraform manages. Default: none.",
+        f"{ids} of {objects} to leave out, for example those in the state. The results mark the links and mirror topics "
+        "that Terraform has created, in whichever state. Imported ones have no mark. Default: none.",
         cty.set_of(cty.STRING),
     )
 
 
 def _found(
-    messages: Iterable[M], convert: Callable[[M, Object], Object], schema: Schema, config: Object
+    context: Context[Session],
+    messages: Iterable[M],
+    convert: Callable[[M, Object], Object],
+    schema: Schema,
+    config: Object,
 ) -> list[Found]:
     """Return the states of the objects that `exclude` does not name, with defaults for what only Terraform knows."""
     base = planning.fill_defaults(schema, dict.fromkeys(schema.attributes))
     excluded = set(config["exclude"] or ())
-    states = (convert(message, base) for message in messages)
-    return [Found(state["id"], state) for state in states if state["id"] not in excluded]
+    found: list[Found] = []
+    managed: list[str] = []
+    for message in messages:
+        state = convert(message, base)
+        if state["id"] in excluded:
+            continue
+        mark = ""
+        if message.is_managed_by_terraform and isinstance(message, v1.Route):
+            mark = _LINK_IS_MANAGED
+        elif message.is_managed_by_terraform:
+            mark = _MANAGED
+            managed.append(state["id"])
+        found.append(Found(state["id"] + mark, state))
+    if managed:
+        context.diagnostics.warning(
+            "Objects that Terraform manages already",
+            f"This or another state may have {some_of(managed)}. Two states that manage one object undo each other's "
+            "changes, and either can destroy it. Name them in `exclude`, unless you move them to this state.",
+        )
+    return found
 
 
 def _statuses(value: Value, path: Path, diagnostics: Diagnostics) -> None:
@@ -55,7 +83,7 @@ class LinkSearch:
     def find(self, context: Context[Session], config: Object) -> Sequence[Found]:
         """Return the links, sorted by name."""
         links = sorted(require(context).client.list_links(), key=lambda link: link.name)
-        return _found(links, link_convert.from_message, LINK_SCHEMA, config)
+        return _found(context, links, link_convert.from_message, LINK_SCHEMA, config)
 
 
 class MirrorTopicSearch:
@@ -70,8 +98,8 @@ class MirrorTopicSearch:
                 "Statuses to find, as in the resource: `ACTIVE`, `PAUSED`, `FAILED`, `PROMOTED` or `FAILED_OVER`. "
                 "Default: all.",
                 cty.set_of(cty.STRING),
-                validators.not_empty,
                 _statuses,
+                if_empty=validators.ALL_OR_NONE,
             ),
             "automatic": optional(
                 "`true` finds only mirror topics that their link created automatically "
@@ -93,7 +121,7 @@ class MirrorTopicSearch:
             for topic in sorted(session.client.list_mirror_topics(link), key=lambda topic: (topic.link, topic.name))
             if config["automatic"] in (None, topic.automatic) and topic_convert.status(topic) in statuses
         ]
-        return _found(topics, topic_convert.from_message, TOPIC_SCHEMA, config)
+        return _found(context, topics, topic_convert.from_message, TOPIC_SCHEMA, config)
 
 
 class RouteSearch:
@@ -107,4 +135,4 @@ class RouteSearch:
 
     def find(self, context: Context[Session], config: Object) -> Sequence[Found]:
         """Return the routes, sorted by name."""
-        return _found(require(context).client.list_routes(), route_convert.from_message, ROUTE_SCHEMA, config)
+        return _found(context, require(context).client.list_routes(), route_convert.from_message, ROUTE_SCHEMA, config)

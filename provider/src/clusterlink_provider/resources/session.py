@@ -269,7 +269,7 @@ class Session:
         equal_warnings: Warnings of mirror topics, so that equal ones are shown once.
         replacing_sources: Source topics of the mirror topics that replace others.
         missing_sources: Number of source topics that the plan has not found, by link.
-        source_was_missing: Whether a create has waited in vain for its source topic.
+        missed_arrivals: Kinds of objects for which an apply has waited in vain. See `late_arrivals`.
     """
 
     def __init__(
@@ -279,7 +279,7 @@ class Session:
         self.engine = engine
         self.has_operators, self.problems_are_drift = has_operators, problems_are_drift
         self.activity = Activity(client.wait)
-        self.source_was_missing = False
+        self.missed_arrivals: set[str] = set()
         self.links = KnownLinks(client.list_links)
         self.link_names = NamesInState()
         self.mirror_names = NamesInState()

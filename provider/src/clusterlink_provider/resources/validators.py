@@ -7,7 +7,7 @@ from datetime import datetime
 from clusterlink_proto.link.addresses import bootstrap_addresses
 from clusterlink_provider.framework.cty import Unknown, Value
 from clusterlink_provider.framework.diagnostics import Diagnostics
-from clusterlink_provider.framework.paths import Key, Path
+from clusterlink_provider.framework.paths import Path
 from clusterlink_provider.framework.schema import Validator
 
 _LEGAL = re.compile(r"^[a-zA-Z0-9._-]+$")
@@ -16,6 +16,9 @@ _RFC_3339 = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?(Z|[+-]\d\d:\
 _KAFKA_NAME = re.compile(r"[A-Z_]+")
 # Kafka's limit for the name of a topic.
 TOPIC_NAME_LIMIT = 249
+
+ALL_OR_NONE = "An empty set could mean all or none."
+"""Why a set whose default is everything must not be empty."""
 
 
 def any_of(choices: Sequence[str]) -> str:
@@ -69,7 +72,7 @@ def kafka_name(value: Value, path: Path, diagnostics: Diagnostics) -> None:
 def legal_name(value: Value, path: Path, diagnostics: Diagnostics) -> None:
     """Check a name of a link or topic, or a part of such a name."""
     if not value:
-        diagnostics.error("Invalid name", "The name is empty. Set a name, or omit the attribute.", path)
+        diagnostics.error("Invalid name", "The name is empty. Set a name.", path)
     elif not _LEGAL.match(value) or value in {".", ".."}:
         diagnostics.error(
             "Invalid name",
@@ -120,14 +123,7 @@ def _is_time(value: str) -> bool:
 def not_empty(value: Value, path: Path, diagnostics: Diagnostics) -> None:
     """Check that a collection has elements."""
     if not len(value):
-        diagnostics.error("Empty value", "Expected at least one element. To use the default, omit the attribute.", path)
-
-
-def no_null_values(value: Value, path: Path, diagnostics: Diagnostics) -> None:
-    """Check that no element of a map is null."""
-    for key, element in value.items():
-        if element is None:
-            diagnostics.error("Missing value", f'"{key}" is null. Set a value, or remove the key.', (*path, Key(key)))
+        diagnostics.error("Empty value", "Expected at least one element.", path)
 
 
 def broker_addresses(value: Value, path: Path, diagnostics: Diagnostics) -> None:

@@ -16,7 +16,7 @@ from clusterlink_engine.checks.selection import (
     judge,
     refuses,
 )
-from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup
+from clusterlink_engine.model.affected_group import AffectedGroup
 from tests.unit.engine.checks import moves
 
 _ACLS = st.builds(

@@ -5,8 +5,8 @@ import pytest
 from clusterlink_engine.checks.facts.known import MAX_AGE_SECONDS, Known
 from clusterlink_engine.checks.facts.move import Acls, MaxLag, SourceGroup
 from clusterlink_engine.checks.finding import Severity
-from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup
 from clusterlink_engine.model.acls import denial
+from clusterlink_engine.model.affected_group import AffectedGroup
 from clusterlink_engine.model.filters import Filter
 from clusterlink_engine.model.links import AutoCreateMirrorTopics, ConsumerOffsetSync, Direction
 from clusterlink_engine.model.mirrors import Phase, Stopping

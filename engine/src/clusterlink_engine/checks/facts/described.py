@@ -34,6 +34,7 @@ class Described(NamedTuple):
     last_write_at: int = 0
     quiet_since: int = 0
     failed_over_at: int = 0
+    is_in_drill: bool = False
     is_incomplete: bool = False
     has_own_retention: bool = False
     range_warning: str = ""

@@ -7,8 +7,8 @@ from typing import NamedTuple
 
 from clusterlink_engine.base.errors import Side
 from clusterlink_engine.checks.facts.known import Known
-from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup
 from clusterlink_engine.model.acls import Acl
+from clusterlink_engine.model.affected_group import AffectedGroup
 from clusterlink_engine.model.copy_cost import REPLICATED_GAPS
 from clusterlink_engine.model.lag import TopicLag
 from clusterlink_engine.model.links import Link

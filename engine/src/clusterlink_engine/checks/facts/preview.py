@@ -1,12 +1,14 @@
 """Facts for the previews of commands."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from types import MappingProxyType
 from typing import NamedTuple
 
 from clusterlink_engine.checks.facts.described import Described
-from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup
+from clusterlink_engine.model.affected_group import AffectedGroup
+from clusterlink_engine.model.filters import Filter
 from clusterlink_engine.model.links import EARLIEST, Link
+from clusterlink_engine.model.lost_records import Part
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.operations import Operation
 from clusterlink_proto.operations.table import Verb
@@ -21,6 +23,7 @@ class CutoverRequest(NamedTuple):
     action: Verb
     mirrors: Mirrors
     links: Links
+    is_drill: bool = False
 
 
 class LiveSource(NamedTuple):
@@ -30,9 +33,23 @@ class LiveSource(NamedTuple):
 
 
 class SelectedTopics(NamedTuple):
-    """Names of the source topics that the filters of a link select."""
+    """Names of the source topics that the filters of a link select. `mirrors` are those that are mirror topics."""
 
     topics: Sequence[str]
+    mirrors: Collection[str] = ()
+    filters: Collection[Filter] = ()
+
+
+class ChosenFeatures(NamedTuple):
+    """Link whose filters or switches a user has just set."""
+
+    link: Link
+
+
+class UnseenRegistry(NamedTuple):
+    """Topic with schemas that is to become a mirror, on a cluster whose groups the engine cannot all see."""
+
+    text: str
 
 
 class LinkChange(NamedTuple):
@@ -67,6 +84,14 @@ class RemovalRequest(NamedTuple):
     mirrors: Mirrors
     destroyed: Mirrors = ()
     links: Links = MappingProxyType({})
+
+
+class SetsLeft(NamedTuple):
+    """Records in the sets of mirror topics that are deleted, or of their link."""
+
+    link: str
+    parts: Sequence[Part]
+    at: int
 
 
 class Rebuild(NamedTuple):

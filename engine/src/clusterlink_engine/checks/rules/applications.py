@@ -9,7 +9,7 @@ from clusterlink_engine.base.printable import counted, duration, printable, show
 from clusterlink_engine.checks.facts.preview import Applications, LiveSource, Mirrors
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
-from clusterlink_engine.lifecycle.status.affected_groups import AffectedGroup
+from clusterlink_engine.model.affected_group import AffectedGroup
 from clusterlink_engine.model.lag_text import SOURCE_IS_MIRROR
 from clusterlink_engine.model.states import MirrorError
 from clusterlink_proto.operations.table import Verb
@@ -117,9 +117,14 @@ def _backlog(group: AffectedGroup, *, is_ignored: bool) -> str:
 
 def _repeated(group: AffectedGroup) -> str:
     age = "of unknown age" if group.age is None else f"{duration(group.age)} old"
-    amount = f"up to {_records(group)}" if group.records >= 0 else _records(group)
-    line = f"{shown_name(group.name)} may process {amount} again; its offsets are {age}"
-    return f"{line}, and it MAY SKIP RECORDS" if group.may_skip else line
+    if not group.records:
+        repetition = "repeats nothing"
+    elif group.committed:
+        repetition = f"repeats at least {counted(group.committed, 'record')} that it has committed since"
+    else:
+        repetition = "repeats what it has read since"
+    line = f"{shown_name(group.name)} has offsets that are {age}, and {repetition}"
+    return f"{line}; it MAY SKIP RECORDS" if group.may_skip else line
 
 
 def _records(group: AffectedGroup) -> str:

@@ -2,8 +2,9 @@
 
 from collections.abc import Iterator
 
-from clusterlink_engine.base.printable import command_line, counted, some_of
+from clusterlink_engine.base.printable import command_line, counted, shown_name, some_of
 from clusterlink_engine.checks.facts.described import Described
+from clusterlink_engine.checks.facts.drill import DrillBecomesReal
 from clusterlink_engine.checks.facts.preview import (
     CutoverRequest,
     LinkChange,
@@ -13,11 +14,15 @@ from clusterlink_engine.checks.facts.preview import (
     RemovalRequest,
     Retention,
     RoutedFailover,
+    SetsLeft,
+    UnseenRegistry,
 )
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
+from clusterlink_engine.checks.screens.lost import amount, kept_until
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.links import EARLIEST
+from clusterlink_engine.model.lost_records import RecordStatus
 from clusterlink_engine.model.states import ONLY_COPY, MirrorTopicState
 from clusterlink_engine.model.unselected import excluded, excluded_text
 from clusterlink_proto.operations.table import Verb
@@ -25,10 +30,15 @@ from clusterlink_proto.operations.table import Verb
 _STOPS = (Verb.PROMOTE, Verb.FAILOVER)
 
 
-@rule(CutoverRequest, "IRREVERSIBLE", "PRODUCERS_REJECTED")
+@rule(CutoverRequest, "IRREVERSIBLE", "DRILL", "PRODUCERS_REJECTED")
 def cutover_is_harmless(facts: CutoverRequest) -> Iterator[Finding]:
     """Check that a cutover neither cuts topics off from their sources nor rejects producers."""
-    if facts.action is Verb.FAILOVER:
+    if facts.is_drill:
+        text = (
+            "This is a drill. Production and routes stay at the source. Production has no current copy until the undo."
+        )
+        yield Finding("DRILL", Severity.WARNING, text)
+    elif facts.action is Verb.FAILOVER:
         text = (
             "This cannot be undone once applications have moved: the topics get no more records from their source, "
             "also if it comes back."
@@ -40,6 +50,40 @@ def cutover_is_harmless(facts: CutoverRequest) -> Iterator[Finding]:
             "its application keeps it. Stop them first."
         )
         yield Finding("PRODUCERS_REJECTED", Severity.ERROR, text)
+
+
+@rule(DrillBecomesReal, "DRILL_BECOMES_REAL")
+def drill_has_left_no_trace(facts: DrillBecomesReal) -> Iterator[Finding]:
+    """Check that applications get no test records, and skip no real ones, if a drill becomes a real failover."""
+    if facts.records is None:
+        traces = "It is unknown which topics have test records, because the local cluster has not responded in time."
+    elif facts.records:
+        topics = some_of([f"{name} ({count:,})" for name, count in sorted(facts.records.items())], 20)
+        traces = f"These topics have test records, which applications will get like real ones: {topics}."
+    else:
+        traces = f"No test records are in {some_of(facts.topics, 3)}."
+    if facts.moved_groups is None:
+        traces += " It is unknown whether test consumers have moved groups, which then MAY SKIP RECORDS."
+    elif facts.moved_groups:
+        groups = some_of(list(map(shown_name, facts.moved_groups)))
+        traces += f" Test consumers have moved these groups, so they MAY SKIP RECORDS: {groups}."
+    is_clean = facts.records == {} and facts.moved_groups is not None and not facts.moved_groups
+    yield Finding(
+        "DRILL_BECOMES_REAL", Severity.WARNING if is_clean else Severity.ERROR, f"The drill becomes real. {traces}"
+    )
+
+
+@rule(SetsLeft, "SETS_LEFT")
+def no_set_is_left(facts: SetsLeft) -> Iterator[Finding]:
+    """Check that no records wait in the sets of mirror topics that are deleted, because they cannot be replayed then."""
+    if parts := [part for part in facts.parts if not part.is_settled and part.status is not RecordStatus.GONE]:
+        sets = some_of(list(dict.fromkeys(f"{part.set_name} of {part.topic}" for part in parts)))
+        save = command_line("set-aside save", [facts.link, "saved/"])
+        text = (
+            f"These sets have {amount(parts)} {kept_until(parts, facts.at)}: {sets}. Without their mirror topics, they cannot "
+            f"be replayed. To save them: {save}"
+        )
+        yield Finding("SETS_LEFT", Severity.WARNING, text)
 
 
 @rule(CutoverRequest, "DIVERGED_RANGE")
@@ -87,7 +131,7 @@ def routes_are_untouched(facts: RoutedFailover) -> Iterator[Finding]:
 @rule(CutoverRequest, "GROUPS_NOT_COPIED")
 def offsets_are_copied(facts: CutoverRequest) -> Iterator[Finding]:
     """Check that the link of a promote or failover copies the offsets of consumer groups."""
-    action, mirrors, links = facts
+    action, mirrors, links, _ = facts
     inbound = sorted({mirror.link for mirror in mirrors if action in _STOPS and not mirror.is_remote})
     if unsynced := [name for name in inbound if not links[name].consumer_offset_sync.enable]:
         who = f"link {unsynced[0]} does" if len(unsynced) == 1 else f"links {some_of(unsynced)} do"
@@ -169,6 +213,12 @@ def rebuild_is_harmless(facts: Rebuild) -> Iterator[Finding]:
         yield Finding("LAST_COPIES_LOST", Severity.ERROR, last_copies)
     elif last_copies:
         yield Finding("LAST_COPIES", Severity.WARNING, last_copies)
+
+
+@rule(UnseenRegistry, "REGISTRY_UNKNOWN")
+def registry_is_stopped(facts: UnseenRegistry) -> Iterator[Finding]:
+    """Check that the engine could see a schema registry that would write to a new mirror."""
+    yield Finding("REGISTRY_UNKNOWN", Severity.WARNING, facts.text)
 
 
 @rule(Retention, "RETENTION_SHORTENED", "RETENTION_NOT_SHORTENED")

@@ -7,10 +7,11 @@ from clusterlink_engine.base.errors import Side
 from clusterlink_engine.base.printable import command_line, quoted_name, shown_name, some_of
 from clusterlink_engine.checks.facts.known import dated, unchecked
 from clusterlink_engine.checks.facts.move import Coverage, Cutover
-from clusterlink_engine.checks.facts.preview import SelectedTopics
+from clusterlink_engine.checks.facts.preview import ChosenFeatures, SelectedTopics
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
-from clusterlink_engine.model.filters import Filter, select
+from clusterlink_engine.model import ineffective
+from clusterlink_engine.model.filters import Filter, select, written
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.names import MAX_TOPIC_NAME
 from clusterlink_proto.link.filters import ANY
@@ -110,6 +111,20 @@ def selected_bookkeeping(facts: SelectedTopics) -> Iterator[Finding]:
         yield found._replace(text=f"{found.text} Exclude them in the filters unless you need them.")
 
 
+@rule(SelectedTopics, "ONLY_MIRRORS")
+def filters_select_originals(facts: SelectedTopics) -> Iterator[Finding]:
+    """Check that no topic filter matches only mirror topics."""
+    if text := ineffective.only_mirrors(facts.filters, facts.topics, facts.mirrors):
+        yield Finding("ONLY_MIRRORS", Severity.WARNING, text)
+
+
+@rule(ChosenFeatures, "FILTERS_WITHOUT_EFFECT")
+def filters_are_enabled(facts: ChosenFeatures) -> Iterator[Finding]:
+    """Check that each feature with filters is enabled."""
+    for text in ineffective.switched_off(facts.link):
+        yield Finding("FILTERS_WITHOUT_EFFECT", Severity.WARNING, text)
+
+
 def _unwise(names: Sequence[str]) -> Iterator[Finding]:
     if names:
         text = "Named like the topics of tools that belong to one cluster, so a copy can mislead the same tool here"
@@ -124,16 +139,16 @@ def _empty(noun: str, entries: Iterable[Filter], names: Collection[str]) -> Iter
     ]
     if not unused:
         return
-    written = [f"{entry.name}*" if entry.pattern_type == "PREFIXED" else entry.name for entry in unused]
-    text = f"These filters select no {noun} that the engine can see: {some_of(list(map(quoted_name, written)))}."
+    names = list(map(written, unused))
+    text = f"These filters select no {noun} that the engine can see: {some_of(list(map(quoted_name, names)))}."
     # "shop.*" is a good prefix for "shop.orders". If no such name exists, the dot was probably meant for any character.
-    if pattern := next((name for name in written if name.endswith(".*")), None):
+    if pattern := next((name for name in names if name.endswith(".*")), None):
         meant = f"{pattern.removesuffix('.*')}*"
         text += (
             f" {quoted_name(pattern)} looks like a regular expression, but is a prefix that ends with a dot. Write "
             f"{quoted_name(meant)}, or use the pattern type REGEX."
         )
-    yield Finding("EMPTY_FILTERS", Severity.WARNING, text, subject=written)
+    yield Finding("EMPTY_FILTERS", Severity.WARNING, text, subject=names)
 
 
 def _create(facts: Coverage, topic: str) -> str:

@@ -7,7 +7,7 @@ from clusterlink_engine.checks.facts.known import dated, unchecked
 from clusterlink_engine.checks.facts.move import Coverage, Cutover, Failover
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
-from clusterlink_engine.model.filters import select
+from clusterlink_engine.model.filters import remote_prefixes, select
 from clusterlink_engine.sync.source_offsets import group_prefix
 
 
@@ -64,18 +64,21 @@ def repeated_records(facts: Failover) -> Iterator[Finding]:
 
 @rule(Cutover, "GROUP_OFFSETS")
 def two_active_sites(facts: Cutover) -> Iterator[Finding]:
-    """Check that no group also reads a mirror of the cluster to which it moves. Offsets never flow back to a source."""
+    """Check that no group also reads a mirror of the cluster to which it moves, unless its offsets there return."""
     topics, groups = facts.coverage.topics.value, facts.groups.value
     if topics is None or groups is None:
         return
     sources = {mirror.source_topic for mirror in facts.mirrors}
     readers = [group for group in groups.groups if group.topics & sources and group.topics & topics.copies]
+    sync = facts.coverage.link.consumer_offset_sync
+    returning = remote_prefixes(sync.group_filters, [group.name for group in readers]) if sync.enable else {}
+    readers = [group for group in readers if group.name not in returning]
     if names := sorted(group.name for group in readers):
         copies = some_of(sorted({topic for group in readers for topic in group.topics & topics.copies}))
         text = (
             f"It is unknown how many records these groups would read again or skip: {_names(names)}. Both clusters are "
             f"active, and their offsets on {copies} are not copied back to the originals on the {facts.coverage.to} "
-            "cluster. Set the same offsets there before you move the groups."
+            "cluster. Give their filters a `remote_prefix`, or set the same offsets there before you move the groups."
         )
         yield dated(Finding("GROUP_OFFSETS", Severity.UNKNOWN, text, subject=names), facts.groups)
 

@@ -4,7 +4,13 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from clusterlink_engine.base.printable import shown_name, some_of
-from clusterlink_engine.checks.facts.link.observed import Authorizer, ClusterPermission, DefaultAccess, ResourceAccess
+from clusterlink_engine.checks.facts.link.observed import (
+    Authorizer,
+    ClusterPermission,
+    DefaultAccess,
+    ResourceAccess,
+    SetAsideReaders,
+)
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.permissions import Permission
 from clusterlink_engine.checks.rule import rule
@@ -70,6 +76,13 @@ def effect_of_acls(facts: DefaultAccess) -> Iterator[Finding]:
         yield facts.need.found("EFFECT_OF_ACLS", Severity.WARNING, text)
     else:
         yield facts.need.found("EFFECT_OF_ACLS", Severity.OK)
+
+
+@rule(SetAsideReaders, "SET_ASIDE_READERS")
+def set_aside_readers(facts: SetAsideReaders) -> Iterator[Finding]:
+    """Check that no user may read the set-aside topic who may not read all mirror topics."""
+    if facts.text:
+        yield facts.need.found("SET_ASIDE_READERS", Severity.WARNING, facts.text)
 
 
 def _missing(code: str, permission: Permission, detail: str, command: str, names: Sequence[str] = ()) -> Finding:

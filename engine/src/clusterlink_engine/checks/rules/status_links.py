@@ -3,8 +3,8 @@
 from collections.abc import Iterator, Sequence
 
 from clusterlink_engine.base.errors import AuthenticationFailedError, WrongClusterError
-from clusterlink_engine.base.printable import counted, duration, printable, some_of
-from clusterlink_engine.base.retries import Stall
+from clusterlink_engine.base.printable import counted, duration, listed, printable, some_of
+from clusterlink_engine.base.retries import CONNECTOR_FAILING, Stall
 from clusterlink_engine.checks.facts.status import EngineStatus, LinkStatus
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.permissions import AUTHENTICATION
@@ -126,12 +126,21 @@ def link_is_permitted(facts: LinkStatus) -> Iterator[Finding]:
             yield Finding("LOGIN_REFUSED", Severity.ERROR, text, state="LOGIN_REFUSED")
 
 
+@rule(LinkStatus, "CONNECTOR_FAILING")
+def connectors_work(facts: LinkStatus) -> Iterator[Finding]:
+    """Check that each connector of an inbound link responds, and reaches the brokers that the others reach."""
+    if stalls := [stall for stall in facts.link.stalls if stall.code == CONNECTOR_FAILING]:
+        text = " ".join(stall_text([stall], facts.at) for stall in stalls)
+        yield Finding(CONNECTOR_FAILING, Severity.WARNING, text, state="PASSED_OVER", since=stalls[0].since)
+
+
 @rule(LinkStatus, "LINK_RETRYING", "PERMISSION_MISSING", "TASK_FAILING")
 def tasks_succeed(facts: LinkStatus) -> Iterator[Finding]:
     """Check that no work of a link keeps failing, and that its sync tasks have no errors."""
     link = facts.link
-    if link.stalls and link.entered.state is not LinkState.PAUSED:
-        yield _retrying("LINK_RETRYING", link.stalls, facts.at)
+    stalls = [stall for stall in link.stalls if stall.code != CONNECTOR_FAILING]
+    if stalls and link.entered.state is not LinkState.PAUSED:
+        yield _retrying("LINK_RETRYING", stalls, facts.at)
     for name, errors in link.task_errors.items():
         missing = [error for error in errors if error.code == AUTHORIZATION_ERROR]
         first = (missing or errors)[0]
@@ -165,6 +174,15 @@ def only_selected_topics_are_copied(facts: LinkStatus) -> Iterator[Finding]:
         yield Finding("EXCLUDED_TOPICS", Severity.WARNING, text, state="EXCLUDED")
 
 
+@rule(LinkStatus, "DRILL")
+def no_drill_runs(facts: LinkStatus) -> Iterator[Finding]:
+    """Check that no topic is in a drill, during which production has no current copy."""
+    if mirrors := [topic.mirror for topic in facts.link.topics if topic.mirror.is_in_drill]:
+        text = f"Production's new records are not copied for {listed([mirror.name for mirror in mirrors])}."
+        since = min(mirror.failed_over_at for mirror in mirrors)
+        yield Finding("DRILL", Severity.WARNING, text, state="DRILL", since=since, follows_failover=True)
+
+
 @rule(LinkStatus, "NO_SECOND_COPY")
 def failover_is_not_forgotten(facts: LinkStatus) -> Iterator[Finding]:
     """Check that no topic has been failed over, and so without a second copy, for longer than the link allows."""
@@ -193,7 +211,12 @@ def _retrying(code: str, stalls: Sequence[Stall], now: int) -> Finding:
 
 
 def _of_unavailable(link: LinkNow) -> tuple[str, Severity]:
-    copied = [topic.mirror for topic in link.topics if topic.entered.state is not MirrorTopicState.STOPPED]
+    # In a drill, the remote cluster is still production's.
+    copied = [
+        topic.mirror
+        for topic in link.topics
+        if topic.entered.state is not MirrorTopicState.STOPPED or topic.mirror.is_in_drill
+    ]
     if isinstance(link.error, AuthenticationFailedError):
         return "LINK_FAILED", Severity.ERROR  # The source works, and needs a valid password or certificate.
     if not copied:

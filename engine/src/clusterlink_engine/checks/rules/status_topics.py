@@ -13,6 +13,7 @@ from clusterlink_engine.lifecycle.status.recent_losses import MINUTES
 from clusterlink_engine.model.lag_text import starts_later
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.routes import other_side, source_side
+from clusterlink_engine.model.screens import ago
 from clusterlink_engine.model.states import EXTRA_PARTITIONS, LOST_AT_SOURCE, ONLY_COPY, MirrorError, MirrorTopicState
 from clusterlink_proto.operations.table import Verb
 
@@ -24,6 +25,8 @@ _UNPROVEN_MS, _SEEDING_MS = 30_000, 120_000
 
 # Operations that take longer wait for something.
 _WAITING_MS = 45_000
+# A promote normally waits for the next commit of each group, which takes up to a minute with Kafka Connect.
+_PROMOTING_MS = 100_000
 
 _SEEDING = (MirrorTopicState.SEEDING, MirrorTopicState.PENDING_RESTORE)
 _COPYING = (MirrorTopicState.ACTIVE, MirrorTopicState.DEGRADED)
@@ -53,6 +56,8 @@ def state_is_normal(facts: TopicStatus) -> Iterator[Finding]:
     topic, now, is_source_down, described = facts
     state = topic.entered.state
     is_brief = state.ends_by_itself and state not in _SEEDING  # Such an operation normally ends within seconds.
+    may_wait = topic.mirror.phase is Phase.PROMOTING and not is_source_down
+    is_late = topic.age_ms(now) > (_PROMOTING_MS if may_wait else _WAITING_MS)
     if state is MirrorTopicState.FAILED and topic.errors:
         codes = (code for error, code in _OF_ERRORS.items() if error in topic.errors)
         code = "MAY_BE_ONLY_COPY" if topic.mirror.own_retention else next(codes)
@@ -61,7 +66,7 @@ def state_is_normal(facts: TopicStatus) -> Iterator[Finding]:
     elif state is MirrorTopicState.SOURCE_UNAVAILABLE:
         text = described.error_message or stall_text(topic.stalls, now) or described.state_detail
         yield _found(topic, "SOURCE_UNREADABLE", Severity.UNKNOWN, text)
-    elif is_brief and not topic.without_room and (topic.stalls or topic.age_ms(now) > _WAITING_MS):
+    elif is_brief and not topic.without_room and (topic.stalls or is_late):
         text = f"The {_operation(topic.mirror)} has not ended after {duration(topic.age_ms(now) / 1000)}"
         # An operator has to decide whether a promote should go on waiting for a source that is down.
         severity = Severity.ERROR if is_source_down else Severity.WARNING
@@ -109,8 +114,10 @@ def records_arrive(facts: TopicStatus) -> Iterator[Finding]:
     topic, now, _, described = facts
     is_active, former, lag = topic.entered.state in _COPYING, topic.former_source, topic.lag
     if former is not None and former.unacknowledged:
-        more = ", and it is still receiving more" if former.is_growing else ""
+        more = ", and it is still receiving more" if former.is_written else ""
         text = f"The former source has {counted(former.records, 'offset')} that this topic does not have{more}."
+        if former.last_write_at:
+            text += f" Its last record came {ago(former.last_write_at, now)}."
         severity = Severity.ERROR if former.is_growing else Severity.WARNING
         found = _found(topic, "FORMER_SOURCE_WRITTEN", severity, text, former.since.timestamp() * 1000)
         yield found._replace(follows_failover=topic.mirror.stop is Verb.FAILOVER)
@@ -131,7 +138,8 @@ def records_arrive(facts: TopicStatus) -> Iterator[Finding]:
         text = f"The lag of {counted(lag.unknown_partitions, 'partition')} is unknown"
         yield _found(topic, "LATE", Severity.WARNING, _sentence(text, described.state_detail))
     elif described.range_warning:
-        yield _found(topic, "DIVERGED", Severity.WARNING, described.range_warning)
+        found = _found(topic, "DIVERGED", Severity.WARNING, described.range_warning)
+        yield found._replace(is_lasting=topic.mirror.has_lasting_range)
 
 
 def _found(topic: TopicNow, code: str, severity: Severity, text: str, since: float = 0) -> Finding:

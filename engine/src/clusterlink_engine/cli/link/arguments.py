@@ -10,6 +10,7 @@ from pathlib import Path
 from clusterlink_engine.cli.shared.common import UsageError, add_properties, properties
 from clusterlink_engine.cli.shared.output import print_warning
 from clusterlink_engine.configs import jaas, link_properties, text
+from clusterlink_engine.configs.json_keys import repeated_keys
 from clusterlink_engine.configs.link_properties import CAS, CLIENT_SECRET, KEY, KEYTAB, PASSWORD, USERNAME
 from clusterlink_engine.configs.properties import Properties
 from clusterlink_engine.security import pem
@@ -147,7 +148,11 @@ def put(link: v1.Link, options: argparse.Namespace) -> list[str]:
             f"${PASSWORD_VARIABLE} or --config FILE."
         )
     for name, value in _of_options(link, options, given).items():
-        given.put(name, value, "")
+        file = getattr(options, name) if name in _FILTER_FILES and value.strip() else None
+        given.put(name, value, str(file or ""))
+    for name in _FILTER_FILES:
+        if warning := repeated_keys(given.get(name, ""), given.where(name) or name):
+            print_warning(warning)
     emptied = _emptied(link, given)
     with given.located():
         translation = client.translate({name: value for name, value in given.items() if name not in emptied})
@@ -176,6 +181,8 @@ def _of_options(link: v1.Link, options: argparse.Namespace, configured: Properti
         path = getattr(options, name)
         if path is not None:
             found[name] = text.read(path)
+            if not found[name].strip():
+                print_warning(f"the file {path} is empty, so the link has no filters in {name}.")
     for kind, (name, enable) in _SELECTIONS.items():
         include, exclude = getattr(options, f"include_{kind}"), getattr(options, f"exclude_{kind}")
         if include:

@@ -58,8 +58,8 @@ def explain_kept_topics(results: Iterable[v1.MirrorTopicResult]) -> None:
         if result.reason == "MIRROR_TOPIC_STOPPED":
             result.message = (
                 f'The topic "{result.name}" is a normal topic now, and other clients may have written to it, so it is not '
-                "deleted. Omit --delete-topic to delete only the mirror topic. Then delete the topic with Kafka's tools if "
-                "no application needs it."
+                "deleted. Omit --delete-topic to delete only the mirror topic. The topic may have the only copy of "
+                "their records."
             )
 
 
@@ -79,8 +79,9 @@ def preview(row: OperationSpec, link: str, ready: Sequence[v1.MirrorTopic]) -> s
     whose = f" of the link {link}" if link else ""
     what = f"the mirror topic {ready[0].name}" if len(ready) == 1 else counted(len(ready), "mirror topic")
     lines = [f"{row.noun} of {what}{whose}."]
-    if row.verb in (Verb.PROMOTE, Verb.FAILOVER):
-        lines.append(missing_records_of(mirror.lag for mirror in ready))
+    lags = [mirror.lag for mirror in ready if not mirror.stop_options.drill]  # A drill has ended the measurement.
+    if lags and row.verb in (Verb.PROMOTE, Verb.FAILOVER):
+        lines.append(missing_records_of(lags))
     if row.effect:
         lines.append(row.effect)
     return "\n".join(lines)

@@ -166,9 +166,9 @@ def _asks(options: argparse.Namespace, what: OperationSpec, preview: v1.ChangeMi
             options.all or options.delete_topic or any(consequence.severe for consequence in preview.consequences)
         )
     if what.verb is Verb.FAILOVER:  # Unless all have begun already.
-        return any(
-            is_ready(result) and result.mirror_topic.stop != v1.MIRROR_TOPIC_STOP_FAILOVER for result in preview.results
-        )
+        mirrors = [result.mirror_topic for result in preview.results if is_ready(result)]
+        makes_drill_real = not options.drill and any(mirror.stop_options.drill for mirror in mirrors)
+        return makes_drill_real or any(mirror.stop != v1.MIRROR_TOPIC_STOP_FAILOVER for mirror in mirrors)
     return bool(what.is_final and options.all)
 
 

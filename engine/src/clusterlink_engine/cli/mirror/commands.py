@@ -34,6 +34,7 @@ from clusterlink_engine.cli.shared.output import (
     number,
     print_dry_run,
     print_error,
+    print_warning,
     show,
     table,
 )
@@ -290,6 +291,8 @@ def _create(channel: grpc.Channel, options: argparse.Namespace) -> int:
 def _created(channel: grpc.Channel, request: v1.CreateMirrorTopicRequest) -> v1.MirrorTopic:
     """Create a mirror topic, and wait while an adopted topic is compared."""
     mirror: v1.MirrorTopic = ask(channel, request)
+    for consequence in mirror.consequences:
+        print_warning(consequence.text)
     if request.validate_only:
         return mirror
     with Wait(None) as wait:
@@ -380,8 +383,7 @@ def _rebuild(channel: grpc.Channel, options: argparse.Namespace) -> int:
     if mirror.allowed_actions:  # An older engine would ignore `validate_only`, and rebuild at once.
         preview = ask(channel, request)
         request.accepted_log_ends.update(preview.idle_log_ends)
-        request.discard |= any(said.code == "LAST_COPIES_LOST" for said in preview.consequences)
-        request.must_set_aside = not request.discard
+        request.must_set_aside = not request.discard  # For earlier engines.
         lines = [*advice.texts(preview.consequences), *filter(None, [preview.copy_estimate.text])]
     else:
         is_wrong = mirror.state == v1.MIRROR_TOPIC_STATE_FAILED or mirror.warnings

@@ -8,7 +8,7 @@ from typing import Any
 
 import grpc
 
-from clusterlink_engine.base.printable import command_line, counted, printable
+from clusterlink_engine.base.printable import command_line, printable
 from clusterlink_engine.cli.mirror.commands import show_mirror
 from clusterlink_engine.cli.shared import brief, waiting
 from clusterlink_engine.cli.shared.common import (
@@ -19,12 +19,12 @@ from clusterlink_engine.cli.shared.common import (
     suggestion,
 )
 from clusterlink_engine.cli.shared.estimates import show_with_estimate
-from clusterlink_engine.cli.shared.operations import add_mirror_command, preview_request
+from clusterlink_engine.cli.shared.operations import add_mirror_command, preview_request, require_copies
 from clusterlink_engine.cli.shared.output import (
     is_for_scripts,
     name_of,
-    print_dry_run,
     print_error,
+    print_prose,
     print_warning,
     table,
 )
@@ -55,36 +55,72 @@ def run(channel: grpc.Channel, options: argparse.Namespace) -> int:
     """Show the preview of a restore, undo, repair or adoption, ask once, and watch the operation."""
     request = preview_request(options, options.row)
     preview: v1.Operation = ask(channel, request)
-    results = {result.name: result for result in preview.changes.results}
-    stopped = [_restore_of(result) for result in results.values() if not (result.mirror_topic.note or result.reason)]
-    # Topics are failed over together, so they return together. Repairs and adoptions are independent of each other.
-    is_refused = _has_failures(channel, options, results.values())
-    if is_refused and not (options.all and options.row.verb in (Verb.REPAIR, Verb.ADOPT) and stopped):
+    require_copies(options, preview)
+    due = _due(preview)
+    has_refusals = _has_failures(channel, options, preview.changes.results)
+    if has_refusals and not (due and _may_leave_some_out(options)):
         return EXIT_FAILURE
-    results = {name: result for name, result in results.items() if result.reason in ("", "UNFINISHED")}
-    if not results:
+    _say_what_needs_nothing(options, preview)
+    if due and brief.applies(options, preview):
+        return _undo_briefly(channel, options, request, preview)
+    code = _dry_run(channel, options, preview) if options.dry_run else _carry_out(channel, options, request, preview)
+    return code or (EXIT_FAILURE if has_refusals else 0)
+
+
+def _may_leave_some_out(options: argparse.Namespace) -> bool:
+    """Return whether the other topics go on if one is refused. Those of a failover return together, so they do not."""
+    return bool(options.all) and options.row.verb in (Verb.REPAIR, Verb.ADOPT)
+
+
+def _has_failed(result: v1.MirrorTopicResult) -> bool:
+    return result.reason not in ("", "UNFINISHED")
+
+
+def _accepted(preview: v1.Operation) -> list[v1.MirrorTopicResult]:
+    return [result for result in preview.changes.results if not _has_failed(result)]
+
+
+def _due(preview: v1.Operation) -> list[v1.MirrorTopicResult]:
+    """Return the mirror topics whose change would begin now."""
+    return [result for result in preview.changes.results if not (result.reason or result.mirror_topic.note)]
+
+
+def _say_what_needs_nothing(options: argparse.Namespace, preview: v1.Operation) -> None:
+    accepted = _accepted(preview)
+    if not accepted:
         print(f"The link {options.link} has no {options.row.of_all}.", file=sys.stderr)
-    for mirror in (result.mirror_topic for result in results.values() if result.mirror_topic.note):
-        print(f"Nothing to do for {mirror.name}: {mirror.note}.", file=sys.stderr)
-    if stopped and brief.is_wanted(options) and preview.HasField("digest"):
-        return _undo_briefly(channel, options, request, preview, stopped)
-    if options.dry_run:
-        save_all(channel, stopped, options.save_to)
-        for text in preview.warnings:
-            print_warning(text)
-        _show(options, list(results.values()), preview.copy_estimate if preview.HasField("copy_estimate") else None)
-        sys.stdout.flush()
-        for text in () if is_for_scripts(options) else preview.preview:
-            print(printable(text), file=sys.stderr)
-        return EXIT_FAILURE if is_refused else 0
-    if stopped and not _is_confirmed(options, [results[found.mirror_topic.name] for found in stopped], preview):
+    for result in accepted:
+        if result.mirror_topic.note:
+            print(f"Nothing to do for {result.mirror_topic.name}: {result.mirror_topic.note}.", file=sys.stderr)
+
+
+def _dry_run(channel: grpc.Channel, options: argparse.Namespace, preview: v1.Operation) -> int:
+    save_all(channel, map(_restore_of, _due(preview)), options.save_to)
+    for text in preview.warnings:
+        print_warning(text)
+    _show(options, _accepted(preview), preview.copy_estimate if preview.HasField("copy_estimate") else None)
+    sys.stdout.flush()
+    if not is_for_scripts(options):
+        for text in preview.preview:
+            print_prose(printable(text))
+    return 0
+
+
+def _carry_out(
+    channel: grpc.Channel, options: argparse.Namespace, request: v1.StartOperationRequest, preview: v1.Operation
+) -> int:
+    due = _due(preview)
+    if due and not _is_confirmed(options, due, preview):
         return EXIT_FAILURE
-    if names := [name for name, result in results.items() if result.reason or not result.mirror_topic.note]:
-        found = waiting.carry_out(channel, options, request, preview)
-        results.update((result.name, result) for result in waiting.results_of(found, names))
-        if found.state == v1.OPERATION_STATE_WAITING:
-            return _say_why_it_waits(found)
-    return _finish(channel, options, list(results.values())) or (EXIT_FAILURE if is_refused else 0)
+    results = {result.name: result for result in _accepted(preview)}
+    # A change that another command has begun is watched too.
+    watched = [name for name, result in results.items() if result.reason or not result.mirror_topic.note]
+    if watched:
+        operation = waiting.carry_out(channel, options, request, preview)
+        if operation.state == v1.OPERATION_STATE_WAITING:
+            return _say_why_it_waits(operation)
+        results.update((result.name, result) for result in waiting.results_of(operation, watched))
+    return _finish(channel, options, list(results.values()))
 
 
 def _undo_briefly(
@@ -92,15 +128,13 @@ def _undo_briefly(
     options: argparse.Namespace,
     request: v1.StartOperationRequest,
     preview: v1.Operation,
-    stopped: Sequence[_Restore],
 ) -> int:
-    question = "\n".join(brief.undo_question(preview))
+    stopped = [*map(_restore_of, _due(preview))]
     if options.dry_run:
         save_all(channel, stopped, options.save_to)
-        print(question)
-        print_dry_run("")
+        brief.show_dry_run(preview)
         return 0
-    if not is_confirmed(options, question):
+    if not brief.is_agreed(options, preview):
         return EXIT_FAILURE
     found = waiting.carry_out(channel, options, request, preview, is_brief=True)
     if found.state == v1.OPERATION_STATE_WAITING:
@@ -108,8 +142,7 @@ def _undo_briefly(
     results = waiting.results_of(found, [each.mirror_topic.name for each in stopped])
     if troubled := [result for result in results if result.reason or result.mirror_topic.error]:
         return _finish(channel, options, troubled)
-    headline = f"Undone: the link mirrors {counted(len(results), 'topic')} again."
-    print(*brief.restore_result(headline, options.link, preview, found), sep="\n")
+    print(brief.result(preview, found) if found.digest.HasField("screen") else found.text)
     return 0
 
 
@@ -119,7 +152,7 @@ def _say_why_it_waits(found: v1.Operation) -> int:
 
 
 def _finish(channel: grpc.Channel, options: argparse.Namespace, results: Sequence[v1.MirrorTopicResult]) -> int:
-    for result in (result for result in results if result.reason not in ("", "UNFINISHED")):
+    for result in filter(_has_failed, results):
         result.mirror_topic.error, result.mirror_topic.error_message = result.reason, result.message
     if _is_single(options) and options.wait:
         if results[0].mirror_topic.name:
@@ -139,7 +172,7 @@ def _is_single(options: argparse.Namespace) -> bool:
 
 def _has_failures(channel: grpc.Channel, options: argparse.Namespace, results: Iterable[v1.MirrorTopicResult]) -> bool:
     """Print why mirror topics are not restored, and return whether there are any."""
-    failed = {result.message: result for result in results if result.reason not in ("", "UNFINISHED")}
+    failed = {result.message: result for result in results if _has_failed(result)}
     sys.stdout.flush()
     for message, result in failed.items():
         is_unknown = result.reason == "MIRROR_TOPIC_NOT_FOUND" and len(failed) == 1

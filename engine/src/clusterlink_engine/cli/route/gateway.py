@@ -143,6 +143,8 @@ def _worker_command(settings: "GatewaySettings", options: argparse.Namespace) ->
     given = [
         f"--{name.replace('_', '-')}" + ("" if value is True else f"={value}") for name, value in flags.items() if value
     ]
+    if options.engine_proxy == "":  # It overrides the environment.
+        given.append("--engine-proxy=")
     return [
         sys.executable,
         "-P",

@@ -8,6 +8,7 @@ from pathlib import Path
 import grpc
 
 from clusterlink_engine import __version__
+from clusterlink_engine.base.errors import FailedPreconditionError
 from clusterlink_engine.cli.shared import confluent
 from clusterlink_engine.cli.shared.common import UsageError, suggestion
 from clusterlink_engine.cli.shared.output import print_error
@@ -24,11 +25,14 @@ from clusterlink_engine.configs import text
 from clusterlink_engine.configs.errors import ConfigError
 from clusterlink_proto.channel import (
     COMMAND_LINE,
+    PROXY_VARIABLE,
+    SERVER_NAME_VARIABLE,
     CredentialsError,
     NoAddressError,
     Tls,
     addresses,
     open_channel,
+    proxy_advice,
     why_refused,
     why_unreachable,
 )
@@ -57,6 +61,9 @@ def run(options: argparse.Namespace) -> int:
     except (UsageError, CredentialsError) as error:
         print_error(str(error))
         return EXIT_BAD_ARGUMENTS
+    except FailedPreconditionError as error:
+        print_error(str(error))
+        return exit_failure
     except ConfigError as error:
         for line in error.lines():
             print_error(line)
@@ -84,7 +91,9 @@ def connect(options: argparse.Namespace) -> grpc.Channel:
     # A gateway connects again after a renewal of its certificates. A new token may not be valid yet then.
     if not hasattr(options, "first_token"):
         options.first_token = token_of(options)
-    return open_channel(endpoint(options), token=options.first_token, tls=_tls(options), options=all_options)
+    return open_channel(
+        endpoint(options), token=options.first_token, tls=_tls(options), proxy=_proxy(options), options=all_options
+    )
 
 
 def endpoint(options: argparse.Namespace) -> str:
@@ -123,7 +132,8 @@ def explain(error: grpc.RpcError, options: argparse.Namespace) -> str:
     if any(entry.key == DETAILS_KEY for entry in error.trailing_metadata() or ()):
         return str(details)
     if isinstance(error, NoAddressError):
-        return f"{details}; check that the engine runs, and that --engine or ${ENDPOINT_VARIABLE} has its addresses"
+        advice = f"check that the engine runs, and that --engine or ${ENDPOINT_VARIABLE} has its addresses"
+        return f"{details}; {advice}{_about_proxy(options)}"
     if code is grpc.StatusCode.UNAVAILABLE:
         refused = why_refused(details, _tls(options))
         if refused:
@@ -131,7 +141,7 @@ def explain(error: grpc.RpcError, options: argparse.Namespace) -> str:
         cause = why_unreachable(details)
         return (
             f"the engine at {address} does not respond{f' ({cause})' if cause else ''}; check that it runs, and that "
-            f"--engine or ${ENDPOINT_VARIABLE} is its address"
+            f"--engine or ${ENDPOINT_VARIABLE} is its address{_about_proxy(options)}"
         )
     if code is grpc.StatusCode.DEADLINE_EXCEEDED:
         return f"the engine at {address} did not respond in time; it may still finish what this command has started"
@@ -192,4 +202,17 @@ def _tls(options: argparse.Namespace) -> Tls | None:
     ca, certificate, key = (
         None if path is None else text.read(path) for path in (file, options.certificate_file, options.key_file)
     )
-    return Tls(ca, certificate, key) if options.tls or ca or certificate or key else None
+    if not (options.tls or options.server_name or ca or certificate or key):
+        return None
+    return Tls(ca, certificate, key, options.server_name or os.environ.get(SERVER_NAME_VARIABLE) or None)
+
+
+def _proxy(options: argparse.Namespace) -> str:
+    """Return the URL of the proxy for the engine. An empty option overrides the environment."""
+    given: str | None = options.engine_proxy
+    return os.environ.get(PROXY_VARIABLE, "") if given is None else given
+
+
+def _about_proxy(options: argparse.Namespace) -> str:
+    advice = proxy_advice(endpoint(options), _proxy(options), f"Use --engine-proxy or ${PROXY_VARIABLE}.")
+    return f".{advice}" if advice else ""

@@ -10,7 +10,7 @@ from typing import Any
 
 import grpc
 
-from clusterlink_engine.cli.shared.output import print_error
+from clusterlink_engine.cli.shared.output import print_error, print_prose
 from clusterlink_engine.cli.shared.parser import Parser, add_global_options
 from clusterlink_engine.configs.properties import Properties
 from clusterlink_proto import v1
@@ -129,18 +129,20 @@ def is_confirmed(options: argparse.Namespace, what: str, *, only_at_terminal: bo
 
     Args:
         options: Parsed arguments.
-        what: Consequences of the command.
+        what: Consequences of the command. If that is one question, it is also the prompt.
         only_at_terminal: Whether the command continues without a question if there is no terminal.
 
     Raises:
         UsageError: There is no terminal, so the question cannot be asked.
     """
-    print(what, file=sys.stderr)
+    is_prompt = what.endswith("?") and "\n" not in what and has_terminal() and not options.yes
+    if not is_prompt:
+        print_prose(what)
     if options.yes or (only_at_terminal and not has_terminal()):
         return True
     if not has_terminal():
         raise UsageError("there is no terminal to ask for confirmation; add --yes to confirm")
-    print("Continue? [y/N] ", end="", file=sys.stderr, flush=True)
+    print(f"{what if is_prompt else 'Continue?'} [y/N] ", end="", file=sys.stderr, flush=True)
     try:
         response = sys.stdin.readline()
     except KeyboardInterrupt:

@@ -99,7 +99,7 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
         "clusterlink failback dr --keep-diverged",
     ),
     "replay": (
-        "clusterlink replay dr --topic orders --dry-run",
+        "clusterlink replay dr",
         "clusterlink replay dr --topic orders --topic payments",
     ),
     "cancel": ("clusterlink cancel failback-3fa2c1",),

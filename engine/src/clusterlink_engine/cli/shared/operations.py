@@ -5,11 +5,12 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
+from clusterlink_engine.base.errors import FailedPreconditionError
 from clusterlink_engine.cli.shared.common import Command, UsageError, milliseconds, verb
 from clusterlink_engine.cli.shared.parser import Parser
 from clusterlink_proto import v1
 from clusterlink_proto.operations import messages
-from clusterlink_proto.operations.options import DIFFERENCES, Clients, Option, OptionType
+from clusterlink_proto.operations.options import Clients, Option, OptionType
 from clusterlink_proto.operations.table import OperationSpec
 
 _ARGUMENTS: dict[OptionType, dict[str, Any]] = {
@@ -60,6 +61,15 @@ def flags_of(options: Iterable[Option]) -> str:
     return " and ".join(option.flag for option in options)
 
 
+def require_copies(options: argparse.Namespace, preview: v1.Operation) -> None:
+    """Raise FailedPreconditionError before a user is asked about a preview whose start the engine would refuse."""
+    if preview.confirmation.cannot_set_aside and options.save_to is None:
+        saving = "save them with --save-to, or " if options.parser.option("--save-to") else ""
+        advice = f"Correct that. Otherwise an admin can {saving}delete them for good with --discard."
+        text = " ".join(filter(None, ["Nothing was changed.", preview.last_copies_text, advice]))
+        raise FailedPreconditionError(text, reason="CANNOT_SET_ASIDE")
+
+
 def preview_request(options: argparse.Namespace, row: OperationSpec, **more: Any) -> v1.StartOperationRequest:
     """Return the request for the preview of an operation. `more` has options without a flag of their own.
 
@@ -68,7 +78,7 @@ def preview_request(options: argparse.Namespace, row: OperationSpec, **more: Any
     """
     given = chosen(options, row)
     values = {option.name: getattr(options, option.name) for option in given}
-    if len(messages.differences_in(values)) > 1:
-        flags = flags_of(option for option in given if option.short_for or option is DIFFERENCES)
+    if names := messages.contradicting(values):
+        flags = flags_of(option for option in given if option.name in names)
         raise UsageError(f"{flags} exclude each other; choose one")
     return messages.preview_request(row, options.link, getattr(options, "names", ()), values | more)

@@ -6,6 +6,7 @@ their full names, and numbers of 64 bits are strings. `status` and `events` have
 
 import argparse
 import json
+import re
 import shutil
 import sys
 from collections.abc import Iterable, Sequence
@@ -19,6 +20,16 @@ _WIDEST = 60
 
 # The last column is not wrapped if a terminal has less space for it.
 _NARROWEST = 30
+
+# What no line break may part.
+_WORD = re.compile(
+    r'\S*"[^"]*"\S*'  # A name in quotes. Otherwise a client could put a command on a line of its own.
+    r"|\S*`[^`]*`\S*"  # A command in backticks.
+    r"|(?<=: )clusterlink [a-z].*"  # A command that ends its text.
+    r"|\S*\d (s|min|h|[kMGT]B|UTC)\b\S*"  # A number with its unit.
+    r"|\d+ [A-Z][a-z]+ \d{4}\S*"  # A date.
+    r"|--topic \S+|\S+"
+)
 
 
 def show(options: argparse.Namespace, message: Any, header: Sequence[str] | None, rows: Iterable[Sequence[str]]) -> int:
@@ -92,17 +103,37 @@ def wrapped(text: str, head: str, indent: str, file: TextIO) -> list[str]:
     width = shutil.get_terminal_size().columns
     if not file.isatty() or width - len(indent) < _NARROWEST:
         return [head + text]
-    import textwrap  # Not needed by scripts.
+    return broken(text, width, head, indent)
 
-    lines = textwrap.wrap(
-        text, width, initial_indent=head, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False
-    )
-    return lines or [head]
+
+def broken(text: str, width: int, head: str, indent: str) -> list[str]:
+    """Return a text in lines of a width. They break between words, and never within a command."""
+    if len(head + text) <= width:
+        return [head + text]
+    lines = [head]
+    end = 0
+    for word in _WORD.finditer(text):
+        extended = lines[-1] + text[end : word.end()]
+        if end and len(extended) > width:
+            lines.append(indent + word[0])
+        else:
+            lines[-1] = extended
+        end = word.end()
+    return lines
+
+
+def print_prose(text: str, file: TextIO | None = None) -> None:
+    """Print lines without control characters on standard error. A terminal would break long ones within words."""
+    file = file or sys.stderr
+    for line in text.split("\n"):
+        sentences = line.lstrip(" ")
+        head = line.removesuffix(sentences)
+        print(*wrapped(sentences, head, f"{head}  ", file), sep="\n", file=file)
 
 
 def print_error(text: str) -> None:
     """Print an error message on standard error and escape control characters."""
-    print(f"clusterlink: {printable(stray_secrets.hide(text))}", file=sys.stderr)
+    print_prose(f"clusterlink: {printable(stray_secrets.hide(text))}")
 
 
 def print_warning(text: str) -> None:

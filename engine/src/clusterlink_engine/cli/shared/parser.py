@@ -225,11 +225,27 @@ def add_global_options(parser: Parser, *, is_root: bool = False, is_shown: bool 
     )
     add("--certificate-file", type=Path, metavar="FILE", text="client certificate (PEM)")
     add("--key-file", type=Path, metavar="FILE", text="private key of the client certificate (PEM)")
+    add(
+        "--server-name",
+        metavar="HOST",
+        text="use TLS, and expect this name in the engine's certificate; default $CLUSTERLINK_SERVER_NAME, or its host",
+    )
+    add("--engine-proxy", metavar="URL", text="HTTP proxy for the connection to the engine; default $CLUSTERLINK_PROXY")
     parser.accepted.update(GLOBAL)
 
 
 # Names of the global options in the parsed arguments.
-GLOBAL = ("output", "engine", "token_file", "tls", "ca_file", "certificate_file", "key_file")
+GLOBAL = (
+    "output",
+    "engine",
+    "token_file",
+    "tls",
+    "ca_file",
+    "certificate_file",
+    "key_file",
+    "server_name",
+    "engine_proxy",
+)
 
 
 def check_global_options(options: argparse.Namespace) -> None:

@@ -16,6 +16,7 @@ import grpc
 from clusterlink_engine.base.printable import command_line, printable
 from clusterlink_engine.cli.shared import brief
 from clusterlink_engine.cli.shared.common import UsageError, ask
+from clusterlink_engine.cli.shared.output import print_prose
 from clusterlink_proto import v1
 from clusterlink_proto.discarded import Saver
 from clusterlink_proto.follow import ABSENT_SECONDS, SAVED, Follower, Pace
@@ -113,7 +114,7 @@ def carry_out(
 ) -> v1.Operation:
     """Start the operation of a preview, wait for as long as the options say, and return it.
 
-    If it `is_brief` and the operation is done, the caller says what was set aside.
+    If it `is_brief` and the operation has a screen, that says what becomes of the records that were set aside.
     """
     folder = getattr(options, "save_to", None)
     with (
@@ -128,8 +129,8 @@ def carry_out(
             else:
                 wait.show(text, stage)
     found = follower.operation
-    if found.record_sets_text and not (folder or (is_brief and found.state == v1.OPERATION_STATE_DONE)):
-        print(*map(printable, found.record_sets_text.splitlines()), sep="\n", file=sys.stderr)
+    if found.record_sets_text and not (folder or (is_brief and found.digest.HasField("screen"))):
+        print_prose("\n".join(map(printable, found.record_sets_text.splitlines())))
     elif folder and options.wait and preview.sets_aside and found.state == v1.OPERATION_STATE_RUNNING:
         print(f"More records may be set aside. `{command_line('set-aside save')}` saves them later.", file=sys.stderr)
     return found

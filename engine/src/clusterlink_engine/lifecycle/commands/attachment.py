@@ -3,18 +3,25 @@
 from collections.abc import Mapping
 
 from clusterlink_engine.base.aio import both
-from clusterlink_engine.base.errors import AlreadyExistsError, FailedPreconditionError, KafkaError, Side
+from clusterlink_engine.base.errors import (
+    AlreadyExistsError,
+    FailedPreconditionError,
+    KafkaError,
+    SameClusterError,
+    Side,
+)
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, Continuations
-from clusterlink_engine.lifecycle.steps.adoption import Adoption, not_adopted
+from clusterlink_engine.lifecycle.steps.adoption import SAVE_IT_FIRST, Adoption, not_adopted
 from clusterlink_engine.lifecycle.steps.creation import SOURCE_FIELD
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.applications import is_purged_by_streams
-from clusterlink_engine.model.continuation import Continuation, Differences, LogPair
+from clusterlink_engine.model.continuation import Continuation, LogPair
 from clusterlink_engine.model.mirrors import DetachedMirror, MirrorTopic
 from clusterlink_engine.model.properties import ADOPT, value_of
 from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.model.topic_settings import RETENTION, has_policy, is_mirror, kept_retention
+from clusterlink_engine.model.treatment import Treatment
 from clusterlink_engine.wire.metadata import TopicInfo
 
 NAME_FIELD = "mirror_topic.name"
@@ -41,6 +48,13 @@ class Attachment:
         """
         flow, link = self._local_worker.flow(mirror), self._state.links[mirror.link]
         own, other = ClusterTopic(flow.destination, present), ClusterTopic(flow.source, source)
+        if present.topic_id == source.topic_id:
+            raise FailedPreconditionError(
+                f'The topic "{mirror.name}" cannot mirror itself. The link reaches the local cluster, so give it other '
+                "bootstrap servers.",
+                field=SOURCE_FIELD,
+                reason=SameClusterError.reason,
+            )
         detached = self._state.detached.get(mirror.name) if own.site.cluster.side is Side.LOCAL else None
         adopts = spec.adopts or bool(value_of(link.config, ADOPT))
         if detached is None and not adopts:
@@ -90,7 +104,9 @@ class Attachment:
             found = await self._continuations.between(
                 attached, own, source, dict.fromkeys(detached.unread), detached.diverged
             )
-        if why := found.why_not(Differences.RECOPY if found.tail else Differences.KEEP):
+        # Without a tail, no proof is needed that the logs are equal, because the engine has written all of this one.
+        treatment = Treatment.exact(found) if found.tail else Treatment.keeping(found)
+        if why := treatment.obstacle:
             raise _changed(mirror, why)
         # Terraform may grant a missing permission in the same run, so an error is left to the topic config sync.
         settings, _ = await source.site.admin.settings_of_each([source.topic.name])
@@ -109,7 +125,7 @@ class Attachment:
     async def _adopt(self, mirror: MirrorTopic, own: ClusterTopic, source: ClusterTopic) -> MirrorTopic:
         """Compare the ends, which refuses most other copies at once. The phase COMPARING reads the rest."""
         found = await self._continuations.between(mirror, own, source, dict.fromkeys(own.topic.partitions), {})
-        if why := found.why_not(Differences.RECOPY):
+        if why := Treatment.exact(found).obstacle:
             raise not_adopted(mirror.name, why)
         present, explicit = await own.site.admin.settings_and_own(mirror.name)
         other, _ = await source.site.admin.settings_and_own(source.topic.name)
@@ -155,19 +171,18 @@ def _exists(mirror: MirrorTopic, side: Side) -> AlreadyExistsError:
     adopt = "If it has the records of its source at the same offsets, adopt it (--adopt, or `adopt` in Terraform)."
     text = (
         f'The local cluster already has a topic "{mirror.name}", which is not a detached mirror topic. {adopt} '
-        "Otherwise give the "
-        "mirror topic another name, or delete the topic if no application needs it."
+        f"Otherwise give the mirror topic another name. {SAVE_IT_FIRST}"
         if side is Side.LOCAL
         else f'The remote cluster already has a topic "{mirror.name}", so the local topic cannot be mirrored there. {adopt} '
-        "Otherwise delete the remote topic if no application needs it."
+        f"{SAVE_IT_FIRST}"
     )
     return AlreadyExistsError(text, field=NAME_FIELD if mirror.renamed else SOURCE_FIELD, reason="TOPIC_EXISTS")
 
 
 def _changed(mirror: MirrorTopic, why: str) -> AlreadyExistsError:
     return AlreadyExistsError(
-        f'The detached topic "{mirror.name}" cannot become a mirror topic again, because {why}. Delete the topic to mirror '
-        "it from the start, or adopt it if it has the records of its source.",
+        f'The detached topic "{mirror.name}" cannot become a mirror topic again, because {why}. Adopt it if it has '
+        f"the records of its source, or give the mirror topic another name. {SAVE_IT_FIRST}",
         field=SOURCE_FIELD,
         reason="DETACHED_TOPIC_CHANGED",
     )

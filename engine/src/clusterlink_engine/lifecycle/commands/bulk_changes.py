@@ -21,9 +21,8 @@ from clusterlink_engine.lifecycle.commands.repair import TOPIC_DIFFERS, Repairs
 from clusterlink_engine.lifecycle.commands.restore import Restores
 from clusterlink_engine.lifecycle.commands.stopping import StopCommands
 from clusterlink_engine.lifecycle.status.former_sources import FormerSources
-from clusterlink_engine.model.continuation import Differences
-from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.model.admission import selected
+from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.state.store import StateStore
@@ -114,11 +113,9 @@ class BulkChanges:
             if change.names or not change.link:
                 raise InvalidArgumentError("`all` needs `link`, and does not allow `names`.", field="all")
             self.state.link(change.link, "link")
-            return [
-                mirror.name
-                for mirror in self.mirror_topics.list(change.link)
-                if applies(change, mirror, has_failed=bool(self.state.failures(mirror)))
-            ]
+            mirrors = self.mirror_topics.list(change.link)
+            failed = {mirror.name for mirror in mirrors if self.state.failures(mirror)}
+            return [mirror.name for mirror in selected(change, mirrors, failed)]
         if not change.names:
             raise InvalidArgumentError("`names` is empty; name mirror topics, or set `link` and `all`.", field="names")
         return list(dict.fromkeys(change.names))
@@ -137,7 +134,7 @@ class BulkChanges:
         """Run the command for one of `_portions`."""
         stops, link, only = self.stop_commands, change.link, validate_only
         if change.kind is Verb.FAILOVER:
-            return await stops.failover(names, link, change.options.skip_offsets, validate_only=only)
+            return await stops.failover(names, link, change.options, validate_only=only)
         if change.kind.is_stop:
             return await stops.stop_when_equal(change, names, validate_only=only)
         if change.kind is Verb.CANCEL:
@@ -172,7 +169,7 @@ class BulkChanges:
         try:
             return await self.repairs.run(change, name, validate_only=validate_only)
         except FailedPreconditionError as error:
-            may_rebuild = change.differences is Differences.RECOPY and change.accepted.may_delete
+            may_rebuild = change.recopies and change.accepted.may_delete
             if error.reason != TOPIC_DIFFERS or not may_rebuild:
                 raise
         return await self.rebuilds.run(change, name, validate_only=validate_only)
@@ -197,26 +194,3 @@ def _portions(change: Operation, names: Sequence[str], *, validate_only: bool) -
     if change.kind.is_stop or change.kind is Verb.CANCEL:  # They are stored in one transaction.
         size = _AT_ONCE if validate_only and not change.is_together else max(len(names), 1)
     return (names[start : start + size] for start in range(0, len(names), size))
-
-
-def applies(change: Operation, mirror: MirrorTopic, *, has_failed: bool) -> bool:
-    """Return whether a request for all mirror topics of a link includes this one."""
-    is_stopped = mirror.phase is Phase.STOPPED
-    match change.kind:
-        case Verb.CANCEL:
-            return mirror.phase is Phase.PROMOTING
-        case Verb.UNBLOCK:
-            return is_stopped and bool(mirror.producer_block)
-        case Verb.ACKNOWLEDGE:
-            return is_stopped
-        case Verb.RESTORE:
-            return is_stopped or mirror.is_restoring
-        case Verb.UNDO:
-            is_local = mirror.direction is Direction.REMOTE_TO_LOCAL
-            return is_local and (mirror.stop is Verb.FAILOVER or mirror.is_restoring)
-        case Verb.REPAIR:
-            is_trimmed = change.differences is Differences.TRIM and bool(mirror.visible_ranges)
-            return mirror.phase is Phase.ACTIVE and (has_failed or is_trimmed)
-        case Verb.ADOPT:
-            return mirror.phase is Phase.COMPARING
-    return not is_stopped or change.kind is Verb.DELETE

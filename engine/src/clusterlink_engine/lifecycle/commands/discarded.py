@@ -7,6 +7,7 @@ from contextlib import aclosing
 from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.topics import read_offsets
 from clusterlink_engine.base.errors import FailedPreconditionError, InvalidArgumentError
+from clusterlink_engine.lifecycle.last_copies import LastCopies
 from clusterlink_engine.lifecycle.status.continuations import Continuations
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.set_aside.reading import TopicLog, portions, torn
@@ -16,7 +17,14 @@ from clusterlink_proto.operations.table import Verb
 
 
 async def read_discarded(
-    continuations: Continuations, mirror: MirrorTopic, partition: int, start: int, end: int, *, is_of_mirror: bool
+    continuations: Continuations,
+    last_copies: LastCopies,
+    mirror: MirrorTopic,
+    partition: int,
+    start: int,
+    end: int,
+    *,
+    is_of_mirror: bool,
 ) -> tuple[list[Record], int]:
     """Return the first committed records between two offsets, and the offset at which to continue.
 
@@ -28,7 +36,7 @@ async def read_discarded(
     """
     use = Verb.RESTORE if not is_of_mirror else Verb.UNDO if mirror.phase is Phase.STOPPED else Verb.REPAIR
     pair = await continuations.of(mirror, use) if mirror.phase is Phase.STOPPED or is_of_mirror else None
-    if pair is None or pair.own is None or pair.own.topic_id not in (mirror.source_topic_id, mirror.topic_id):
+    if pair is None or pair.own is None:
         raise FailedPreconditionError(
             f'No records of "{mirror.name}" would be deleted, because it is not STOPPED, or its former source is gone.',
             field="name",
@@ -48,8 +56,14 @@ async def read_discarded(
             field="name",
             reason="MIRROR_TOPIC_NOT_READY",
         )
-    start = max(start, (await source.topics.log_starts(topic))[partition])
-    log, page = TopicLog(source, topic), Page()
+    log_start = (await source.topics.log_starts(topic))[partition]
+    records, read_to = await _read_page(TopicLog(source, topic), partition, max(start, log_start), end)
+    last_copies.hand_out(topic.topic_id, {partition: [(start, read_to)]})
+    return records, read_to
+
+
+async def _read_page(log: TopicLog, partition: int, start: int, end: int) -> tuple[list[Record], int]:
+    page = Page()
 
     def fill(batches: Sequence[Batch]) -> bool:
         return any(

@@ -3,8 +3,6 @@
 import asyncio
 import logging
 from collections.abc import Collection, Mapping
-from contextlib import suppress
-from typing import Any
 from uuid import uuid4
 
 from clusterlink_engine.admin import own_producer
@@ -13,18 +11,15 @@ from clusterlink_engine.base.errors import (
     AlreadyExistsError,
     FailedPreconditionError,
     InvalidArgumentError,
-    KafkaError,
     LimitExceededError,
-    StateUnavailableError,
 )
 from clusterlink_engine.base.printable import command_line, counted, some_of
 from clusterlink_engine.lifecycle.commands.mirror_topics import check_not_protected
 from clusterlink_engine.lifecycle.commands.remote_contact import RemoteContact, new_producer_id
 from clusterlink_engine.lifecycle.context import LeaderContext
-from clusterlink_engine.lifecycle.older_sources import list_older
 from clusterlink_engine.lifecycle.steps.producer_blocks import log_kept_block
-from clusterlink_engine.model.active_side import following
-from clusterlink_engine.model.links import LATEST, Direction, Link, LinkMode, LinkSpec, RemoteCluster
+from clusterlink_engine.model.active_side import OlderTopics, following
+from clusterlink_engine.model.links import Direction, Link, LinkMode, LinkSpec, RemoteCluster
 from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.protection import check_link_change
 from clusterlink_engine.model.recipients import new_recipient
@@ -50,18 +45,16 @@ _NOT_REACHED = "The remote cluster could not be reached, so credentials and perm
 
 _NOT_CONNECTED = "The remote cluster was not contacted, because `clusterlink connect` cannot have connected yet."
 
-_IDENTIFY_SECONDS = 0.5
-
 _SASL, _TLS, _PROXY = "remote_cluster.sasl", "remote_cluster.tls", "remote_cluster.proxy"
 
 
 class Links:
     """Commands for the links of the local cluster."""
 
-    def __init__(self, context: LeaderContext, local: Cluster, limits: Limits, state_topic: str) -> None:
+    def __init__(self, context: LeaderContext, local: Cluster, limits: Limits, contact: RemoteContact) -> None:
         self._state, self._local_worker, self._coordinator = context
         self._local = local
-        self._contact = RemoteContact(local, state_topic)
+        self._contact = contact
         self._limits = limits
         self._turns = CallerTurns()
 
@@ -89,18 +82,15 @@ class Links:
             self._check_secrets(wanted)
             if validate_only:
                 return wanted
-            is_inbound = spec.connection_mode == "INBOUND"
-            link = _link(
-                spec,
-                # A connector is refused until its link exists.
-                remote=spec.remote if is_inbound else await self._contact.with_cluster_id(spec),
-                link_id=uuid4().hex,
-                client_token=client_token,
-                producer_id=await own_producer.init_producer_id(self._local),
-            )
-            older = [await list_older(link)] if link.mirror_start_offset == LATEST and not is_inbound else []
-            await self._state.write(link, *older, guard=lambda: self._check_available(spec, replaces))
-        log.info("link %s to cluster %s created", link.name, link.remote.cluster_id)
+            link = wanted.model_copy(update={"link_id": uuid4().hex, "client_token": client_token})
+            others: list[OlderTopics] = []
+            if spec.connection_mode == "INBOUND":  # A connector is refused until its link exists.
+                link = _before_contact(link)
+            else:
+                link, others = await self._contact.first_contact(link)
+            link = link.model_copy(update={"producer_id": await own_producer.init_producer_id(self._local)})
+            await self._state.write(link, *others, guard=lambda: self._check_available(spec, replaces))
+        log.info("link %s to cluster %s created", link.name, link.remote.cluster_id or "of its connectors")
         return link
 
     async def validated(self, spec: LinkSpec) -> Link:
@@ -110,7 +100,7 @@ class Links:
             InvalidArgumentError: A value of the link is invalid.
         """
         await self._check(spec)
-        return _link(spec, link_id="", producer_id=-1)
+        return Link(**{**dict(spec), "link_id": "", "producer_id": -1})
 
     async def update(self, spec: LinkSpec, fields: Collection[str], *, validate_only: bool) -> Link:
         """Change some fields of a link.
@@ -180,30 +170,17 @@ class Links:
             KafkaError: The cluster rejects a request.
         """
         hashed = link.remote.connector_token_sha256
-        if hashed and (stored is None or hashed != stored.remote.connector_token_sha256 or not link.remote.cluster_id):
-            return link, _NOT_CONNECTED
+        if hashed and (stored is None or not stored.has_made_contact):
+            return _before_contact(link), _NOT_CONNECTED
+        if stored is not None and hashed != stored.remote.connector_token_sha256:
+            is_another = link.remote.cluster_id != stored.remote.cluster_id
+            return _before_contact(link) if is_another else link, _NOT_CONNECTED
         if stored is None or link.remote != stored.remote:
-            return link.model_copy(update={"remote": await self._contact.with_cluster_id(link)}), _CONTACTED
+            remote = await self._contact.with_cluster_id(link, is_first=stored is None)
+            return link.model_copy(update={"remote": remote}), _CONTACTED
         if not {_SASL, _TLS, _PROXY}.intersection(fields):
             return link, _NOT_CONTACTED
         return link, _CONTACTED if await self._contact.try_credentials(link) else _NOT_REACHED
-
-    async def identify_clusters(self) -> None:
-        """Store what the creation of an INBOUND link could not ask its cluster, at the first contact. Run until cancelled."""
-        while True:
-            await asyncio.sleep(_IDENTIFY_SECONDS)
-            for link in [link for link in self._state.links.values() if not link.remote.cluster_id]:
-                if (runtime := self._local_worker.find(link.name)) is not None and (
-                    seen := runtime.inbound.replication.watch.latest
-                ):
-                    known = link.model_copy(
-                        update={"remote": link.remote.model_copy(update={"cluster_id": seen.cluster_id})}
-                    )
-                    with suppress(StateUnavailableError, KafkaError):
-                        older = [await list_older(known)] if link.mirror_start_offset == LATEST else []
-                        async with self._state.locked("link", link.name):
-                            if self._state.links.get(link.name) == link:
-                                await self._state.write(known, *older)
 
     def _check_connector(self, spec: LinkSpec, stored: Link | None = None) -> None:
         """Raise RequestError if a new token of a link could not be used, or would also work for another link."""
@@ -392,9 +369,9 @@ def _check_recipient(link: Link, wanted: RemoteCluster) -> None:
         )
 
 
-def _link(spec: LinkSpec, **others: Any) -> Link:
-    """Return a link with the attributes of a spec, and with attributes that the engine adds or replaces."""
-    return Link(**{**dict(spec), **others})
+def _before_contact(link: Link) -> Link:
+    """Return a link that waits for its first contact. See `lifecycle.first_contacts`."""
+    return link.model_copy(update={"is_id_unconfirmed": bool(link.remote.cluster_id)})
 
 
 def _merged(link: Link, spec: LinkSpec, fields: Collection[str]) -> Link:

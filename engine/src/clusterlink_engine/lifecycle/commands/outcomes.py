@@ -23,11 +23,6 @@ def ends_of(truncations: Iterable[Truncation]) -> dict[int, int]:
     return {cut.partition: cut.offset + cut.size for cut in truncations if not cut.is_before_log_start}
 
 
-def unsaved(discarded: Iterable[Truncation], saved: Iterable[Truncation]) -> list[int]:
-    """Return the partitions that would lose records of which the user has no copy."""
-    return sorted({cut.partition for cut in set(discarded) - set(saved) if cut.size})
-
-
 class Outcome(NamedTuple):
     """Result of a command for one mirror topic.
 

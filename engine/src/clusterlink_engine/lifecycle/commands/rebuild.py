@@ -4,8 +4,8 @@ import logging
 from functools import partial
 
 from clusterlink_engine.base.aio import now_ms
-from clusterlink_engine.base.errors import FailedPreconditionError
-from clusterlink_engine.base.printable import some_of
+from clusterlink_engine.base.errors import FailedPreconditionError, SameClusterError
+from clusterlink_engine.base.printable import command_line, some_of
 from clusterlink_engine.lifecycle.commands.foreign_writes import ForeignWrites
 from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
@@ -77,21 +77,17 @@ class Rebuilds:
                     if present and not (wanted.discards and _offline(present))
                     else None
                 )
+                lacking = losses(wanted, pair.found) if pair else []
+                given_up: Spans = transitions.everything(mirror) if wanted.discards else {}
+                if present and pair and not wanted.discards:
+                    own = ClusterTopic(pair.site, present)
+                    given_up = await self._last_copies.given_up(mirror, own, wanted, deleted=offsets_of(lacking))
                 if validate_only:
                     ends = await self._foreign.preview(mirror, present) if present else {}
-                    return Outcome(
-                        name, mirror, truncations=losses(wanted, pair.found) if pair else (), idle_ends=ends, pair=pair
-                    )
-                given_up: Spans = transitions.everything(mirror) if wanted.discards else {}
+                    return Outcome(name, mirror, truncations=lacking, idle_ends=ends, pair=pair)
                 if present:
                     await self._foreign.require_none(mirror, present, wanted.accepted.ends or {})
-                if pair:
-                    require_saved(wanted, name, losses(wanted, pair.found))
-                if present and pair and not wanted.discards:
-                    lacking = offsets_of(losses(wanted, pair.found))
-                    given_up = await self._last_copies.given_up(
-                        mirror, ClusterTopic(pair.site, present), wanted, deleted=lacking
-                    )
+                require_saved(wanted, name, lacking)
                 await self._state.transact(partial(self._rebuild_changes, name, source.topic_id, given_up))
                 log.info("mirror topic %s is deleted and mirrored again from the start", name)
             elif validate_only or mirror.phase not in (Phase.CLEARING, Phase.CREATING):
@@ -138,11 +134,22 @@ class Rebuilds:
         if present is not None and present.topic_id != mirror.topic_id:
             raise FailedPreconditionError(
                 f'Another client has re-created the topic "{mirror.name}", so it is not the mirror any more and was not '
-                "deleted. Delete the topic yourself, then rebuild the mirror topic.",
+                f"deleted. It may have the only copy of its records. {_detach(mirror)}",
                 field="name",
                 reason="TOPIC_REPLACED",
             )
+        if source.topic_id == mirror.topic_id:
+            raise FailedPreconditionError(
+                f'The topic "{mirror.name}" is its own source, because the link reaches the local cluster. So it was not '
+                f"deleted. {_detach(mirror)}",
+                field="name",
+                reason=SameClusterError.reason,
+            )
         return source, present
+
+
+def _detach(mirror: MirrorTopic) -> str:
+    return f"`{command_line('mirror delete', [mirror.name])}` ends the mirroring, and keeps the topic."
 
 
 def _offline(topic: TopicInfo) -> list[int]:

@@ -12,10 +12,14 @@ from clusterlink_engine.base.errors import (
     CertificateRefusedError,
     FailedPreconditionError,
     KafkaError,
+    SameClusterError,
+    Side,
     UnsupportedClusterError,
     WrongClusterError,
 )
-from clusterlink_engine.model.links import Link, LinkSpec, RemoteCluster
+from clusterlink_engine.lifecycle.older_sources import list_older
+from clusterlink_engine.model.active_side import OlderTopics
+from clusterlink_engine.model.links import LATEST, Link, LinkSpec, RemoteCluster
 from clusterlink_engine.runtime.link import open_remote
 from clusterlink_engine.wire.capabilities import ClusterRole
 from clusterlink_engine.wire.cluster import Cluster
@@ -36,7 +40,18 @@ class RemoteContact:
         self._local = local
         self._state_topic = state_topic
 
-    async def with_cluster_id(self, spec: LinkSpec) -> RemoteCluster:
+    async def first_contact(self, link: Link) -> tuple[Link, list[OlderTopics]]:
+        """Check the remote cluster of a new link. Return the link with the id of that cluster, and its other records.
+
+        Every link takes this step, at its creation or as soon as a connector allows it. It raises the errors of
+        `with_cluster_id`.
+        """
+        remote = await self.with_cluster_id(link, is_first=True)
+        contacted = link.model_copy(update={"remote": remote, "is_id_unconfirmed": False})
+        older = [await list_older(contacted)] if link.mirror_start_offset == LATEST else []
+        return contacted, older
+
+    async def with_cluster_id(self, spec: LinkSpec, *, is_first: bool = False) -> RemoteCluster:
         """Contact the remote cluster, and return its description with the cluster id.
 
         Raises:
@@ -45,19 +60,18 @@ class RemoteContact:
         """
         remote = spec.remote
         cluster = open_remote(remote, spec.config, _CONNECT_SECONDS / 2)
+        cluster.avoided_id = "" if spec.topic_prefix else self._local.cluster_id
         try:
             async with asyncio.timeout(_CONNECT_SECONDS):
                 metadata = await cluster.metadata([])
                 (await cluster.capabilities()).require(ClusterRole.SOURCE)
-                await _require_a_broker(cluster, metadata)
                 if not spec.topic_prefix:
                     await self._check_is_another(cluster)
+                await _require_a_broker(cluster, metadata)
+        except SameClusterError as error:
+            raise FailedPreconditionError(str(error), field=_BOOTSTRAP, reason=error.reason) from error
         except WrongClusterError as error:
-            text = (
-                error.with_advice(spec.name, remote.bootstrap_servers)
-                if isinstance(spec, Link) and spec.link_id
-                else str(error)
-            )
+            text = str(error) if is_first else error.with_advice(spec.name, remote.bootstrap_servers)
             raise FailedPreconditionError(text, field="link.remote_cluster.cluster_id", reason=error.reason) from error
         except UnsupportedClusterError as error:
             raise FailedPreconditionError(str(error), field=_BOOTSTRAP, reason=error.reason) from error
@@ -106,17 +120,12 @@ class RemoteContact:
     async def _check_is_another(self, remote: Cluster) -> None:
         is_local = await is_local_cluster(self._local, remote, self._state_topic)
         if is_local is None:
-            raise FailedPreconditionError(
-                f"The remote cluster may be the local cluster: {HOW_TO_TELL}.",
-                field=_BOOTSTRAP,
-                reason="SAME_CLUSTER",
-            )
+            raise SameClusterError(f"The remote cluster may be the local cluster: {HOW_TO_TELL}.", side=Side.REMOTE)
         if is_local:
-            raise FailedPreconditionError(
+            raise SameClusterError(
                 "The remote cluster is the local cluster, so each mirror topic would have the name of its source. Use other "
                 "bootstrap servers, or set `topic_prefix`.",
-                field=_BOOTSTRAP,
-                reason="SAME_CLUSTER",
+                side=Side.REMOTE,
             )
 
 

@@ -17,7 +17,7 @@ from clusterlink_engine.lifecycle.last_copies import LastCopies
 from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, Continuations, TopicPair
 from clusterlink_engine.lifecycle.status.writers import Ends, Writers
 from clusterlink_engine.model import transition_table, transitions
-from clusterlink_engine.model.continuation import Continuation, Differences
+from clusterlink_engine.model.continuation import Continuation
 from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.operations import Operation
@@ -28,6 +28,7 @@ from clusterlink_engine.model.spans import Spans
 from clusterlink_engine.model.states import MirrorError
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.transition_table import Unchanged
+from clusterlink_engine.model.treatment import Differences, Treatment
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.wire.metadata import TopicInfo
 from clusterlink_proto.operations.table import Verb
@@ -58,44 +59,41 @@ class Repairs:
 
     async def run(self, wanted: Operation, name: str, *, validate_only: bool) -> Outcome:
         """Repair a mirror topic. It has the arguments and errors of `Restores.run`."""
-        state, differences = self._state, wanted.differences
+        state = self._state
         async with state.locked("mirror", name, validate_only=validate_only):
             mirror = state.mirror(name, wanted.link)
             transition_table.outcome(mirror, Verb.REPAIR)
-            if not state.failures(mirror) and not (differences is Differences.TRIM and mirror.visible_ranges):
+            if not state.failures(mirror) and not (wanted.trims and mirror.visible_ranges):
                 return Outcome(name, mirror, note="no partition has failed", truncations=())
             pair = await self._continuations.of(mirror, Verb.REPAIR)
             found = pair.found
             assert pair.own is not None  # noqa: S101 - a repair is refused without its topic
-            _require_possible(mirror, found, differences)
+            treatment = wanted.treatment(found)
+            _require_possible(wanted, mirror, treatment)
             if found.tail:  # Waiting clients would get acknowledgements for records in the range.
                 check_not_awaited(mirror, state.routes.values(), "A repair")
             truncations = losses(wanted, found)
             require_saved(wanted, name, truncations)
             if validate_only:
-                return Outcome(
-                    name, mirror, truncations=truncations, trimmed=found.trim_sizes(wanted.differences), pair=pair
-                )
+                return Outcome(name, mirror, truncations=truncations, trimmed=treatment.trim_sizes, pair=pair)
             await self._require_final(pair, pair.own, wanted)
             given_up = await given_up_by(wanted, self._last_copies, mirror, pair)
-            await self._secure(mirror, ClusterTopic(pair.site, pair.own), found, differences, given_up)
-            if differences is Differences.TRIM:
+            await self._secure(wanted, mirror, ClusterTopic(pair.site, pair.own), found, given_up)
+            if wanted.trims:
                 starts = some_of([f"{end} in partition {index}" for index, end in found.trimmed().items()], 25)
                 self._report(
                     mirror, "TRIMMING", f"The records of the mirror are being deleted below the offsets {starts}."
                 )
-            await state.transact(lambda: self._records(mirror, found, differences, given_up))
+            await state.transact(lambda: self._records(mirror, treatment, given_up))
             log.info("mirror topic %s continues in the partitions %s", name, some_of(sorted(found.partitions)))
-            return Outcome(
-                name, state.mirror(name), truncations=truncations, trimmed=found.trim_sizes(wanted.differences)
-            )
+            return Outcome(name, state.mirror(name), truncations=truncations, trimmed=treatment.trim_sizes)
 
     async def _secure(
-        self, mirror: MirrorTopic, own: ClusterTopic, found: Continuation, differences: Differences, given_up: Spans
+        self, wanted: Operation, mirror: MirrorTopic, own: ClusterTopic, found: Continuation, given_up: Spans
     ) -> None:
         """Set aside the last copies that a trim deletes, and those that the source has deleted since the failure."""
-        cause = Cause.TRIM if differences is Differences.TRIM else Cause.OLDER
-        secure = partial(self._last_copies.secure, mirror, own, cause, found, found.removed(differences), given_up)
+        cause = Cause.TRIM if wanted.trims else Cause.OLDER
+        secure = partial(self._last_copies.secure, mirror, own, cause, found, wanted.treatment(found).removed, given_up)
         evidence, before = await secure(), None
         while evidence.last_copies and evidence != before:
             evidence, before = await secure(), evidence
@@ -111,7 +109,7 @@ class Repairs:
                 if index in pair.found.ends
             }
 
-        accepted = wanted.accepted.ends if wanted.differences is Differences.TRIM else None
+        accepted = wanted.accepted.ends if wanted.trims else None
         if accepted and (
             more := [index for index, end in pair.found.trimmed().items() if end > accepted.get(index, 0)]
         ):
@@ -128,17 +126,13 @@ class Repairs:
             )
             raise FailedPreconditionError(text, field="name", reason="MIRROR_TOPIC_NOT_READY")
 
-    def _records(
-        self, mirror: MirrorTopic, found: Continuation, differences: Differences, given_up: Spans
-    ) -> dict[str, Stored | None]:
+    def _records(self, mirror: MirrorTopic, treatment: Treatment, given_up: Spans) -> dict[str, Stored | None]:
         stored = self._state.mirror(mirror.name)
         if stored.origin != mirror.origin:
             text = f'The mirror topic "{mirror.name}" has changed during the repair; repeat the command.'
             raise FailedPreconditionError(text, field="name", reason="MIRROR_TOPIC_NOT_READY")
-        changed = transitions.repair(
-            stored, found, differences, now_ms(), self._state.record_warnings(stored), given_up
-        )
-        gone = [key_of("partition", f"{mirror.name}/{index}") for index in found.partitions]
+        changed = transitions.repair(stored, treatment, now_ms(), self._state.record_warnings(stored), given_up)
+        gone = [key_of("partition", f"{mirror.name}/{index}") for index in treatment.logs.partitions]
         return {} if isinstance(changed, Unchanged) else {**dict.fromkeys(gone), key_of("mirror", mirror.name): changed}
 
     async def keep(self) -> None:
@@ -180,16 +174,18 @@ class Repairs:
         self._journal.add(event)
 
 
-def _require_possible(mirror: MirrorTopic, found: Continuation, differences: Differences) -> None:
-    if not (why := found.why_not(differences)):
+def _require_possible(wanted: Operation, mirror: MirrorTopic, treatment: Treatment) -> None:
+    if treatment.continues:
         return
+    found = treatment.logs
+    can_be_trimmed = Treatment.trimming(found).continues
     advice = f"`{command_line('mirror rebuild', [mirror.name])}` deletes the topic, and copies it again."
-    if differences.needs_equal_logs and not found.why_not(Differences.TRIM):
+    if can_be_trimmed and wanted.needs_equal_logs:
         advice = (
             f"With --keep-diverged, it continues, and {counted(found.tail, 'offset')} differ between the clusters. With "
             f"--trim, the failed partitions lose all their present records, and are exact. {advice}"
         )
-    elif not found.why_not(Differences.TRIM):
+    elif can_be_trimmed:
         advice = f"--trim deletes the partition's records up to the last range. {advice}"
-    text = f'The mirror topic "{mirror.name}" was not repaired, because {why}. {advice}'
+    text = f'The mirror topic "{mirror.name}" was not repaired, because {treatment.obstacle}. {advice}'
     raise FailedPreconditionError(text, field="name", reason=TOPIC_DIFFERS)

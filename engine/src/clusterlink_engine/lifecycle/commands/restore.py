@@ -1,6 +1,6 @@
 """Restore and undo: make one topic of a STOPPED mirror topic the mirror of the other.
 
-The topic continues at its end if `model.continuation` allows that. Otherwise its last copies are set aside, and it is
+The topic continues at its end if `model.treatment` allows that. Otherwise its last copies are set aside, and it is
 deleted and re-created. That also deletes the committed offsets of its consumer groups. The engine saves them before,
 and commits them again when the mirror has the records. In both cases, offsets above the common records
 are lowered.
@@ -8,36 +8,45 @@ are lowered.
 
 import logging
 from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
 
 from clusterlink_engine.admin.consumer_groups import groups_with_members
 from clusterlink_engine.admin.group_offsets import UNDECIDED, Committed
 from clusterlink_engine.admin.registries import require_no_registry
+from clusterlink_engine.admin.topic_admin import TopicSettings
+from clusterlink_engine.admin.topic_creation import NewTopic, settings_of_new
 from clusterlink_engine.admin.topic_groups import committed_offsets
 from clusterlink_engine.base.aio import now_ms
-from clusterlink_engine.base.errors import FailedPreconditionError, InvalidArgumentError
+from clusterlink_engine.base.errors import (
+    BrokerRefusedError,
+    FailedPreconditionError,
+    GroupsActiveError,
+    InvalidArgumentError,
+)
 from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.lifecycle.commands.failback import prepare_failback
-from clusterlink_engine.lifecycle.commands.outcomes import Outcome, unsaved
+from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.last_copies import LastCopies
 from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, Continuations, TopicPair
 from clusterlink_engine.lifecycle.status.writers import Ends, Writers, require_unwritten
 from clusterlink_engine.lifecycle.steps.creation import require_creation
 from clusterlink_engine.lifecycle.steps.group_restore import clamped
-from clusterlink_engine.lifecycle.steps.late_seals import describe_unsealed
-from clusterlink_engine.model import failovers, transition_table, transitions
+from clusterlink_engine.lifecycle.steps.reversal import former_settings
+from clusterlink_engine.model import admission, transition_table, transitions
 from clusterlink_engine.model.active_side import has_moved
-from clusterlink_engine.model.continuation import Continuation, Differences, Truncation, offsets_of
+from clusterlink_engine.model.continuation import Continuation, Truncation, offsets_of
 from clusterlink_engine.model.links import EARLIEST, Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
-from clusterlink_engine.model.operations import Operation
-from clusterlink_engine.model.protection import check_not_awaited
+from clusterlink_engine.model.operations import Operation, unsaved
+from clusterlink_engine.model.record_sets import RecordSet
 from clusterlink_engine.model.spans import Spans
 from clusterlink_engine.model.specs import check_start_offset
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.synced import SavedOffsets
 from clusterlink_engine.model.topic_settings import desired_settings, kept_retention, own_config
 from clusterlink_engine.model.transition_table import Unchanged
+from clusterlink_engine.model.treatment import Treatment
 from clusterlink_engine.runtime.flow import ClusterHandle
 from clusterlink_engine.state.records import key_of
 from clusterlink_proto.operations.table import Verb
@@ -47,7 +56,7 @@ log = logging.getLogger(__name__)
 
 def losses(wanted: Operation, found: Continuation) -> list[Truncation]:
     """Return the records that a request deletes, and that the other topic lacks."""
-    return [cut._replace(is_of_mirror=wanted.kind is not Verb.RESTORE) for cut in found.losses(wanted.differences)]
+    return [cut._replace(is_of_mirror=wanted.kind is not Verb.RESTORE) for cut in wanted.treatment(found).losses]
 
 
 def require_saved(wanted: Operation, name: str, deleted: Collection[Truncation]) -> None:
@@ -101,19 +110,19 @@ class Restores:
             pair = await self._compare(mirror, wanted)
             site, own, _, found = pair
             await require_no_registry(site.cluster, name)
-            truncations, is_deleted = losses(wanted, found), found.is_copied_again(wanted.differences)
+            treatment = wanted.treatment(found)
+            truncations = losses(wanted, found)
+            is_deleted = treatment.is_copied_again
             if is_deleted:
                 await require_creation(site, name)
             if is_deleted and not wanted.accepted.may_delete and own is not None:
                 # New records are the usual reason for a deletion that the preview did not have.
                 await require_unwritten(site.cluster, own, wanted.accepted.ends, found.ends)
-            _require_possible(wanted, name, found, site)
+            _require_possible(wanted, name, treatment, site)
             saved = await _saved_offsets(pair, name, is_deleted=is_deleted)
             require_saved(wanted, name, truncations)
             if validate_only:
-                return Outcome(
-                    name, mirror, truncations=truncations, trimmed=found.trim_sizes(wanted.differences), pair=pair
-                )
+                return Outcome(name, mirror, truncations=truncations, trimmed=treatment.trim_sizes, pair=pair)
             if own is not None:
                 ends = await self._writers.require_stopped(
                     site.cluster, own, site.topics.log_ends, wanted.accepted.ends or found.ends
@@ -123,13 +132,15 @@ class Restores:
             change = await self._change(
                 mirror, pair, wanted, await given_up_by(wanted, self._last_copies, mirror, pair)
             )
-            await state.transact(lambda: self._records(change(state.mirror(name)), saved))
+            notice = self._last_copies.notice_of_expired(mirror, pair)
+            if wanted.kind is Verb.UNDO:
+                starts = {index: each.source_start for index, each in found.partitions.items()}
+                await self._last_copies.withdraw_tails(mirror, starts)
+            await state.transact(lambda: self._records(change(state.mirror(name)), saved, notice))
             log.info(
                 "%s of mirror topic %s: the topic %s", wanted.kind, name, "is re-created" if is_deleted else "continues"
             )
-            return Outcome(
-                name, state.mirror(name), truncations=truncations, trimmed=found.trim_sizes(wanted.differences)
-            )
+            return Outcome(name, state.mirror(name), truncations=truncations, trimmed=treatment.trim_sizes)
 
     async def preview(self, mirror: MirrorTopic, wanted: Operation) -> Outcome:
         """Compare both topics for a user who is asked, without the checks that depend on earlier steps of a failback.
@@ -141,6 +152,18 @@ class Restores:
         pair = await self._compare(mirror, wanted)
         return Outcome(mirror.name, mirror, truncations=losses(wanted, pair.found), pair=pair)
 
+    async def secure_tails(self, name: str) -> bool:
+        """Set aside what a failover has left behind, while the restore of its topic waits. Return whether that is done.
+
+        It raises the errors of `preview` and of `LastCopies.secure_tails`.
+        """
+        async with self._state.locked("mirror", name):
+            mirror = self._state.mirror(name)
+            if not mirror.is_failed_over or mirror.phase is not Phase.STOPPED:
+                return True
+            site, own, _, found = await self._continuations.of(mirror, Verb.RESTORE)
+            return own is None or await self._last_copies.secure_tails(mirror, ClusterTopic(site, own), found)
+
     async def require_stopped(self, mirror: MirrorTopic, verb: Verb, accepted: Ends) -> None:
         """Check that no client writes to the topic that becomes the mirror. See `Writers.require_stopped`."""
         flow = self._local_worker.flow(mirror)
@@ -150,19 +173,8 @@ class Restores:
             await self._writers.require_stopped(site.cluster, topic, site.topics.log_ends, accepted)
 
     async def _check(self, mirror: MirrorTopic, wanted: Operation, *, validate_only: bool) -> None:
-        failovers.check_not_active(mirror, self._state.routes.values(), wanted.kind)
-        if mirror.stopping.unsealed:
-            # Their end offsets are unknown or may still change, and limit the offsets that groups get back.
-            why = describe_unsealed(mirror.stopping.unsealed)
-            raise FailedPreconditionError(
-                f'It is not known yet which records both topics "{mirror.name}" have: {why}. Try '
-                "again when all partitions accept writes.",
-                field="name",
-                reason="MIRROR_TOPIC_NOT_READY",
-            )
-        if wanted.kind is Verb.UNDO:
-            check_not_awaited(mirror, self._state.routes.values(), "An undo")
-        else:
+        admission.check_restore(wanted, mirror, self._state.routes.values())
+        if wanted.kind is Verb.RESTORE:
             ignores = wanted.ignores_transactions
             await prepare_failback(self._context, mirror, ignores_transactions=ignores, validate_only=validate_only)
 
@@ -172,6 +184,8 @@ class Restores:
             self._writers.seen(pair.own.name, pair.own.topic_id, pair.found.ends)
         if wanted.start not in ("", EARLIEST):
             return pair._replace(found=pair.found._replace(obstacle="it is to begin at another offset"))
+        if wanted.needs_equal_logs and _lacks_records_since_drill(mirror, pair.found):
+            return pair._replace(found=pair.found._replace(obstacle="it has deleted records that its source has"))
         return pair
 
     async def _change(
@@ -179,26 +193,33 @@ class Restores:
     ) -> Callable[[MirrorTopic], MirrorTopic | Unchanged]:
         """Return the transition of the stored record."""
         site, own, (source_site, source), found = pair
-        is_deleted = found.is_copied_again(wanted.differences)
+        treatment = wanted.treatment(found)
+        is_deleted = treatment.is_copied_again
         is_remote, is_undo = mirror.direction is Direction.REMOTE_TO_LOCAL, wanted.kind is Verb.UNDO
         present: Mapping[str, str] = {}
         explicit: Mapping[str, str] = {}
         if own is None:
             replicas = await site.topics.replicas_like(source, mirror.name)
+            with suppress(BrokerRefusedError):  # Its creation reports that.
+                present = await settings_of_new(site.cluster, mirror.name, NewTopic(1, replicas, {}))
         else:
             replicas = await site.topics.replication_factor(mirror.name)
             present, explicit = await site.admin.settings_and_own(mirror.name)
             await (
                 site.topics.known_settings()
             )  # Before the topic is deleted, because the cluster may have no other one.
+        other = await source_site.admin.settings_and_own(source.name)
+        former = former_settings(mirror, TopicSettings(present, explicit), other)
         if not is_undo and (own is None or own.topic_id != mirror.source_topic_id):
             # No owner has chosen the defaults of a topic that a client has created by using it.
             present = explicit = {**(mirror.remote_config if is_remote else {}), **explicit}
-        other, _ = await source_site.admin.settings_and_own(source.name)
         # The preview has counted the older records of a topic that is deleted.
         is_older = not is_deleted and any(each.start < each.source_start for each in found.partitions.values())
         retention = kept_retention(
-            present, other, has_older_records=is_older, retention_ms=mirror.retention_ms_of_source if present else 0
+            present,
+            other.effective,
+            has_older_records=is_older,
+            retention_ms=mirror.retention_ms_of_source if present else 0,
         )
         block, warnings = {} if is_undo else mirror.producer_block, self._state.record_warnings(mirror)
         include = self._state.links[mirror.link].topic_config_sync.include
@@ -216,23 +237,22 @@ class Restores:
                     source_config=own_config({**explicit, **block}, include=include),
                     start=wanted.start or EARLIEST,
                     kept_retention=retention,
+                    former_settings=former,
                 )
             if isinstance(changed, Unchanged):
                 return changed
             changed = transitions.restoring(changed, found, given_up, now_ms())
             # Settings that the topic gets if a failover comes before the next step.
             desired = desired_settings({**present, **block}, include=(), overrides={})
-            return (
-                changed
-                if is_deleted
-                else transitions.in_place(
-                    changed, found, wanted.differences, now_ms(), desired=desired, warnings=warnings
-                )
-            )
+            if is_deleted:
+                return changed
+            return transitions.in_place(changed, treatment, now_ms(), desired=desired, warnings=warnings)
 
         return change
 
-    def _records(self, changed: MirrorTopic | Unchanged, saved: SavedOffsets) -> dict[str, Stored | None]:
+    def _records(
+        self, changed: MirrorTopic | Unchanged, saved: SavedOffsets, notice: RecordSet | None
+    ) -> dict[str, Stored | None]:
         if isinstance(changed, Unchanged):
             return {}
         state, name = self._state, changed.name
@@ -240,38 +260,43 @@ class Restores:
         gone = [*state.partition_keys(name), *state.group_keys({name})] if changed.topic_id else []
         if changed.link in state.older and not has_moved({**state.mirrors, name: changed}.values(), changed.link):
             gone.append(key_of("older", changed.link))
-        return {**dict.fromkeys(gone), key_of("mirror", name): changed, key_of("offsets", name): saved}
+        notices = {key_of("set", notice.name): notice} if notice else {}
+        return {**dict.fromkeys(gone), **notices, key_of("mirror", name): changed, key_of("offsets", name): saved}
+
+
+def _lacks_records_since_drill(mirror: MirrorTopic, found: Continuation) -> bool:
+    """Return whether a test application has deleted records, as Kafka Streams does. A drill has to end exact."""
+    if not mirror.is_in_drill or mirror.own_retention or mirror.diverged:
+        return False
+    firsts = mirror.origin.first_offsets
+    return any(log.start > max(log.source_start, firsts.get(index, 0)) for index, log in found.partitions.items())
 
 
 def _check_options(wanted: Operation) -> None:
     if wanted.start:
         check_start_offset(wanted.start, "start_offset")
-    if not wanted.differences.needs_equal_logs and wanted.start not in ("", EARLIEST):
+    if not wanted.needs_equal_logs and wanted.start not in ("", EARLIEST):
         text = (
             f'The start offset "{wanted.start}" needs a new copy, so no topic can be kept; remove one of both options.'
         )
         raise InvalidArgumentError(text, field="start_offset")
 
 
-def _require_possible(wanted: Operation, name: str, found: Continuation, site: ClusterHandle) -> None:
+def _require_possible(wanted: Operation, name: str, treatment: Treatment, site: ClusterHandle) -> None:
     """Raise FailedPreconditionError if the topic can neither continue nor be deleted."""
-    why, topic = found.why_not(wanted.differences), f'The topic "{name}" of the {site.cluster.side} cluster'
-    if found.is_copied_again(wanted.differences):
-        if not wanted.accepted.may_delete and not found.is_empty:
-            text = (
-                f"{topic} cannot continue, because {why}, and no confirmed preview says that it is deleted. Repeat the "
-                "command to see what it does now."
-            )
-            raise FailedPreconditionError(text, field="name", reason="NOT_CONFIRMED")
-    elif why:
-        choices = (each.name.lower() for each in (Differences.KEEP, Differences.TRIM) if not found.why_not(each))
-        text = (
-            f"{topic} cannot continue, because {why}. Repeat the command for this topic with the differences "
-            f"{' or '.join([*choices, 'recopy'])}."
-        )
+    topic = f'The topic "{name}" of the {site.cluster.side} cluster'
+    if treatment.is_refused:
+        text = f"{topic} cannot continue, because {treatment.refusal}"
         raise FailedPreconditionError(text, field="name", reason="TOPIC_DIFFERS")
-    elif found.is_open:
+    if treatment.continues and treatment.logs.is_open:
         raise _in_transaction(name, site)
+    may_delete = wanted.accepted.may_delete or treatment.logs.is_empty
+    if treatment.is_copied_again and not may_delete:
+        text = (
+            f"{topic} cannot continue, because {treatment.obstacle}, and no confirmed preview says that it is deleted. "
+            "Repeat the command to see what it does now."
+        )
+        raise FailedPreconditionError(text, field="name", reason="NOT_CONFIRMED")
 
 
 def _in_transaction(topic: str, site: ClusterHandle) -> FailedPreconditionError:
@@ -314,11 +339,10 @@ async def _check_idle(site: ClusterHandle, topic: str, committed: Collection[str
     active = sorted(group for group, has_partitions in working.items() if has_partitions or group in committed)
     if active:
         groups = some_of([f'"{group}"' for group in active], 1)
-        raise FailedPreconditionError(
+        raise GroupsActiveError(
             f'The topic "{topic}" of the {site.cluster.side} cluster is to become a mirror, but consumer groups '
             f"are active on it: {groups}. Stop their consumers first.",
-            field="name",
-            reason="CONSUMER_GROUP_IN_USE_ERROR",
+            active,
         )
 
 

@@ -15,9 +15,10 @@ from clusterlink_engine.lifecycle.commands.failback import prepare_failback
 from clusterlink_engine.lifecycle.commands.outcomes import Decision, Outcome, apply, apply_one, carry_out, decide
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
+from clusterlink_engine.lifecycle.status.former_sources import FormerSources
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.steps.promotion import WITHOUT_OFFSETS
-from clusterlink_engine.model import failovers, transitions
+from clusterlink_engine.model import drills, failovers, transitions
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import JointStop, MirrorTopic, Phase, SourceAtFailover, StopOptions
 from clusterlink_engine.model.names import holds_schemas
@@ -37,10 +38,13 @@ class StopCommands:
     error of a mirror topic is part of its outcome. Only a StateError is raised, after which nothing was stored.
     """
 
-    def __init__(self, context: LeaderContext, reconciler: MirrorTopicReconciler, lags: Lags) -> None:
+    def __init__(
+        self, context: LeaderContext, reconciler: MirrorTopicReconciler, lags: Lags, former_sources: FormerSources
+    ) -> None:
         self._context, self._state, self._coordinator = context, context.state, context.coordinator
         self._reconciler = reconciler
         self._lags = lags
+        self._former_sources = former_sources
 
     async def stop_when_equal(self, wanted: Operation, names: Sequence[str], *, validate_only: bool) -> list[Outcome]:
         """Start to promote or reverse mirror topics, which happens as soon as they have all records of their sources."""
@@ -131,16 +135,28 @@ class StopCommands:
         return await apply(self._state, names, link, cancel, validate_only=validate_only)
 
     async def failover(
-        self, names: Sequence[str], link: str, skip_offsets: int = 0, *, validate_only: bool
+        self, names: Sequence[str], link: str, options: StopOptions, *, validate_only: bool
     ) -> list[Outcome]:
         """Start to make mirror topics normal topics with the records that they have. The source need not respond."""
-        state, options = self._state, StopOptions(skip_offsets=skip_offsets)
+        state = self._state
+        checked_links: set[str] = set()
         await self._lags.ask_sources([state.mirrors[name] for name in names if name in state.mirrors])
+
+        def check_drill(mirror: MirrorTopic) -> None:
+            if mirror.link not in checked_links:
+                drills.check_link(state.mirrors_of(mirror.link))
+                checked_links.add(mirror.link)
+            if not mirror.is_in_drill:
+                drills.check_source(mirror.link, self._context.local_worker[mirror.link].error)
+            drills.check_topic(mirror, state.routes.values())
 
         def fail_over(mirror: MirrorTopic) -> MirrorTopic | Unchanged:
             source = SourceAtFailover() if validate_only else self.source_now(mirror)
-            is_routed = any(failovers.is_abandoning(route, mirror, state.mirrors) for route in state.routes.values())
-            wanted = options.plus(failovers.BLOCKING) if is_routed else options
+            wanted = options
+            if options.is_drill:
+                check_drill(mirror)
+            elif any(failovers.is_abandoning(route, mirror, state.mirrors) for route in state.routes.values()):
+                wanted = options.plus(failovers.BLOCKING)
             return transitions.fail_over(mirror, source, wanted, self._lags.foreign_from(mirror))
 
         def fence_routes(mirrors: Sequence[MirrorTopic]) -> dict[str, Route]:
@@ -156,13 +172,18 @@ class StopCommands:
             }
 
         def decide_all() -> dict[str, Decision]:
+            checked_links.clear()
             return {name: decide(state, name, link, fail_over) for name in names}
 
+        if options.is_drill:
+            return await carry_out(state, decide_all, validate_only=validate_only)
         return await carry_out(state, decide_all, validate_only=validate_only, beside=fence_routes)
 
     def source_now(self, mirror: MirrorTopic) -> SourceAtFailover:
         """Return what is known of the source, to tell afterwards how many records are missing."""
         now = now_ms()
+        if mirror.is_in_drill:
+            return self._former_sources.during_drill(mirror, now)
         lags = self._lags.of(mirror, self._coordinator.statuses(mirror.name))
         lag = self._lags.total(mirror, lags, now)
         asked = self._lags.asked(mirror)

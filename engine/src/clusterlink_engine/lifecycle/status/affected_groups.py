@@ -3,7 +3,6 @@
 import asyncio
 from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping
-from typing import NamedTuple
 
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.base.aio import Turns
@@ -11,6 +10,7 @@ from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.lifecycle.status.group_activity import Backlogs, working_groups
 from clusterlink_engine.model import diverged
+from clusterlink_engine.model.affected_group import AffectedGroup
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.lag import PartitionLag
 from clusterlink_engine.model.mirrors import MirrorTopic, by_flow
@@ -21,18 +21,6 @@ from clusterlink_engine.sync.source_offsets import group_prefix
 _ASK_SECONDS = 5.0
 
 LagsByTopic = Mapping[str, Mapping[int, PartitionLag]]
-
-
-class AffectedGroup(NamedTuple):
-    """Consumer group in a preview. See the message of this name in the API. For `skipped`, see `OffsetAges`."""
-
-    name: str
-    is_synced: bool
-    records: int
-    age: float | None = None
-    may_skip: bool = False
-    skipped: int = 0
-    diverged: int = 0
 
 
 async def groups_with_members(
@@ -77,6 +65,7 @@ async def copied_groups(
         ids, sync = {mirror.name: mirror.topic_id for mirror in some}, local_worker.flow(some[0]).offset_sync
         repeated: defaultdict[str, list[int]] = defaultdict(list)
         ranges, misread = {mirror.name: mirror.visible_ranges for mirror in some if mirror.diverged}, Counter[str]()
+        committed = Counter[str]()
         for key, record in list(view.groups.items()):
             await turns.share()
             topic, _, group = key.partition("/")
@@ -94,6 +83,7 @@ async def copied_groups(
                     index: min(marks)[0] for index, marks in record.written.items()
                 }
                 repeated[group] += [max(lag.mirror_end - copied.get(index, 0), 0) for index, lag in lags[topic].items()]
+                committed[group] += _between(copied, sync.ages.at_source(group, topic), lags[topic])
                 if copied.keys() - lags[topic].keys():
                     repeated[group].append(-1)
         link = view.links[some[0].link]
@@ -104,5 +94,12 @@ async def copied_groups(
             records = -1 if -1 in counts else sum(counts)
             # What the sync has last seen of a group that it no longer copies may be out of date.
             skips = (sync.ages.may_skip(group, ids), sync.ages.skipped(group, ids)) if group in synced else (False, 0)
-            found.append(AffectedGroup(group, group in synced, records, sync.age(group, ids), *skips, misread[group]))
+            age = sync.age(group, ids)
+            found.append(AffectedGroup(group, group in synced, records, age, *skips, misread[group], committed[group]))
     return found
+
+
+def _between(copied: Mapping[int, int], at_source: Mapping[int, int], lags: Mapping[int, PartitionLag]) -> int:
+    """Return how many offsets of a mirror lie between the copied offsets of a group and its newer ones at the source."""
+    known = at_source.keys() & copied.keys() & lags.keys()
+    return sum(max(min(at_source[index], lags[index].mirror_end) - copied[index], 0) for index in known)

@@ -1,4 +1,4 @@
-"""Read where an existing topic would continue as a mirror. `model.continuation` judges the result."""
+"""Read where an existing topic would continue as a mirror. `model.treatment` judges the result."""
 
 import asyncio
 from collections.abc import Hashable, Mapping
@@ -10,9 +10,10 @@ from clusterlink_engine.admin.open_transactions import sees_all_transactions
 from clusterlink_engine.admin.partitions import high_watermarks
 from clusterlink_engine.admin.topics import read_offsets
 from clusterlink_engine.base.aio import all_of, both, now_ms
-from clusterlink_engine.base.errors import FailedPreconditionError
+from clusterlink_engine.base.errors import ClusterUnavailableError
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.status.log_ends import copied_ends
+from clusterlink_engine.model.admission import replaced_topic
 from clusterlink_engine.model.common_end import Common
 from clusterlink_engine.model.continuation import Continuation, LogPair
 from clusterlink_engine.model.diverged import Ranges
@@ -80,15 +81,12 @@ class Continuations:
         )
         own, source_topic = await both(end.topics.find(name), source_end.topics.find(source_name))
         if source_topic is None or source_topic.topic_id != source_id:
-            raise _replaced(source_name, source_end, verb)
+            raise replaced_topic(mirror, source_name, source_end.cluster.side, verb)
         source = ClusterTopic(source_end, source_topic)
         if own is None or own.topic_id != own_id:
-            # Tools create empty topics on a cluster that is built again.
-            ends = await end.topics.log_ends(own) if own is not None else {}
-            if verb is Verb.REPAIR or any(ends.values()):
-                raise _replaced(name, end, verb) if verb is Verb.REPAIR else _has_other_records(name, end)
-            empty = dict.fromkeys(ends, LogPair.equal_to(0))
-            return TopicPair(end, own, source, Continuation(empty, obstacle="the topic was deleted"))
+            if verb is Verb.REPAIR:
+                raise replaced_topic(mirror, name, end.cluster.side, verb)
+            return TopicPair(end, own, source, await _in_place_of_deleted(end, own))
         if verb is Verb.REPAIR:
             expected = await self._exact_ends(mirror, ClusterTopic(end, own))
         else:
@@ -116,7 +114,7 @@ class Continuations:
         """
         source_end = self._local_worker.flow(mirror).source
         source = None if without_source else await source_end.topics.find(mirror.source_topic)
-        starts, ends = await both(own.site.topics.log_starts(own.topic), own.site.topics.log_ends(own.topic))
+        starts, ends = await _bounds(own)
         # Only the engine's own batches are known to come from the source. Foreign ones may be unnoticed yet.
         copied = await copied_ends(
             self._state, own.site.cluster, {mirror.name: ends}, _READ_SECONDS, {mirror.name: mirror}
@@ -130,18 +128,9 @@ class Continuations:
             if has_policy(mirror.desired, "compact"):  # A first copy gets that policy only at its end.
                 found = found._replace(begins_to_compact=False)
         else:
-            alone = {
-                index: LogPair(
-                    start=start,
-                    end=ends[index],
-                    source_start=0,
-                    source_end=0,
-                    expected=expected[index],
-                    common=Common.assumed(start),
-                )
-                for index, start in starts.items()
-            }
-            found = Continuation(alone)
+            found = Continuation(
+                {index: LogPair.alone(starts[index], ends[index], expected[index]) for index in starts}
+            )
         return self._behind_fillers(mirror, found)._replace(obstacle="it is copied again")
 
     async def at_start(self, mirror: MirrorTopic, own: ClusterTopic, source: ClusterTopic) -> Continuation:
@@ -203,6 +192,7 @@ class Continuations:
             retention_ms=whole_number(retention_of(theirs.settings).get("retention.ms"), -1),
             working={index: working(index) for index in ours.ends.keys() - expected.keys()},
             begins_to_compact=is_compacted and not has_policy(ours.settings, "compact"),
+            source_id=source.topic.topic_id,
         )
 
     async def _common(
@@ -276,6 +266,15 @@ class Continuations:
         return found._replace(partitions=logs)
 
 
+async def _in_place_of_deleted(site: ClusterHandle, topic: TopicInfo | None) -> Continuation:
+    """Return the logs of a topic that a tool or an application has created again. The source has none of its records."""
+    if topic is None:
+        return Continuation({}, obstacle="the topic was deleted")
+    starts, ends = await _bounds(ClusterTopic(site, topic))
+    logs = {index: LogPair.alone(starts[index], end) for index, end in ends.items()}
+    return Continuation(logs, obstacle="the topic was deleted and created again")
+
+
 async def _expired(own: ClusterTopic, ours: _Offsets, theirs: _Offsets) -> dict[int, int]:
     """Return the offsets below which the retention of both topics has ended, if a log starts before the other one."""
     limits = [
@@ -297,7 +296,27 @@ async def _offsets(side: ClusterTopic) -> _Offsets:
     (starts, stable), (settings, _) = await both(
         both(topics.log_starts(topic), topics.stable_ends(topic)), side.site.admin.settings_and_own(topic.name)
     )
-    return _Offsets(starts, stable, await topics.log_ends(topic), settings)
+    ends = await topics.log_ends(topic)
+    _require_ordered(side, ends, starts, stable)
+    return _Offsets(starts, stable, ends, settings)
+
+
+async def _bounds(side: ClusterTopic) -> tuple[dict[int, int], dict[int, int]]:
+    """Return the log starts and the log ends. In this order, no start can pass the end that was read."""
+    starts = await side.site.topics.log_starts(side.topic)
+    ends = await side.site.topics.log_ends(side.topic)
+    _require_ordered(side, ends, starts)
+    return starts, ends
+
+
+def _require_ordered(side: ClusterTopic, ends: Mapping[int, int], *earlier: Mapping[int, int]) -> None:
+    """Raise ClusterUnavailableError if a log ends before an offset that was read earlier, as after an unclean election."""
+    for offsets in earlier:
+        for index, offset in offsets.items():
+            if offset > ends.get(index, offset):
+                cluster = side.site.cluster
+                text = f"The log of {side.topic.name}-{index} on the {cluster.side} cluster has just become shorter. Try again."
+                raise ClusterUnavailableError(text, side=cluster.side)
 
 
 async def _has_hanging_transaction(side: ClusterTopic) -> bool:
@@ -308,26 +327,3 @@ async def _has_hanging_transaction(side: ClusterTopic) -> bool:
     if await end.topics.has_open_transaction(topic.name) or not await sees_all_transactions(cluster):
         return False
     return any(stable < written[index] for index, stable in (await end.topics.stable_ends(topic)).items())
-
-
-def _replaced(topic: str, site: ClusterHandle, verb: Verb) -> FailedPreconditionError:
-    advice = {
-        Verb.RESTORE: "Delete the mirror topic with KEEP_TOPIC, then create a new one.",
-        Verb.UNDO: "The failed-over topic may be the only copy of its records, so fail back instead.",
-        Verb.REPAIR: "Only a rebuild or a failover helps.",
-    }
-    return FailedPreconditionError(
-        f'The topic "{topic}" of the {site.cluster.side} cluster was deleted or re-created after it was mirrored, so it was '
-        f"not changed. {advice[verb]}",
-        field="name",
-        reason="TOPIC_REPLACED",
-    )
-
-
-def _has_other_records(topic: str, site: ClusterHandle) -> FailedPreconditionError:
-    return FailedPreconditionError(
-        f'The topic "{topic}" of the {site.cluster.side} cluster was re-created after it was mirrored, and has records, so it '
-        "was not changed. If no application needs them, delete that topic, and try again.",
-        field="name",
-        reason="TOPIC_REPLACED",
-    )

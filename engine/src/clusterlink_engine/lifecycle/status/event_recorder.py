@@ -129,7 +129,8 @@ class EventRecorder:
                     mirror, EventKind.STATE, "CREATING", text, "The link mirrors {topics} more topics automatically."
                 )
             return
-        if mirror.phase is Phase.STOPPED and before.phase is not Phase.STOPPED:
+        has_become_real = before.is_in_drill and mirror.is_failed_over
+        if mirror.phase is Phase.STOPPED and (before.phase is not Phase.STOPPED or has_become_real):
             self._stopped(mirror)
         if mirror.direction is not before.direction:
             side = "remote" if mirror.direction is Direction.LOCAL_TO_REMOTE else "local"
@@ -152,6 +153,15 @@ class EventRecorder:
                 "STOPPED",
                 "The promote is complete. The topic has all records of its source, and is a normal topic now.",
                 "The promote of {topics} mirror topics is complete. They are normal topics now.",
+            )
+            return
+        if mirror.is_in_drill:
+            self._tell(
+                mirror,
+                EventKind.STATE,
+                "STOPPED",
+                "The drill has begun. Test applications can write to the topic.",
+                "The drill has begun for {topics} mirror topics. Test applications can write to them.",
             )
             return
         lag = mirror.missing_of(source)._replace(source_is_mirror=self._local_worker.source_is_mirror(mirror))

@@ -13,11 +13,14 @@ from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
-from typing import NamedTuple
+from itertools import compress
 
 from clusterlink_engine.admin.brokers import topic_settings
-from clusterlink_engine.admin.partitions import high_watermarks
-from clusterlink_engine.base.aio import both
+from clusterlink_engine.admin.log_tails import written_between
+from clusterlink_engine.admin.partitions import high_watermarks, log_starts
+from clusterlink_engine.admin.topic_admin import TopicAdmin
+from clusterlink_engine.admin.topics import OffsetReader
+from clusterlink_engine.base.aio import all_of, both, wait_for
 from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.base.printable import counted
 from clusterlink_engine.base.retries import Trouble
@@ -25,22 +28,37 @@ from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.events.journal import Add
 from clusterlink_engine.lifecycle.status.writers import Writers
 from clusterlink_engine.model.events import Event, EventKind
+from clusterlink_engine.model.former_source import FormerSource
 from clusterlink_engine.model.lag import MAX_RECORDS
 from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.mirrors import MirrorTopic, Phase, by_flow
-from clusterlink_engine.model.topic_settings import BLOCK
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase, SourceAtFailover, by_flow
+from clusterlink_engine.model.topic_settings import BLOCK, CLEANUP_POLICY, is_mirror
 from clusterlink_engine.state.view import View
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.metadata import TopicInfo
 from clusterlink_engine.wire.protocol.types import TopicPartition
+from clusterlink_proto.operations.table import Verb
 
 log = logging.getLogger(__name__)
 
 EVENT_STATE = "FORMER_SOURCE_HAS_RECORDS"
 
 # The delay between two reads grows with the number of topics, so that their CPU time stays small.
-_PAUSE_SECONDS, _PAUSE_SECONDS_PER_TOPIC, _MAX_PAUSE_SECONDS = 5.0, 0.02, 30.0
+_PAUSE_SECONDS = 5.0
+_PAUSE_SECONDS_PER_TOPIC = 0.02
+_MAX_PAUSE_SECONDS = 30.0
+
+# After a failover, an operator waits to see whether a producer has stopped.
+_FAILOVER_PAUSE_SECONDS = 1.0
+
+# A producer counts as running for this time after its last record, or for two reads if these take longer.
+_RUNNING_SECONDS = 5.0
+
+# Topics of which one read finds out whether they have grown by records, or only by the markers of transactions.
+_MAX_INSPECTED = 20
+
+_RETENTION_SETTINGS = ("retention.ms", CLEANUP_POLICY)
 
 _REQUEST_SECONDS = 5.0
 
@@ -48,20 +66,7 @@ _REQUEST_SECONDS = 5.0
 _GROWING = timedelta(seconds=60)
 
 
-class FormerSource(NamedTuple):
-    """Records that the former source of a STOPPED mirror topic has, and the topic itself does not.
-
-    Attributes:
-        records: Number of their offsets.
-        unacknowledged: Number of those offsets that no user has acknowledged.
-        is_growing: Whether the former source has received records in the last minute.
-        since: Time at which this engine leader first saw such records, or new ones after an acknowledgement.
-    """
-
-    records: int
-    unacknowledged: int
-    is_growing: bool
-    since: datetime
+_Offsets = Mapping[str, Mapping[int, int]]
 
 
 @dataclass(slots=True)
@@ -69,22 +74,32 @@ class FormerSourceEnds:
     """Last knowledge of a former source.
 
     Attributes:
-        ends: High watermarks by partition. Empty if the topic was deleted or re-created.
+        ends: High watermarks by partition. Empty if the topic was deleted.
+        starts: Log starts by partition. They and `retention` are only read if it has records that are not here.
+        retention: Settings that say when it deletes records.
+        successor_id: Id of the topic that has its name, if it was re-created. `ends` are those of that topic then.
         read_at: Time at which the last complete read began.
         error: Why the last read was not complete. Empty if it was.
-        grew_at: Time at which a log end was last seen to move.
+        is_watched: Whether the last two reads were complete, so that a running producer would have been seen.
+        grew_at: Time at which it was last seen to have a new record.
         since: See `FormerSource`.
         trouble: Failed reads, while they are a problem.
         is_open: Whether it was seen to accept records while the engine had left it blocked.
+        drill_ends: Log ends of the topic that is in a drill, not of its source.
     """
 
     ends: dict[int, int] = field(default_factory=dict)
+    starts: dict[int, int] = field(default_factory=dict)
+    retention: Mapping[str, str] = field(default_factory=dict)
+    successor_id: str = ""
     read_at: datetime | None = None
     error: str = ""
+    is_watched: bool = False
     grew_at: datetime | None = None
     since: datetime | None = None
     trouble: Trouble | None = None
     is_open: bool = False
+    drill_ends: Mapping[int, int] = field(default_factory=dict)
 
 
 class FormerSources:
@@ -97,18 +112,73 @@ class FormerSources:
         self._add = add
         self._writers = writers
         self._readings: dict[tuple[str, str, str], FormerSourceEnds] = {}
+        self._pause_seconds = _PAUSE_SECONDS
+        self._has_changed = asyncio.Event()
+        view.listeners.append(self._notice)
+
+    def _notice(self, changes: Mapping[str, object]) -> None:
+        """Read at once after a failover."""
+        stopped = (each for each in changes.values() if isinstance(each, MirrorTopic) and each.phase is Phase.STOPPED)
+        if any(mirror.stop is Verb.FAILOVER and _key(mirror) not in self._readings for mirror in stopped):
+            self._has_changed.set()
 
     def of(self, mirror: MirrorTopic) -> FormerSource | None:
-        """Return the records that only the former source has, or None if none are known."""
+        """Return the records that only the former source has, or None if none are known. In a drill they are production's."""
         reading = self.reading(mirror)
-        if reading is None or reading.since is None or not (records := offsets_beyond(mirror, reading.ends, {})):
+        if mirror.is_in_drill or reading is None or reading.since is None:
             return None
-        is_growing = reading.grew_at is not None and datetime.now(UTC) - reading.grew_at < _GROWING
-        return FormerSource(records, _unacknowledged(mirror, reading), is_growing, reading.since)
+        if not (records := _only_there(mirror, reading, {})):
+            return None
+        source = FormerSource(records, _unacknowledged(mirror, reading), False, reading.since)
+        if reading.grew_at is None:
+            return source
+        age = datetime.now(UTC) - reading.grew_at
+        is_recent = age.total_seconds() < max(_RUNNING_SECONDS, 2 * self._pause_seconds)
+        return source._replace(
+            is_growing=age < _GROWING,
+            last_write_at=round(reading.grew_at.timestamp() * 1000),
+            is_written=is_recent and not reading.error,
+        )
+
+    def amounts(self, mirror: MirrorTopic) -> tuple[int, int] | None:
+        """Return how many uncopied offsets a former source has, and how many it has deleted. None unless it was read."""
+        reading = self.reading(mirror)
+        if reading is None or reading.read_at is None:
+            return None
+        kept = _only_there(mirror, reading, {})
+        if reading.successor_id or not reading.ends:  # The topic is gone, with all that it was known to have.
+            source = mirror.stopping.source_at_failover
+            return kept, offsets_beyond(mirror, source.ends if source else {}, {})
+        return kept, offsets_beyond(mirror, reading.ends, {}) - kept
+
+    def during_drill(self, mirror: MirrorTopic, now: int) -> SourceAtFailover:
+        """Return what is known of the source of a drill, for a real failover at some time."""
+        before = mirror.stopping.source_at_failover or SourceAtFailover()
+        # The mirror has been behind since the drill began.
+        lag_ms = now - before.failed_over_at + max(before.lag_ms, 0)
+        reading = self.reading(mirror)
+        drill_ends = dict(reading.drill_ends) if reading else {}
+        known = before.model_copy(update={"failed_over_at": now, "lag_ms": lag_ms, "drill_ends": drill_ends})
+        if reading is None or reading.read_at is None or reading.successor_id or not reading.ends:
+            return known
+        heard_at = round(reading.read_at.timestamp() * 1000)
+        return known.model_copy(update={"ends": before.ends | reading.ends, "heard_at": heard_at})
+
+    def note_drill(self, mirror: MirrorTopic, ends: Mapping[int, int]) -> None:
+        """Remember up to which offsets a topic has test records."""
+        self._readings.setdefault(_key(mirror), FormerSourceEnds()).drill_ends = ends
 
     def is_block_lifted(self, mirror: MirrorTopic) -> bool:
         """Return whether another client has lifted the block that a promote has left on the former source."""
         return _is_left_blocked(mirror) and (reading := self.reading(mirror)) is not None and reading.is_open
+
+    def is_replaced(self, mirror: MirrorTopic) -> bool:
+        """Return whether the former source is known to be deleted or re-created."""
+        reading = self.reading(mirror)
+        if reading is None:
+            return False
+        is_deleted = reading.read_at is not None and not reading.ends
+        return is_deleted or bool(reading.successor_id)
 
     def reading(self, mirror: MirrorTopic) -> FormerSourceEnds | None:
         """Return the last knowledge of a former source. None unless the mirror topic is STOPPED and was looked at."""
@@ -124,12 +194,17 @@ class FormerSources:
     async def run(self) -> None:
         """Read the log ends of all former sources, again and again."""
         while True:
+            self._has_changed.clear()
             stopped = [mirror for mirror in self._view.mirrors.values() if mirror.phase is Phase.STOPPED]
             for gone in self._readings.keys() - set(map(_key, stopped)):
                 del self._readings[gone]
             await asyncio.gather(*(self._try_to_read(*flow, mirrors) for flow, mirrors in by_flow(stopped).items()))
             self._report_blindness(stopped)
-            await asyncio.sleep(min(_PAUSE_SECONDS + _PAUSE_SECONDS_PER_TOPIC * len(stopped), _MAX_PAUSE_SECONDS))
+            has_failover = any(mirror.stop is Verb.FAILOVER for mirror in stopped)
+            shortest = _FAILOVER_PAUSE_SECONDS if has_failover else _PAUSE_SECONDS
+            self._pause_seconds = min(shortest + _PAUSE_SECONDS_PER_TOPIC * len(stopped), _MAX_PAUSE_SECONDS)
+            await asyncio.sleep(_FAILOVER_PAUSE_SECONDS)
+            await wait_for(self._has_changed, self._pause_seconds - _FAILOVER_PAUSE_SECONDS)
 
     def _report_blindness(self, stopped: Collection[MirrorTopic]) -> None:
         """Report former sources that cannot be read, unless a user has paused their link, or it has a problem itself."""
@@ -161,7 +236,9 @@ class FormerSources:
             log.exception("unexpected error in the watch of the former sources of link %s", link)
             error = "Unexpected error in the engine; see its log for details."
         for mirror in mirrors:
-            self._readings.setdefault(_key(mirror), FormerSourceEnds()).error = error
+            reading = self._readings.setdefault(_key(mirror), FormerSourceEnds())
+            reading.error = error
+            reading.is_watched = False
 
     async def _read(self, cluster: Cluster, mirrors: Collection[MirrorTopic]) -> None:
         asked_at = datetime.now(UTC)
@@ -172,38 +249,94 @@ class FormerSources:
             if (topic := topics.get(mirror.source_topic)) and not topic.error
             if topic.topic_id == mirror.source_topic_id
         }
+        others = [topic for name, topic in topics.items() if not topic.error and name not in same]
+        successors = await _successors(cluster, others)
         blocked = [
             mirror.source_topic for mirror in mirrors if _is_left_blocked(mirror) and mirror.source_topic in same
         ]
-        (ends, errors), settings = await both(_log_ends(cluster, same.values()), _block_settings(cluster, blocked))
+        existing = same | successors
+        (ends, errors), blocks = await both(
+            _offsets(cluster, existing.values(), high_watermarks), _settings(cluster, blocked, BLOCK)
+        )
+        read = [mirror for mirror in mirrors if mirror.source_topic in ends]
+        for mirror in read:
+            successor = successors.get(mirror.source_topic)
+            reading = self._readings.setdefault(_key(mirror), FormerSourceEnds())
+            if successor and reading.successor_id != successor.topic_id:
+                self._readings[_key(mirror)] = FormerSourceEnds(successor_id=successor.topic_id, is_open=True)
+        written, _ = await both(
+            self._written(cluster, read, existing, ends), self._read_limits(cluster, read, existing, ends)
+        )
         for mirror in mirrors:
-            reading, topic = (
-                self._readings.setdefault(_key(mirror), FormerSourceEnds()),
-                topics.get(mirror.source_topic),
-            )
-            if mirror.source_topic in same:
-                reading.error = errors.get(mirror.source_topic, "")
-                reading.is_open = (
-                    settings[mirror.source_topic] != BLOCK if mirror.source_topic in settings else reading.is_open
-                )
-                self._note(self._view.mirrors.get(mirror.name, mirror), reading, ends[mirror.source_topic])
+            name = mirror.source_topic
+            topic = topics.get(name)
+            reading = self._readings.setdefault(_key(mirror), FormerSourceEnds())
+            if name in ends:
+                was_complete = reading.read_at is not None and not reading.error
+                reading.error = errors.get(name, "")
+                reading.is_watched = was_complete and not reading.error
+                reading.is_open = blocks[name] != BLOCK if name in blocks else reading.is_open
+                reading.grew_at = datetime.now(UTC) if name in written else reading.grew_at
+                self._note(self._view.mirrors.get(mirror.name, mirror), reading, ends[name])
                 reading.read_at = reading.read_at if reading.error else asked_at
             elif topic is not None and topic.error not in (Code.NONE, Code.UNKNOWN_TOPIC_OR_PARTITION):
                 reading.error = str(broker_error(topic.error, f'Reading the topic "{topic.name}"', cluster.side))
+                reading.is_watched = False
             else:
-                self._readings[_key(mirror)] = FormerSourceEnds(read_at=asked_at, is_open=True)
+                self._readings[_key(mirror)] = FormerSourceEnds(read_at=asked_at, is_open=True, is_watched=True)
+
+    async def _written(
+        self, cluster: Cluster, mirrors: Collection[MirrorTopic], topics: Mapping[str, TopicInfo], ends: _Offsets
+    ) -> set[str]:
+        """Return the former sources that have got records since the last read."""
+        before: dict[str, Mapping[int, int]] = {}
+        for mirror in mirrors:
+            reading = self._readings[_key(mirror)]
+            unseen = 0 if reading.read_at else MAX_RECORDS  # After a complete read, an unseen partition is a new one.
+            has_grown = any(end > reading.ends.get(index, unseen) for index, end in ends[mirror.source_topic].items())
+            if has_grown and not mirror.is_in_drill:
+                before[mirror.source_topic] = reading.ends
+
+        # A broker that has returned aborts the transactions of producers that have long left.
+        async def has_only_markers(name: str) -> bool:
+            with suppress(KafkaError, TimeoutError):
+                inspection = written_between(cluster, topics[name], before[name], ends[name])
+                return not await asyncio.wait_for(inspection, _REQUEST_SECONDS)
+            return False
+
+        inspected = list(before)[:_MAX_INSPECTED]
+        verdicts = await all_of(map(has_only_markers, inspected))
+        return before.keys() - compress(inspected, verdicts)
+
+    async def _read_limits(
+        self, cluster: Cluster, mirrors: Collection[MirrorTopic], topics: Mapping[str, TopicInfo], ends: _Offsets
+    ) -> None:
+        """Read the log starts and the retention of the former sources that have records which are not here."""
+        readings = {
+            mirror.source_topic: reading
+            for mirror in mirrors
+            if (reading := self._readings[_key(mirror)]).successor_id
+            or offsets_beyond(mirror, ends[mirror.source_topic], {})
+        }
+        (starts, _), retentions = await both(
+            _offsets(cluster, [topics[name] for name in readings], log_starts),
+            _settings(cluster, list(readings), _RETENTION_SETTINGS),
+        )
+        for name, reading in readings.items():
+            reading.starts |= starts[name]
+            reading.retention = retentions.get(name, reading.retention)
 
     def _note(self, mirror: MirrorTopic, reading: FormerSourceEnds, ends: Mapping[int, int]) -> None:
         """Take new log ends, and report an event if they are the first with unacknowledged records."""
-        now, before = datetime.now(UTC), _unacknowledged(mirror, reading)
-        unseen = 0 if reading.read_at else MAX_RECORDS  # After a complete read, an unseen partition is a new one.
-        if any(end > reading.ends.get(index, unseen) for index, end in ends.items()):
-            reading.grew_at = now
-        self._writers.seen(mirror.source_topic, mirror.source_topic_id, ends)
+        now = datetime.now(UTC)
+        was_reported = reading.since is not None and _unacknowledged(mirror, reading) > 0
+        self._writers.seen(mirror.source_topic, reading.successor_id or mirror.source_topic_id, ends)
         reading.ends = {**reading.ends, **ends}
-        if reading.since is None and offsets_beyond(mirror, reading.ends, {}):
+        if mirror.is_in_drill:
+            return
+        if reading.since is None and _only_there(mirror, reading, {}):
             reading.since = now
-        if not before and (records := _unacknowledged(mirror, reading)) and mirror.phase is Phase.STOPPED:
+        if not was_reported and (records := _unacknowledged(mirror, reading)) and mirror.phase is Phase.STOPPED:
             reading.since = now
             event = Event(
                 time=now,
@@ -234,20 +367,39 @@ def _is_left_blocked(mirror: MirrorTopic) -> bool:
     return bool(mirror.producer_block) and mirror.stopping.options.blocks_producers
 
 
-async def _block_settings(cluster: Cluster, topics: Collection[str]) -> Mapping[str, Mapping[str, str]]:
+async def _settings(
+    cluster: Cluster, topics: Collection[str], names: Collection[str]
+) -> Mapping[str, Mapping[str, str]]:
     with suppress(KafkaError, TimeoutError):  # The last result counts.
-        return await asyncio.wait_for(topic_settings(cluster, topics, BLOCK), _REQUEST_SECONDS) if topics else {}
+        return await asyncio.wait_for(topic_settings(cluster, topics, names), _REQUEST_SECONDS) if topics else {}
     return {}
 
 
 def _unacknowledged(mirror: MirrorTopic, reading: FormerSourceEnds) -> int:
-    return offsets_beyond(mirror, reading.ends, mirror.stopping.acknowledged_ends)
+    return _only_there(mirror, reading, mirror.stopping.acknowledged_ends)
 
 
-async def _log_ends(
-    cluster: Cluster, topics: Collection[TopicInfo]
+def _only_there(mirror: MirrorTopic, reading: FormerSourceEnds, acknowledged: Mapping[int, int]) -> int:
+    firsts = {index: max(acknowledged.get(index, 0), reading.starts.get(index, 0)) for index in reading.ends}
+    if not reading.successor_id:
+        return offsets_beyond(mirror, reading.ends, firsts)
+    return min(sum(max(end - firsts[index], 0) for index, end in reading.ends.items()), MAX_RECORDS)
+
+
+async def _successors(cluster: Cluster, topics: Collection[TopicInfo]) -> dict[str, TopicInfo]:
+    """Return those re-created topics that may have records of their own. Another link may have made one a mirror."""
+    settings: Mapping[str, Mapping[str, str]] = {}
+    with suppress(KafkaError, TimeoutError):
+        if topics:
+            reading = TopicAdmin(cluster).own_settings_of_each([topic.name for topic in topics])
+            settings, _ = await asyncio.wait_for(reading, _REQUEST_SECONDS)
+    return {topic.name: topic for topic in topics if not is_mirror(settings.get(topic.name, {}))}
+
+
+async def _offsets(
+    cluster: Cluster, topics: Collection[TopicInfo], read: OffsetReader
 ) -> tuple[dict[str, dict[int, int]], dict[str, str]]:
-    """Return the high watermarks by topic and partition, and by topic why some are missing. Ask each broker once."""
+    """Return log starts or ends by topic and partition, and by topic why some are missing. Ask each broker once."""
     ends: dict[str, dict[int, int]] = {topic.name: {} for topic in topics}
     errors: dict[str, str] = {}
     by_leader: defaultdict[int, list[TopicPartition]] = defaultdict(list)
@@ -260,7 +412,7 @@ async def _log_ends(
 
     async def ask(leader: int, partitions: Collection[TopicPartition]) -> None:
         try:
-            found = await asyncio.wait_for(high_watermarks(cluster, leader, partitions), _REQUEST_SECONDS)
+            found = await asyncio.wait_for(read(cluster, leader, partitions), _REQUEST_SECONDS)
         except (KafkaError, TimeoutError) as failure:
             errors.update((name, _explained(failure)) for name, _ in partitions)
             return

@@ -13,13 +13,15 @@ from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.status.bootstraps import Bootstraps
 from clusterlink_engine.lifecycle.status.copies import Copies
 from clusterlink_engine.lifecycle.status.evidence import Evidence
-from clusterlink_engine.lifecycle.status.former_sources import FormerSource, FormerSources
+from clusterlink_engine.lifecycle.status.former_sources import FormerSources
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.samples import STEP_SECONDS, Point, Samples
 from clusterlink_engine.lifecycle.status.state_tracker import StateTracker
 from clusterlink_engine.model import unselected
 from clusterlink_engine.model.copy_progress import CopyProgress
 from clusterlink_engine.model.filters import select
+from clusterlink_engine.model.former_source import FormerSource
+from clusterlink_engine.model.ineffective import switched_off
 from clusterlink_engine.model.lag import SILENT_MS, Heard, TopicLag, all_heard, combined, total
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic
@@ -122,6 +124,7 @@ class LinkNow:
         chained: Selected topics that get no mirror, because they are mirror topics themselves.
         excluded: Automatic mirror topics that its filters do not select any more.
         bootstrap_error: Why a new process could not reach the remote cluster, although this one does.
+        without_effect: Sentences about what its user has configured, and what has no effect.
     """
 
     link: Link
@@ -139,6 +142,7 @@ class LinkNow:
     chained: Sequence[str] = ()
     excluded: Sequence[str] = ()
     bootstrap_error: str = ""
+    without_effect: Sequence[str] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -335,6 +339,7 @@ class Overview:
         copied = [topic.lag for topic in topics if topic.entered.state is not MirrorTopicState.STOPPED]
         automatic = link.auto_create_mirror_topics
         resting = [topic.mirror.source_topic for topic in topics if topic.entered.state in _RESTING]
+        useless = (task.useless_filters for task in runtime.discoveries[:1] if task.is_enabled)
         return LinkNow(
             link,
             entered,
@@ -355,6 +360,7 @@ class Overview:
             [name for task in runtime.discoveries if task.is_enabled for name in task.chained],
             self._excluded(link, topics),
             self._bootstraps.error(runtime.inbound.source.cluster),
+            [*switched_off(link), *filter(None, useless)],
         )
 
     def _excluded(self, link: Link, topics: Sequence[TopicNow]) -> Sequence[str]:

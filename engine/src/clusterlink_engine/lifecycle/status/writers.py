@@ -74,8 +74,7 @@ class Writers:
                 raise FailedPreconditionError(
                     f'The topic "{topic.name}" of the {cluster.side} cluster was not deleted or changed, because '
                     "another client still "
-                    "writes to it. Stop its producers, and try again. If they are meant to stay there, as after a drill, "
-                    "keep this topic.",
+                    "writes to it. Stop its producers, and try again. If they are meant to stay there, keep this topic.",
                     field="name",
                     reason=STILL_WRITTEN,
                 )

@@ -19,6 +19,8 @@ from clusterlink_engine.state.records import key_of
 
 log = logging.getLogger(__name__)
 
+SAVE_IT_FIRST = "That topic may have the only copy of its records. Save them with a consumer before you remove it."
+
 # Terabytes take days.
 _LIMIT_SECONDS = 30 * 86_400.0
 
@@ -111,8 +113,8 @@ class Adoption:
 def not_adopted(name: str, why: str) -> AlreadyExistsError:
     """Return the error for an existing topic that cannot become a mirror. `why` is a clause."""
     return AlreadyExistsError(
-        f'The topic "{name}" was not adopted, because {why}. Nothing has changed. Give the mirror topic another name, or '
-        "delete the topic if no application needs it.",
+        f'The topic "{name}" was not adopted, because {why}. Nothing has changed. Give the mirror topic another name. '
+        + SAVE_IT_FIRST,
         field=SOURCE_FIELD,
         reason="TOPIC_DIFFERS",
     )

@@ -23,15 +23,15 @@ from clusterlink_engine.lifecycle.last_copies import LastCopies, progress_of
 from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, Continuations
 from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
 from clusterlink_engine.lifecycle.steps.creation import source_of
-from clusterlink_engine.lifecycle.steps.producer_blocks import is_applied
+from clusterlink_engine.lifecycle.steps.producer_blocks import is_applied, leaders_have
 from clusterlink_engine.lifecycle.steps.storing import store_step, undo_step
 from clusterlink_engine.lifecycle.steps.wait_timers import WaitTimers
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.continuation import Continuation
 from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.model.mirrors import MAX_NEW_COPIES, MirrorTopic, Phase
 from clusterlink_engine.model.record_sets import Cause
-from clusterlink_engine.model.topic_settings import BLOCK
+from clusterlink_engine.model.topic_settings import BLOCK, FINAL_BLOCK
 from clusterlink_engine.runtime.flow import ClusterHandle
 from clusterlink_proto.operations.table import Verb
 
@@ -42,9 +42,6 @@ _SOURCE_SECONDS = 10.0
 
 # Time after which a cluster that has accepted the block, and does not apply it, counts as allowing none.
 _BLOCK_SECONDS = 5.0
-
-MAX_NEW_COPIES = 5
-"""Topics of a link that restores and undos copy again at the same time. Until then, the old records exist only once."""
 
 _VERBS = {Cause.RESTORE: Verb.RESTORE, Cause.UNDO: Verb.UNDO}
 _WAITS_FOR_TURN = f"it waits for its turn, because {MAX_NEW_COPIES} topics of its link are being copied again"
@@ -95,15 +92,21 @@ class Clearing:
 
         It raises the errors of `clear`.
         """
-        end, topic_id = self._local_worker.flow(mirror).destination, mirror.topic_id or mirror.replacement.replaces
-        reason: Requested | OtherCopies | str = Requested(mirror)
+        site = self._local_worker.flow(mirror).destination
+        topic_id = mirror.topic_id or mirror.replacement.replaces
         try:
-            if not Requested(mirror).covers_topic(topic_id):
-                topic = await end.topics.find(mirror.name) if topic_id else None
-                if topic is None or topic.topic_id != topic_id:
-                    return None
-                reason = await self._evidence(mirror, ClusterTopic(end, topic))
-            return reason if isinstance(reason, str) else await self._delete(mirror, topic_id, reason)
+            if Requested(mirror).covers_topic(topic_id):
+                return await self._delete(mirror, topic_id, Requested(mirror))
+            topic = await site.topics.find(mirror.name) if topic_id else None
+            if topic is None or topic.topic_id != topic_id:
+                return None  # It is gone already.
+            own = ClusterTopic(site, topic)
+            if waits_for := await self._make_final(mirror, own):
+                return waits_for
+            evidence = await self._secure(mirror, own)
+            if evidence.last_copies:
+                return progress_of(evidence)
+            return await self._delete(mirror, topic_id, evidence)
         except (BrokerRefusedError, FailedPreconditionError) as error:
             await self._give_up(mirror, error)
 
@@ -144,8 +147,8 @@ class Clearing:
             < MAX_NEW_COPIES
         )
 
-    async def _evidence(self, mirror: MirrorTopic, own: ClusterTopic) -> OtherCopies | str:
-        """Return the evidence for the final end of a topic, or what that waits for."""
+    async def _make_final(self, mirror: MirrorTopic, own: ClusterTopic) -> str | None:
+        """Set aside what a topic has so far, and block its producers. Return what its final end still waits for."""
         if not mirror.replacement.own_block:
             if (evidence := await self._secure(mirror, own)).last_copies:
                 return progress_of(evidence)
@@ -154,12 +157,11 @@ class Clearing:
                     return _WAITS_FOR_TURN
                 if not await self._announce_block(mirror, own):
                     return "another command has come"
-        if not await self._is_blocked(own):
+        if not await self._is_blocked(mirror, own):
             return "the brokers are applying the producer block"
         if await own.site.topics.has_open_transaction(mirror.name):
             return "a transaction on the topic has not ended"
-        evidence = await self._secure(mirror, own)
-        return progress_of(evidence) if evidence.last_copies else evidence
+        return None
 
     async def _secure(self, mirror: MirrorTopic, own: ClusterTopic) -> OtherCopies:
         found, given_up = await self._compared(mirror, own), mirror.replacement.given_up
@@ -196,23 +198,29 @@ class Clearing:
     async def _announce_block(self, mirror: MirrorTopic, own: ClusterTopic) -> bool:
         self._timers.reset(mirror.name, "block")
         _, explicit = await own.site.admin.settings_and_own(mirror.name)
-        block = {"own_block": {name: explicit.get(name, "") for name in BLOCK}}
+        block = {"own_block": {name: explicit.get(name, "") for name in FINAL_BLOCK}}
         return await store_step(
             self._state, mirror, lambda stored: stored.changed(replacement=stored.replacement.model_copy(update=block))
         )
 
-    async def _is_blocked(self, own: ClusterTopic) -> bool:
-        """Block the producers of a topic. Return whether that has its effect, or the cluster allows no block."""
+    async def _is_blocked(self, mirror: MirrorTopic, own: ClusterTopic) -> bool:
+        """Block the producers of a topic. Return whether that has its effect, as far as the cluster allows a block."""
+        name = own.topic.name
+        # An earlier engine has announced fewer settings, and only announced ones are restored.
+        block = {setting: FINAL_BLOCK[setting] for setting in mirror.replacement.own_block}
         try:
-            await own.site.admin.alter(own.topic.name, BLOCK)
-            if await is_applied(own.site, own.topic.name, blocked=True):
+            refused = await own.site.admin.alter_what_is_allowed(name, block)
+            if not refused.keys().isdisjoint(BLOCK):
+                raise next(iter(refused.values()))
+            allowed = {setting: value for setting, value in block.items() if setting not in refused}
+            if await is_applied(own.site, name, blocked=True) and await leaders_have(own.site, name, allowed):
                 return True
         except BrokerRefusedError as error:
             if is_retriable(error):
                 raise
-            log.warning("the producers of %s are not blocked before its deletion: %s", own.topic.name, error)
+            log.warning("the producers of %s are not blocked before its deletion: %s", name, error)
             return True
-        return self._timers.has_expired(own.topic.name, "block", _BLOCK_SECONDS)
+        return self._timers.has_expired(name, "block", _BLOCK_SECONDS)
 
     async def _take_back(self, mirror: MirrorTopic, topic_id: str, error: Exception) -> None:
         self._timers.reset(mirror.name, "source")
@@ -235,11 +243,14 @@ async def lift_own_block(site: ClusterHandle, mirror: MirrorTopic) -> None:
     topic = await site.topics.find(mirror.name) if block else None
     if topic is not None and topic.topic_id == (mirror.topic_id or mirror.replacement.replaces):
         try:
-            await site.admin.alter(mirror.name, {name: value or None for name, value in block.items()})
+            earlier = {name: value or None for name, value in block.items()}
+            refusals = list((await site.admin.alter_what_is_allowed(mirror.name, earlier)).values())
         except BrokerRefusedError as error:
             if is_retriable(error):
                 raise
-            log.warning("the settings of %s were not restored to %s: %s", mirror.name, block, error)
+            refusals = [error]
+        for refusal in refusals:
+            log.warning("the settings of %s were not all restored to %s: %s", mirror.name, block, refusal)
 
 
 def _cause(mirror: MirrorTopic) -> Cause:

@@ -5,25 +5,23 @@ from collections.abc import Collection, Mapping
 from functools import partial
 from time import monotonic
 
-from clusterlink_engine.admin.brokers import topic_settings
 from clusterlink_engine.admin.destruction import OwnerChose, require_copies
-from clusterlink_engine.admin.joint_requests import jointly
-from clusterlink_engine.base.aio import all_of, both
+from clusterlink_engine.base.aio import both
 from clusterlink_engine.base.errors import FailedPreconditionError
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.last_copies import LastCopies, progress_of
 from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, Continuations
 from clusterlink_engine.lifecycle.steps.group_restore import GroupRestore
+from clusterlink_engine.lifecycle.steps.producer_blocks import leaders_have
 from clusterlink_engine.lifecycle.steps.skipped_offsets import advance_ends
 from clusterlink_engine.lifecycle.steps.storing import store_step
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.failovers import MAX_SKIP_OFFSETS
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.record_sets import Cause
-from clusterlink_engine.model.topic_settings import differing, kept_retention, mirror_settings, retention_of
-from clusterlink_engine.runtime.flow import ClusterHandle, ReplicationFlow
+from clusterlink_engine.model.topic_settings import kept_retention, mirror_settings, retention_of
+from clusterlink_engine.runtime.flow import ReplicationFlow
 from clusterlink_engine.state.records import key_of
-from clusterlink_engine.wire.cluster import Cluster
 
 log = logging.getLogger(__name__)
 
@@ -65,7 +63,7 @@ class Continuing:
         # The topic config sync reports what the cluster rejects.
         refused = await flow.destination.admin.alter_what_is_allowed(mirror.name, settings, OwnerChose(mirror, source))
         wanted = {name: settings[name] for name in _DECISIVE if name in settings and name not in refused}
-        if not await _is_applied(flow.destination, mirror.name, wanted):
+        if not await leaders_have(flow.destination, mirror.name, wanted):
             return "the brokers are applying the settings of the mirror"
         prepared = partial(transitions.prepared, desired=mirror.desired_from(source, include))
         saved = [key_of("offsets", mirror.name)] if mirror.name in self._state.offsets else []
@@ -139,14 +137,3 @@ async def settings_to_continue(
         replication_factor=mirror.replication_factor,
         retention=mirror.own_retention,
     )
-
-
-async def _is_applied(site: ClusterHandle, name: str, wanted: Mapping[str, str]) -> bool:
-    leaders = {partition.leader for partition in (await site.topics.visible(name)).partitions.values()}
-    found = await all_of(jointly(_decisive_at, site.cluster, leader).ask(name, None) for leader in leaders)
-    return not any(differing(wanted, settings) for settings in found)
-
-
-async def _decisive_at(cluster: Cluster, node: int, names: Collection[str]) -> dict[str, Mapping[str, str]]:
-    found = await topic_settings(cluster, names, _DECISIVE, node)
-    return {name: found.get(name, {}) for name in names}

@@ -1,22 +1,32 @@
 """Restore the offsets of consumer groups on a topic that was re-created as a mirror, or lower them on one that continues."""
 
+import asyncio
 import logging
-from collections.abc import Mapping
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import closing
 
 from clusterlink_engine.admin.group_membership import GROUP, find_coordinators
 from clusterlink_engine.admin.group_offsets import Committed, Offsets, commit_offsets, fetch_offsets, is_in_use
-from clusterlink_engine.admin.topic_groups import retriable_errors
+from clusterlink_engine.admin.joint_requests import jointly
+from clusterlink_engine.base.aio import all_of
 from clusterlink_engine.base.errors import KafkaError
+from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.steps.storing import store_step
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Replacement
 from clusterlink_engine.model.synced import SavedOffsets
+from clusterlink_engine.runtime.flow import ReplicationFlow
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.sync.group_offsets import with_restored
 from clusterlink_engine.wire.cluster import Cluster
+from clusterlink_engine.wire.error_codes import UNKNOWN_SERVER_ERROR, broker_error
+from clusterlink_engine.wire.protocol.types import TopicPartition
 
 log = logging.getLogger(__name__)
+
+# Commits that one connection has in flight.
+_COMMITS_AT_ONCE = 50
 
 
 class GroupRestore:
@@ -59,94 +69,126 @@ class GroupRestore:
     async def commit(self, mirror: MirrorTopic) -> None:
         """Commit the saved offsets, except for partitions where a group has committed an offset itself since.
 
+        Mirror topics that ask at the same time share their requests.
+
         Raises:
             KafkaError: Some groups have no coordinator at the moment. All others have their offsets back. The step is tried
                 again, because what was saved is forgotten afterwards.
         """
-        saved = self._state.offsets.get(mirror.name, SavedOffsets(name=mirror.name)).offsets
-        if not saved:
-            return
-        flow = self._local_worker.flow(mirror)
+        if self._saved(mirror):
+            await jointly(self._commit_all, self._local_worker.flow(mirror)).ask(mirror.name, mirror)
+
+    def _saved(self, mirror: MirrorTopic) -> Mapping[str, Mapping[int, tuple[int, str]]]:
+        return self._state.offsets.get(mirror.name, SavedOffsets(name=mirror.name)).offsets
+
+    async def _commit_all(
+        self, flow: ReplicationFlow, mirrors: Mapping[str, MirrorTopic]
+    ) -> dict[str, KafkaError | None]:
+        """Commit the saved offsets of several mirror topics, and return an error for each one that needs a retry."""
+        mirrors_by_group: defaultdict[str, list[MirrorTopic]] = defaultdict(list)
+        for mirror in mirrors.values():
+            for group in self._saved(mirror):
+                mirrors_by_group[group].append(mirror)
         cluster = flow.destination.cluster
-        coordinators, refusals = await find_coordinators(cluster, saved, GROUP)
-        errors: list[KafkaError] = retriable_errors(refusals, "Finding the coordinators of consumer groups", cluster)
-        if refusals and not errors:
-            log.warning(
-                "offsets of groups on %s are not restored, because the groups have no coordinator: %s",
-                mirror.name,
-                refusals,
-            )
-        for node in sorted(set(coordinators.values())):
-            some = {group: saved[group] for group, coordinator in coordinators.items() if coordinator == node}
+        outcome = _Outcome(cluster, mirrors_by_group)
+        coordinators, refusals = await find_coordinators(cluster, mirrors_by_group, GROUP)
+        outcome.groups_refused(refusals, "Finding the coordinators of consumer groups")
+
+        async def commit_at(node: int) -> None:
+            groups = {
+                group: mirrors_by_group[group] for group, coordinator in coordinators.items() if coordinator == node
+            }
             try:
                 async with flow.offset_sync.turn(node):
-                    errors += await self._commit_at(cluster, node, mirror, some)
+                    await self._commit_at(cluster, node, groups, outcome)
             except KafkaError as error:
-                errors.append(error)
-        if errors:
-            raise errors[0]
+                outcome.groups_failed(groups, error)
+
+        await all_of(map(commit_at, set(coordinators.values())))
+        return {name: outcome.errors.get(name) for name in mirrors}
 
     async def _commit_at(
-        self, cluster: Cluster, node: int, mirror: MirrorTopic, saved: Mapping[str, Mapping[int, tuple[int, str]]]
-    ) -> list[KafkaError]:
-        """Commit what was saved of the groups of one coordinator; return the rejections after which a retry may succeed.
+        self, cluster: Cluster, node: int, groups: Mapping[str, Sequence[MirrorTopic]], outcome: "_Outcome"
+    ) -> None:
+        """Commit what was saved of the groups of one coordinator.
 
         Raises:
             KafkaError: The coordinator does not respond.
         """
-        present, refusals = await fetch_offsets(cluster, node, saved, {mirror.name})
-        errors = retriable_errors(refusals, "Reading the offsets of consumer groups", cluster)
-        if refusals and not errors:
-            log.warning(
-                "offsets of groups on %s are not restored, because the present ones cannot be read: %s",
-                mirror.name,
-                refusals,
-            )
-        unknown, is_continuing = _without_end(mirror), mirror.phase is Phase.CONTINUING
-
-        def is_due(now: Committed | None, offset: int) -> bool:
-            # A failover can come before the offsets on a topic that continues were lowered.
-            return now is None or is_continuing or (mirror.origin.has_stale_groups and now.offset > offset)
-
-        wanted: dict[str, Offsets] = {}
-        for group, offsets in saved.items():
-            missing = {
-                (mirror.name, index): Committed(
-                    *(
-                        offset
-                        if is_continuing
-                        else clamped(Committed(*offset), mirror.end_offsets.get(index, offset[0]))
-                    )
-                )
-                for index, offset in offsets.items()
-                if is_due(present.get(group, {}).get((mirror.name, index)), offset[0]) and index not in unknown
-            }
-            if missing and group not in refusals:
-                wanted[group] = missing
+        topics = {mirror.name for mirrors in groups.values() for mirror in mirrors}
+        present, refusals = await fetch_offsets(cluster, node, groups, topics)
+        outcome.groups_refused(refusals, "Reading the offsets of consumer groups")
+        wanted: defaultdict[str, Offsets] = defaultdict(dict)
+        records = []
+        for group in groups.keys() - refusals.keys():
+            for mirror in groups[group]:
+                due = _due(mirror, self._saved(mirror).get(group, {}), present.get(group, {}))
+                if due:
+                    wanted[group] |= {(mirror.name, index): value for index, value in due.items()}
+                    records.append(with_restored(mirror, self._state.groups.get(f"{mirror.name}/{group}"), group, due))
         if not wanted:
-            return errors
-        records = [
-            with_restored(
-                mirror,
-                self._state.groups.get(f"{mirror.name}/{group}"),
-                group,
-                {index: value for (_, index), value in missing.items()},
-            )
-            for group, missing in wanted.items()
-        ]
+            return
         await self._state.write(*records)  # So that consumer offset sync continues from these offsets.
         with closing(await cluster.open(node)) as connection:
-            for group, missing in wanted.items():
-                codes = await commit_offsets(connection, group, missing)
-                if any(is_in_use(code) for code in codes.values()):
-                    log.warning(
-                        "the offsets of group %s on %s are not restored: the group has members", group, mirror.name
-                    )
-                elif errors_now := retriable_errors(codes, f'Committing the offsets of the group "{group}"', cluster):
-                    errors += errors_now
-                elif any(codes.values()):
-                    log.warning("some offsets of group %s on %s are not restored: %s", group, mirror.name, codes)
-        return errors
+            slots = asyncio.Semaphore(_COMMITS_AT_ONCE)
+
+            async def commit(group: str) -> None:
+                async with slots:
+                    outcome.committed(group, await commit_offsets(connection, group, wanted[group]))
+
+            await all_of(map(commit, wanted))
+
+
+class _Outcome:
+    """What a joint restore has failed to do. A refusal that no retry would end is only logged.
+
+    Attributes:
+        errors: First error of each mirror topic that needs a retry.
+    """
+
+    def __init__(self, cluster: Cluster, mirrors_by_group: Mapping[str, Sequence[MirrorTopic]]) -> None:
+        self.errors: dict[str, KafkaError] = {}
+        self._cluster = cluster
+        self._mirrors_by_group = mirrors_by_group
+
+    def groups_failed(self, groups: Iterable[str], error: KafkaError) -> None:
+        for group in groups:
+            for mirror in self._mirrors_by_group[group]:
+                self.errors.setdefault(mirror.name, error)
+
+    def groups_refused(self, codes: Mapping[str, int], what: str) -> None:
+        for group, code in codes.items():
+            error = broker_error(code, what, self._cluster.side)
+            if error.retriable:
+                self.groups_failed([group], error)
+            else:
+                topics = some_of([mirror.name for mirror in self._mirrors_by_group[group]])
+                log.warning("the offsets of group %s on %s are not restored: %s", group, topics, error)
+
+    def committed(self, group: str, codes: Mapping[TopicPartition, int]) -> None:
+        refusals = {(topic, code) for (topic, _), code in codes.items() if code}
+        for topic, code in sorted(refusals):
+            error = broker_error(code, f'Committing the offsets of the group "{group}"', self._cluster.side)
+            if is_in_use(code):
+                log.warning("the offsets of group %s on %s are not restored: the group has members", group, topic)
+            elif error.retriable or code == UNKNOWN_SERVER_ERROR:  # It may be temporary.
+                self.errors.setdefault(topic, error)
+            else:
+                log.warning("some offsets of group %s on %s are not restored: %s", group, topic, error)
+
+
+def _due(mirror: MirrorTopic, saved: Mapping[int, tuple[int, str]], present: Offsets) -> dict[int, Committed]:
+    """Return the saved offsets of one group that have to be committed now, by partition."""
+    due = {}
+    for index in saved.keys() - _without_end(mirror):
+        wanted, now = Committed(*saved[index]), present.get((mirror.name, index))
+        # A failover can come before the offsets on a topic that continues were lowered.
+        is_stale = now is not None and mirror.origin.has_stale_groups and now.offset > wanted.offset
+        if mirror.phase is Phase.CONTINUING:
+            due[index] = wanted
+        elif now is None or is_stale:
+            due[index] = Committed(*clamped(wanted, mirror.end_offsets.get(index, wanted.offset)))
+    return due
 
 
 def _without_end(mirror: MirrorTopic) -> set[int]:

@@ -10,18 +10,17 @@ A cursor must not write such a seal, because it would take the records of the pr
 
 import asyncio
 import logging
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from dataclasses import dataclass
 
 from clusterlink_engine.admin import destruction, own_producer, partitions, single_batches
 from clusterlink_engine.admin.markers import offers_markers, write_marker
 from clusterlink_engine.base.errors import BrokerRefusedError, KafkaError
-from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.coordination.assignment import ASSIGNMENT
 from clusterlink_engine.core.batch_header import CONTROL_BIT, BatchHeader
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.model.mirrors import MirrorTopic
-from clusterlink_engine.model.states import MirrorWarning
+from clusterlink_engine.model.states import MirrorWarning, describe_unsealed
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.protocol.write_txn_markers import Marker
@@ -257,11 +256,3 @@ async def _end_of_fillers(cluster: Cluster, at: _Partition, topic_id: str, first
         else:
             end = middle
     return end
-
-
-def describe_unsealed(indexes: Sequence[int]) -> str | None:
-    """Return a sentence for operators about unsealed partitions. None if there are none."""
-    if not indexes:
-        return None
-    noun, verb = ("partition", "has") if len(indexes) == 1 else ("partitions", "have")
-    return f"{noun} {some_of(indexes, 10)} {verb} no leader that accepts writes; producers can write to all others"

@@ -179,7 +179,11 @@ class Promotion:
         await self._check_unchanged(this, mirrors, ends, verdict)
 
         def caught_up(mirror: MirrorTopic) -> Change:
-            return partial(transitions.caught_up, ends=ends[mirror.name], warnings=self._warnings(mirror, verdict))
+            settings = self._local_worker.flow(mirror).config_sync.source_settings(
+                self._state.mirrors.get(mirror.name, mirror)
+            )
+            warnings = self._warnings(mirror, verdict)
+            return partial(transitions.caught_up, ends=ends[mirror.name], warnings=warnings, source_settings=settings)
 
         if this.ready:
             await store_steps(self._state, [(mirror, caught_up(mirror)) for mirror in this.ready])

@@ -5,13 +5,16 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 
 from clusterlink_engine.admin.destruction import OwnerChose
+from clusterlink_engine.admin.topic_admin import TopicSettings
 from clusterlink_engine.base.aio import all_of
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.steps.continuing import settings_to_continue
 from clusterlink_engine.lifecycle.steps.producer_blocks import is_applied
 from clusterlink_engine.lifecycle.steps.storing import Change, store_step, store_steps
 from clusterlink_engine.model import transitions
+from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.model.owner_settings import FormerSettings
 from clusterlink_engine.model.topic_settings import desired_settings, kept_retention, own_config
 from clusterlink_engine.runtime.flow import ClusterHandle
 
@@ -41,24 +44,27 @@ class Reversal:
         source = self._local_worker.flow(mirror).source
         present, own = await source.admin.settings_and_own(mirror.source_topic)
         include = self._state.links[mirror.link].topic_config_sync.include
+        other = await self._local_worker.flow(mirror).destination.admin.settings_and_own(mirror.name)
         return partial(
             transitions.turned,
             replication_factor=await source.topics.replication_factor(mirror.source_topic),
             source_config=own_config({**own, **mirror.producer_block}, include=include),
-            kept_retention=await self._kept_retention(mirror, present),
+            kept_retention=await self._kept_retention(mirror, present, other.effective),
+            former_settings=former_settings(mirror, TopicSettings(present, own), other),
             # Settings that the topic gets if a failover ends the reversal at this point.
             desired=desired_settings({**present, **mirror.producer_block}, include=(), overrides={}),
             # No record is copied again, so warnings about records remain valid. The others were about the other topic.
             warnings=self._state.record_warnings(mirror),
         )
 
-    async def _kept_retention(self, mirror: MirrorTopic, own: Mapping[str, str]) -> dict[str, str]:
-        """Return the retention that the source of a sealed mirror topic keeps. `own` has its settings."""
+    async def _kept_retention(
+        self, mirror: MirrorTopic, own: Mapping[str, str], present: Mapping[str, str]
+    ) -> dict[str, str]:
+        """Return the retention that a source with the settings `own` keeps. Its sealed mirror has `present`."""
         flow = self._local_worker.flow(mirror)
         starts, other_starts = await all_of(
             (_log_starts(flow.source, mirror.source_topic), _log_starts(flow.destination, mirror.name))
         )
-        present, _ = await flow.destination.admin.settings_and_own(mirror.name)
         # A broker may not show yet the settings that the sealed topic has just got.
         other = {**present, **mirror.desired, **mirror.overrides}
         is_older = any(start < other_starts.get(index, 0) for index, start in starts.items())
@@ -90,6 +96,16 @@ class Reversal:
         await flow.destination.admin.alter(mirror.name, settings, OwnerChose(mirror, source))
         is_open = await is_applied(flow.destination, mirror.name, blocked=False)
         return partial(transitions.prepared, desired=desired) if is_open else None
+
+
+def former_settings(mirror: MirrorTopic, source: TopicSettings, other: TopicSettings) -> FormerSettings:
+    """Return what the source of a stopped mirror topic needs to know of its settings, when it becomes the mirror."""
+    effective, explicit = {**source.effective, **mirror.producer_block}, mirror.without_block(source.own)
+    # The state topic shows the local defaults, so only names are needed there. A record without defaults allows a rollback.
+    names = other.own.keys() if mirror.direction is Direction.LOCAL_TO_REMOTE else other.effective.keys()
+    return FormerSettings.of(
+        effective, explicit, other=other.effective, other_replicas=mirror.replication_factor, names=names
+    )
 
 
 async def _log_starts(site: ClusterHandle, topic: str) -> dict[int, int]:

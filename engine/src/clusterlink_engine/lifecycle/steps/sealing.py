@@ -10,11 +10,11 @@ Each step gets one mirror topic, or a joint stop. A joint stop enters the next p
 """
 
 import logging
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Sequence
 from functools import partial
 
 from clusterlink_engine.admin.destruction import OwnerChose
-from clusterlink_engine.base.aio import all_of
+from clusterlink_engine.base.aio import all_of, both
 from clusterlink_engine.base.errors import BrokerRefusedError, is_retriable
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.status.log_ends import copied_ends
@@ -28,6 +28,7 @@ from clusterlink_engine.lifecycle.write_guard import WriteGuard
 from clusterlink_engine.model import failovers, transitions
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.model.owner_settings import only_repeating, unadapted
 from clusterlink_engine.model.setting_limits import is_harmless
 from clusterlink_engine.model.states import MirrorError, MirrorWarning
 from clusterlink_engine.model.topic_settings import (
@@ -36,7 +37,7 @@ from clusterlink_engine.model.topic_settings import (
     RETENTION,
     longer_than_default,
     own_settings,
-    same_value,
+    synced_names,
 )
 from clusterlink_proto.operations.table import Verb
 
@@ -184,24 +185,23 @@ class Sealing:
         return longer_than_default(unchosen, mirror.remote_config, defaults)
 
     async def _defaults(self, mirror: MirrorTopic) -> dict[str, str]:
-        """Return the defaults of the cluster for a promote. A failover does not spend time on them."""
-        if mirror.stop is not Verb.PROMOTE or mirror.direction is Direction.LOCAL_TO_REMOTE:
-            return {}
-        end = self._local_worker.flow(mirror).destination
-        return {**await end.admin.defaults(mirror.name), **await end.topics.default_settings()}
+        """Return the defaults of the cluster, as far as they are known. A failover does not spend time on them."""
+        end, read = self._local_worker.flow(mirror).destination, {}
+        if mirror.stop is not Verb.FAILOVER:
+            of_topic, of_example = await both(end.admin.defaults(mirror.name), end.topics.default_settings())
+            read = {**of_topic, **of_example}
+        # If the brokers have got another default since, the topic would have followed it as a source.
+        return read | {name: value for name, value in mirror.origin.former_settings.defaults.items() if value}
 
     async def _change_settings(self, mirror: MirrorTopic) -> dict[str, BrokerRefusedError]:
         admin = self._local_worker.flow(mirror).destination.admin
-        present, explicit = await admin.settings_and_own(mirror.name)
+        (present, explicit), defaults = await both(admin.settings_and_own(mirror.name), self._defaults(mirror))
         following = {name: value for name, value in mirror.seed.seeded_settings.items() if name not in FORCED}
         # `desired` is only renewed while the source responds, and the user may have changed the mirror topic since.
         latest = {name: value for name, value in mirror.overrides.items() if name in FORCED}
-        wanted = own_settings({**following, **mirror.desired, **latest}, present)
+        wanted = own_settings({**following, **mirror.desired, **latest, **self._unadapted(mirror)}, present)
         kept = await self._retention_of_source(mirror, [name for name in RETENTION if wanted.get(name, "") is None])
-        defaults = await self._defaults(mirror)
-        wanted |= {
-            name: None for name, value in {**explicit, **wanted}.items() if _repeats(mirror, name, value, defaults)
-        }
+        wanted |= dict.fromkeys(only_repeating({**explicit, **wanted}, defaults, _chosen(mirror)))
         changes = {name: value for name, value in (wanted | kept).items() if explicit.get(name) != value}
         refusals = await admin.alter_what_is_allowed(mirror.name, changes, OwnerChose(mirror, kept, defaults))
         # A cluster also rejects a setting that cannot be edited if the topic has the wanted value already.
@@ -211,6 +211,14 @@ class Sealing:
             for name, error in refusals.items()
             if name == CLEANUP_POLICY or not is_harmless(name, changes.get(name) or "", after)
         }
+
+    def _unadapted(self, mirror: MirrorTopic) -> dict[str, str]:
+        """Return the owner's values of the synchronized settings that mirroring has adapted."""
+        if (source := mirror.stopping.source_settings) is None:
+            return {}
+        synced = synced_names(self._state.links[mirror.link].topic_config_sync.include)
+        values = unadapted(source, mirror.origin.former_settings, mirror.replication_factor)
+        return {name: value for name, value in values.items() if name in synced}
 
     async def _store_ends(self, mirror: MirrorTopic) -> None:
         """Store the ends of the partitions that are sealed, while others are not.
@@ -248,6 +256,10 @@ class Sealing:
         return read | copied.get(mirror.name, {}) | ends
 
 
-def _repeats(mirror: MirrorTopic, name: str, value: str | None, defaults: Mapping[str, str]) -> bool:
-    """Return whether a value only repeats a default, and no user has set it for this topic."""
-    return value is not None and name in defaults and name not in mirror.overrides and same_value(value, defaults[name])
+def _chosen(mirror: MirrorTopic) -> set[str]:
+    """Return the settings that a user has set for a mirror topic, or for its source."""
+    source = mirror.stopping.source_settings
+    at_source = source.explicit if source is not None else ()
+    declared = mirror.config.keys() if mirror.direction is Direction.REMOTE_TO_LOCAL else set()
+    # Leave out the settings that this topic did not have, because the engine has set them on the other topic.
+    return {*at_source, *mirror.overrides}.difference(mirror.origin.former_settings.defaults) | declared

@@ -74,7 +74,9 @@ class CommandDialog {
     this._command.loading?.then(() => this._isClosed || this._draw());
     if (!this._command.isForm) this._startPreview();
     this._draw();
-    const controls = this._element.querySelectorAll("form [autofocus], form input, form select, form .cancel");
+    // Enter on a checkbox would confirm a dangerous command.
+    const fields = "form [autofocus], form input:not([type=checkbox]), form select, form .cancel";
+    const controls = this._element.querySelectorAll(fields);
     [...controls].find((control) => !control.closest("details"))?.focus();
   }
 

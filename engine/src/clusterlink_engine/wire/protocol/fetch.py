@@ -125,6 +125,7 @@ def encode(
     session: Session = NO_SESSION,
     forgotten: Iterable[FetchPartition] = (),
     replica_id: int = _CONSUMER,
+    rack: str = "",
 ) -> bytes:
     """Encode the body of a request. Adjacent partitions of a topic share an entry.
 
@@ -138,6 +139,7 @@ def encode(
         session: Fetch session of the request.
         forgotten: Partitions to remove from the session.
         replica_id: That of a consumer, or UP_TO_LOG_END.
+        rack: Rack of the reader (KIP-392). It is sent from version 12 on.
     """
     parts = [_HEAD.pack(replica_id, max_wait_ms, min_bytes, max_bytes, isolation, *session)]
     if version < FLEXIBLE:
@@ -160,7 +162,7 @@ def encode(
         parts.append(topic)
         parts.append(varint(len(group) + 1))
         parts.append(struct.pack(f">{len(group)}i", *(entry.partition for entry in group)) + b"\0")
-    parts.append(b"\x01\0")  # Empty rack id, no tagged fields.
+    parts += compact_string(rack), b"\0"  # No tagged fields.
     return b"".join(parts)
 
 

@@ -23,7 +23,7 @@ TINY_BYTES = 2048
 MAX_BYTES = 64 * 1024
 MAX_RECORDS = 1000
 
-# Up to five compressed batches stay as they are, because they can be in flight together.
+# Up to five compressed batches are not a backlog, so they stay as they are.
 MIN_COMPRESSED = 6
 
 # A compressed span continues across so many batches with other codecs. librdkafka leaves a batch uncompressed if its

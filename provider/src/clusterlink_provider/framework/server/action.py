@@ -12,7 +12,7 @@ from clusterlink_provider.framework.server.core import Core, report, run_and_rep
 def plan(core: Core[Any], request: pb.PlanAction.Request) -> pb.PlanAction.Response:
     """Report what an action would do."""
     action = core.actions[request.action_type]
-    config = convert.value_from_pb(action.schema.type, request.config) or {}
+    config = convert.config_from_pb(action.schema, request.config)
     context = Context(core.session)
     run_and_report(context.diagnostics, lambda: action.plan(context, config))
     return pb.PlanAction.Response(diagnostics=core.messages(request, context.diagnostics))
@@ -21,7 +21,7 @@ def plan(core: Core[Any], request: pb.PlanAction.Request) -> pb.PlanAction.Respo
 def invoke(core: Core[Any], request: pb.InvokeAction.Request, call: Any) -> Iterator[pb.InvokeAction.Event]:
     """Perform an action, and yield its progress."""
     action = core.actions[request.action_type]
-    config = convert.value_from_pb(action.schema.type, request.config) or {}
+    config = convert.config_from_pb(action.schema, request.config)
     context = ActionContext(core.session)
     if not call.add_callback(context.cancelled.set):
         return  # The client has cancelled the call already.

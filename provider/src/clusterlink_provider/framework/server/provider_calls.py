@@ -55,7 +55,7 @@ def configure(core: Core[Any], request: pb.ConfigureProvider.Request) -> pb.Conf
     schema = core.provider.schema
     diagnostics = Diagnostics()
     core.session, core.is_stopping = None, False
-    core.session = core.provider.configure(convert.value_from_pb(schema.type, request.config), diagnostics)
+    core.session = core.provider.configure(convert.config_from_pb(schema, request.config), diagnostics)
     return pb.ConfigureProvider.Response(diagnostics=core.messages(request, diagnostics))
 
 

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from clusterlink_proto.generated import tfplugin6_pb2 as pb
-from clusterlink_provider.framework import convert
+from clusterlink_provider.framework import convert, empty_values
 from clusterlink_provider.framework.provider import Context
 from clusterlink_provider.framework.server.core import Core, run_and_report
 from clusterlink_provider.framework.server.resource_identity import identify
@@ -14,12 +14,15 @@ def read_data_source(core: Core[Any], request: pb.ReadDataSource.Request) -> pb.
     """Return the data of a data source."""
     source = core.data_sources[request.type_name]
     schema = source.schema
-    config = convert.value_from_pb(schema.type, request.config)
+    written = convert.value_from_pb(schema.type, request.config)
     context = Context(core.session)
     response = pb.ReadDataSource.Response()
 
     def work() -> None:
-        response.state.CopyFrom(convert.value_to_pb(schema.type, source.read(context, config)))
+        data = source.read(context, empty_values.in_config(schema.attributes, written))
+        response.state.CopyFrom(
+            convert.value_to_pb(schema.type, empty_values.as_written(schema.attributes, data, written))
+        )
 
     run_and_report(context.diagnostics, work)
     response.diagnostics.extend(core.messages(request, context.diagnostics))
@@ -31,7 +34,7 @@ def find(core: Core[Any], request: pb.ListResource.Request, _call: Any) -> Itera
     searched = core.list_resources[request.type_name]
     resource = core.resources[request.type_name]
     context = Context(core.session)
-    config = convert.value_from_pb(searched.schema.type, request.config) or dict.fromkeys(searched.schema.attributes)
+    config = convert.config_from_pb(searched.schema, request.config) or dict.fromkeys(searched.schema.attributes)
     found = searched.find(context, config)
     if 0 < request.limit < len(found):
         # Terraform does not say that it stops at the limit.

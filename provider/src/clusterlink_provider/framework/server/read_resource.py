@@ -3,7 +3,7 @@
 from typing import Any
 
 from clusterlink_proto.generated import tfplugin6_pb2 as pb
-from clusterlink_provider.framework import convert, cty, planning
+from clusterlink_provider.framework import convert, cty, empty_values, planning
 from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics
 from clusterlink_provider.framework.provider import StateContext
 from clusterlink_provider.framework.server.core import Core, run_and_report
@@ -35,17 +35,19 @@ def read(core: Core[Any], request: pb.ReadResource.Request) -> pb.ReadResource.R
     """Update a state from the real object. After an error, return the state unchanged."""
     resource = core.resources[request.type_name]
     schema = resource.schema
-    prior = convert.value_from_pb(schema.type, request.current_state)
+    stored = convert.value_from_pb(schema.type, request.current_state)
     response = pb.ReadResource.Response(
         new_state=request.current_state,
         private=request.private,
         new_identity=request.current_identity if request.HasField("current_identity") else None,
     )
     session = core.session
-    if prior is None or session is None:
+    if stored is None or session is None:
         return response
+    private = convert.private_from_pb(request.private)
+    prior = empty_values.in_state(schema.attributes, stored, private)
     resource.record_existing(session, prior)
-    context = StateContext(session, state=dict(prior), private=convert.private_from_pb(request.private))
+    context = StateContext(session, state=dict(prior), private=private)
     context.knows_place = knows_place(context.private) or request.HasField("current_identity")
 
     def work() -> None:
@@ -56,7 +58,8 @@ def read(core: Core[Any], request: pb.ReadResource.Request) -> pb.ReadResource.R
     run_and_report(context.diagnostics, work)
     response.diagnostics.extend(core.messages(request, context.diagnostics))
     if not context.diagnostics.has_errors:
-        response.new_state.CopyFrom(convert.state_to_pb(schema, context.state))
+        shown = empty_values.to_store(schema.attributes, context.state, stored, private)
+        response.new_state.CopyFrom(convert.refreshed_to_pb(schema, shown))
         response.private = convert.private_to_pb(context.private)
         if (found := identify(resource, session, context.state)) is not None:
             response.new_identity.CopyFrom(found)

@@ -3,7 +3,7 @@
 from typing import Any
 
 from clusterlink_proto.generated import tfplugin6_pb2 as pb
-from clusterlink_provider.framework import convert, cty, planning
+from clusterlink_provider.framework import convert, cty, empty_values, planning
 from clusterlink_provider.framework.paths import show
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ApplyContext, PlanContext, Resource, StateContext
@@ -17,21 +17,23 @@ def plan(core: Core[Any], request: pb.PlanResourceChange.Request) -> pb.PlanReso
     """Plan a create, an update or a destroy."""
     resource = core.resources[request.type_name]
     schema = resource.schema
-    prior = convert.value_from_pb(schema.type, request.prior_state)
+    stored = convert.value_from_pb(schema.type, request.prior_state)
     proposed = convert.value_from_pb(schema.type, request.proposed_new_state)
-    config = convert.value_from_pb(schema.type, request.config)
+    config = convert.config_from_pb(schema, request.config)
     # Only set while a plan is applied (Terraform 1.16). A new object has no other private data.
     earlier = request.planned_private
+    private = convert.private_from_pb(earlier if earlier and stored is None else request.prior_private)
+    prior = stored and empty_values.in_state(schema.attributes, stored, private)
     context = PlanContext(
         core.session,
         prior=prior,
-        config=config or {},
+        config=config,
         is_applied=bool(earlier),
         is_destroying=core.is_destroying(),
-        private=convert.private_from_pb(earlier if earlier and prior is None else request.prior_private),
+        private=private,
     )
     if proposed is not None:
-        planned = planning.plan(schema, prior, proposed, config or {})
+        planned = planning.plan(schema, prior, empty_values.in_plan(schema.attributes, proposed, prior), config)
         context.planned, context.replace = planned.state, set(planned.replace)
     if prior is not None:
         require_same_identity(resource, core.session, prior, context.private)
@@ -42,8 +44,10 @@ def plan(core: Core[Any], request: pb.PlanResourceChange.Request) -> pb.PlanReso
         # Terraform plans the configuration only to refresh the state, and makes none of these changes.
         context.diagnostics.items.clear()
     is_kept = request.HasField("prior_identity") and not context.replace
+    written = convert.value_from_pb(schema.type, request.config) or {}
+    shown = context.planned and empty_values.as_written(schema.attributes, context.planned, written, stored)
     return pb.PlanResourceChange.Response(
-        planned_state=convert.state_to_pb(schema, context.planned),
+        planned_state=convert.state_to_pb(schema, shown),
         requires_replace=[convert.path_to_pb(path) for path in sorted(context.replace, key=str)],
         planned_private=convert.planned_private_to_pb(context.private),
         planned_identity=request.prior_identity if is_kept else identify(resource, core.session, context.planned),
@@ -65,15 +69,18 @@ def apply(core: Core[Any], request: pb.ApplyResourceChange.Request) -> pb.ApplyR
     """Create, update or delete an object as planned. After an error, return the state that is true then."""
     resource = core.resources[request.type_name]
     schema = resource.schema
-    prior = convert.value_from_pb(schema.type, request.prior_state)
-    planned = convert.value_from_pb(schema.type, request.planned_state)
+    stored = convert.value_from_pb(schema.type, request.prior_state)
+    written = convert.value_from_pb(schema.type, request.planned_state)
+    private = convert.private_from_pb(request.planned_private)
+    prior = stored and empty_values.in_state(schema.attributes, stored, private)
+    planned = written and empty_values.in_plan(schema.attributes, written, prior)
     context = ApplyContext(
         core.session,
         prior=prior,
         planned=planned or {},
-        config=convert.value_from_pb(schema.type, request.config) or {},
+        config=convert.config_from_pb(schema, request.config),
         state=prior,
-        private=convert.private_from_pb(request.planned_private),
+        private=private,
     )
     if (refreshed := context.private.pop(_REFRESHED, None)) and prior is not None:
         context.prior = prior | refreshed
@@ -101,8 +108,9 @@ def apply(core: Core[Any], request: pb.ApplyResourceChange.Request) -> pb.ApplyR
                 "engine did not make the change. The state holds the current value. Plan again.",
                 path,
             )
+    shown = empty_values.to_store(schema.attributes, state, written or stored or {}, context.private)
     return pb.ApplyResourceChange.Response(
-        new_state=convert.state_to_pb(schema, state),
+        new_state=convert.state_to_pb(schema, shown),
         private=convert.private_to_pb(context.private),
         new_identity=identify(resource, core.session, state),
         diagnostics=core.messages(request, context.diagnostics),

@@ -5,7 +5,7 @@ from typing import Any
 
 from clusterlink_proto import stray_secrets
 from clusterlink_proto.generated import tfplugin6_pb2 as pb
-from clusterlink_provider.framework import convert
+from clusterlink_provider.framework import convert, empty_values
 from clusterlink_provider.framework.diagnostics import Diagnostics
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.schema import Schema
@@ -40,20 +40,28 @@ def action(core: Core[Any], request: pb.ValidateActionConfig.Request) -> pb.Vali
 def resource(core: Core[Any], request: pb.ValidateResourceConfig.Request) -> pb.ValidateResourceConfig.Response:
     """Check the configuration of a resource."""
     found = core.resources[request.type_name]
-    rules = [] if request.client_capabilities.write_only_attributes_allowed else [found.schema.refuse_write_only]
-    return pb.ValidateResourceConfig.Response(diagnostics=_check(core, request, found.schema, *rules, found.validate))
+    stores_all = not request.client_capabilities.write_only_attributes_allowed
+    return pb.ValidateResourceConfig.Response(
+        diagnostics=_check(core, request, found.schema, found.validate, stores_all=stores_all)
+    )
 
 
 def _check(
-    core: Core[Any], request: Any, schema: Schema, *rules: Callable[[Object, Diagnostics], None]
+    core: Core[Any],
+    request: Any,
+    schema: Schema,
+    *rules: Callable[[Object, Diagnostics], None],
+    stores_all: bool = False,
 ) -> list[pb.Diagnostic]:
-    """Check each attribute on its own, and then the rules."""
+    """Check each attribute on its own, and then the rules. A Terraform that `stores_all` must get no write-only value."""
     config = convert.value_from_pb(schema.type, request.config) or {}
     diagnostics = Diagnostics()
     for at, _ in stray_secrets.find(config):
         # With a path, Terraform would print the line of the configuration.
         diagnostics.error("Secret in another value", f"`{at}` {stray_secrets.PROBLEM}.")
     if not diagnostics.has_errors:
+        if stores_all:
+            schema.refuse_write_only(config, diagnostics)
         for check in (schema.validate, *rules):
-            check(config, diagnostics)
+            check(empty_values.in_config(schema.attributes, config), diagnostics)
     return core.messages(request, diagnostics)

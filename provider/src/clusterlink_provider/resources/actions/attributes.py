@@ -21,7 +21,7 @@ _TYPES: Mapping[OptionType, tuple[Any, ...]] = {
     OptionType.COUNT: (cty.NUMBER, validators.at_least(0)),
     OptionType.OFFSET: (cty.STRING, validators.start_offset),
     OptionType.NAMES: (cty.set_of(cty.STRING),),
-    OptionType.FOLDER: (cty.STRING, validators.not_blank),
+    OptionType.FOLDER: (cty.STRING,),
 }
 
 _NAMED_TOPICS = required("Names of mirror topics of the link.", cty.set_of(cty.STRING), validators.not_empty)
@@ -52,7 +52,7 @@ def validate(row: OperationSpec, config: Object, diagnostics: Diagnostics) -> No
     """Refuse two choices for the same records."""
     names = (option.name for option in row.options if option.short_for or option is DIFFERENCES)
     given = {name: config[name] for name in names if is_known(config[name]) and config[name]}
-    if len(messages.differences_in(given)) > 1:
+    if messages.contradicting(given):
         text = f"Set either `{'` or `'.join(given)}`."
         diagnostics.error("Invalid combination of attributes", text, ([*given][-1],))
 

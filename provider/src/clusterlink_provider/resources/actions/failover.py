@@ -26,7 +26,7 @@ class FailoverAction(MirrorTopicAction):
         """Refuse dead gateways for single mirror topics, because only the failover of a route removes them."""
         given = [config["dead_gateways"], config["mirror_topics"]]
         if all(value is not None and cty.is_wholly_known(value) for value in given):
-            text = "`dead_gateways` is for the failover of the whole link; remove it, or `mirror_topics`."
+            text = "`dead_gateways` is for the failover of the whole link; set it or `mirror_topics` to null."
             diagnostics.error("Invalid combination of attributes", text, ("dead_gateways",))
 
     def request(self, config: Object) -> v1.StartOperationRequest:
@@ -35,7 +35,10 @@ class FailoverAction(MirrorTopicAction):
 
     def caution(self, session: Session, preview: v1.Operation, config: Object) -> str:
         """Return the missing records, and which mirror topics are resources."""
-        return f"{preview.changes.lag_text} {super().caution(session, preview, config)}".strip()
+        drill = [said.text for said in preview.changes.consequences if said.code in ("DRILL", "DRILL_BECOMES_REAL")]
+        if config.get("drill"):  # Nothing is lost, and no resource should get the status of a real failover.
+            return " ".join(drill)
+        return " ".join(filter(None, [preview.changes.lag_text, *drill, super().caution(session, preview, config)]))
 
     def outcome(self, preview: v1.Operation, found: v1.Operation) -> str:  # noqa: ARG002
         """Return the engine's sentences about the missing records."""

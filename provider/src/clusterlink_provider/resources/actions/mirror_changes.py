@@ -98,12 +98,13 @@ class MirrorTopicAction:
         link, changes, names = config["link"], preview.changes, possible(preview)
         running = [result.name for result in changes.results if result.reason == UNFINISHED]
         refused = _failed(preview)
-        notes = "\n".join(preview.preview)
+        notes = "\n".join([*preview.preview, *self._left_out(preview)])
         if notes and not (names and self.noun in preview.title):
             diagnostics.warning(preview.title, notes)
             notes = ""
         if names:
-            final = "Terraform cannot undo this." if self.row.is_final and not self.row.verb.is_reverse else ""
+            is_final = self.row.is_final and not (self.row.verb.is_reverse or config.get("drill"))
+            final = "Terraform cannot undo this." if is_final else ""
             failback = cutover_texts.failback(changes, session.links.with_known_mode(link))
             texts = (
                 changes.source_text,
@@ -132,6 +133,10 @@ class MirrorTopicAction:
                 f"{_reasons(refused)}",
             )
 
+    def _left_out(self, preview: v1.Operation) -> Iterable[str]:
+        """Return the sentences about the records that a replay does not take."""
+        return preview.warnings if self.row.verb is Verb.REPLAY else ()
+
     def invoke(self, context: ActionContext[Session], config: Object) -> Iterator[str]:
         """Start the operation, and wait until the engine has finished."""
         self.validate(config, context.diagnostics)  # Terraform may have validated unknown values only.
@@ -159,7 +164,7 @@ class MirrorTopicAction:
         if sealed := [topic for topic in done if topic.sealed_partitions]:
             yield cutover_texts.seals(sealed)
         self._require_done(run, found)
-        yield f"{self._count(found)} {self.outcome(preview, found)}".strip()
+        yield " ".join(filter(None, [self._count(found), self.outcome(preview, found), *self._left_out(preview)]))
 
     def _require_done(self, run: ActionRun, found: v1.Operation) -> None:
         if found.state == v1.OPERATION_STATE_RUNNING:

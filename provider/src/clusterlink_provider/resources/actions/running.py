@@ -25,7 +25,7 @@ LINK: Final = required("Name of the link.", cty.STRING, validators.legal_name)
 
 def topics_attribute(description: str) -> Attribute:
     """Return an attribute for names of topics."""
-    return optional(description, cty.set_of(cty.STRING), validators.not_empty)
+    return optional(description, cty.set_of(cty.STRING), if_empty=validators.ALL_OR_NONE)
 
 
 def timeout_attribute(default: str, description: str, *, has_quiet_time: bool = False) -> Attribute:

@@ -27,9 +27,7 @@ _VALIDATORS: Final[Mapping[Field, tuple[Validator, ...]]] = {
     FIELDS["topic_prefix"]: (validators.legal_name,),
     FIELDS["mirror_start_offset"]: (validators.start_offset,),
     FIELDS["retention_ms"]: (retention.valid,),
-    FIELDS["config"]: (validators.no_null_values,),
     FIELDS["remote_cluster.bootstrap_servers"]: (validators.not_empty, validators.broker_addresses),
-    FIELDS["remote_cluster.cluster_id"]: (),
 }
 
 
@@ -65,6 +63,7 @@ def _attribute(field: Field) -> Attribute:
         default=default,
         keep_prior=is_reported,
         replace=not field.mutable,
+        if_empty=field.if_empty,
         validators=_VALIDATORS.get(field, _validators(field)),
     )
 
@@ -95,9 +94,7 @@ def _validators(field: Field) -> tuple[Validator, ...]:
         return (validators.one_of(*field.choices),)
     if field.minimum is not None:
         return (validators.at_least(field.minimum, " ms" if field.name.endswith("_ms") else ""),)
-    if field.kind is Kind.TEXT:
-        return (validators.not_blank,)
-    return (validators.not_empty,) if field.kind in (Kind.TEXTS, Kind.MAP, Kind.FILTERS) else ()
+    return (validators.not_blank,) if field.kind is Kind.TEXT and field.required else ()
 
 
 def _of_filter(part: Field) -> Attribute:
@@ -123,7 +120,6 @@ def _of_secret(field: Field) -> dict[str, Attribute]:
         type=cty.STRING,
         optional=True,
         sensitive=True,
-        validators=(validators.not_blank,),
     )
     return {
         name: stored,

@@ -72,8 +72,6 @@ def from_message(link: v1.Link, base: Object) -> Object:
     if link.topic_config_sync.include_is_default:
         # If the engine's default list were in the state, it would be sent back and never change again.
         state["topic_config_sync"]["include"] = None
-    if not link.config and base.get("config") == {}:
-        state["config"] = {}  # An empty map and null mean the same to the engine, so keep the form that the user chose.
     return {
         **base,
         **state,
@@ -129,12 +127,7 @@ def changed_fields(before: Object, after: Object) -> list[str]:
     if changed and _has_secret(new.get("sasl")):
         changed.add("sasl")
     mask = [f"remote_cluster.{field.name}" for field in REMOTE_CLUSTER if field.name in changed]
-    for name in CHANGEABLE:
-        values = before.get(name), after.get(name)
-        # An empty map and null mean the same to the engine.
-        if name != "paused" and values[0] != values[1] and values not in ((None, {}), ({}, None)):
-            mask.append(name)
-    return mask
+    return [*mask, *(name for name in CHANGEABLE if name != "paused" and before.get(name) != after.get(name))]
 
 
 def _is_update(before: Value, after: Value) -> bool:

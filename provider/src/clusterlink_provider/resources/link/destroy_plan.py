@@ -23,6 +23,9 @@ _IDLE_SECONDS: Final = 5.0
 # One of Terraform's ten slots must stay free for the calls for which the links wait.
 _MAX_WAITING: Final = 9
 
+# Statuses of records in a set for which nothing is left to do.
+_SETTLED: Final = ("SAVED", "SPARE", "GONE")
+
 
 def obstacles(topics: Sequence[v1.MirrorTopic], disposal: str) -> list[str]:
     """Return the mirror topics that must be gone before a link with this `on_destroy` can be deleted."""
@@ -110,6 +113,7 @@ def check(context: PlanContext[Session], session: Session, prior: Object) -> Non
     _check_obstacles(context, session, prior, disposal)
     if context.diagnostics.has_errors:
         return
+    _warn_of_sets(context, session, name)
     topics = session.mirror_topics_of(name)
     live = [topic for topic in topics if topic.state != v1.MIRROR_TOPIC_STATE_STOPPED]
     if context.is_destroying and disposal == "REFUSE":
@@ -150,6 +154,22 @@ def check(context: PlanContext[Session], session: Session, prior: Object) -> Non
         topic for topic in live if not topic.automatic and not (is_destroy and topic.is_managed_by_terraform)
     ]:
         _warn_of_others(context, name, len(others), disposal)
+
+
+def _warn_of_sets(context: PlanContext[Session], session: Session, link: str) -> None:
+    """Name the sets of a link whose records still wait, because no replay is possible without the link."""
+    status = try_read(session.status)
+    waiting = [
+        f"{each.id} of {each.mirror_topic} ({counted(each.records, 'record')})"
+        for each in (status.record_sets if status else ())
+        if each.link == link and any(part.status not in _SETTLED for part in each.parts)
+    ]
+    if waiting:
+        context.diagnostics.warning(
+            "Link has records that are set aside",
+            f"These sets of the link {link} stay until they expire, but cannot be replayed without it: {some_of(waiting)}. "
+            "`clusterlink status` shows what to do with them first.",
+        )
 
 
 def _warn_of_detach(

@@ -13,8 +13,9 @@ from clusterlink_provider.framework.provider import ApplyContext, PlanContext, S
 from clusterlink_provider.resources import drift, identities, operators, problems, saved_plans
 from clusterlink_provider.resources.durations import timeout
 from clusterlink_provider.resources.failover import fail_over_link
+from clusterlink_provider.resources.late_arrivals import when_arrived
 from clusterlink_provider.resources.link import convert, destroy_plan, plan, recovery_plan, security_rules, sync_rules
-from clusterlink_provider.resources.link.known_topics import remember_topics, unplanned_topics
+from clusterlink_provider.resources.link.known_topics import forget_topics, remember_topics, unplanned_topics
 from clusterlink_provider.resources.link.schema import SCHEMA
 from clusterlink_provider.resources.session import Session, require
 from clusterlink_provider.resources.texts import some_of
@@ -53,13 +54,15 @@ class LinkResource(identities.Importable):
             _require_same_link(context, state, link)
             context.state = convert.from_message(link, planning.fill_defaults(SCHEMA, state))
             drift.record(context, SCHEMA, state)
-            operators.store_moved(context, lambda: recovery_plan.has_moved_topics(session, link.name))
-            remember_topics(context.private, session.mirror_topics_of(link.name))
+            # Only drift needs it. Otherwise the apply of a mirror topic would make the state of its link outdated.
+            has_drift = bool(drift.paths(context.private))
+            operators.store_moved(context, lambda: has_drift and recovery_plan.has_moved_topics(session, link.name))
             problems.record(context, link.name, is_link=True)
 
     def plan(self, context: PlanContext[Session]) -> None:
         """Check the plan."""
         plan.plan(context)
+        remember_topics(context)
         if context.prior is not None:
             problems.check(context, SCHEMA, context.prior["name"])
 
@@ -68,10 +71,14 @@ class LinkResource(identities.Importable):
         session, planned = require(context), context.planned
         seconds = timeout(planned, "create")
         message = convert.to_message(planned, context.config)
-        replaced = context.private.pop(plan.REPLACES, "")
+        token, replaced = str(uuid.uuid4()), context.private.pop(plan.REPLACES, "")
         context.private.clear()  # Terraform passes on the private data of a replaced link.
         try:
-            link = session.client.create_link(message, token=str(uuid.uuid4()), seconds=seconds, replaces=replaced)
+            link = when_arrived(
+                session,
+                lambda left: session.client.create_link(message, token=token, seconds=left, replaces=replaced),
+                seconds,
+            )
         except EngineError as error:
             if not error.changed_nothing:
                 # If the engine does not respond now, keep the link in the state. The next refresh
@@ -88,6 +95,7 @@ class LinkResource(identities.Importable):
     def update(self, context: ApplyContext[Session]) -> None:
         """Update the changed fields. After an error, read the state from the engine."""
         session, planned, prior = require(context), context.planned, context.prior or {}
+        forget_topics(context.private)
         seconds = timeout(planned, "update")
         message = convert.to_message(planned, context.config)
         mask = convert.changed_fields(prior, planned)
@@ -97,7 +105,7 @@ class LinkResource(identities.Importable):
             saved_plans.refuse_if(context, [*saved_plans.differing(context, present, ["link_id"]), *changes])
         try:
             if mask:
-                session.client.update_link(message, mask, seconds=seconds)
+                when_arrived(session, lambda left: session.client.update_link(message, mask, seconds=left), seconds)
             if prior.get("paused") != planned["paused"]:
                 session.client.set_link_paused(message.name, planned["paused"], seconds=seconds)
         except EngineError:
@@ -115,6 +123,9 @@ class LinkResource(identities.Importable):
         context.state = convert.from_message(link, planned)
         drift.hide_later_changes(context, SCHEMA)
         drift.clear(context.private)
+        problems.forget(context.private)
+        if not drift.paths(context.private):
+            operators.forget_moved(context.private)
         session.links.record_apply(link.name)
 
     def delete(self, context: ApplyContext[Session]) -> None:

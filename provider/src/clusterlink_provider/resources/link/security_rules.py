@@ -67,7 +67,7 @@ def _check_protocol(protocol: str, remote: Object, diagnostics: Diagnostics) -> 
             diagnostics.error(
                 f"Unexpected {name}",
                 f"The security protocol {protocol} does not use `{name}`. Set `security_protocol` in `remote_cluster` to "
-                f"{any_of(field.used_with)}, or remove `{name}`.",
+                f"{any_of(field.used_with)}, or set `{name}` to null.",
                 ("remote_cluster", name),
             )
 
@@ -84,10 +84,10 @@ def _check_login(mechanism: str, sasl: Object, diagnostics: Diagnostics) -> None
             if field.name in usable or not is_known(sasl.get(name)):
                 continue
             text = (
-                f"A role replaces the access key. Remove `{name}` or `aws_role_arn` from `remote_cluster.sasl`."
+                f"A role replaces the access key. Set `{name}` or `aws_role_arn` in `remote_cluster.sasl` to null."
                 if field.fits(mechanism)
-                else f"The mechanism {mechanism} does not use `{name}`. Remove it from `remote_cluster.sasl`, or use another "
-                "mechanism."
+                else f"The mechanism {mechanism} does not use `{name}`. Set it to null in `remote_cluster.sasl`, or use "
+                "another mechanism."
             )
             diagnostics.error(f"Unexpected {name}", text, (*_SASL, name))
 
@@ -154,7 +154,7 @@ def _check_secret(field: Field, group: Object, at: tuple[str, ...], diagnostics:
     elif is_known(value) and is_known(version):
         diagnostics.error(
             f"Unexpected {number}",
-            f"`{number}` in `{where}` can only be used with `{only}`. Remove it, or set `{only}` instead of `{name}`.",
+            f"`{number}` in `{where}` can only be used with `{only}`. Set it to null, or set `{only}` instead of `{name}`.",
             (*at, number),
         )
 

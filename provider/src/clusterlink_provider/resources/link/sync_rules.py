@@ -33,7 +33,7 @@ def validate(config: Object, diagnostics: Diagnostics) -> None:
             diagnostics.error(
                 "ACL sync with a topic prefix",
                 "ACLs cannot be copied to a link with a topic prefix, because mirror topics have other names than the topics "
-                "in the ACLs. Remove acl_sync or topic_prefix.",
+                "in the ACLs. Set acl_sync or topic_prefix to null.",
                 ("acl_sync", "enable"),
             )
 
@@ -62,8 +62,8 @@ def _validate_prefixes(config: Object, diagnostics: Diagnostics) -> None:
     if is_bidirectional and is_known(prefix):
         diagnostics.error(
             "Topic prefix on a bidirectional link",
-            "A mirror topic of a BIDIRECTIONAL link can become the source, so both topics need the same name. Remove "
-            "topic_prefix.",
+            "A mirror topic of a BIDIRECTIONAL link can become the source, so both topics need the same name. Set "
+            "topic_prefix to null.",
             ("topic_prefix",),
         )
     if not isinstance(groups, dict) or groups.get("group_prefix") is not True:
@@ -71,14 +71,14 @@ def _validate_prefixes(config: Object, diagnostics: Diagnostics) -> None:
     if is_bidirectional:
         diagnostics.error(
             "Group prefix on a bidirectional link",
-            "Topics and groups of a BIDIRECTIONAL link have the same names on both clusters. Remove group_prefix.",
+            "Topics and groups of a BIDIRECTIONAL link have the same names on both clusters. Set group_prefix to false.",
             ("consumer_offset_sync", "group_prefix"),
         )
     elif prefix is None:
         diagnostics.error(
             "Group prefix without topic prefix",
-            "Consumer groups get the prefix of the topics, but the link has no topic_prefix. Set topic_prefix, or remove "
-            "group_prefix.",
+            "Consumer groups get the prefix of the topics, but the link has no topic_prefix. Set topic_prefix, or set "
+            "group_prefix to false.",
             ("consumer_offset_sync", "group_prefix"),
         )
 

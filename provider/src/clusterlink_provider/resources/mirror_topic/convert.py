@@ -74,7 +74,7 @@ def from_message(topic: v1.MirrorTopic, base: Object) -> Object:
     # topic is not a mirror.
     is_followed = found == FORWARD and status(topic) not in FINAL
     own_factor = None if is_followed or not is_known(base.get("replication_factor")) else base["replication_factor"]
-    config = dict(topic.config) or ({} if base.get("config") == {} else None)
+    config = dict(topic.config) or None
     if status(topic) in FINAL:
         # The engine no longer follows the settings of a normal topic.
         config = base.get("config", config)

@@ -85,6 +85,6 @@ def _warn_of_failback(context: PlanContext[Session], session: Session, planned: 
         context.diagnostics.warning(
             "Mirror topic allows no failback",
             f'The link {link.name} is BIDIRECTIONAL, but "{name}" cannot be reversed or restored, because its source has '
-            f'the name "{source}". Remove `name` if you need a failback.',
+            f'the name "{source}". Set `name` to null if you need a failback.',
             ("name",),
         )

@@ -14,7 +14,7 @@ from clusterlink_provider.framework.cty import UNKNOWN, Unknown
 from clusterlink_provider.framework.diagnostics import DiagnosticError, sentence
 from clusterlink_provider.framework.planning import Object, is_known
 from clusterlink_provider.framework.provider import PlanContext
-from clusterlink_provider.resources import operators, problems
+from clusterlink_provider.resources import late_arrivals, operators, problems
 from clusterlink_provider.resources.mirror_topic import (
     convert,
     destroy_plan,
@@ -192,7 +192,7 @@ def first_status_refusal(wanted: str) -> tuple[str, str] | None:
     if wanted == FAILED:
         return (
             "Mirror topic does not exist",
-            'status = "FAILED" accepts the failure of an existing mirror topic. Remove it to create a new one.',
+            'status = "FAILED" accepts the failure of an existing mirror topic. Set it to null to create a new one.',
         )
     return None
 
@@ -238,7 +238,7 @@ def _plan_accepted_failure(context: PlanContext[Session], planned: Object, prior
         return
     context.diagnostics.warning(
         "Mirror topic has not failed",
-        f'{prior["id"]} is {found}, so status = "FAILED" has no effect. Remove it from the configuration.',
+        f'{prior["id"]} is {found}, so status = "FAILED" has no effect. Set it to null.',
         ("status",),
     )
     planned["status"] = found
@@ -281,8 +281,8 @@ def _plan_stop(context: PlanContext[Session], prior: Object, planned: Object) ->
     if wanted == "FAILED_OVER" and operators.are_in_charge(context.session):
         context.diagnostics.error(
             "Operators own the failover",
-            f'The provider has {operators.SETTING}, so status = "FAILED_OVER" does not fail over {prior["id"]}. Remove '
-            "`status`. "
+            f'The provider has {operators.SETTING}, so status = "FAILED_OVER" does not fail over {prior["id"]}. Set '
+            "`status` to null. "
             f"To fail over, run `clusterlink failover {prior['link']}`, or the action clusterlink_failover.",
             ("status",),
         )
@@ -368,13 +368,20 @@ def _report_create_error(context: PlanContext[Session], session: Session, planne
             ("source_topic",),
         )
         return
-    if error.reason == source_wait.SOURCE_TOPIC_NOT_FOUND:
+    if error.reason == late_arrivals.SOURCE_TOPIC_NOT_FOUND:
         is_remote = planned.get("initial_direction") != REVERSED
         hint = source_wait.suggestion(session, planned["link"], planned["source_topic"]) if is_remote else ""
         context.diagnostics.warning(
             "Source topic does not exist yet",
             f"{sentence(error.message)}{hint} If this run creates the topic, apply waits for it, for up to "
-            f"{source_wait.WAIT_SECONDS:g} s.",
+            f"{late_arrivals.TOPIC.seconds:g} s.",
+            ("source_topic",),
+        )
+        return
+    if (late := late_arrivals.awaited(error)) is not None:
+        context.diagnostics.warning(
+            "Mirror topic cannot be created yet",
+            f"{sentence(error.message)} If this run creates the {late.noun}, apply waits for it, for up to {late.seconds:g} s.",
             ("source_topic",),
         )
         return

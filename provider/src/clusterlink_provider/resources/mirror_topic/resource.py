@@ -121,6 +121,7 @@ class MirrorTopicResource(identities.Importable):
             context.state = convert.from_message(topic, planned)
         _refuse_failed(session, topic, planned)
         last_applied.store_status(context.private, planned)
+        operators.store_moved(context, lambda: convert.has_moved(topic))
 
     def update(self, context: ApplyContext[Session]) -> None:
         """Apply the changes. A failed mirror topic is repaired, rebuilt, or left unchanged with an error."""
@@ -132,6 +133,8 @@ class MirrorTopicResource(identities.Importable):
             raise vanished.refusal(prior)
         self._update(context)
         drift.hide_later_changes(context, SCHEMA)
+        problems.forget(context.private)
+        operators.store_moved(context, lambda: _has_moved(require(context), prior))
         # The planned status may be that of an operator.
         last_applied.store_status(context.private, {"status": context.config.get("status") or "ACTIVE"})
 
@@ -314,3 +317,8 @@ def _refuse_failed(session: Session, topic: v1.MirrorTopic, planned: Object) -> 
         f"Apply changed nothing, and the mirrored records are kept. {failure.advice(session, topic.problem, planned)}",
         ("status",),
     )
+
+
+def _has_moved(session: Session, state: Object) -> bool:
+    topic = try_read(lambda: session.client.get_mirror_topic(state["name"], state["link"]))
+    return topic is not None and convert.has_moved(topic)

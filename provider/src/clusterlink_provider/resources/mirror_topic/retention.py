@@ -12,7 +12,9 @@ from clusterlink_provider.resources import drift
 def valid(value: Value, path: Path, diagnostics: Diagnostics) -> None:
     """Check the attribute `retention_ms`."""
     if not isinstance(value, int) or not (value == -1 or 0 < value < 2**63):
-        text = f"Expected a positive whole number, or -1 for no limit, got {value}. Omit it to follow the source."
+        text = (
+            f"Expected a positive whole number, or -1 for no limit, got {value}. To follow the source, set it to null."
+        )
         diagnostics.error("Invalid retention", text, path)
 
 

@@ -38,6 +38,7 @@ SCHEMA = Schema(
             computed=True,
             replace=True,
             keep_prior=True,
+            if_empty="Other resources would get this empty name instead of the real one.",
             validators=(validators.legal_name,),
         ),
         "initial_direction": Attribute(
@@ -85,7 +86,6 @@ SCHEMA = Schema(
             "Settings of the mirror topic that the link does not copy from the source, with string values. "
             "Default: none. A change is made in place, and a setting that is removed returns to its default.",
             cty.map_of(cty.STRING),
-            validators.no_null_values,
             default=None,
         ),
         "retention_ms": optional(

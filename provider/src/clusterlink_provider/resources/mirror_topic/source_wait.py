@@ -1,8 +1,4 @@
-"""The creation of a mirror topic whose source topic may not exist yet.
-
-The same run can create the source topic, with another provider or by a script. Terraform only keeps
-the order if the configuration refers from one resource to the other, so apply waits for the topic.
-"""
+"""The creation of a mirror topic, which waits for its source topic and for an adoption."""
 
 import time
 import uuid
@@ -12,16 +8,9 @@ from clusterlink_proto import v1
 from clusterlink_proto.suggestions import similar
 from clusterlink_provider.engine_errors import EngineError, try_read
 from clusterlink_provider.framework.diagnostics import DiagnosticError, sentence
+from clusterlink_provider.resources.late_arrivals import SOURCE_TOPIC_NOT_FOUND, when_arrived
 from clusterlink_provider.resources.session import Session
 
-# The engine's error code for a source topic that does not exist, or that the link may not describe.
-SOURCE_TOPIC_NOT_FOUND: Final = "SOURCE_TOPIC_NOT_FOUND"
-
-# Terraform works on ten resources at a time, and a waiting one takes the place of the resource that
-# would create the topic. So after one topic has not appeared, the others get less time. That also
-# makes a run short whose source topics are all missing.
-WAIT_SECONDS: Final = 30.0
-_LATER_WAIT_SECONDS: Final = 3.0
 _LOOK_SECONDS: Final = 1.0
 _RESPONSE_SECONDS: Final = 15.0
 
@@ -57,36 +46,31 @@ def create(session: Session, wanted: v1.MirrorTopic, seconds: float, *, adopt: b
         EngineError: The engine refused the mirror topic for another reason, or did not respond.
     """
     token = str(uuid.uuid4())
-    started = time.monotonic()
-    timeout = min(_LATER_WAIT_SECONDS if session.source_was_missing else WAIT_SECONDS, seconds)
-    while True:
-        left = started + seconds - time.monotonic()
-        try:
-            topic = session.client.create_mirror_topic(
-                wanted, token=token, seconds=max(left, _LOOK_SECONDS), adopt=adopt
-            )
-            # The engine responds after some seconds of a comparison. The same request waits again, or gets the refusal.
-            if (
-                not is_compared(topic)
-                or started + seconds - time.monotonic() < _RESPONSE_SECONDS
-                or session.client.wait(_LOOK_SECONDS)
-            ):
-                return topic
-        except EngineError as error:
-            if error.reason != SOURCE_TOPIC_NOT_FOUND:
-                raise
-            left = started + timeout - time.monotonic()
-            if left <= 0:
-                session.source_was_missing = True
-                raise _missing(error, f"Apply waited {timeout:g} s for it.") from error
-            if session.client.wait(min(left, _LOOK_SECONDS)):
-                raise _missing(error, "Apply was interrupted while it waited for the topic.") from error
+    deadline = time.monotonic() + seconds
+
+    def call(left: float) -> v1.MirrorTopic:
+        return session.client.create_mirror_topic(wanted, token=token, seconds=left, adopt=adopt)
+
+    try:
+        topic = when_arrived(session, call, seconds)
+    except EngineError as error:
+        if error.reason == SOURCE_TOPIC_NOT_FOUND:
+            raise _missing(error) from error
+        raise
+    # The engine responds after some seconds of a comparison. The same request waits again, or gets the refusal.
+    while (
+        is_compared(topic)
+        and deadline - time.monotonic() >= _RESPONSE_SECONDS
+        and not session.client.wait(_LOOK_SECONDS)
+    ):
+        topic = call(deadline - time.monotonic())
+    return topic
 
 
-def _missing(error: EngineError, end: str) -> DiagnosticError:
+def _missing(error: EngineError) -> DiagnosticError:
     return DiagnosticError.of(
         "Source topic does not exist",
-        f"{sentence(error.message)} {end} If a resource of this configuration creates the topic, refer to that resource in "
+        f"{sentence(error.message)} If a resource of this configuration creates the topic, refer to that resource in "
         "`source_topic` or `depends_on`, so that Terraform creates the topic first.",
         ("source_topic",),
     )

@@ -90,7 +90,7 @@ def _check_time_limit(context: PlanContext[Session], planned: Object) -> None:
         context.diagnostics.warning(
             "Apply will end before the promote",
             f"The source has to be quiet for {quiet:g} s, but apply waits only {seconds:g} s. Raise timeouts.update, "
-            "or remove it.",
+            "or set it to null.",
             ("timeouts",),
         )
 

@@ -90,7 +90,7 @@ def stop(context: ApplyContext[Session], session: Session, topic: v1.MirrorTopic
 def permanent_stop(prior: Object, found: str, wanted: str) -> str:
     """Return why a stopped mirror topic cannot get another status, and what to write."""
     removal = ", or remove the resource (the topic is kept)" if prior["on_destroy"] == "KEEP_TOPIC" else ""
-    undo = f"After a drill, run `clusterlink failover {prior['link']} --undo`. " if found == "FAILED_OVER" else ""
+    undo = f"To end a drill, run `clusterlink failover {prior['link']} --undo`. " if found == "FAILED_OVER" else ""
     return (
         f'{prior["id"]} is {found}. It is a normal topic now and cannot become {wanted}. Set status = "{found}"{removal}. '
         f"To return to the remote cluster after a failover, run `clusterlink failback {prior['link']}`. {undo}"

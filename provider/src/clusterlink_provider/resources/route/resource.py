@@ -32,7 +32,7 @@ class RouteResource(identities.Importable):
             if config["acknowledge"] in (None, "ASYNC") and planning.is_known(config[name]) and config[name]:
                 diagnostics.error(
                     f"Invalid {name}",
-                    f'`{name}` is only for a synchronous route. Remove it, or set acknowledge = "SYNC".',
+                    f'`{name}` is only for a synchronous route. Set it to null, or set acknowledge = "SYNC".',
                     (name,),
                 )
 

@@ -56,9 +56,9 @@ SCHEMA: Final = Schema(
             "Names of the mirror topics that move together. Default: all mirror topics of the link. A change is "
             "made in place.",
             cty.set_of(cty.STRING),
-            validators.not_empty,
             validators.legal_names,
             default=None,
+            if_empty=validators.ALL_OR_NONE,
         ),
         "max_pause": optional(
             f"{switchover.MAX_PAUSE} Default `5s`. A change is made in place.",
@@ -94,6 +94,7 @@ SCHEMA: Final = Schema(
             computed=True,
             keep_prior=True,
             validators=(switchover.valid_side,),
+            if_empty="An empty value would hide the cluster that the clients use.",
         ),
         "accept_risks": optional(
             f"{switchover.ACCEPT_RISKS} A change only updates Terraform's state.", cty.BOOL, default=False

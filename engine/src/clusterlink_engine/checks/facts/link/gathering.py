@@ -19,6 +19,7 @@ from clusterlink_engine.checks.facts.link.observed import (
     Clock,
     Identity,
     LinkFact,
+    SetAsideReaders,
     Unchecked,
     Writing,
 )
@@ -32,7 +33,10 @@ from clusterlink_engine.model.setting_limits import MAX_BYTES
 from clusterlink_engine.model.states import WriteGuardMethod
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.security.validity import Expiry
+from clusterlink_engine.set_aside.readers import unwanted_readers
 from clusterlink_engine.wire.cluster import Cluster
+
+_READERS = Requirement("readers of the set-aside topic", Side.LOCAL, Feature.SET_ASIDE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,9 +94,10 @@ async def gather(
         mirrors = subjects[Side.LOCAL, Scope.MIRROR_TOPICS].names
         permissions = list(_with_settings(needed(link, has_route=routed is not None), engine))
         settings = [_setting(name, local, remote, sources) for name in observed.BROKER_SETTINGS]
+        readers = local.observe(_READERS, partial(_set_aside_readers, engine.set_aside_topic, mirrors))
         of_remote, of_local = await asyncio.gather(
             asyncio.gather(*_probes(remote, link, permissions, subjects)),
-            asyncio.gather(*_probes(local, link, permissions, subjects), *settings),
+            asyncio.gather(*_probes(local, link, permissions, subjects), readers, *settings),
         )
         identity = await _identity(link, local, remote, engine.state_topic)
         # Last, because it can take many requests, and other probes must not run out of time for that.
@@ -128,6 +133,10 @@ def _probes(
         if side is Side.LOCAL:
             probe = partial(default_access, uses_iam=probed.grantee.uses_iam)
             yield probed.observe(Requirement("effect of ACLs", side, Feature.ACLS), probe)
+
+
+async def _set_aside_readers(topic: str, mirrors: Collection[str], cluster: Cluster, need: Requirement) -> LinkFact:
+    return SetAsideReaders(need, await unwanted_readers(cluster, topic, mirrors))
 
 
 async def _clock(cluster: Cluster, need: Requirement) -> LinkFact:

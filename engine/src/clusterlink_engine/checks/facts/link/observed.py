@@ -151,8 +151,15 @@ class Secrets(NamedTuple):
     can_encrypt: bool
 
 
+class SetAsideReaders(NamedTuple):
+    """Warning about users who could read more in the set-aside topic than in the mirror topics. It may be empty."""
+
+    need: Requirement
+    text: str
+
+
 _Connection = Bootstrap | Version | Brokers | Identity | Certificates
-_Access = ResourceAccess | ClusterPermission | Authorizer | DefaultAccess
+_Access = ResourceAccess | ClusterPermission | Authorizer | DefaultAccess | SetAsideReaders
 LinkFact = (
     Unchecked | _Connection | _Access | Clock | BrokerSetting | RefusedSettings | AllowedSettings | Writing | Secrets
 )

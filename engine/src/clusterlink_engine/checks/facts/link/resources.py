@@ -8,10 +8,10 @@ from clusterlink_engine.admin.consumer_groups import list_groups
 from clusterlink_engine.admin.group_offsets import fetch_offsets
 from clusterlink_engine.base.errors import KafkaError, Side
 from clusterlink_engine.checks.grants import ENGINE_PREFIX
-from clusterlink_engine.checks.permissions import Scope
+from clusterlink_engine.checks.permissions import Feature, Scope
 from clusterlink_engine.model.filters import Filter, named, select
 from clusterlink_engine.model.links import Link
-from clusterlink_engine.model.names import is_internal, is_topic_name
+from clusterlink_engine.model.names import NOTES_PREFIX, is_internal, is_topic_name
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_proto.link.filters import ANY
 
@@ -47,6 +47,7 @@ class Routed:
 
 @dataclass
 class _Found:
+    names: Collection[str] = ()  # All topics that the link may describe.
     topics: set[str] = field(default_factory=set)
     groups: set[str] = field(default_factory=set)
     # Groups with offsets on each source topic.
@@ -96,7 +97,23 @@ async def subjects_of(
         (Side.REMOTE, Scope.KEPT_GROUPS): ResourceNames.of(
             found.readers_of({*topics, *found.topics}), "no visible consumer group has offsets for these topics"
         ),
+        **_of_two_sites(link, sources, found),
         **(_of_clients(routed, found) if routed else {}),
+    }
+
+
+def _of_two_sites(link: Link, sources: Collection[str], found: _Found) -> Subjects:
+    prefixes = {entry.remote_prefix for entry in link.consumer_offset_sync.group_filters if entry.remote_prefix}
+    # The link may not see the other site's mirrors. Both sites usually have the same topics, so these names stand in.
+    mirrors = {name: prefix for prefix in prefixes for name in found.names if name.startswith(prefix)}
+    mirrors = mirrors or {prefix + name: prefix for prefix in prefixes for name in sources}
+    mirrors = {name: prefix for name, prefix in mirrors.items() if is_topic_name(name)}
+    originals = {name.removeprefix(prefix) for name, prefix in mirrors.items()} - {""}
+    nothing = "no topic of this site is known to be mirrored by the other one"
+    return {
+        (Side.LOCAL, Scope.ORIGINALS): ResourceNames.of(originals, nothing),
+        (Side.REMOTE, Scope.REMOTE_MIRRORS): ResourceNames.of(mirrors, nothing),
+        **{(side, Scope.NOTES): ResourceNames((f"{NOTES_PREFIX}check",)) for side in Side},
     }
 
 
@@ -119,10 +136,10 @@ async def _look(link: Link, remote: Cluster | None) -> _Found:
         return _Found(error="the source cluster is unreachable")
     found = _Found()
     try:
+        if link.auto_create_mirror_topics.enable or Feature.TWO_SITES.is_used_by(link):
+            found.names = await remote.topic_names()
         if link.auto_create_mirror_topics.enable:
-            filters = link.auto_create_mirror_topics.filters
-            names = await remote.topic_names()
-            selected = await asyncio.to_thread(select, filters, names)
+            selected = await asyncio.to_thread(select, link.auto_create_mirror_topics.filters, found.names)
             found.topics = {name for name in selected if not is_internal(name)}
         for node in (await remote.metadata([])).brokers:
             groups = await list_groups(remote, node)

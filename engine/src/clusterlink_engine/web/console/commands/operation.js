@@ -47,7 +47,7 @@ export function openOperation({ request, describe, started, saving, ...dialog },
         ...shown,
         body: [shown.body, downloaded(saving.role, saved, isComplete)],
         step: may(saving.role, "admin") && { label: "Download the records", run: (stop) => save(losing, stop) },
-        confirm: saved && !isComplete ? "" : shown.confirm,
+        confirm: (saved || preview.confirmation.cannot_set_aside) && !isComplete ? "" : shown.confirm,
       };
     },
     run: async (values, { report, signal }) => {

@@ -28,6 +28,7 @@ export function downloadSet({ id, mirror_topic: name, records }) {
         position = next;
       }
       saveFile(name, parts);
+      await call("MirrorTopicService/MarkRecordSetSaved", { id, records });
       return "The records are downloaded. Check that your browser has saved them.";
     },
   });
@@ -38,7 +39,7 @@ export function dropSet({ id, link, mirror_topic: name, records }, done) {
   openDialog({
     title: `Drop the records of ${name}`,
     preview: async () => ({
-      body: h("p", null, `This gives up ${counted(records, "record")}, which may have no other copy.`),
+      body: h("p", null, `This deletes ${counted(records, "record")}, which may have no other copy.`),
       confirm: "Drop them for good",
       isDangerous: true,
     }),

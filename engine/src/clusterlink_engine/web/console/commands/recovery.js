@@ -10,11 +10,12 @@ export function failOver(link, done) {
   const { fields } = OPERATIONS.LINK_FAILOVER;
   const request = (values) => ({ failover: { link, ...requestFields(fields, values) } });
   const describe = ({ preview, changes, plan }) => {
+    const isDrill = changes.consequences.some(({ code }) => code === "DRILL");
     const topics = changes.results.length > 0 && describeChange(CHANGES.FAILOVER, changes);
     return {
       body: [sentences(preview.length || topics ? preview : [plan.text]), topics.body],
-      confirm: preview.length ? "Fail over" : topics.confirm,
-      isDangerous: true,
+      confirm: isDrill ? "Start the drill" : preview.length ? "Fail over" : topics.confirm,
+      isDangerous: !isDrill,
     };
   };
   const started = ({ changes }) =>

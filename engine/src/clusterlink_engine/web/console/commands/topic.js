@@ -63,7 +63,6 @@ export function configureTopic(topic, done) {
 export function rebuildTopic(topic, done) {
   const target = { name: topic.name, link: topic.link };
   let accepted = {};
-  let isLost = false;
   openDialog({
     title: `Rebuild ${topic.name}`,
     fields: OPERATIONS.REBUILD.fields,
@@ -72,7 +71,6 @@ export function rebuildTopic(topic, done) {
       const planned = await call(`${SERVICE}/RebuildMirrorTopic`, request, signal);
       if (planned.note) return { body: h("p", null, noteOf(planned)) };
       accepted = planned.idle_log_ends;
-      isLost = planned.consequences.some(({ code }) => code === "LAST_COPIES_LOST");
       const found = await call(`${SERVICE}/GetMirrorTopic`, target, signal);
       const offsets = found.partitions.reduce(
         (sum, { log_end_offset: end, log_start_offset: start }) => sum + (end > start && start >= 0 ? end - start : 0),
@@ -89,7 +87,7 @@ export function rebuildTopic(topic, done) {
       };
     },
     run: async (values) => {
-      const request = { ...target, ...values, accepted_log_ends: accepted, must_set_aside: !isLost };
+      const request = { ...target, ...values, accepted_log_ends: accepted, must_set_aside: !values.discard };
       const found = await call(`${SERVICE}/RebuildMirrorTopic`, request);
       done();
       return noteOf(found) || `${topic.name} is being rebuilt.`;

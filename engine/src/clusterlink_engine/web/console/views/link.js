@@ -17,7 +17,7 @@ import { open } from "../router.js";
 import { Selection } from "../table.js";
 import { tabs } from "../tabs.js";
 import { copyProgress } from "./copy.js";
-import { nextSteps } from "./failover.js";
+import { nextSteps, screensOf } from "./failover.js";
 import { consumerGroups, groupsFeed } from "./groups.js";
 import { charts, historyFeed } from "./history.js";
 import { operationSection } from "./operations.js";
@@ -48,9 +48,9 @@ export const link = {
     const routes = status.value?.routes.filter((entry) => entry.link === name);
     return [
       about(summary, problems, context),
+      status.value && screensOf(status.value, name).map((screen) => nextSteps(screen, context)),
       operationSection(context, name),
       recordSetSection(context, name),
-      nextSteps(summary, context),
       readiness(summary, context),
       problemCards(problems, context, 1),
       summary?.copy_progress && section("Copy in progress", copyProgress(summary)),
@@ -116,6 +116,8 @@ function about(summary, problems, { feeds, role, refresh }) {
           button("Fail over all\u00a0…", failOverAll, "FAILOVER"),
         isAllowed("PROMOTE") &&
           button("Promote all\u00a0…", () => change("PROMOTE", { link: found.name, all: true }, refresh)),
+        isAllowed("UNDO_FAILOVER") &&
+          button("Undo the failover\u00a0…", () => restore({ link: found.name }, role, refresh, "UNDO_FAILOVER")),
         isAllowed("RESTORE") &&
           button("Restore all\u00a0…", () => restore({ link: found.name }, role, refresh), "RESTORE"),
       ],

@@ -8,7 +8,7 @@ import { icon, missing, section, to } from "../parts.js";
 import { open } from "../router.js";
 import { copyProgress } from "./copy.js";
 import { eventsFeed, recentEvents } from "./events.js";
-import { nextSteps } from "./failover.js";
+import { nextSteps, screensOf } from "./failover.js";
 import { charts, historyFeed } from "./history.js";
 import { operationSection } from "./operations.js";
 import { recordSetSection } from "./record_sets.js";
@@ -27,11 +27,12 @@ export const overview = {
     const { status, feeds, changed, query, role } = context;
     if (!status.value) return status.error ? null : missing(status);
     const { links, problems, routes } = status.value;
-    const failedOver = links.filter(({ recovery }) => recovery);
-    const verdict = problems.length ? problemList(context) : healthy(status.value);
-    const steps = failedOver.map((link) => nextSteps(link, context));
-    // A link that still waits for a decision is more urgent than one that was failed over.
-    const isSettled = problems.every(({ link }) => failedOver.some(({ name, lag }) => name === link && !lag));
+    const screens = screensOf(status.value);
+    const verdict = problems.length ? problemList(context) : !screens.length && healthy(status.value);
+    const steps = screens.map((screen) => nextSteps(screen, context));
+    // A link that still waits for a decision is more urgent than one that has its next step.
+    const hasScreen = (name) => screens.some(({ link }) => link === name);
+    const isSettled = problems.every(({ link, code }) => hasScreen(link) && code !== "SOURCE_DOWN");
     return [
       isSettled && steps,
       verdict,
@@ -70,6 +71,7 @@ function healthy({ links, routes }) {
       h("p", { class: "title", role: "status" }, unready.length ? "Not ready for a failover" : "No problems"),
       h("p", null, `${counted(links.length, "link")}${andRoutes}. Mirror topics: ${byState(counts)}.`),
       idle.map(({ name, idle_reason: reason }) => h("p", null, `The link ${name} protects nothing: ${reason}.`)),
+      links.flatMap(({ name, without_effect: texts }) => texts.map((text) => h("p", null, `${name}: ${text}`))),
       unready.map(({ name, not_ready_reason: reason }) => h("p", null, to(["links", name], name), `: ${reason}`)),
     ),
     lag.as_of &&

@@ -25,9 +25,9 @@ export function recordSetSection({ status, role, refresh, query }, link = undefi
   if (!rows.length) return null;
   const button = (label, onclick) => h("button", { type: "button", onclick }, `${label}\u00a0…`);
   const commands = (one) => [
-    one.has_lost_records && [button("Replay", () => replay(one, refresh)), " "],
+    isReplayable(one) && [button("Replay", () => replay(one, refresh)), " "],
     may(role, "admin") &&
-      [button("Download", () => downloadSet(one)), " ", button("Drop", () => dropSet(one, refresh))],
+      [one.records > 0 && button("Download", () => downloadSet(one)), " ", button("Drop", () => dropSet(one, refresh))],
   ];
   const columns = [
     { title: "Mirror topic", cell: (one) => one.mirror_topic },
@@ -36,14 +36,23 @@ export function recordSetSection({ status, role, refresh, query }, link = undefi
     { title: "Cause", cell: (one) => `${CAUSES[one.cause] ?? one.cause}${one.is_complete ? "" : " (incomplete)"}` },
     { title: "Records", numeric: true, cell: (one) => number(one.records) },
     { title: "Size", numeric: true, cell: (one) => byteSize(one.bytes) },
+    { title: "Status", cell: (one) => one.parts.map(describePart) },
     { title: "Last day", cell: (one) => (one.expires_at ? h("time", null, one.expires_at.slice(0, 10)) : "none") },
     may(role, "operator") && { title: "Commands", cell: commands },
   ].filter(Boolean);
   const more = status.value.record_set_count - all.length;
   return section(
     "Set aside",
-    h("p", null, "These records had to give up their offsets, and may have no other copy."),
+    h("p", null, "These records were taken out of their topics, and may have no other copy."),
     table({ id: "sets", label: "sets", rows, columns, key: (one) => one.id, text: (one) => one.mirror_topic, query }),
     more > 0 && [h("p", null, `There are ${counted(more, "more set")}:`), commandLine("clusterlink set-aside list")],
   );
+}
+
+function isReplayable({ has_lost_records: isLost, replay_obstacle: obstacle }) {
+  return isLost && !obstacle;
+}
+
+function describePart({ status, records, reason }) {
+  return h("p", null, `${number(records)} ${status.toLowerCase()}${reason ? `: ${reason}` : ""}`);
 }

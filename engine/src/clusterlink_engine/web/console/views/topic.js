@@ -11,7 +11,7 @@ import { buttonClass, caution, facts, managedBy, missing, prose, section, state,
 import { open } from "../router.js";
 import { table } from "../table.js";
 import { eventsFeed, recentEvents } from "./events.js";
-import { nextSteps } from "./failover.js";
+import { nextSteps, screensOf } from "./failover.js";
 import { consumerGroups, groupsFeed } from "./groups.js";
 import { charts, historyFeed } from "./history.js";
 import { problemCards } from "./problems.js";
@@ -35,12 +35,13 @@ export const topic = {
     if (!found) return missing(feeds.topic);
     const link = status.value?.links.find(({ name }) => name === found.link);
     const ofLink = status.value?.problems.filter(({ kind, name }) => kind === "link" && name === found.link) ?? [];
+    const screens = link && found.missing_at_failover ? screensOf(status.value, link.name) : [];
     const isOutage = found.problem?.code === "SOURCE_UNREADABLE" && ofLink.some(({ code }) => code === "SOURCE_DOWN");
     return [
       about(found),
       problemCards([!isOutage && found.problem, ...ofLink].filter(Boolean), context),
       commands(found, context),
-      found.missing_at_failover && nextSteps(link, context),
+      screens.map((screen) => nextSteps(screen, context)),
       partitions(found, link, query),
       charts(feeds.history, query, changed),
       consumerGroups(feeds.groups, query, found.link),

@@ -2392,6 +2392,7 @@ class StopOptions(google.protobuf.message.Message):
     BLOCK_PRODUCERS_FIELD_NUMBER: builtins.int
     IGNORE_GROUPS_FIELD_NUMBER: builtins.int
     SKIP_OFFSETS_FIELD_NUMBER: builtins.int
+    DRILL_FIELD_NUMBER: builtins.int
     quiet_for_ms: builtins.int
     """Time in milliseconds for which nothing may be written to the source topic, counted from the
     request on. At most one day.
@@ -2405,8 +2406,12 @@ class StopOptions(google.protobuf.message.Message):
     again when they move.
     """
     skip_offsets: builtins.int
-    """Only for a failover, which has no other option. If it is above 0, each partition goes on this many offsets after the last
-    one that its source is known to have had, so that no offset is used twice. Markers fill the gap. At most 1000000.
+    """Only for a failover. If it is above 0, each partition goes on this many offsets after the last one that its source is
+    known to have had, so that no offset is used twice. Markers fill the gap. At most 1000000.
+    """
+    drill: builtins.bool
+    """Only for a failover: whether it is a drill. Production and routes stay at the source, and a failback is refused. The undo
+    ends it, and a failover without this option makes it real.
     """
     def __init__(
         self,
@@ -2415,8 +2420,9 @@ class StopOptions(google.protobuf.message.Message):
         block_producers: builtins.bool = ...,
         ignore_groups: builtins.bool = ...,
         skip_offsets: builtins.int = ...,
+        drill: builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["block_producers", b"block_producers", "ignore_groups", b"ignore_groups", "quiet_for_ms", b"quiet_for_ms", "skip_offsets", b"skip_offsets"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["block_producers", b"block_producers", "drill", b"drill", "ignore_groups", b"ignore_groups", "quiet_for_ms", b"quiet_for_ms", "skip_offsets", b"skip_offsets"]) -> None: ...
 
 global___StopOptions = StopOptions
 
@@ -2877,9 +2883,7 @@ class RebuildMirrorTopicRequest(google.protobuf.message.Message):
     discard: builtins.bool
     """As in TruncateAndRestoreMirrorTopicRequest."""
     must_set_aside: builtins.bool
-    """Refuses the rebuild if records cannot be set aside. Otherwise `accepted_log_ends` gives them up in that case.
-    Set it unless the preview has the consequence LAST_COPIES_LOST.
-    """
+    """Has no effect, because only `discard` gives records up. Set it for engines of version 0.4.0."""
     @property
     def accepted_log_ends(self) -> google.protobuf.internal.containers.ScalarMap[builtins.int, builtins.int]:
         """`idle_log_ends` of the preview that a user has accepted. See TruncateAndRestoreMirrorTopicRequest.accepted."""
@@ -3143,8 +3147,8 @@ class TruncateAndRestoreMirrorTopicRequest(google.protobuf.message.Message):
     @property
     def accepted(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___PartitionTruncation]:
         """`partitions` of the caller's own preview. The call fails with TOPIC_STILL_WRITTEN if the topic has received records
-        since. If records cannot be set aside, a call with `accepted` or `saved` deletes them, and any other one fails with
-        CANNOT_SET_ASIDE.
+        since. If records cannot be set aside, the call fails with CANNOT_SET_ASIDE, unless it has `discard`, or `saved`
+        with records that were read with ReadDiscardedRecords.
         """
 
     def __init__(
@@ -3280,6 +3284,10 @@ class RecordSet(google.protobuf.message.Message):
     IS_COMPLETE_FIELD_NUMBER: builtins.int
     HAS_LOST_RECORDS_FIELD_NUMBER: builtins.int
     REPLAYED_RECORDS_FIELD_NUMBER: builtins.int
+    REPLAY_OBSTACLE_FIELD_NUMBER: builtins.int
+    GONE_RECORDS_FIELD_NUMBER: builtins.int
+    SAVED_AT_FIELD_NUMBER: builtins.int
+    PARTS_FIELD_NUMBER: builtins.int
     id: builtins.str
     link: builtins.str
     """The link and its mirror topic may not exist any more."""
@@ -3304,11 +3312,23 @@ class RecordSet(google.protobuf.message.Message):
     """Whether it has records that a failover has lost, and that were not replayed yet."""
     replayed_records: builtins.int
     """Number of its records that were appended to the topic of the applications."""
+    replay_obstacle: builtins.str
+    """Why a replay of its lost records would be refused now, as a clause. Empty if the engine knows no reason."""
+    gone_records: builtins.int
+    """Number of its records that have expired, or that another client has deleted. `records` does not count them."""
     @property
     def created_at(self) -> google.protobuf.timestamp_pb2.Timestamp: ...
     @property
     def expires_at(self) -> google.protobuf.timestamp_pb2.Timestamp:
         """Time from which its first records may be gone. Not set if there is no limit."""
+
+    @property
+    def saved_at(self) -> google.protobuf.timestamp_pb2.Timestamp:
+        """Time at which a client has last saved it. Not set if none has."""
+
+    @property
+    def parts(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___RecordSetPart]:
+        """What has become of its records."""
 
     def __init__(
         self,
@@ -3329,11 +3349,41 @@ class RecordSet(google.protobuf.message.Message):
         is_complete: builtins.bool = ...,
         has_lost_records: builtins.bool = ...,
         replayed_records: builtins.int = ...,
+        replay_obstacle: builtins.str = ...,
+        gone_records: builtins.int = ...,
+        saved_at: google.protobuf.timestamp_pb2.Timestamp | None = ...,
+        parts: collections.abc.Iterable[global___RecordSetPart] | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["created_at", b"created_at", "expires_at", b"expires_at"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["bytes", b"bytes", "cause", b"cause", "cluster", b"cluster", "created_at", b"created_at", "expires_at", b"expires_at", "has_lost_records", b"has_lost_records", "id", b"id", "is_complete", b"is_complete", "link", b"link", "mirror_topic", b"mirror_topic", "newer_records", b"newer_records", "records", b"records", "replayed_records", b"replayed_records", "source_topic", b"source_topic", "topic", b"topic", "topic_id", b"topic_id"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["created_at", b"created_at", "expires_at", b"expires_at", "saved_at", b"saved_at"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["bytes", b"bytes", "cause", b"cause", "cluster", b"cluster", "created_at", b"created_at", "expires_at", b"expires_at", "gone_records", b"gone_records", "has_lost_records", b"has_lost_records", "id", b"id", "is_complete", b"is_complete", "link", b"link", "mirror_topic", b"mirror_topic", "newer_records", b"newer_records", "parts", b"parts", "records", b"records", "replay_obstacle", b"replay_obstacle", "replayed_records", b"replayed_records", "saved_at", b"saved_at", "source_topic", b"source_topic", "topic", b"topic", "topic_id", b"topic_id"]) -> None: ...
 
 global___RecordSet = RecordSet
+
+@typing.final
+class RecordSetPart(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    STATUS_FIELD_NUMBER: builtins.int
+    RECORDS_FIELD_NUMBER: builtins.int
+    REASON_FIELD_NUMBER: builtins.int
+    status: builtins.str
+    """REPLAYABLE; TRANSACTIONAL if a replay takes them only if it names their topic; WAITING for a failback or another move;
+    UNMIRRORED after a replay, until the mirror has them too; UNREPLAYABLE; SAVED; SPARE if no application lacks them; GONE.
+    Replayed records and those of a drill have no part.
+    """
+    records: builtins.int
+    reason: builtins.str
+    """Why they are not simply replayed, as a clause. Empty if `status` says all."""
+    def __init__(
+        self,
+        *,
+        status: builtins.str = ...,
+        records: builtins.int = ...,
+        reason: builtins.str = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["reason", b"reason", "records", b"records", "status", b"status"]) -> None: ...
+
+global___RecordSetPart = RecordSetPart
 
 @typing.final
 class ListRecordSetsRequest(google.protobuf.message.Message):
@@ -3416,6 +3466,35 @@ class ReadRecordSetResponse(google.protobuf.message.Message):
     def WhichOneof(self, oneof_group: typing.Literal["_next_position", b"_next_position"]) -> typing.Literal["next_position"] | None: ...
 
 global___ReadRecordSetResponse = ReadRecordSetResponse
+
+@typing.final
+class MarkRecordSetSavedRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    ID_FIELD_NUMBER: builtins.int
+    RECORDS_FIELD_NUMBER: builtins.int
+    id: builtins.str
+    records: builtins.int
+    """Number of the records that the caller has saved. If the set has more by now, it does not count as saved."""
+    def __init__(
+        self,
+        *,
+        id: builtins.str = ...,
+        records: builtins.int = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["id", b"id", "records", b"records"]) -> None: ...
+
+global___MarkRecordSetSavedRequest = MarkRecordSetSavedRequest
+
+@typing.final
+class MarkRecordSetSavedResponse(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+
+global___MarkRecordSetSavedResponse = MarkRecordSetSavedResponse
 
 @typing.final
 class DropRecordSetsRequest(google.protobuf.message.Message):
@@ -3700,6 +3779,7 @@ class AffectedGroup(google.protobuf.message.Message):
     OFFSETS_AGE_MS_FIELD_NUMBER: builtins.int
     MAY_SKIP_RECORDS_FIELD_NUMBER: builtins.int
     DIVERGED_RECORDS_FIELD_NUMBER: builtins.int
+    COMMITTED_SINCE_SYNC_FIELD_NUMBER: builtins.int
     name: builtins.str
     """Name at the source for a promote or reverse, and on the cluster of the mirror for a failover."""
     synchronized: builtins.bool
@@ -3715,6 +3795,10 @@ class AffectedGroup(google.protobuf.message.Message):
     """Only for a failover. As in ConsumerGroup."""
     diverged_records: builtins.int
     """Only for a failover: offsets of diverged ranges at which it would skip records of the source, or read other ones."""
+    committed_since_sync: builtins.int
+    """Only for a failover: offsets that it is known to have committed at the source since its offsets were copied, and that
+    the mirror topics have. It processes at least these a second time.
+    """
     def __init__(
         self,
         *,
@@ -3724,8 +3808,9 @@ class AffectedGroup(google.protobuf.message.Message):
         offsets_age_ms: builtins.int = ...,
         may_skip_records: builtins.bool = ...,
         diverged_records: builtins.int = ...,
+        committed_since_sync: builtins.int = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["diverged_records", b"diverged_records", "may_skip_records", b"may_skip_records", "name", b"name", "offsets_age_ms", b"offsets_age_ms", "records", b"records", "synchronized", b"synchronized"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["committed_since_sync", b"committed_since_sync", "diverged_records", b"diverged_records", "may_skip_records", b"may_skip_records", "name", b"name", "offsets_age_ms", b"offsets_age_ms", "records", b"records", "synchronized", b"synchronized"]) -> None: ...
 
 global___AffectedGroup = AffectedGroup
 
@@ -3820,6 +3905,7 @@ class Status(google.protobuf.message.Message):
     OPERATIONS_FIELD_NUMBER: builtins.int
     RECORD_SETS_FIELD_NUMBER: builtins.int
     RECORD_SET_COUNT_FIELD_NUMBER: builtins.int
+    SCREENS_FIELD_NUMBER: builtins.int
     problem_count: builtins.int
     """Number of all problems. 0 if everything is healthy."""
     role: builtins.str
@@ -3853,6 +3939,10 @@ class Status(google.protobuf.message.Message):
     def record_sets(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___RecordSet]:
         """The 100 newest sets of records, and the number of all."""
 
+    @property
+    def screens(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Screen]:
+        """One for each link that is in a disaster or a drill, or whose records wait in a set."""
+
     def __init__(
         self,
         *,
@@ -3867,9 +3957,10 @@ class Status(google.protobuf.message.Message):
         operations: collections.abc.Iterable[global___Operation] | None = ...,
         record_sets: collections.abc.Iterable[global___RecordSet] | None = ...,
         record_set_count: builtins.int = ...,
+        screens: collections.abc.Iterable[global___Screen] | None = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["engine", b"engine"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["cause_count", b"cause_count", "causes", b"causes", "engine", b"engine", "links", b"links", "operations", b"operations", "problem_count", b"problem_count", "problems", b"problems", "record_set_count", b"record_set_count", "record_sets", b"record_sets", "role", b"role", "routes", b"routes"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["cause_count", b"cause_count", "causes", b"causes", "engine", b"engine", "links", b"links", "operations", b"operations", "problem_count", b"problem_count", "problems", b"problems", "record_set_count", b"record_set_count", "record_sets", b"record_sets", "role", b"role", "routes", b"routes", "screens", b"screens"]) -> None: ...
 
 global___Status = Status
 
@@ -4068,6 +4159,7 @@ class LinkSummary(google.protobuf.message.Message):
     COPY_PROGRESS_FIELD_NUMBER: builtins.int
     NOT_READY_REASON_FIELD_NUMBER: builtins.int
     DISASTER_FIELD_NUMBER: builtins.int
+    WITHOUT_EFFECT_FIELD_NUMBER: builtins.int
     name: builtins.str
     state: global___LinkState.ValueType
     error_message: builtins.str
@@ -4117,6 +4209,10 @@ class LinkSummary(google.protobuf.message.Message):
     def disaster(self) -> global___Disaster:
         """Only while its source is down or its topics are failed over to the local cluster, and no operation runs on it."""
 
+    @property
+    def without_effect(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """Sentences about filters that have no effect. They are no problems, because that may be intended."""
+
     def __init__(
         self,
         *,
@@ -4137,9 +4233,10 @@ class LinkSummary(google.protobuf.message.Message):
         copy_progress: global___CopyProgress | None = ...,
         not_ready_reason: builtins.str = ...,
         disaster: global___Disaster | None = ...,
+        without_effect: collections.abc.Iterable[builtins.str] | None = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["copy_progress", b"copy_progress", "disaster", b"disaster", "failover", b"failover", "lag", b"lag", "recovery", b"recovery"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["bootstrap_servers", b"bootstrap_servers", "bytes_per_second", b"bytes_per_second", "copy_progress", b"copy_progress", "directions", b"directions", "disaster", b"disaster", "error_message", b"error_message", "failover", b"failover", "idle_reason", b"idle_reason", "lag", b"lag", "mirror_topics", b"mirror_topics", "name", b"name", "not_ready_reason", b"not_ready_reason", "records_per_second", b"records_per_second", "recovery", b"recovery", "shown_state", b"shown_state", "slowed_partitions", b"slowed_partitions", "state", b"state"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["bootstrap_servers", b"bootstrap_servers", "bytes_per_second", b"bytes_per_second", "copy_progress", b"copy_progress", "directions", b"directions", "disaster", b"disaster", "error_message", b"error_message", "failover", b"failover", "idle_reason", b"idle_reason", "lag", b"lag", "mirror_topics", b"mirror_topics", "name", b"name", "not_ready_reason", b"not_ready_reason", "records_per_second", b"records_per_second", "recovery", b"recovery", "shown_state", b"shown_state", "slowed_partitions", b"slowed_partitions", "state", b"state", "without_effect", b"without_effect"]) -> None: ...
 
 global___LinkSummary = LinkSummary
 
@@ -4158,7 +4255,7 @@ class Disaster(google.protobuf.message.Message):
     HAS_DIRECT_CLIENTS_FIELD_NUMBER: builtins.int
     CAN_FAIL_BACK_FIELD_NUMBER: builtins.int
     stage: builtins.str
-    """SOURCE_DOWN or FAILED_OVER."""
+    """SOURCE_DOWN, FAILED_OVER or DRILL."""
     cause: builtins.str
     """Only for SOURCE_DOWN: why the source cannot be used. Empty if there is no error, as with a source that hangs."""
     is_source_up: builtins.bool
@@ -4313,7 +4410,7 @@ class Recovery(google.protobuf.message.Message):
     TERRAFORM_FIELD_NUMBER: builtins.int
     OTHER_STEPS_FIELD_NUMBER: builtins.int
     stage: builtins.str
-    """FAILED_OVER, RESTORING or REVERSED."""
+    """DRILL, FAILED_OVER, RESTORING or REVERSED."""
     text: builtins.str
     """Sentences that say where applications work, and in which direction records are copied."""
     @property
@@ -4324,7 +4421,7 @@ class Recovery(google.protobuf.message.Message):
 
     @property
     def other_steps(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___NextStep]:
-        """Alternatives to `next_step`."""
+        """Alternatives to `next_step`. Only earlier engines have any."""
 
     def __init__(
         self,
@@ -4347,9 +4444,12 @@ class PlanFailoverRequest(google.protobuf.message.Message):
     LINK_FIELD_NUMBER: builtins.int
     DEAD_GATEWAYS_FIELD_NUMBER: builtins.int
     SKIP_OFFSETS_FIELD_NUMBER: builtins.int
+    DRILL_FIELD_NUMBER: builtins.int
     link: builtins.str
     skip_offsets: builtins.int
     """As in FailoverRouteRequest, and for mirror topics without a route as in StopOptions."""
+    drill: builtins.bool
+    """As in StopOptions."""
     @property
     def dead_gateways(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
         """As in FailoverRouteRequest. Each route gets the names of its own gateways."""
@@ -4360,8 +4460,9 @@ class PlanFailoverRequest(google.protobuf.message.Message):
         link: builtins.str = ...,
         dead_gateways: collections.abc.Iterable[builtins.str] | None = ...,
         skip_offsets: builtins.int = ...,
+        drill: builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["dead_gateways", b"dead_gateways", "link", b"link", "skip_offsets", b"skip_offsets"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["dead_gateways", b"dead_gateways", "drill", b"drill", "link", b"link", "skip_offsets", b"skip_offsets"]) -> None: ...
 
 global___PlanFailoverRequest = PlanFailoverRequest
 
@@ -6768,7 +6869,7 @@ class Confirmation(google.protobuf.message.Message):
     changes_mode: builtins.bool
     """Whether the link becomes BIDIRECTIONAL."""
     cannot_set_aside: builtins.bool
-    """Whether the preview has said that records cannot be set aside, and are lost."""
+    """Whether it would delete last copies that cannot be set aside. Then it starts only with `discard` or `save_records`."""
     @property
     def time(self) -> google.protobuf.timestamp_pb2.Timestamp: ...
     @property
@@ -6904,6 +7005,7 @@ class Operation(google.protobuf.message.Message):
     CONFIRMATION_FIELD_NUMBER: builtins.int
     SETS_ASIDE_FIELD_NUMBER: builtins.int
     LOSES_RECORDS_FIELD_NUMBER: builtins.int
+    LAST_COPIES_TEXT_FIELD_NUMBER: builtins.int
     RECORD_SETS_FIELD_NUMBER: builtins.int
     RECORD_SETS_TEXT_FIELD_NUMBER: builtins.int
     DIGEST_FIELD_NUMBER: builtins.int
@@ -6942,6 +7044,8 @@ class Operation(google.protobuf.message.Message):
     """Only in a preview: whether it sets records aside."""
     loses_records: builtins.bool
     """Only in a preview: whether it deletes last copies without setting them aside."""
+    last_copies_text: builtins.str
+    """Only in a preview: the sentences of `preview` that count its last copies, and say what becomes of them."""
     record_sets_text: builtins.str
     @property
     def warnings(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
@@ -6982,7 +7086,7 @@ class Operation(google.protobuf.message.Message):
 
     @property
     def digest(self) -> global___Digest:
-        """For the failover, failback or undo of a link: the facts of its preview or its result."""
+        """For the failover, failback, undo or replay of a link: the facts of its preview or its result."""
 
     def __init__(
         self,
@@ -7011,12 +7115,13 @@ class Operation(google.protobuf.message.Message):
         confirmation: global___Confirmation | None = ...,
         sets_aside: builtins.bool = ...,
         loses_records: builtins.bool = ...,
+        last_copies_text: builtins.str = ...,
         record_sets: collections.abc.Iterable[global___RecordSet] | None = ...,
         record_sets_text: builtins.str = ...,
         digest: global___Digest | None = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["_seconds_left", b"_seconds_left", "changes", b"changes", "confirmation", b"confirmation", "copy_estimate", b"copy_estimate", "digest", b"digest", "plan", b"plan", "seconds_left", b"seconds_left", "started_at", b"started_at"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["_seconds_left", b"_seconds_left", "caller", b"caller", "can_cancel", b"can_cancel", "changes", b"changes", "confirmation", b"confirmation", "copy_estimate", b"copy_estimate", "digest", b"digest", "done_count", b"done_count", "has_started", b"has_started", "id", b"id", "kind", b"kind", "link", b"link", "loses_records", b"loses_records", "mirror_topic_count", b"mirror_topic_count", "plan", b"plan", "preview", b"preview", "reason", b"reason", "record_sets", b"record_sets", "record_sets_text", b"record_sets_text", "records_to_save", b"records_to_save", "seconds_left", b"seconds_left", "sets_aside", b"sets_aside", "stage", b"stage", "started_at", b"started_at", "state", b"state", "text", b"text", "title", b"title", "warnings", b"warnings"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["_seconds_left", b"_seconds_left", "caller", b"caller", "can_cancel", b"can_cancel", "changes", b"changes", "confirmation", b"confirmation", "copy_estimate", b"copy_estimate", "digest", b"digest", "done_count", b"done_count", "has_started", b"has_started", "id", b"id", "kind", b"kind", "last_copies_text", b"last_copies_text", "link", b"link", "loses_records", b"loses_records", "mirror_topic_count", b"mirror_topic_count", "plan", b"plan", "preview", b"preview", "reason", b"reason", "record_sets", b"record_sets", "record_sets_text", b"record_sets_text", "records_to_save", b"records_to_save", "seconds_left", b"seconds_left", "sets_aside", b"sets_aside", "stage", b"stage", "started_at", b"started_at", "state", b"state", "text", b"text", "title", b"title", "warnings", b"warnings"]) -> None: ...
     def WhichOneof(self, oneof_group: typing.Literal["_seconds_left", b"_seconds_left"]) -> typing.Literal["seconds_left"] | None: ...
 
 global___Operation = Operation
@@ -7043,6 +7148,8 @@ class Digest(google.protobuf.message.Message):
     REMARKS_FIELD_NUMBER: builtins.int
     NEXT_STEP_FIELD_NUMBER: builtins.int
     HAS_ROUTES_FIELD_NUMBER: builtins.int
+    SCREEN_FIELD_NUMBER: builtins.int
+    FIRST_STEP_FIELD_NUMBER: builtins.int
     local_cluster_name: builtins.str
     """Name that the settings give the local cluster, if any, and the addresses of both clusters."""
     topic_count: builtins.int
@@ -7086,6 +7193,14 @@ class Digest(google.protobuf.message.Message):
     def next_step(self) -> global___NextStep:
         """After a failover: what to do later."""
 
+    @property
+    def screen(self) -> global___Screen:
+        """The question of a preview, or where an operation stands that is done or waits for its user."""
+
+    @property
+    def first_step(self) -> global___Screen:
+        """Only in a preview: what the user has to do first. It is shown instead of the question."""
+
     def __init__(
         self,
         *,
@@ -7105,8 +7220,62 @@ class Digest(google.protobuf.message.Message):
         remarks: collections.abc.Iterable[builtins.str] | None = ...,
         next_step: global___NextStep | None = ...,
         has_routes: builtins.bool = ...,
+        screen: global___Screen | None = ...,
+        first_step: global___Screen | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["next_step", b"next_step", "records", b"records", "returned_records", b"returned_records", "set_aside_until", b"set_aside_until", "to_replay", b"to_replay"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["copied_again", b"copied_again", "copied_again_count", b"copied_again_count", "has_direct_clients", b"has_direct_clients", "has_routes", b"has_routes", "is_guarded", b"is_guarded", "local_cluster_name", b"local_cluster_name", "local_servers", b"local_servers", "next_step", b"next_step", "records", b"records", "remarks", b"remarks", "remote_servers", b"remote_servers", "returned_group_count", b"returned_group_count", "returned_records", b"returned_records", "set_aside_until", b"set_aside_until", "to_replay", b"to_replay", "topic_count", b"topic_count"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["first_step", b"first_step", "next_step", b"next_step", "records", b"records", "returned_records", b"returned_records", "screen", b"screen", "set_aside_until", b"set_aside_until", "to_replay", b"to_replay"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["copied_again", b"copied_again", "copied_again_count", b"copied_again_count", "first_step", b"first_step", "has_direct_clients", b"has_direct_clients", "has_routes", b"has_routes", "is_guarded", b"is_guarded", "local_cluster_name", b"local_cluster_name", "local_servers", b"local_servers", "next_step", b"next_step", "records", b"records", "remarks", b"remarks", "remote_servers", b"remote_servers", "returned_group_count", b"returned_group_count", "returned_records", b"returned_records", "screen", b"screen", "set_aside_until", b"set_aside_until", "to_replay", b"to_replay", "topic_count", b"topic_count"]) -> None: ...
 
 global___Digest = Digest
+
+@typing.final
+class Screen(google.protobuf.message.Message):
+    """What a tired operator has to read: the state, the number, and one next step. Times in it are in UTC."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    HEADLINE_FIELD_NUMBER: builtins.int
+    ROWS_FIELD_NUMBER: builtins.int
+    LINK_FIELD_NUMBER: builtins.int
+    KIND_FIELD_NUMBER: builtins.int
+    headline: builtins.str
+    link: builtins.str
+    """Only in `Status`: its link, which may have been deleted since its records were set aside."""
+    kind: builtins.str
+    """Only in `Status`: SOURCE_DOWN, DRILL, FAILED_OVER, REVERSED, OPERATION or LOST_RECORDS."""
+    @property
+    def rows(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___ScreenRow]: ...
+    def __init__(
+        self,
+        *,
+        headline: builtins.str = ...,
+        rows: collections.abc.Iterable[global___ScreenRow] | None = ...,
+        link: builtins.str = ...,
+        kind: builtins.str = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["headline", b"headline", "kind", b"kind", "link", b"link", "rows", b"rows"]) -> None: ...
+
+global___Screen = Screen
+
+@typing.final
+class ScreenRow(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    LABEL_FIELD_NUMBER: builtins.int
+    TEXT_FIELD_NUMBER: builtins.int
+    COMMAND_FIELD_NUMBER: builtins.int
+    label: builtins.str
+    """One or two words, or empty. Those of steps are NOW, NEXT and THEN."""
+    text: builtins.str
+    command: builtins.str
+    """Command to paste when the text is done. Empty if there is none."""
+    def __init__(
+        self,
+        *,
+        label: builtins.str = ...,
+        text: builtins.str = ...,
+        command: builtins.str = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["command", b"command", "label", b"label", "text", b"text"]) -> None: ...
+
+global___ScreenRow = ScreenRow

@@ -1,0 +1,228 @@
+"""The account of lost records: where each one is now, until when, and whether it can be replayed. Pure.
+
+`status`, the results of operations, the replay and the warnings before a deletion all speak from `account`. So none of them
+can count a record that is gone, or advise a replay that would be refused.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from enum import StrEnum
+from typing import NamedTuple
+
+from clusterlink_engine.model import replays, spans
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase, SourceAtFailover
+from clusterlink_engine.model.record_sets import Cause, RecordSet
+from clusterlink_engine.model.replays import ReplayTarget
+from clusterlink_engine.model.spans import Spans
+from clusterlink_engine.model.topic_settings import is_only_compacted
+
+FOR_EVER_MS = 100 * 365 * 86_400_000
+"""A retention of a hundred years has no last day."""
+
+# A working mirror gets replayed records within this time, so that is not worth a word.
+_MIRRORING_MS = 10_000
+
+# No application lacks the other records of such sets: their owner has deleted them, or a topic still has them.
+_SPARE_CAUSES = (Cause.OLDER, Cause.DIVERGED)
+
+INTERRUPTED = "their replay was interrupted, so a key may have an old value until it is complete"
+
+_FROM_TRANSACTIONS = "they are from transactions"
+_WITH_TRANSACTIONS = "some are from transactions, and the topic is compacted"
+_NOT_COUNTED = "an earlier version has set them aside, and they may be from transactions"
+_DOUBTFUL = "their keys may have been deleted since, and compaction has removed the evidence"
+_NOT_LOST = "a replay takes only the committed records that a failover has left behind"
+
+
+class RecordStatus(StrEnum):
+    """What has become of some lost records. All but the first two are, or were, in a set."""
+
+    LEFT_BEHIND = "LEFT_BEHIND"
+    """They are only at the former source."""
+    DELETED = "DELETED"
+    """The former source has deleted them."""
+    REPLAYABLE = "REPLAYABLE"
+    TRANSACTIONAL = "TRANSACTIONAL"
+    """A replay takes them only if it names their topic, because an exactly-once application may write them again."""
+    WAITING = "WAITING"
+    """A replay is possible after a failback, or after another move."""
+    UNMIRRORED = "UNMIRRORED"
+    """They are replayed, but the mirror does not have them yet."""
+    UNREPLAYABLE = "UNREPLAYABLE"
+    SPARE = "SPARE"
+    """No application lacks them."""
+    GONE = "GONE"
+    """They have expired or were deleted, in their set or before they reached it."""
+
+
+class Part(NamedTuple):
+    """Lost records of one mirror topic that have the same fate. Times are milliseconds since 1970, or 0.
+
+    Attributes:
+        until: Time from which they may be deleted.
+        reason: Why they are not simply replayed, as a clause.
+        saved_at: Time at which a client has saved them.
+    """
+
+    topic: str
+    status: RecordStatus
+    records: int
+    until: int = 0
+    reason: str = ""
+    is_exact: bool = True
+    set_name: str = ""
+    saved_at: int = 0
+
+    @property
+    def is_saved(self) -> bool:
+        """Whether a user has done all that is advised for them, by saving them."""
+        return bool(self.saved_at) and self.status in (RecordStatus.TRANSACTIONAL, RecordStatus.UNREPLAYABLE)
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether a link with such records is healthy."""
+        return self.is_saved or self.status is RecordStatus.SPARE
+
+
+class LeftBehind(NamedTuple):
+    """Offsets that only the former source of a mirror topic has got: those it still has, and those it has deleted."""
+
+    kept: int
+    deleted: int = 0
+    until: int = 0
+
+
+class TopicLoss(NamedTuple):
+    """All that is known about the lost records of one mirror topic.
+
+    Attributes:
+        mirror: None if it was deleted.
+        target: Topic that its applications use now. None without `mirror`.
+        sets: Its sets, the oldest first.
+        retention_ms: Time for which the topic of the sets keeps records, or 0 for no limit.
+    """
+
+    name: str
+    mirror: MirrorTopic | None
+    target: ReplayTarget | None
+    sets: Sequence[RecordSet] = ()
+    retention_ms: int = 0
+    left_behind: LeftBehind | None = None
+
+
+def account(loss: TopicLoss, now: int) -> list[Part]:
+    """Return what has become of the lost records of a mirror topic. Replayed ones and those of a drill are left out."""
+    parts = []
+    if left := loss.left_behind:
+        parts.append(Part(loss.name, RecordStatus.LEFT_BEHIND, left.kept, left.until, is_exact=False))
+        parts.append(Part(loss.name, RecordStatus.DELETED, left.deleted, is_exact=False))
+    verdict = _verdict(loss, now)
+    counted: dict[str, Spans] = {}  # An interrupted command can have put the same records into two sets of one topic.
+    for record_set in (each for each in loss.sets if not each.is_of_drill):
+        until = record_set.created_at + loss.retention_ms if loss.retention_ms else 0
+        earlier = counted.get(record_set.topic_id, {})
+        of_set = _of_set(loss, record_set, verdict, earlier, now)
+        parts += [part._replace(until=until, set_name=record_set.name, saved_at=record_set.saved_at) for part in of_set]
+        if not record_set.gone:
+            counted[record_set.topic_id] = spans.union(earlier, record_set.lost_offsets)
+    return [part for part in parts if part.records > 0]
+
+
+def deleted_at(source: SourceAtFailover, settings: Mapping[str, str]) -> int:
+    """Return when a former source with some settings may begin to delete the records that were left behind. 0 for never."""
+    retention_ms = int(settings.get("retention.ms", "-1"))
+    if not 0 <= retention_ms < FOR_EVER_MS or is_only_compacted(settings):
+        return 0
+    behind_since = source.failed_over_at - max(source.lag_ms, 0)
+    return min(behind_since, source.heard_at or behind_since) + retention_ms
+
+
+def is_of_this_failover(record_set: RecordSet, mirror: MirrorTopic) -> bool:
+    """Return whether a failback has set records of a mirror topic aside that is still failed over."""
+    is_of_source = (record_set.topic_id, record_set.cause) == (mirror.source_topic_id, Cause.RESTORE)
+    return is_of_source and record_set.loss.at == mirror.failed_over_at > 0
+
+
+def having(parts: Iterable[Part], *statuses: RecordStatus) -> list[Part]:
+    """Return the parts with some statuses, without those that a user has settled by saving them."""
+    return [part for part in parts if part.status in statuses and not part.is_saved]
+
+
+def _verdict(loss: TopicLoss, now: int) -> tuple[RecordStatus, str]:
+    """Return the status of all records of a topic that were not replayed. A replay takes all its sets, or none."""
+    if loss.mirror is None or loss.target is None:
+        return RecordStatus.UNREPLAYABLE, replays.WITHOUT_MIRROR
+    unfinished = [record_set for record_set in loss.sets if record_set.to_replay]
+    if why := replays.delay(loss.mirror, unfinished):
+        return RecordStatus.WAITING, why
+    if unfinished and (why := replays.obstacle(unfinished, loss.target, now)):
+        return RecordStatus.UNREPLAYABLE, why
+    if loss.target.is_compacted and any(record_set.has_transactions for record_set in unfinished):
+        # Without them, an older record would pass for the last one of its key.
+        is_mixed = any(census.transactional < census.records for each in unfinished if (census := each.loss.census))
+        return RecordStatus.TRANSACTIONAL, _WITH_TRANSACTIONS if is_mixed else _FROM_TRANSACTIONS
+    return RecordStatus.REPLAYABLE, ""
+
+
+def _of_set(
+    loss: TopicLoss, record_set: RecordSet, verdict: tuple[RecordStatus, str], counted: Spans, now: int
+) -> Iterator[Part]:
+    progress = record_set.loss
+    lost = _lost_count(record_set)
+    unreplayed_offsets = spans.size(spans.without(record_set.lost_offsets, progress.replayed, counted))
+    unreplayed = max(min(lost - progress.records - progress.doubtful, unreplayed_offsets), 0)
+    others = record_set.tally.records - lost + progress.doubtful
+    waiting = min(unreplayed, record_set.records)
+    kept = min(others, record_set.records - waiting)
+    is_spare = record_set.cause in _SPARE_CAUSES
+
+    yield from _of_unreplayed(loss, record_set, waiting, verdict)
+    yield from _of_landings(loss, record_set, now)
+    if is_spare:
+        yield Part(loss.name, RecordStatus.SPARE, kept)
+    else:
+        yield Part(loss.name, RecordStatus.UNREPLAYABLE, kept, reason=_DOUBTFUL if progress.doubtful else _NOT_LOST)
+    # The topic still has the records of a diverged range, so these are set aside again.
+    has_other_copy = record_set.saved_at or record_set.cause is Cause.DIVERGED
+    others_gone = 0 if is_spare else others - kept
+    missed = 0 if has_other_copy else unreplayed - waiting + others_gone
+    yield Part(loss.name, RecordStatus.GONE, max(missed, record_set.missed))
+
+
+def _lost_count(record_set: RecordSet) -> int:
+    if census := record_set.loss.census:
+        return census.records
+    if not spans.without(record_set.lost_offsets, record_set.loss.replayed):
+        return record_set.loss.records
+    return min(record_set.tally.records, spans.size(record_set.lost_offsets))
+
+
+def _of_unreplayed(
+    loss: TopicLoss, record_set: RecordSet, records: int, verdict: tuple[RecordStatus, str]
+) -> Iterator[Part]:
+    status, reason = verdict
+    census = record_set.loss.census
+    if status is not RecordStatus.REPLAYABLE:
+        yield Part(loss.name, status, records, reason=reason)
+    elif census is None:
+        is_exact = not spans.without(record_set.spans, record_set.loss.offsets)
+        yield Part(loss.name, RecordStatus.TRANSACTIONAL, records, reason=_NOT_COUNTED, is_exact=is_exact)
+    else:
+        has_plain = bool(record_set.due(skips_transactions=True))
+        transactional = min(census.transactional, records) if has_plain else records
+        # A compacted topic gets only the last record of each key that has no newer one.
+        is_exact = loss.target is not None and not loss.target.is_compacted
+        may_be_stale = not is_exact and record_set.loss.attempt is not None
+        reason = INTERRUPTED if may_be_stale else ""
+        yield Part(loss.name, RecordStatus.REPLAYABLE, records - transactional, reason=reason, is_exact=is_exact)
+        yield Part(loss.name, RecordStatus.TRANSACTIONAL, transactional, reason=_FROM_TRANSACTIONS)
+
+
+def _of_landings(loss: TopicLoss, record_set: RecordSet, now: int) -> Iterator[Part]:
+    mirror = loss.mirror
+    for landing in record_set.loss.landings:
+        if mirror is None:
+            yield Part(loss.name, RecordStatus.UNREPLAYABLE, landing.records, reason=replays.WITHOUT_MIRROR)
+        elif why := replays.delay(mirror, ()):
+            yield Part(loss.name, RecordStatus.WAITING, landing.records, reason=why, is_exact=False)
+        elif mirror.paused or mirror.phase is not Phase.ACTIVE or now - landing.at > _MIRRORING_MS:
+            yield Part(loss.name, RecordStatus.UNMIRRORED, landing.records)
