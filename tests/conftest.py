@@ -17,7 +17,7 @@ from hypothesis import settings as hypothesis
 from clusterlink_engine.devkit import guard, kafka, ports
 from clusterlink_engine.observability.build_info import MODULES
 from tests.extended import is_extended
-from tests.support import clusters, durations, offline, rights, seed, topics
+from tests.support import clusters, durations, offline, registries, rights, seed, topics
 from tests.support import tried as tried_versions
 from tests.support.engine import EngineProcess
 from tests.support.fake_engine import FakeEngine
@@ -205,6 +205,15 @@ def topic_name(request: pytest.FixtureRequest) -> str:
     """Return a topic name that only this test uses."""
     name = re.sub(r"[^a-zA-Z0-9]+", "-", request.node.name.removeprefix("test_")).strip("-")
     return f"{name[:60]}-{secrets.token_hex(4)}"
+
+
+@pytest.fixture
+def start_registry(request: pytest.FixtureRequest) -> Iterator[Callable[[], registries.Api]]:
+    """Start schema registries for one test: fakes, or real ones if `tests/support/registries.py` is told of a program."""
+    with ExitStack() as stack:
+        yield lambda: stack.enter_context(
+            registries.registry(lambda: request.getfixturevalue("destination_cluster").bootstrap_servers)
+        )
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ import pytest
 from tests.operators.author import Author
 from tests.operators.pairs import Pairs
 from tests.operators.play import Play
-from tests.operators.scenes import SAME_NAMES, SCENES
+from tests.operators.scenes import REGISTRIES, SAME_NAMES, SCENES
 from tests.operators.shrinking import shrink
 from tests.operators.snapshot import Violation
 
@@ -36,7 +36,8 @@ def draw(stage, seed, *, max_plays):
 
 def draw_scene(chance):
     """Draw a scene. Most commands need a link without a prefix, so those scenes come more often."""
-    (scene,) = chance.choices(SCENES, [2 if scene.layout == SAME_NAMES else 1 for scene in SCENES])
+    weights = [(1 + (scene.layout == SAME_NAMES)) * (1 + (scene.schemas == REGISTRIES)) for scene in SCENES]
+    (scene,) = chance.choices(SCENES, weights)
     return scene
 
 

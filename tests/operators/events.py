@@ -40,7 +40,10 @@ def _write(play, place, cluster, age="now"):
     for partition in play.snapshot.logs[place].ends:
         values = [b"record %d" % (len(play.ledger.acknowledged) + number) for number in range(_RECORDS)]
         entries = list(zip([b"same", *values[1:]], values, strict=True))
-        play.ledger.written(place, logs.append(cluster, place.name, partition, entries, timestamp))
+        records = logs.append(cluster, place.name, partition, entries, timestamp)
+        play.ledger.written(place, records)
+        if play.stage.registries is not None:
+            play.stage.registries.register(place, records, play.snapshot)
 
 
 def _write_every_minute(play, place, _cluster):

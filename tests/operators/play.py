@@ -114,6 +114,8 @@ class Play:
                 *rest.unrest(self.snapshot, self.ledger),
                 *(effects.missing(self._due, self.snapshot) if self._due else ()),
             ]
+            if registries := self.stage.registries:
+                found += [*registries.unreadable(self.snapshot), *registries.locked_out(self.snapshot)]
             found = found or [
                 *reports.false_health(self.stage.engine, self.snapshot, self.ledger),
                 *reports.false_facts(self.snapshot),

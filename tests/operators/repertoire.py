@@ -53,6 +53,7 @@ ATTRIBUTES_LEFT_OUT = {
     "bootstrap.servers": "is --remote-bootstrap-server",
     **dict.fromkeys(("security.protocol", "sasl.", "ssl.", "https.", "aws.", "proxy."), _LOGIN),
     "connect": "belongs to the scene",
+    "schema.sync.": "belongs to the scene",
 }
 """Attributes of a link by the beginning of their names."""
 

@@ -14,6 +14,7 @@ from tests.support import rights
 CONNECTIONS = OUTBOUND, INBOUND = "outbound", "inbound"
 LAYOUTS = SAME_NAMES, PREFIXED, TWO_SITES = "same-names", "prefixed", "two-sites"
 PERMISSIONS = ALL, LISTED, REQUIRED = "all-rights", "listed-rights", "required-rights"
+SCHEMAS = NO_REGISTRIES, REGISTRIES = "no-registries", "registries"
 
 LOCAL_PREFIX, REMOTE_PREFIX = "eu.", "us."
 """Prefixes of the mirror topics on each cluster. The remote one has some only if both sites are active."""
@@ -32,11 +33,13 @@ class Scene(NamedTuple):
         connection: Which side opens the connections of the link.
         layout: Whether mirror topics have a prefix, and whether a second engine mirrors the other way.
         permissions: Those of super users, those that the manual lists, or those without the optional ones.
+        schemas: Whether each site has a schema registry, and each write registers a new schema there.
     """
 
     connection: str = OUTBOUND
     layout: str = SAME_NAMES
     permissions: str = ALL
+    schemas: str = NO_REGISTRIES
 
     def __str__(self):
         return " ".join(["scene", *self])
@@ -91,6 +94,8 @@ class Scene(NamedTuple):
 
 
 SCENES = [Scene(*parts) for parts in itertools.product(CONNECTIONS, LAYOUTS, PERMISSIONS)]
+# Registries do not depend on the permissions in Kafka.
+SCENES += [Scene(schemas=REGISTRIES), Scene(INBOUND, PREFIXED, ALL, REGISTRIES)]
 
 
 def moving_groups(remote_prefix):

@@ -23,6 +23,7 @@ from tests.acceptance.resident import ResidentProvider
 from tests.acceptance.terraform import Terraform
 from tests.operators import logs, other_team, scenes
 from tests.operators.scenes import ENGINE_USER, INBOUND, LINK_USER, PASSWORD, REMOTE_PREFIX, TWO_SITES, Scene
+from tests.operators.schemas import Registries
 from tests.operators.snapshot import LINK, LOCAL, REMOTE, ROUTE, Mirror, Place, Snapshot
 from tests.support import clusters, rights, set_aside, topics, ways
 from tests.support.connectors import Inbound
@@ -73,6 +74,7 @@ class Stage:
         self._proxy = self._gateway = self._inbound = None
         self._stack, self._of_play = ExitStack(), ExitStack()
         self._teams = {}
+        self.registries = None
         self.scene = Scene()
         self.clusters = {}
         self.engine = self.second_engine = self.terraform = self.directory = None
@@ -119,7 +121,7 @@ class Stage:
         self.stop_gateway()
         self._stop_second_site()
         self._of_play.close()
-        self.engine = self.terraform = self.directory = self._inbound = None
+        self.engine = self.terraform = self.directory = self._inbound = self.registries = None
 
     def begin(self, scene):
         """Remove what the last play has left, and start new engines."""
@@ -141,6 +143,7 @@ class Stage:
             "$GATEWAY": f"127.0.0.1:{gateway}",
         }
         self._inbound = Inbound(self.directory) if scene.connection == INBOUND else None
+        self.registries = Registries(self._of_play) if scene.schemas == scenes.REGISTRIES else None
         self.engine = self._new_engine(LOCAL, self._inbound)
         self._of_play.callback(self.engine.close)
         self._grant(LINK_USER, REMOTE, "remote")
@@ -201,12 +204,14 @@ class Stage:
     def link_flags(self):
         """Return the flags that `link create` needs in the scene."""
         token_sha256 = self._inbound.sha256 if self._inbound else ""
-        return [*_configured(self.scene.link_properties(token_sha256)), *self.login_flags()]
+        of_registries = self.registries.link_properties(SYNC_MS) if self.registries else {}
+        return [*_configured(self.scene.link_properties(token_sha256) | of_registries), *self.login_flags()]
 
     def start_connector(self):
         """Let the source open the connections of an inbound link, until the play ends."""
         if self._inbound is not None:
             allowed = f"{self.addresses['$REMOTE']},{self.addresses['$LOCAL']}"
+            allowed += f",127.0.0.1:{self.registries.servers[REMOTE].port}" if self.registries else ""
             self._of_play.enter_context(self._inbound.connector(allowed, link=LINK))
 
     def wait_for_offsets(self):
@@ -222,12 +227,16 @@ class Stage:
 
     def cut(self):
         """Break the network between the engine and the remote cluster. Its own clients still reach it."""
+        if self.registries is not None:
+            self.registries.servers[REMOTE].stop()
         if self._proxy is not None:
             self._proxy.__exit__(None, None, None)
             self._proxy = None
 
     def mend(self):
         """Repair the network."""
+        if self.registries is not None:
+            self.registries.servers[REMOTE].start()
         if self._proxy is None:
             node = self.clusters[REMOTE].nodes[0]
             port = node.ports[SASL] if self.scene.has_login else node.port

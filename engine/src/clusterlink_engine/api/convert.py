@@ -18,10 +18,10 @@ from clusterlink_engine.model.states import Entered, LinkState, WriteGuardMethod
 from clusterlink_engine.model.topic_settings import CONFIGURABLE
 from clusterlink_engine.replication.gap_strategy import GapFillingMethod
 from clusterlink_engine.runtime.link import LinkRuntime
-from clusterlink_engine.sync.task import SyncTask
+from clusterlink_engine.sync.task import REGISTRY_LOCKED, SyncTask
 from clusterlink_proto import stray_secrets, v1
 from clusterlink_proto.link.field import Field, Kind
-from clusterlink_proto.link.table import ACL_FILTER, LINK, REMOTE_CLUSTER
+from clusterlink_proto.link.table import ACL_FILTER, GROUP_FILTER, LINK, REMOTE_CLUSTER
 
 M = TypeVar("M", bound=BaseModel)
 
@@ -73,9 +73,13 @@ def _model(model: type[M], fields: Iterable[Field], message: Any, at: str) -> M:
     except ValidationError as error:
         first = error.errors(include_url=False, include_input=False, include_context=False)[0]
         raise InvalidArgumentError(
-            f"{at.removeprefix('link.remote_cluster.')} is invalid: {first['msg'].removeprefix('Value error, ')}.",
+            f"{_short(at)} is invalid: {first['msg'].removeprefix('Value error, ')}.",
             field=".".join([at, *map(str, first["loc"])]),
         ) from None
+
+
+def _short(at: str) -> str:
+    return at.removeprefix("link.").removeprefix("remote_cluster.")
 
 
 def _refuse_private_key(field: Field, value: Any, at: str) -> None:
@@ -83,7 +87,7 @@ def _refuse_private_key(field: Field, value: Any, at: str) -> None:
     texts = value.values() if field.kind is Kind.MAP else [value] if field.kind is Kind.TEXT else ()
     if not field.secret and any(map(stray_secrets.has_private_key, texts)):
         raise InvalidArgumentError(
-            f"{at.removeprefix('link.').removeprefix('remote_cluster.')} is invalid: the value contains a private key, "
+            f"{_short(at)} is invalid: the value contains a private key, "
             "which every viewer could read. Remove the key; only tls.key_pem takes one.",
             field=at,
         )
@@ -106,7 +110,7 @@ def _wanted(field: Field, value: Any, at: str) -> Any:
             )
             for entry in value
         }
-        if of_topics and any(entry.remote_prefix for entry in found):
+        if field.fields is not GROUP_FILTER and any(entry.remote_prefix for entry in found):
             raise InvalidArgumentError("Only filters for groups have `remote_prefix`; remove it.", field=at)
         return sorted(found, key=attrgetter("name", "pattern_type", "filter_type", "remote_prefix"))
     if field.kind is Kind.TEXTS:
@@ -166,6 +170,8 @@ def changed_link_spec(message: v1.Link, fields: Collection[str]) -> LinkSpec:
     for field in REMOTE_CLUSTER:
         if field.is_group and f"remote_cluster.{field.name}" not in fields:
             wanted.remote_cluster.ClearField(field.name)  # type: ignore[arg-type]
+    if "schema_sync" not in fields:
+        wanted.ClearField("schema_sync")
     return link_spec(wanted)
 
 
@@ -222,6 +228,8 @@ def _task(name: str, tasks: Sequence[SyncTask], link_state: LinkState) -> v1.Lin
         message.state = v1.TASK_STATE_NOT_CONFIGURED
     elif link_state is not LinkState.ACTIVE:
         message.state = v1.TaskState.Value(f"TASK_STATE_LINK_{link_state}")
+        errors = [error for task in tasks for error in task.errors if error.code == REGISTRY_LOCKED]
+        message.errors.extend(v1.TaskError(code=error.code, message=error.message) for error in errors)
     else:
         errors = [error for task in tasks for error in task.errors]
         is_working = all(error.is_note for error in errors)

@@ -6,6 +6,7 @@ from itertools import islice
 from clusterlink_engine.api.calls import Method
 from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.lifecycle.verifications import MAX_DETAILS, Verification, Verifications, Wanted
+from clusterlink_engine.schemas.comparison import SchemaReport
 from clusterlink_proto import v1
 
 _DAY_MS = 86_400_000
@@ -69,9 +70,19 @@ def _message(found: Verification) -> v1.Verification:
             v1.RecordDifference(mirror_topic=name, partition=partition, **difference)
             for name, partition, difference in found.differences
         ],
+        schemas=None if found.schemas is None else schema_message(found.schemas),
         not_compared_count=len(found.uncompared),
         not_compared=[
             v1.NotCompared(mirror_topic=name, reason=reason)
             for name, reason in islice(found.uncompared.items(), MAX_DETAILS)
         ],
+    )
+
+
+def schema_message(report: SchemaReport) -> v1.SchemaVerification:
+    """Convert the result for the schema registries."""
+    return v1.SchemaVerification(
+        versions_compared=report.versions,
+        difference_count=len(report.differences),
+        differences=report.differences[:MAX_DETAILS],
     )

@@ -5,11 +5,13 @@ import time
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from math import inf
 from typing import NamedTuple
 
 from clusterlink_engine.base.aio import CallerTurns, Tasks, now_ms
 from clusterlink_engine.base.errors import KafkaError, NotFoundError, Side
 from clusterlink_engine.base.printable import printable
+from clusterlink_engine.checks.facts import schemas
 from clusterlink_engine.checks.facts.certificates import Certificates
 from clusterlink_engine.checks.facts.move import Commits, Coverage, Cutover, Failover, MaxLag, Principals, Topic
 from clusterlink_engine.checks.facts.survey import Survey, mirrored_topics, own_users
@@ -63,6 +65,7 @@ class Readiness:
         set_aside_obstacle: Callable[[], Awaitable[str]] | None = None,
     ) -> None:
         """Start without any knowledge. `tasks` continue the readings that take longer than a caller waits."""
+        self._context = context
         self._state, self._local_worker, self._coordinator = context
         self._lags = lags
         self._protection = protection
@@ -105,9 +108,13 @@ class Readiness:
             waits.append(self._tasks.start("reading log ends", self._lags.look(mirrors)))
             waits.append(self._tasks.start("reading log starts", self._lags.look_at_starts(mirrors)))
             waits.append(self._tasks.start("checking the set-aside topic", self._check_set_aside()))
+        asked_at = time.monotonic()
+        if not is_orderly and self._state.schema_link(link) is not None:
+            chosen = [mirror for direction in directions for mirror in self._following(name, direction, only)]
+            waits.append(self._tasks.start("polling registries", schemas.poll(self._context, link, chosen, seconds)))
         if waits:
             await asyncio.wait(waits, timeout=seconds)
-        report = await self._judge(name, max_lag, only, surveys, is_orderly=is_orderly)
+        report = await self._judge(name, max_lag, only, surveys, is_orderly=is_orderly, asked_at=asked_at)
         if only is None and max_lag == MaxLag():
             self._keep_verdict(report)
         return report
@@ -141,9 +148,12 @@ class Readiness:
         surveys: Mapping[Direction, Survey],
         *,
         is_orderly: bool,
+        asked_at: float = -inf,
     ) -> Report:
         async with self._turns as turns:
             failover = await self._failover(name, max_lag, only, next(iter(surveys.values())), turns)
+            chosen = [topic.mirror for topic in failover.topics]
+            failover = replace(failover, schemas=schemas.gather(self._context, failover.link, chosen, asked_at))
             facts: list[object] = [] if is_orderly else [failover]
             for direction, survey in surveys.items():
                 mirrors = [topic.mirror for topic in failover.topics if topic.mirror.direction is direction]

@@ -16,6 +16,7 @@ from clusterlink_proto.link.table import FIELDS, SASL, mask_of
 GROUP_FILTERS = "consumer.offset.group.filters"
 TOPIC_FILTERS = "auto.create.mirror.topics.filters"
 ACL_FILTERS = "acl.filters"
+SUBJECT_FILTERS = "schema.sync.subject.filters"
 SERVER_NAME, _CHECKED, UNCHECKED = "ssl.endpoint.identification.algorithm", "https", "none"
 CAS, CERTIFICATE, KEY = "ssl.truststore.certificates", "ssl.keystore.certificate.chain", "ssl.keystore.key"
 CLIENT_SECRET = "sasl.oauthbearer.client.credentials.client.secret"  # noqa: S105 - the name of the property
@@ -27,10 +28,16 @@ SECRETS = frozenset(name for name, path in _PATHS.items() if FIELDS[path].secret
 NAMES = frozenset({*_PATHS, *PROPERTIES})
 
 # Key of the list in the JSON value of each property.
-_LISTS = {GROUP_FILTERS: "groupFilters", TOPIC_FILTERS: "topicFilters", ACL_FILTERS: "aclFilters"}
+_LISTS = {
+    GROUP_FILTERS: "groupFilters",
+    TOPIC_FILTERS: "topicFilters",
+    ACL_FILTERS: "aclFilters",
+    SUBJECT_FILTERS: "subjectFilters",
+}
 _EXAMPLES = {
     GROUP_FILTERS: '{"groupFilters": [{"name": "app-", "patternType": "PREFIXED", "filterType": "INCLUDE"}]}',
     TOPIC_FILTERS: '{"topicFilters": [{"name": "shop.", "patternType": "PREFIXED", "filterType": "INCLUDE"}]}',
+    SUBJECT_FILTERS: '{"subjectFilters": [{"name": "shop.", "patternType": "PREFIXED", "filterType": "INCLUDE"}]}',
     ACL_FILTERS: '{"aclFilters": [{"resourceFilter": {"resourceType": "TOPIC"}, "accessFilter": {"operation": "READ"}}]}',
 }
 _FILTER = {"name": "name", "patternType": "pattern_type", "filterType": "filter_type", "remotePrefix": "remote_prefix"}
@@ -83,10 +90,18 @@ def put(link: v1.Link, properties: Mapping[str, str]) -> list[str]:
             # The value can be a secret, for example the content of a file that was named by mistake.
             raise ConfigError(name, f"the value is invalid: {error}") from error
         fields.append(mask_of(path))
+    if _has_no_registries(link, properties):
+        link.ClearField("schema_sync")
     if link.topic_config_sync.include_is_default and _INCLUDE not in properties:
         # If the engine's default list were sent back, it would be stored and miss later additions.
         del link.topic_config_sync.include[:]
     return sorted(set(fields))
+
+
+def _has_no_registries(link: v1.Link, properties: Mapping[str, str]) -> bool:
+    """Return whether a link is left without the URLs of its schema sync, and no other part of that is wanted."""
+    is_wanted = any(text for name, text in properties.items() if name.startswith("schema.sync."))
+    return not (link.schema_sync.remote.url or link.schema_sync.local.url or is_wanted)
 
 
 def read(link: v1.Link) -> list[PropertyValue]:
@@ -205,6 +220,8 @@ def _read(link: v1.Link, name: str, path: str) -> str:
         return v1.LinkMode.Name(link.mode).removeprefix(_MODE_PREFIX)
     if name == SERVER_NAME:
         return UNCHECKED if value else _CHECKED
+    if kind is Kind.NUMBER and not value:
+        return str(FIELDS[path].default or 0)
     if kind is Kind.MAP:
         return ",".join(f"{key}={entry}" for key, entry in sorted(value.items()))
     if isinstance(value, bool | int | str):

@@ -80,6 +80,7 @@ def apply(draft: Draft, settings: Settings, defaults: Mapping[str, str]) -> list
     _complete_servers(draft)
     _complete_sasl(draft)
     _complete_tls(draft, found, has_key=has_key or link_properties.KEY in found.properties)
+    _complete_registries(draft)
     _hide_secrets(draft)
     _limit_topic_settings(draft)
     return [settings[key].name for key in [*found.ignored, *_lost(draft, settings)] if key in settings]
@@ -200,6 +201,23 @@ def _complete_tls(draft: Draft, found: client.Translation, *, has_key: bool) -> 
         draft.inputs.setdefault(KEY, Input("Private key of the client certificate, as PEM without a password."))
         if not remote.tls.certificate_pem:
             draft.inputs.setdefault(CERTIFICATE, Input("Client certificate, as PEM."))
+
+
+def _complete_registries(draft: Draft) -> None:
+    """Add a variable for each secret of a schema registry, and for a URL that is missing or may contain one."""
+    for side in ("remote", "local") if draft.link.HasField("schema_sync") else ():
+        registry, at = getattr(draft.link.schema_sync, side), f"schema_sync.{side}"
+        if not registry.url or "@" in registry.url or "?" in registry.url:
+            draft.inputs[f"{at}.url"] = Input(f"URL of the {side} schema registry, without a login.")
+        if registry.username:
+            draft.inputs[f"{at}.password"] = Input(f"Password for the {side} schema registry.")
+        if registry.certificate_pem:
+            draft.inputs[f"{at}.key_pem"] = Input(
+                f"Private key for the {side} schema registry, as PEM without a password."
+            )
+        for name in ("ca_pem", "certificate_pem"):
+            if "PRIVATE KEY" in getattr(registry, name):
+                draft.inputs[f"{at}.{name}"] = Input("The value in the file is not shown, because it contains a key.")
 
 
 def _hide_secrets(draft: Draft) -> None:

@@ -24,6 +24,7 @@ from clusterlink_engine.replication.replicator import DRAIN_SECONDS
 from clusterlink_engine.replication.status import PartitionStatus, status_of
 from clusterlink_engine.runtime.flow import ReplicationFlow
 from clusterlink_engine.runtime.link import LinkRuntime
+from clusterlink_engine.schemas.task import SchemaSyncTask
 from clusterlink_engine.state.view import View
 from clusterlink_proto.operations.table import Verb
 
@@ -105,6 +106,13 @@ class LocalWorker:
     def find(self, link: str) -> LinkRuntime | None:
         """Return the runtime of a link, or None if it is not running."""
         return self._runtimes.get(link)
+
+    def schema_sync(self, link: str) -> SchemaSyncTask | None:
+        """Return the task that copies the schemas for the mirror topics of a link, or None if there is none."""
+        stored = self.view.links.get(link)
+        owner = self.view.schema_link(stored) if stored is not None else None
+        runtime = self.find(owner.name) if owner is not None else None
+        return runtime.schema_sync if runtime is not None else None
 
     async def fence_remote(self, slot: int) -> None:
         """End the empty transactions that a dead process has left on remote clusters."""
@@ -210,6 +218,8 @@ class LocalWorker:
         # This looks at all mirror topics, so it must not happen in each step of each one.
         for link in links if self.leads else ():
             self._lead(link)
+        for runtime in self._runtimes.values() if self.leads and links else ():
+            runtime.schema_sync.follow()  # It may copy the schemas of other links too.
         self._share_limits()
 
     def _routes_now(self) -> set[tuple[object, ...]]:

@@ -9,7 +9,6 @@ from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.model.states import WriteGuardMethod
 from clusterlink_engine.model.stored import Named
-from clusterlink_engine.model.synced import SyncedAcls
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.sync.group_offsets import LogRange
@@ -43,8 +42,8 @@ class LeaderAccess:
         """
         await self._writable().write(*records)
 
-    async def store_acls(self, link: Link, acls: SyncedAcls) -> None:
-        """Store the ACLs that a link has created.
+    async def store_of_link(self, link: Link, record: Named) -> None:
+        """Store what a link has changed outside the state, such as the ACLs that it has created.
 
         A link can be deleted during a run of its ACL sync. If the record remained, the next link of that name would
         delete these ACLs.
@@ -59,7 +58,7 @@ class LeaderAccess:
             if stored is None or stored.link_id != link.link_id:
                 raise StateUnavailableError(f'The link "{link.name}" was deleted.')
 
-        await state.write(acls, guard=check)
+        await state.write(record, guard=check)
 
     async def forget_groups(self, names: Sequence[str]) -> None:
         """Delete stored consumer groups (`SyncedGroup`) by name.

@@ -27,6 +27,8 @@ from clusterlink_engine.events.journal import Add
 from clusterlink_engine.model.events import MAX_NAMES, Event, EventKind
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.properties import MAX_BYTES_PER_SECOND, value_of
+from clusterlink_engine.schemas.comparison import SchemaReport, compare_registries
+from clusterlink_engine.schemas.roles import roles_in
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.verify.comparing import Options
@@ -105,6 +107,7 @@ class Verification:
         count: Number of differences.
         differences: Mirror topics, and the first differences as `PartitionReport.as_json` has them.
         verdicts: By compared mirror topic, where it differs first. Empty if it does not.
+        schemas: Result for the schema registries, if they were compared. `count` includes its differences.
         uncompared: Reasons by mirror topic that could not be compared.
         ends_at: Latest end on the clock of the event loop, or the actual one once it has ended.
         timeout: Earlier end, unless a client asks for the verification again.
@@ -125,6 +128,7 @@ class Verification:
     count: int = 0
     differences: list[tuple[str, int, dict[str, Any]]] = field(default_factory=list)
     verdicts: dict[str, str] = field(default_factory=dict)
+    schemas: SchemaReport | None = None
     uncompared: dict[str, str] = field(default_factory=dict)
     ends_at: float = 0.0
     timeout: asyncio.Timeout | None = None
@@ -256,6 +260,7 @@ class Verifications:
                 async with self._turn:
                     verification.result = VerificationState.RUNNING
                     await self._compare_all(verification)
+                    await self._compare_schemas(verification)
         except TimeoutError:
             verification.detail = (
                 f"The time limit of {verification.wanted.seconds:g} s is over."
@@ -299,6 +304,13 @@ class Verifications:
                 if unreadable == _MAX_UNREADABLE:
                     verification.detail = f"{unreadable} mirror topics in a row are unreadable."
                     return
+
+    async def _compare_schemas(self, verification: Verification) -> None:
+        link = self._state.links.get(verification.wanted.link)
+        if link is not None and link.schema_sync is not None and not verification.wanted.names:
+            verification.current = ""
+            verification.schemas = await compare_registries(link, roles_in(self._state, link))
+            verification.count += len(verification.schemas.differences)
 
     async def _compare(
         self, verification: Verification, process: "_Process", name: str, ahead: tuple[MirrorTopic, ...]

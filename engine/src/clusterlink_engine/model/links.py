@@ -7,6 +7,7 @@ from pydantic import Field
 
 from clusterlink_engine.model.acls import AclFilter
 from clusterlink_engine.model.filters import Filter
+from clusterlink_engine.model.schema_sync import SchemaSync
 from clusterlink_engine.model.stored import Named, Since, Stored
 from clusterlink_engine.security.connection import RemoteSecurity, Security, Tls
 from clusterlink_engine.security.proxy import Proxy, to_connectors
@@ -120,6 +121,7 @@ class LinkSpec(Named):
     consumer_offset_sync: ConsumerOffsetSync = ConsumerOffsetSync()
     acl_sync: AclSync = AclSync()
     auto_create_mirror_topics: AutoCreateMirrorTopics = AutoCreateMirrorTopics()
+    schema_sync: SchemaSync | None = None
     config: dict[str, str] = Field(default_factory=dict)
     property_texts: dict[str, str] = Field(default_factory=dict)
     """Properties as a client of Kafka REST v3 has written them. They have no effect, and may be stale."""

@@ -12,6 +12,7 @@ MAX_PREFIX = MAX_TOPIC_NAME - 1
 NOTES_PREFIX = "clusterlink-notes-"
 """Beginning of the groups in which an engine tells that of another active site about offsets."""
 
+SCHEMAS_TOPIC = "_schemas"
 OFFSETS_TOPIC = "__consumer_offsets"
 
 

@@ -3,7 +3,8 @@
 The secrets were meant for particular servers, so an update must not redirect them. Pure.
 """
 
-from clusterlink_engine.model.links import RemoteCluster
+from clusterlink_engine.model.links import LinkSpec, RemoteCluster
+from clusterlink_engine.model.schema_sync import SchemaSync
 
 
 def new_recipient(stored: RemoteCluster, wanted: RemoteCluster) -> str | None:
@@ -27,6 +28,11 @@ def new_recipient(stored: RemoteCluster, wanted: RemoteCluster) -> str | None:
         return f"without TLS ({wanted.security_protocol})"
     if stored.security.uses_tls and _trusted(stored) != _trusted(wanted):
         return "to servers with certificates of other CAs or with other names"
+    return new_way(stored, wanted)
+
+
+def new_way(stored: RemoteCluster, wanted: RemoteCluster) -> str | None:
+    """Return how an update changes the way to the remote site, in the words of `new_recipient`."""
     # A proxy decides which server a name leads to, so it also matters if one is removed.
     if (stored.proxy and stored.proxy.url) != (wanted.proxy and wanted.proxy.url):
         return f"through the proxy {wanted.proxy.url}" if wanted.proxy is not None else "without its proxy"
@@ -37,3 +43,15 @@ def new_recipient(stored: RemoteCluster, wanted: RemoteCluster) -> str | None:
 
 def _trusted(remote: RemoteCluster) -> tuple[str, bool]:
     return (remote.tls.ca_pem, remote.tls.accept_any_server_name) if remote.tls is not None else ("", False)
+
+
+def with_registry_secrets(stored: LinkSpec, wanted: LinkSpec) -> SchemaSync | None:
+    """Return the schema sync of an update, with the stored secrets that it lacks and that reach no new recipient.
+
+    So a client can change a filter without knowing the passwords.
+    """
+    before, after = stored.schema_sync, wanted.schema_sync
+    if before is None or after is None:
+        return after
+    remote = after.remote if new_way(stored.remote, wanted.remote) else after.remote.with_secrets_of(before.remote)
+    return after.model_copy(update={"remote": remote, "local": after.local.with_secrets_of(before.local)})

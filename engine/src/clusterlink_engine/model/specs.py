@@ -7,8 +7,8 @@ from datetime import datetime
 from functools import partial
 from typing import NamedTuple
 
-from clusterlink_engine.base.errors import InvalidArgumentError
-from clusterlink_engine.model import names, properties, topic_settings
+from clusterlink_engine.base.errors import InvalidArgumentError, Side
+from clusterlink_engine.model import names, properties, schema_links, topic_settings
 from clusterlink_engine.model.acls import check_acl_filters
 from clusterlink_engine.model.filters import check_filters, patterns_of
 from clusterlink_engine.model.limits import Limits
@@ -23,6 +23,7 @@ from clusterlink_engine.model.links import (
 )
 from clusterlink_engine.model.patterns import check_patterns
 from clusterlink_engine.security import pem
+from clusterlink_engine.security.connection import Tls
 from clusterlink_proto.link.addresses import bootstrap_addresses
 from clusterlink_proto.link.filters import inclusion_of_internal_topics
 from clusterlink_proto.link.table import FIELDS, REMOTE_CLUSTER
@@ -69,6 +70,7 @@ def _errors(spec: LinkSpec, limits: Limits) -> Iterator[_Invalid]:
         *(partial(_check_interval, interval, limits, at) for at, interval in _intervals(spec).items()),
         partial(_check_consumer_offset_sync, spec),
         partial(_check_acl_sync, spec),
+        partial(schema_links.check_values, spec),
         partial(_check_auto_create, spec.auto_create_mirror_topics),
         partial(topic_settings.check_include, spec.topic_config_sync.include, "link.topic_config_sync.include"),
         *(partial(properties.check_config, {name: value}, "link.config") for name, value in spec.config.items()),
@@ -86,6 +88,8 @@ def _intervals(spec: LinkSpec) -> dict[str, int]:
     for path, entry in FIELDS.items():
         if entry.name == "interval_ms":
             sync = getattr(spec, path.partition(".")[0])
+            if sync is None:
+                continue
             if getattr(sync, "enable", True) or sync.interval_ms != entry.default:
                 found[f"link.{path}"] = sync.interval_ms
     return found
@@ -133,13 +137,21 @@ def check_certificates(spec: LinkSpec) -> None:
         InvalidArgumentError: A text is not a certificate or key, or they do not belong
             together.
     """
-    tls = spec.remote.tls
-    if tls is None:
+    if spec.remote.tls is not None:
+        _check_tls(spec.remote.tls, "tls", "link.remote_cluster.tls")
+    if spec.schema_sync is None:
         return
+    for side in Side:
+        registry = spec.schema_sync.registry(side)
+        if registry.ca_pem or registry.certificate_pem:
+            _check_tls(registry.tls, f"schema_sync.{side}", f"link.schema_sync.{side}")
+
+
+def _check_tls(tls: Tls, name: str, at: str) -> None:
     try:
         pem.client_context(tls.pems(), accept_any_server_name=tls.accept_any_server_name)
     except ValueError as error:
-        raise InvalidArgumentError(f"`tls` is invalid: {error}.", field="link.remote_cluster.tls") from error
+        raise InvalidArgumentError(f"`{name}` is invalid: {error}.", field=at) from error
 
 
 def _check_remote(remote: RemoteCluster) -> None:

@@ -17,6 +17,7 @@ from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.routes import Placeholder, PreparedId, ProducerTables, Route, RoutePhase, source_side
 from clusterlink_engine.routes import groups, producers, source_ends
 from clusterlink_engine.routes.stage import RouteStage
+from clusterlink_engine.schemas.coverage import lacks_schemas
 
 # Lag at which the write stall may begin.
 _LAG_SECONDS = 1.0
@@ -25,7 +26,7 @@ _LAG_SECONDS = 1.0
 async def prepare(stage: RouteStage) -> str | None:
     """Do everything that can be done while clients work: the step of the phase PREPARING."""
     warnings = await stage.once(_prepare_target)
-    if reason := stage.unconfirmed() or await _large_lag(stage):
+    if reason := stage.unconfirmed() or await _missing_schemas(stage) or await _large_lag(stage):
         return reason
 
     def draining(route: Route) -> Route:
@@ -202,6 +203,16 @@ async def _announce_transactions(stage: RouteStage) -> None:
 
 
 # Records.
+
+
+async def _missing_schemas(stage: RouteStage) -> str | None:
+    """Return why the target may lack schemas. The write stall must not begin if its last poll is bound to fail."""
+    sync = stage.parts.local_worker.schema_sync(stage.route.link)
+    if sync is None:
+        return None
+    seen_at = {mirror.source_topic: stage.began_at for mirror in stage.mirrors}
+    lacking = await sync.lacking(stage.flow.direction, seen_at, _LAG_SECONDS)
+    return next((f'mirror topic "{name}": {lacks_schemas(why)}' for name, why in lacking.items()), None)
 
 
 async def _large_lag(stage: RouteStage) -> str | None:

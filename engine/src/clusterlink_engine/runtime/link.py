@@ -35,6 +35,7 @@ from clusterlink_engine.replication.throttle import Bucket, Throttle
 from clusterlink_engine.runtime.broker_probe import BrokerProbe
 from clusterlink_engine.runtime.flow import ClusterHandle, ReplicationFlow
 from clusterlink_engine.runtime.roles import Listeners
+from clusterlink_engine.schemas.task import SchemaSyncTask
 from clusterlink_engine.settings import Replication
 from clusterlink_engine.state.view import View
 from clusterlink_engine.sync.acls import AclSyncTask
@@ -108,6 +109,7 @@ class LinkRuntime:
         remote_gaps: Strategy that fills the gaps of that flow.
         probe: Tells which remote brokers this process reaches.
         acl_sync: ACL sync.
+        schema_sync: Schema sync.
         discoveries: Tasks that create mirror topics automatically, one for each flow.
         throttle: Read limit of the link.
         is_started: Whether `start` was called.
@@ -159,6 +161,9 @@ class LinkRuntime:
             self._stopped_topics,
             listeners.may_write,
             listeners.leader.is_above_acls,
+        )
+        self.schema_sync = SchemaSyncTask(
+            self._now, view, listeners.leader.store_of_link, listeners.may_write, lambda: local.end.cluster.cluster_id
         )
         inward, outward = (partial(listeners.leader.create_mirror, direction=direction) for direction in Direction)
         self.discoveries = [
@@ -348,7 +353,12 @@ class LinkRuntime:
                 self._tasks.start(f"{task.name} of link {self.name}", task.run())
 
     def _all_syncs(self) -> list[SyncTask]:
-        return [*(task for flow in self.flows for task in flow.syncs), self.acl_sync, *self.discoveries]
+        return [
+            *(task for flow in self.flows for task in flow.syncs),
+            self.acl_sync,
+            *self.discoveries,
+            self.schema_sync,
+        ]
 
     @property
     def syncs(self) -> dict[str, list[SyncTask]]:
@@ -404,7 +414,7 @@ class LinkRuntime:
 
     async def _store_acls(self, acls: Collection[Acl]) -> None:
         ordered = await asyncio.to_thread(sorted, acls, key=Acl.key)  # There can be thousands.
-        await self._listeners.leader.store_acls(self._link, SyncedAcls(name=self.name, acls=tuple(ordered)))
+        await self._listeners.leader.store_of_link(self._link, SyncedAcls(name=self.name, acls=tuple(ordered)))
 
     def _stopped_topics(self) -> set[str]:
         """Return the local topics that were mirror topics of the remote cluster and are not any more."""

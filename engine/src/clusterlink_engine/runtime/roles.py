@@ -7,7 +7,6 @@ from typing import Protocol
 from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.stored import Named
-from clusterlink_engine.model.synced import SyncedAcls
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.roles import Watcher
 from clusterlink_engine.sync.group_offsets import LogRange
@@ -40,8 +39,8 @@ class LeaderFunctions(Protocol):
     async def store(self, records: Sequence[Named]) -> None:
         """Store records of sync tasks."""
 
-    async def store_acls(self, link: Link, acls: SyncedAcls) -> None:
-        """Store the ACLs that a link has created, unless the link was deleted."""
+    async def store_of_link(self, link: Link, record: Named) -> None:
+        """Store what a link has changed outside the state, unless the link was deleted."""
 
     async def forget_groups(self, names: Sequence[str]) -> None:
         """Delete stored consumer groups (`SyncedGroup`) by name."""

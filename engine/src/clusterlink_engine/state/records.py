@@ -36,6 +36,7 @@ from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.properties import PROPERTIES
 from clusterlink_engine.model.record_sets import RecordSet
 from clusterlink_engine.model.routes import Route
+from clusterlink_engine.model.schema_sync import RegistryModes
 from clusterlink_engine.model.secret_fields import SECRET_FIELDS, SecretField, place_of, replace_secrets
 from clusterlink_engine.model.shards import ShardAssignment
 from clusterlink_engine.model.stored import Since, Stored
@@ -107,6 +108,7 @@ KINDS: dict[str, type[Stored]] = {
     "route": Route,
     "operation": Operation,
     "set": RecordSet,
+    "modes": RegistryModes,
     "claim": Claim,
 }
 
@@ -275,7 +277,8 @@ def _use(kind: type[Stored], content: Any) -> str:
     parts = {field.path.partition(".")[0] for field in SECRET_FIELDS.get(kind, ())}
     if not parts or not isinstance(content, dict):
         return ""
-    others = copy.deepcopy({name: content.get(name) for name in parts})
+    # A part that a link does not use is left out, so that a new one does not lock the secrets of older records.
+    others = copy.deepcopy({name: content[name] for name in parts if name in content})
     replace_secrets(kind, others, lambda _field, _secret: None)
     return json.dumps(others, sort_keys=True)
 

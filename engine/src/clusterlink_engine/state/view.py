@@ -16,6 +16,8 @@ from clusterlink_engine.model.mirrors import (
 from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.record_sets import RecordSet
 from clusterlink_engine.model.routes import Route
+from clusterlink_engine.model.schema_links import copies_schemas_of
+from clusterlink_engine.model.schema_sync import RegistryModes
 from clusterlink_engine.model.shards import ShardAssignment, gap_producers_on
 from clusterlink_engine.model.start_offsets import older_partitions, record_name
 from clusterlink_engine.model.states import ABOUT_RECORDS, MirrorWarning
@@ -49,6 +51,7 @@ class View:
         self.routes: dict[str, Route] = {}
         self.operations: dict[str, Operation] = {}
         self.sets: dict[str, RecordSet] = {}
+        self.modes: dict[str, RegistryModes] = {}
         self.listeners: list[Listener] = []
         # Partitions that have failed, or have warnings or fillers, by mirror topic and partition number.
         self._notable: dict[str, dict[int, PartitionProgress]] = {}
@@ -69,6 +72,7 @@ class View:
             "route": self.routes,
             "operation": self.operations,
             "set": self.sets,
+            "modes": self.modes,
         }
 
     def apply(self, changes: Mapping[str, Stored | None]) -> None:
@@ -208,6 +212,10 @@ class View:
         """Return the number of partitions to which the start offset of a mirror topic applies. The others are copied whole."""
         older = None if mirror.origin.start else self.older_sources(link)
         return older_partitions(older, mirror.source_topic, mirror.source_topic_id, mirror.partition_count)
+
+    def schema_link(self, link: Link) -> Link | None:
+        """Return the link that copies the schemas for the mirror topics of a link, if there is one."""
+        return next((other for other in self.links.values() if copies_schemas_of(other, link)), None)
 
     def mirrors_of(self, link: str) -> list[MirrorTopic]:
         """Return the mirror topics of a link, sorted by name."""

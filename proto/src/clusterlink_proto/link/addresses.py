@@ -1,4 +1,4 @@
-"""Parsing of bootstrap server addresses, in the forms that users copy from other tools."""
+"""Parsing of the addresses of brokers and schema registries, in the forms that users copy from other tools."""
 
 import re
 from collections.abc import Iterable
@@ -8,6 +8,7 @@ from clusterlink_proto.link.security import SECURITY_PROTOCOLS
 _SCHEME = re.compile(r"([^:/\[\]]*)://(.*)", re.DOTALL)
 _ADDRESS = re.compile(r"(?P<host>[\w.-]{1,253}|\[[0-9A-Fa-f:.]*:[0-9A-Fa-f:.]*(%[\w.-]+)?\]):(?P<port>[0-9]{1,5})")
 _HARMLESS = re.compile(r"(\w*://)?([\w.-]*(:-?[0-9]{0,6})?|\[?[0-9A-Fa-f.]*(:[0-9A-Fa-f.]*){2,}\]?(:[0-9]*)?)/?")
+_URL = re.compile(r"(?i:https?)://(?P<address>[^/]+)(/[\w~%-][\w.~%-]*)*/?", re.ASCII)
 
 
 def bootstrap_addresses(servers: Iterable[str], protocol: str) -> tuple[str, ...]:
@@ -34,6 +35,19 @@ def bootstrap_addresses(servers: Iterable[str], protocol: str) -> tuple[str, ...
     if not found:
         raise ValueError('The list of addresses is empty; add at least one, such as "broker-1:9092"')
     return found
+
+
+def check_registry_url(url: str) -> None:
+    """Raise ValueError unless the URL of a schema registry is valid. No message repeats it, because it may have a password."""
+    if "@" in url:
+        raise ValueError("the URL must not contain a login; set the user name and the password separately")
+    if "," in url:
+        raise ValueError("the URL has a comma; name one server of the registry, or its load balancer")
+    match = _URL.fullmatch(url) if url.isascii() else None
+    address = match["address"] if match is not None else ""
+    parts = _ADDRESS.fullmatch(address) or _ADDRESS.fullmatch(f"{address}:80")
+    if parts is None or not 0 < int(parts["port"]) < 65536:
+        raise ValueError("the URL is not of the form https://HOST[:PORT][/PATH], or the same with http")
 
 
 def quoted(address: str) -> str:

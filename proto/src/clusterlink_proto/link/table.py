@@ -379,6 +379,87 @@ _AUTO_CREATE = (
     ),
 )
 
+
+def _registry(side: str, meaning: str, url_hint: str | None = None) -> Field:
+    """Return the group of one schema registry."""
+    of_registry, named = f"of the {side} schema registry", f"schema.sync.{side}"
+    parts = (
+        Field(
+            "url",
+            "URL of the registry, such as `https://registry.example:8081`.",
+            required=True,
+            kafka_name=f"{named}.url",
+            label=f"URL {of_registry}",
+            hint=url_hint,
+        ),
+        Field(
+            "username",
+            "User name or API key, if the registry requires a login.",
+            kafka_name=f"{named}.username",
+            label=f"Login {of_registry}",
+        ),
+        Field(
+            "password",
+            "Password of `username`.",
+            secret=True,
+            max_size=16 * _KIB,
+            goes_with="username",
+            kafka_name=f"{named}.password",
+            label=f"Password {of_registry}",
+        ),
+        Field(
+            "ca_pem",
+            "CA certificates (PEM) that the engine trusts for the registry.",
+            if_unset="those that the engine's machine trusts",
+            max_size=_CA_BUNDLE,
+            kafka_name=f"{named}.ca.pem",
+            label=f"Trusted CAs {of_registry} (PEM)",
+        ),
+        Field(
+            "certificate_pem",
+            "Client certificate (PEM) of the engine, if the registry requires one.",
+            max_size=64 * _KIB,
+            kafka_name=f"{named}.certificate.pem",
+        ),
+        Field(
+            "key_pem",
+            "Private key (PEM, not encrypted) of `certificate_pem`.",
+            secret=True,
+            max_size=16 * _KIB,
+            goes_with="certificate_pem",
+            kafka_name=f"{named}.key.pem",
+        ),
+        Field(
+            "context",
+            "Context of the registry that the link uses, such as `east`.",
+            if_unset="the default context if the other registry has a `context`, and otherwise all contexts",
+            kafka_name=f"{named}.context",
+            label=f"Context {of_registry}",
+        ),
+    )
+    return Field(side, meaning, Kind.GROUP, parts, required=True)
+
+
+_SCHEMA_SYNC = (
+    _registry(
+        "remote",
+        "Registry of the remote cluster. The engine reaches it like the brokers, so also through a proxy or connector.",
+        "Leave both URLs empty to copy no schemas.",
+    ),
+    _registry("local", "Registry of the local cluster. It must support the mode `IMPORT`."),
+    _interval(5000, "schema.sync.ms"),
+    Field(
+        "subject_filters",
+        "Subjects to copy, by their names in the remote registry without a context. The schemas that they refer to are "
+        "always copied.",
+        Kind.FILTERS,
+        NAME_FILTER,
+        if_unset="all subjects",
+        max_size=500,
+        kafka_name="schema.sync.subject.filters",
+    ),
+)
+
 LINK = (
     Field(
         "name",
@@ -479,6 +560,14 @@ LINK = (
         "created later. These mirror topics are not resources of this configuration, but can be imported.",
         Kind.FEATURE,
         _AUTO_CREATE,
+    ),
+    Field(
+        "schema_sync",
+        "Copies schemas with their ids from the remote schema registry to the local one, and back for a failback. Not allowed "
+        "with a mirror of the topic `_schemas`. Default: none.",
+        Kind.GROUP,
+        _SCHEMA_SYNC,
+        since=15,
     ),
     Field(
         "config",

@@ -4,7 +4,7 @@ import re
 from collections.abc import Sequence
 from datetime import datetime
 
-from clusterlink_proto.link.addresses import bootstrap_addresses
+from clusterlink_proto.link.addresses import bootstrap_addresses, check_registry_url
 from clusterlink_provider.framework.cty import Unknown, Value
 from clusterlink_provider.framework.diagnostics import Diagnostics
 from clusterlink_provider.framework.paths import Path
@@ -134,6 +134,14 @@ def broker_addresses(value: Value, path: Path, diagnostics: Diagnostics) -> None
     for element in value:
         if not isinstance(element, Unknown):
             check_address(element or "", "", path, diagnostics)
+
+
+def registry_url(value: Value, path: Path, diagnostics: Diagnostics) -> None:
+    """Check the URL of a schema registry."""
+    try:
+        check_registry_url(value)
+    except ValueError as error:
+        diagnostics.error("Invalid URL", f"The value{_for_attribute(path)} is invalid: {error}.", path)
 
 
 def check_address(text: str, protocol: str, path: Path, diagnostics: Diagnostics) -> bool:

@@ -176,6 +176,20 @@ class Topic(NamedTuple):
     is_catching_up: bool = False
 
 
+class Schemas(NamedTuple):
+    """Mirror topics whose schemas the other registry may lack, each with the reason in sentences.
+
+    Attributes:
+        link: Name of the link that copies the schemas.
+        refused: Those with a schema that cannot be copied.
+        unpolled: Those with records that are newer than the last complete poll.
+    """
+
+    link: str
+    refused: Mapping[str, str]
+    unpolled: Mapping[str, str]
+
+
 class MaxLag(NamedTuple):
     """Largest lag that counts as ready. None means any number of records."""
 
@@ -200,6 +214,7 @@ class Failover:
         protections: State of their acknowledgements, by name.
         cannot_set_aside: Why no record can be set aside, as a clause. Empty if no reason is known.
         commits: Last measurement of the transactions in the remote cluster.
+        schemas: What the schema sync has not copied. None if the link has none.
         has_remote_site: Whether a process of the engine runs at the remote site.
     """
 
@@ -214,5 +229,6 @@ class Failover:
     routes: Sequence[Route] = ()
     protections: Mapping[str, Protection] = field(default_factory=dict)
     commits: Commits = field(default_factory=Commits)
+    schemas: Schemas | None = None
     has_remote_site: bool = False
     cannot_set_aside: str = ""

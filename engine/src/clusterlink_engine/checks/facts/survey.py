@@ -25,7 +25,7 @@ from clusterlink_engine.checks.facts.move import Acls, ClusterAccess, Commits, S
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic
-from clusterlink_engine.model.names import is_internal
+from clusterlink_engine.model.names import SCHEMAS_TOPIC, is_internal
 from clusterlink_engine.model.properties import CHAINED_WRITES, value_of
 from clusterlink_engine.model.topic_settings import is_mirror
 from clusterlink_engine.replication.gap_strategy import may_fill_gaps
@@ -162,15 +162,16 @@ def own_users(view: View, local: Security) -> set[str]:
 
 def mirrored_topics(view: View, link: Link, direction: Direction) -> set[str]:
     """Return the topics of a direction's source cluster that have a mirror. See `Coverage.mirrored`."""
+    by_api = {SCHEMAS_TOPIC} if view.schema_link(link) is not None else set()
     if direction is Direction.LOCAL_TO_REMOTE:
-        return set(view.mirrors)
+        return set(view.mirrors) | by_api
     same_source = (other for other in view.links.values() if other.remote.cluster_id == link.remote.cluster_id)
     links = {other.name for other in same_source if not other.paused}
 
     def works(mirror: MirrorTopic) -> bool:
         return mirror.link in links and mirror.phase in MIRRORED and not (mirror.paused or view.failures(mirror))
 
-    return {mirror.source_topic for mirror in view.mirrors.values() if mirror.link == link.name or works(mirror)}
+    return by_api | {each.source_topic for each in view.mirrors.values() if each.link == link.name or works(each)}
 
 
 async def read_topics(view: View, link: Link, flow: ReplicationFlow) -> SourceTopics:

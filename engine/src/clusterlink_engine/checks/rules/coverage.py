@@ -13,10 +13,9 @@ from clusterlink_engine.checks.rule import rule
 from clusterlink_engine.model import ineffective
 from clusterlink_engine.model.filters import Filter, select, written
 from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.names import MAX_TOPIC_NAME
+from clusterlink_engine.model.names import MAX_TOPIC_NAME, SCHEMAS_TOPIC
 from clusterlink_proto.link.filters import ANY
 
-_SCHEMAS = "_schemas"
 _MAX_NAMES = 50
 
 # Topics that describe one cluster, or belong to a tool that runs on it. On another cluster they mislead that tool.
@@ -76,14 +75,16 @@ def inputs(facts: Cutover) -> Iterator[Finding]:
 
 @rule(Cutover, "SCHEMAS")
 def schemas(facts: Cutover) -> Iterator[Finding]:
-    """Check that the topic `_schemas` of a schema registry is mirrored. No filter selects it."""
+    """Check that the link has `schema_sync`, or mirrors the topic `_schemas`, if the source has that topic."""
     coverage, known = facts.coverage, facts.coverage.topics
-    if known.value is not None and _SCHEMAS in known.value.names and _SCHEMAS not in coverage.mirrored:
+    if known.value is not None and SCHEMAS_TOPIC in known.value.names and SCHEMAS_TOPIC not in coverage.mirrored:
         text = (
-            f"The topic {_SCHEMAS} of a schema registry has no mirror. Consumers can only read records with schemas if a "
-            f"registry on the {coverage.to} cluster has the same ids. Without the mirror, it gives an id out twice."
+            f"The topic {SCHEMAS_TOPIC} of a schema registry has no mirror. Consumers can only read records with schemas if a "
+            f"registry on the {coverage.to} cluster has the same ids. Set `schema_sync` of the link, or mirror the topic."
         )
-        yield dated(Finding("SCHEMAS", Severity.WARNING, text, _create(coverage, _SCHEMAS), [_SCHEMAS]), known)
+        yield dated(
+            Finding("SCHEMAS", Severity.WARNING, text, _create(coverage, SCHEMAS_TOPIC), [SCHEMAS_TOPIC]), known
+        )
 
 
 @rule(Cutover, "EMPTY_FILTERS")

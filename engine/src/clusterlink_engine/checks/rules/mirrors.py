@@ -67,6 +67,23 @@ def newest_schemas(facts: Failover) -> Iterator[Finding]:
     yield from _named("SCHEMAS_BEHIND", Severity.WARNING, text, names, command_line("mirror describe", names[:1]))
 
 
+@rule(Failover, "SCHEMAS_MISSING")
+def copied_schemas(facts: Failover) -> Iterator[Finding]:
+    """Check that the schema sync has copied the schemas of all records."""
+    if facts.schemas is None:
+        return
+    link, refused, unpolled = facts.schemas
+    for severity, reasons, what in (
+        (Severity.ERROR, refused, "Schemas are missing, so consumers may not be able to read"),
+        (Severity.WARNING, unpolled, "Schemas may be missing for the newest records of"),
+    ):
+        if names := sorted(reasons):
+            text = f"{what} these topics: {some_of(names)}. {reasons[names[0]]}"
+            yield Finding("SCHEMAS_MISSING", severity, text, command_line("link task list", [link]), names)
+    if not (refused or unpolled):
+        yield Finding("SCHEMAS_MISSING", Severity.OK, "The schemas of all records are copied.")
+
+
 @rule(Failover, "DEGRADED_TOPICS", "REVERSED_TOPICS")
 def unusual_topics(facts: Failover) -> Iterator[Finding]:
     """Warn of mirror topics that are degraded or reversed."""

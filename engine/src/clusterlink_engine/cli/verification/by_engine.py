@@ -69,9 +69,18 @@ def _show(options: argparse.Namespace, found: v1.Verification) -> None:
     ]
     show(options, found, _HEADER if rows else None, rows)
     if not is_for_scripts(options):
+        print_schema_differences(found.schemas)
         print(summary(found))
     for skipped in found.not_compared:
         print(f"not compared: {printable(skipped.mirror_topic)}: {printable(skipped.reason)}", file=sys.stderr)
+
+
+def print_schema_differences(schemas: v1.SchemaVerification) -> None:
+    """Print a line for each difference between the schema registries."""
+    for difference in schemas.differences:
+        print(printable(difference))
+    if more := schemas.difference_count - len(schemas.differences):
+        print(f"... and {counted(more, 'more difference')} between the schema registries")
 
 
 def _wait(channel: grpc.Channel, found: v1.Verification, sample: float) -> v1.Verification:
@@ -105,8 +114,11 @@ def progress(found: v1.Verification, sample: float) -> str:
 
 def summary(found: v1.Verification) -> str:
     """Return the result of a verification as a sentence."""
+    compared = counted(found.records_compared, "record")
+    if found.HasField("schemas"):
+        compared += f" and {counted(found.schemas.versions_compared, 'schema version')}"
     text = (
-        f"{found.compared_count:,} of {counted(found.mirror_topic_count, 'mirror topic')} compared, with "
-        f"{counted(found.records_compared, 'record')}: {counted(found.difference_count, 'difference')}."
+        f"{found.compared_count:,} of {counted(found.mirror_topic_count, 'mirror topic')} compared, with {compared}: "
+        f"{counted(found.difference_count, 'difference')}."
     )
     return f"{text} {printable(found.detail)}".strip()

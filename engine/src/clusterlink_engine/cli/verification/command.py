@@ -11,16 +11,20 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 from clusterlink_engine import settings
+from clusterlink_engine.api.verifications import schema_message
 from clusterlink_engine.base.errors import ClusterlinkError
 from clusterlink_engine.base.printable import printable
 from clusterlink_engine.cli.shared import call
-from clusterlink_engine.cli.shared.output import for_scripts, is_for_scripts, print_error
+from clusterlink_engine.cli.shared.output import content_of, for_scripts, is_for_scripts, print_error
 from clusterlink_engine.cli.shared.parser import EXIT_BAD_ARGUMENTS, Parser, add_global_options
 from clusterlink_engine.cli.verification import by_engine
 from clusterlink_engine.cli.verification.by_engine import EXIT_DIFFERENCE, EXIT_NOT_COMPARED
 from clusterlink_engine.model.links import Link
-from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.model.mirrors import FormerMirror, MirrorTopic
+from clusterlink_engine.schemas.comparison import compare_registries
+from clusterlink_engine.schemas.roles import roles_in
 from clusterlink_engine.state.topic import StateTopic
+from clusterlink_engine.state.view import View
 from clusterlink_engine.verify.comparing import Options, PartitionReport
 from clusterlink_engine.verify.job import CHANGED, NOT_YET, Job, Verifier, ahead_of, has_changed, obstacle
 from clusterlink_engine.verify.reading import UnreadableError
@@ -36,9 +40,10 @@ _INTERRUPTED = "was not compared, because the command was interrupted"
 def add(parser: Parser) -> None:
     """Add the arguments."""
     parser.description = (
-        "Compares the mirror topics of a link with their source topics, offset by offset. With --config, the command "
-        "reads both clusters itself and does not need a running engine. Otherwise the engine compares them. Exit codes: "
-        "0 = equal, 1 = differences found, 2 = invalid settings or arguments, 3 = verification not possible."
+        "Compares the mirror topics of a link with their source topics, offset by offset, and its schema registries. "
+        "With --config, the command reads both clusters itself and does not need a running engine. Otherwise the engine "
+        "compares them. Exit codes: 0 = equal, 1 = differences found, 2 = invalid settings or arguments, "
+        "3 = verification not possible."
     )
     parser.add_argument("link", metavar="LINK", help="name of the link")
     parser.add_argument(
@@ -136,27 +141,34 @@ def run(options: argparse.Namespace) -> int:
             skipped[name] = CHANGED
             del reports[name]
         mirrors = [mirror for mirror in mirrors if mirror.name in reports]
+        is_whole = options.topic is None and _INTERRUPTED not in skipped.values()
+        schemas = asyncio.run(_compare_schemas(loaded, link)) if link.schema_sync and is_whole else None
     except settings.SettingsError as error:  # Also if the key of the state is invalid.
         print_error(str(error))
         return EXIT_BAD_ARGUMENTS
     except (ClusterlinkError, UnreadableError, ValueError) as error:  # A file with a certificate can be invalid.
         print_error(str(error))
         return EXIT_NOT_COMPARED
-    equal = not any(report.count for partitions in reports.values() for report in partitions)
+    parts = [report for partitions in reports.values() for report in partitions]
+    differences = sum(report.count for report in parts) + (schemas.difference_count if schemas else 0)
+    equal = not differences
     if is_for_scripts(options):
         report = _as_json(
             link, mirrors, reports, seed, equal and _INTERRUPTED not in skipped.values(), time.monotonic() - began
         )
+        if schemas is not None:
+            report["schemas"] = content_of(options, schemas)
         for_scripts(options, {**report, "skipped": skipped})
     else:
         _print_table(mirrors, reports, seed if options.sample < 100 else None)
+        by_engine.print_schema_differences(schemas or v1.SchemaVerification())
         sys.stdout.flush()
-        parts = [report for partitions in reports.values() for report in partitions]
         total = v1.Verification(
             mirror_topic_count=len(found),
             compared_count=len(mirrors),
             records_compared=sum(report.records for report in parts),
-            difference_count=sum(report.count for report in parts),
+            difference_count=differences,
+            schemas=schemas,
         )
         print(by_engine.summary(total), file=sys.stderr)  # Scripts read the rows of the table.
     if _INTERRUPTED in skipped.values():
@@ -172,6 +184,13 @@ async def _records(loaded: settings.Settings) -> Mapping[str, object]:
         return await store.read(_STATE_SECONDS)
     finally:
         await store.close()
+
+
+async def _compare_schemas(loaded: settings.Settings, link: Link) -> v1.SchemaVerification:
+    view = View()
+    records = await _records(loaded)
+    view.put({key: value for key, value in records.items() if isinstance(value, Link | MirrorTopic | FormerMirror)})
+    return schema_message(await compare_registries(link, roles_in(view, link)))
 
 
 def _changed(loaded: settings.Settings, mirrors: Sequence[MirrorTopic]) -> list[str]:

@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Collection, Mapping
+from contextlib import AbstractAsyncContextManager, nullcontext
 from uuid import uuid4
 
 from clusterlink_engine.admin import own_producer
@@ -18,16 +19,19 @@ from clusterlink_engine.lifecycle.commands.mirror_topics import check_not_protec
 from clusterlink_engine.lifecycle.commands.remote_contact import RemoteContact, new_producer_id
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.steps.producer_blocks import log_kept_block
+from clusterlink_engine.model import schema_links
 from clusterlink_engine.model.active_side import OlderTopics, following
 from clusterlink_engine.model.links import Direction, Link, LinkMode, LinkSpec, RemoteCluster
 from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.protection import check_link_change
-from clusterlink_engine.model.recipients import new_recipient
+from clusterlink_engine.model.recipients import new_recipient, new_way, with_registry_secrets
 from clusterlink_engine.model.renaming import check_acl_sync
+from clusterlink_engine.model.schema_sync import places_of
 from clusterlink_engine.model.secret_fields import secrets_of
 from clusterlink_engine.model.specs import check_certificates, check_link
 from clusterlink_engine.model.start_offsets import record_name
 from clusterlink_engine.model.topic_settings import synced_names
+from clusterlink_engine.schemas.contact import check_registries
 from clusterlink_engine.security.proxy import to_connectors
 from clusterlink_engine.settings import Limits
 from clusterlink_engine.state.keyring import HOW_TO_MAKE_ONE
@@ -46,6 +50,7 @@ _NOT_REACHED = "The remote cluster could not be reached, so credentials and perm
 _NOT_CONNECTED = "The remote cluster was not contacted, because `clusterlink connect` cannot have connected yet."
 
 _SASL, _TLS, _PROXY = "remote_cluster.sasl", "remote_cluster.tls", "remote_cluster.proxy"
+_SCHEMAS = "schema_sync"
 
 
 class Links:
@@ -88,6 +93,7 @@ class Links:
                 link = _before_contact(link)
             else:
                 link, others = await self._contact.first_contact(link)
+            await check_registries(link, None)
             link = link.model_copy(update={"producer_id": await own_producer.init_producer_id(self._local)})
             await self._state.write(link, *others, guard=lambda: self._check_available(spec, replaces))
         log.info("link %s to cluster %s created", link.name, link.remote.cluster_id or "of its connectors")
@@ -126,10 +132,13 @@ class Links:
             check_link_change(link, changed, self._state.routes.values())
             self._check_overrides(changed)
             check_acl_sync(changed, self._state.mirrors_of(link.name))
+            self._check_schema_sync(changed, link)
             self._check_connector(changed, link)
             self._check_secrets(changed, fields)
             if _SASL not in fields:
                 _check_recipient(link, changed.remote)
+            if _SCHEMAS not in fields:
+                _check_registry_recipient(link, changed.remote)
             if validate_only:
                 return changed
             changed, _ = await self.try_out(changed, link, fields)
@@ -143,10 +152,15 @@ class Links:
             def check_again() -> None:
                 self._check_cluster(link, changed)
                 check_acl_sync(changed, self._state.mirrors_of(link.name))
+                self._check_schema_sync(changed, link)
 
             # A new cluster has none of the synchronized ACLs, which would look as if its owner had revoked them all.
             gone = [key_of("acls", link.name)] if is_another and link.name in self._state.acls else []
-            await self._state.write(changed, gone=gone, guard=check_again)
+            leaves_registry = link.schema_sync and places_of(changed.schema_sync) != places_of(link.schema_sync)
+            if leaves_registry:
+                gone.append(key_of("modes", link.name))
+            async with self._without_registries(link) if leaves_registry else nullcontext():
+                await self._state.write(changed, gone=gone, guard=check_again)
             if changed.paused and not link.paused:
                 for mirror in self._state.mirrors_of(link.name):
                     await self._coordinator.wait_until_stopped(mirror.name)
@@ -169,6 +183,11 @@ class Links:
             FailedPreconditionError: The cluster cannot be reached, refuses the credentials, or is the wrong one.
             KafkaError: The cluster rejects a request.
         """
+        link, note = await self._try_cluster(link, stored, fields)
+        await check_registries(link, stored)
+        return link, note
+
+    async def _try_cluster(self, link: Link, stored: Link | None, fields: Collection[str]) -> tuple[Link, str]:
         hashed = link.remote.connector_token_sha256
         if hashed and (stored is None or not stored.has_made_contact):
             return _before_contact(link), _NOT_CONNECTED
@@ -181,6 +200,17 @@ class Links:
         if not {_SASL, _TLS, _PROXY}.intersection(fields):
             return link, _NOT_CONTACTED
         return link, _CONTACTED if await self._contact.try_credentials(link) else _NOT_REACHED
+
+    def _check_schema_sync(self, spec: LinkSpec, stored: Link | None = None, replaces: str = "") -> None:
+        """Raise FailedPreconditionError if a new or changed schema sync would not be the only one."""
+        if stored is None or spec.schema_sync != stored.schema_sync:
+            others = [link for link in self._state.links.values() if link.name != replaces]
+            schema_links.check_link(spec, others, self._state.mirrors_of(spec.name))
+
+    def _without_registries(self, link: Link) -> AbstractAsyncContextManager[None]:
+        """Return the context in which a link is stored without its schema registries, which get their modes back."""
+        runtime = self._local_worker.find(link.name)
+        return runtime.schema_sync.released() if runtime is not None and link.schema_sync else nullcontext()
 
     def _check_connector(self, spec: LinkSpec, stored: Link | None = None) -> None:
         """Raise RequestError if a new token of a link could not be used, or would also work for another link."""
@@ -208,9 +238,10 @@ class Links:
             FailedPreconditionError: The link has routes or mirror topics.
         """
         async with self._state.locked("link", name):
-            self._state.link(name)
+            self.check_empty(name)
             mirrors = list(self._state.mirrors_of(name))
-            await self._state.transact(lambda: self._removal_changes(name))
+            async with self._without_registries(self._state.link(name)):
+                await self._state.transact(lambda: self._removal_changes(name))
         for mirror in mirrors:
             log_kept_block(mirror)
         log.info("link %s deleted", name)
@@ -224,7 +255,7 @@ class Links:
         self.check_empty(name)
         topics = {mirror.name for mirror in self._state.mirrors_of(name)}
         mirrors = [key_of("mirror", topic) for topic in topics]
-        keys = key_of("acls", name), key_of("older", name), key_of("older", record_name(name))
+        keys = key_of("acls", name), key_of("modes", name), key_of("older", name), key_of("older", record_name(name))
         own = [key for key in keys if self._state.get(key) is not None]
         former = [key_of("former", topic) for topic, record in self._state.former.items() if record.link == name]
         return dict.fromkeys([*mirrors, *self._state.group_keys(topics), *own, *former, key_of("link", name)])
@@ -232,7 +263,7 @@ class Links:
     async def _check(self, spec: LinkSpec, stored: Link | None = None) -> None:
         """Raise InvalidArgumentError if a value of the link is invalid, and the stored link does not have it yet."""
         check_link(spec, self._limits, stored)
-        if spec.remote.tls is not None:
+        if spec.remote.tls is not None or spec.schema_sync is not None:
             # Viewers can validate changes all the time, and each check takes up to 100 ms of CPU time.
             async with self._turns:
                 await asyncio.to_thread(check_certificates, spec)
@@ -261,6 +292,7 @@ class Links:
                     field="link.topic_prefix",
                     reason="PREFIX_EXISTS",
                 )
+        self._check_schema_sync(spec, replaces=replaces)
 
     def check_empty(self, name: str, *, except_automatic: bool = False) -> None:
         """Raise FailedPreconditionError if a link has routes or live mirror topics, or if something of it is protected."""
@@ -327,7 +359,7 @@ class Links:
                     field="link.topic_config_sync.include",
                 )
 
-    def _check_secrets(self, link: Link, fields: Collection[str] = (_SASL, _TLS, _PROXY)) -> None:
+    def _check_secrets(self, link: Link, fields: Collection[str] = (_SASL, _TLS, _PROXY, _SCHEMAS)) -> None:
         """Check that the secrets of a request can be encrypted.
 
         The result depends only on the fields of the request, not on whether a secret equals the
@@ -369,6 +401,17 @@ def _check_recipient(link: Link, wanted: RemoteCluster) -> None:
         )
 
 
+def _check_registry_recipient(link: Link, wanted: RemoteCluster) -> None:
+    """Raise FailedPreconditionError if an update without `schema_sync` would send the registry's password another way."""
+    if link.schema_sync and link.schema_sync.remote.password and (way := new_way(link.remote, wanted)):
+        raise FailedPreconditionError(
+            f"This update would send the password for {link.schema_sync.remote.url} {way}. Nothing was changed. Provide it "
+            "again with the update: `schema_sync` in the API, schema.sync.remote.password on the command line.",
+            field=f"link.{_SCHEMAS}",
+            reason="SECRET_NEEDED",
+        )
+
+
 def _before_contact(link: Link) -> Link:
     """Return a link that waits for its first contact. See `lifecycle.first_contacts`."""
     return link.model_copy(update={"is_id_unconfirmed": bool(link.remote.cluster_id)})
@@ -390,4 +433,5 @@ def _merged(link: Link, spec: LinkSpec, fields: Collection[str]) -> Link:
             remote[name] = getattr(spec.remote, name)
         else:
             changes[name] = getattr(spec, name)
-    return link.model_copy(update={**changes, "remote": link.remote.model_copy(update=remote)})
+    merged = link.model_copy(update={**changes, "remote": link.remote.model_copy(update=remote)})
+    return merged.model_copy(update={_SCHEMAS: with_registry_secrets(link, merged)})

@@ -34,7 +34,7 @@ from clusterlink_engine.lifecycle.steps.creation import SOURCE_FIELD, Creation, 
 from clusterlink_engine.lifecycle.steps.own_settings import OwnSettings
 from clusterlink_engine.lifecycle.steps.producer_blocks import log_kept_block
 from clusterlink_engine.lifecycle.steps.storing import link_of, removal_changes
-from clusterlink_engine.model import renaming, transition_table, transitions
+from clusterlink_engine.model import renaming, schema_links, transition_table, transitions
 from clusterlink_engine.model.active_side import has_moved
 from clusterlink_engine.model.links import EARLIEST, Direction, Link
 from clusterlink_engine.model.mirrors import MIRRORED, STARTING, MirrorTopic, Origin, Phase, TopicDisposal
@@ -467,6 +467,7 @@ class MirrorTopics:
                 f'The link "{link.name}" was re-created during this request; try again.', reason="LINK_REPLACED"
             )
         renaming.check_new_mirror(spec, current, self._state.mirrors.values())
+        schema_links.check_new_mirror(self._state.schema_link(current) or current, spec.source_topic)
 
 
 def check_not_protected(mirror: MirrorTopic) -> None:

@@ -29,7 +29,7 @@ from clusterlink_engine.model.properties import MAX_BYTES_PER_SECOND, value_of
 from clusterlink_engine.model.states import Entered, LinkState, MirrorError, MirrorTopicState
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.replication.status import CopyStatus
-from clusterlink_engine.sync.task import TaskError
+from clusterlink_engine.sync.task import REGISTRY_LOCKED, TaskError
 
 # Callers share an overview for this time, so that many consoles cost as much as one. A changed link, mirror topic or
 # route ends it.
@@ -331,8 +331,13 @@ class Overview:
         runtime, entered = self._local_worker.find(link.name), self._states.link(link)
         if runtime is None or entered is None:
             return None
+
+        def counts(error: TaskError) -> bool:
+            """Return whether an error is news. Most only follow from a link that is not ACTIVE."""
+            return not error.is_note and (entered.state is LinkState.ACTIVE or error.code == REGISTRY_LOCKED)
+
         errors = {
-            name: [error for task in tasks for error in task.errors_now if not error.is_note]
+            name: [error for task in tasks for error in task.errors_now if counts(error)]
             for name, tasks in runtime.syncs.items()
             if any(task.is_enabled for task in tasks)
         }
@@ -344,7 +349,7 @@ class Overview:
             link,
             entered,
             runtime.error,
-            {name: found for name, found in errors.items() if found and entered.state is LinkState.ACTIVE},
+            {name: found for name, found in errors.items() if found},
             topics,
             combined(copied) if copied else None,
             rates[0],

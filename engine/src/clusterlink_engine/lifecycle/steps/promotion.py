@@ -9,10 +9,11 @@ import asyncio
 import logging
 import time
 from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
+from math import inf
 
 from clusterlink_engine.admin.open_transactions import described, open_transactions
 from clusterlink_engine.base.aio import all_of
@@ -36,6 +37,7 @@ from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.switchovers import late_write
 from clusterlink_engine.replication.status import silence_of
+from clusterlink_engine.schemas.coverage import lacks_schemas
 from clusterlink_engine.sync.task import task_error
 from clusterlink_engine.wire.error_codes import Code, broker_error
 
@@ -43,6 +45,9 @@ log = logging.getLogger(__name__)
 
 # Time for which a promote repeats the syncs of settings and offsets that a cluster rejects.
 _SYNC_SECONDS = 10.0
+
+# Time for which a round waits for a poll of the schema registries. Later rounds use its result.
+_SCHEMA_SECONDS = 2.0
 
 # Maximum number of errors of one kind that a warning quotes.
 _MAX_QUOTED = 5
@@ -86,6 +91,7 @@ class _Progress:
 
     Attributes:
         ends: Log ends of the source when they were last read.
+        ends_seen_at: Time at which they were first read with these values.
         quiet_since: Time of their last change, or of the first round.
         is_live: Whether they have changed.
         writing_since: Time since which they have changed without a longer silence.
@@ -98,6 +104,7 @@ class _Progress:
     """
 
     ends: Mapping[int, int] = field(default_factory=dict)
+    ends_seen_at: float = 0.0
     quiet_since: float = field(default_factory=_now)
     is_live: bool = False
     writing_since: float = 0.0
@@ -170,12 +177,14 @@ class Promotion:
         verdict = await self._judge_groups(this, mirrors, ends)
         this.delay_if(lambda mirror: self._working_group(mirror, verdict, may_block=mirror.needs_block))
         self._await_output(this, mirrors, ends)
-        await self._await_schemas(this, mirrors[0])
+        await self._await_schema_topic(this, mirrors[0])
+        await self._await_schema_sync(this, self._registries_checked_since)
         await self._block_producers(this)
         this.delay_if(lambda mirror: self._missing(mirror, ends) or self._working_group(mirror, verdict))
         await self._await_transactions(this)
         this.delay(await this.ask(this.ready, self._last_syncs, waits_for_all=True))
         this.delay_if(lambda mirror: late_write(self._state.routes.values(), mirror, ends[mirror.name]))
+        await self._await_schema_sync(this, lambda mirror: self._progress[mirror.name].ends_seen_at)
         await self._check_unchanged(this, mirrors, ends, verdict)
 
         def caught_up(mirror: MirrorTopic) -> Change:
@@ -226,7 +235,8 @@ class Promotion:
             if not progress.is_live or _now() - progress.quiet_since > _SILENCE_SECONDS:
                 progress.writing_since = _now()
             progress.quiet_since, progress.is_live = _now(), True
-        progress.ends = ends
+        if ends != progress.ends:
+            progress.ends, progress.ends_seen_at = ends, _now()
         return ends
 
     def _missing(self, mirror: MirrorTopic, ends: Ends, *, may_block: bool = False) -> str | None:
@@ -237,7 +247,7 @@ class Promotion:
         text, count = missing_offsets(mirror.partition_count, statuses, ends[mirror.name])
         return None if may_block and 0 < count <= _BLOCK_OFFSETS else text
 
-    async def _await_schemas(self, this: Round, example: MirrorTopic) -> None:
+    async def _await_schema_topic(self, this: Round, example: MirrorTopic) -> None:
         """Delay all until the link has the schemas of their records. These were registered before the ends were read."""
         for schemas in self._state.mirrors_of(example.link) if this.ready else ():
             if (
@@ -251,6 +261,20 @@ class Promotion:
                     if lacking := missing_offsets(schemas.partition_count, statuses, ends)[0]:
                         text = f'"{schemas.name}" may lack the schemas of its records: {lacking}'
                         this.delay({mirror.name: text for mirror in this.ready if mirror.name != schemas.name})
+
+    async def _await_schema_sync(self, this: Round, since: Callable[[MirrorTopic], float]) -> None:
+        """Delay mirror topics until a poll of the registries has copied their schemas, and has begun after some time."""
+        ready = this.ready
+        sync = self._local_worker.schema_sync(ready[0].link) if ready else None
+        if sync is not None:
+            seen_at = {mirror.source_topic: since(mirror) for mirror in ready}
+            lacking = await sync.lacking(ready[0].direction, seen_at, _SCHEMA_SECONDS)
+            this.delay_if(lambda mirror: lacks_schemas(lacking.get(mirror.source_topic)))
+
+    def _registries_checked_since(self, mirror: MirrorTopic) -> float:
+        """Return the time after which the registries must have worked, so that producers are not blocked in vain."""
+        # A switchover has checked them before its write stall.
+        return -inf if mirror.stopping.options.is_held else self._progress[mirror.name].began_at
 
     def _too_recent(self, mirror: MirrorTopic) -> str | None:
         """Return why the source has not been quiet for as long as the user wants."""

@@ -6,6 +6,7 @@ const TASKS = {
   AclSync: "Copy ACLs",
   AutoCreateMirror: "Mirror new topics",
   ConsumerOffsetSync: "Copy consumer offsets",
+  SchemaSync: "Copy schemas",
   TopicConfigsSync: "Copy topic settings",
 };
 

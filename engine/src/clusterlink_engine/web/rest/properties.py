@@ -24,7 +24,7 @@ from clusterlink_proto.link.table import REMOTE_CLUSTER
 # Properties whose text is stored. Those of the connection can contain secrets. Confluent's clients send the connection
 # mode with every link, and would take it for a setting that is not in their configuration.
 _REMEMBERED = frozenset(
-    {*PROPERTIES, *(name for name, at in ATTRIBUTES.items() if not at.startswith("remote_cluster."))}
+    {*PROPERTIES, *(name for name, at in ATTRIBUTES.items() if not at.startswith(("remote_cluster.", "schema_sync.")))}
 ) - {"connection.mode"}
 
 _NEW_LINK = Link(name="", remote=RemoteCluster(bootstrap_servers=()), link_id="", producer_id=-1)

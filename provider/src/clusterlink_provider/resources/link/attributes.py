@@ -28,6 +28,8 @@ _VALIDATORS: Final[Mapping[Field, tuple[Validator, ...]]] = {
     FIELDS["mirror_start_offset"]: (validators.start_offset,),
     FIELDS["retention_ms"]: (retention.valid,),
     FIELDS["remote_cluster.bootstrap_servers"]: (validators.not_empty, validators.broker_addresses),
+    FIELDS["schema_sync.remote.url"]: (validators.registry_url,),
+    FIELDS["schema_sync.local.url"]: (validators.registry_url,),
 }
 
 

@@ -127,11 +127,15 @@ def changed_fields(before: Object, after: Object) -> list[str]:
     if changed and _has_secret(new.get("sasl")):
         changed.add("sasl")
     mask = [f"remote_cluster.{field.name}" for field in REMOTE_CLUSTER if field.name in changed]
-    return [*mask, *(name for name in CHANGEABLE if name != "paused" and before.get(name) != after.get(name))]
+    others = {name for name in CHANGEABLE if name != "paused" and _is_update(before.get(name), after.get(name))}
+    # The same holds for the password of the remote registry, which is reached like the brokers.
+    if changed & {"proxy", "connector_token_sha256"} and _has_secret(after.get("schema_sync")):
+        others.add("schema_sync")
+    return [*mask, *(name for name in CHANGEABLE if name in others)]
 
 
 def _is_update(before: Value, after: Value) -> bool:
-    """Return whether a part of the connection changes in the engine.
+    """Return whether a part of a link changes in the engine.
 
     The engine keeps a secret that was only removed from the configuration.
     """
@@ -139,10 +143,11 @@ def _is_update(before: Value, after: Value) -> bool:
 
 
 def _has_secret(group: Value) -> bool:
-    """Return whether the configuration has a secret in `sasl`, `tls` or `proxy`, or may have one."""
+    """Return whether the configuration has a secret in a group or below it, or may have one."""
     if not isinstance(group, dict):
         return isinstance(group, Unknown)
-    return any(group.get(name) is not None for name in _SECRETS) or _has_secret(group.get("oauth"))
+    has_own = any(group.get(name) is not None for name in _SECRETS)
+    return has_own or any(_has_secret(group.get(name)) for name in ("oauth", "remote", "local"))
 
 
 def _without_secrets(group: Value) -> Value:

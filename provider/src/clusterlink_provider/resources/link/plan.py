@@ -40,6 +40,7 @@ def plan(context: PlanContext[Session]) -> None:
         return
     _plan_mode(context, planned)
     security_rules.warn_of_unencrypted_secret(context, planned)
+    security_rules.warn_of_unencrypted_registry(context, planned)
     is_replaced = context.prior is not None and bool(context.replace)
     if not is_replaced:
         fields = convert.changed_fields(context.prior or {}, planned)

@@ -12,7 +12,14 @@ from clusterlink_provider.resources.session import Planned, Session
 
 _CLUSTER_ID: Final = "remote_cluster.cluster_id"
 # These decide where the link connects, and what it copies besides records.
-_STEERING: Final = ("paused", "remote_cluster", "consumer_offset_sync", "acl_sync", "auto_create_mirror_topics")
+_STEERING: Final = (
+    "paused",
+    "remote_cluster",
+    "consumer_offset_sync",
+    "acl_sync",
+    "auto_create_mirror_topics",
+    "schema_sync",
+)
 
 
 def check_drift(context: PlanContext[Session], session: Session, name: str) -> bool:

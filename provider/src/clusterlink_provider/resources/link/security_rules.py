@@ -23,6 +23,10 @@ _PROXY: Final = ("remote_cluster", "proxy")
 
 def validate(config: Object, diagnostics: Diagnostics) -> None:
     """Check addresses, security protocol, `sasl`, `tls` and `proxy` against each other."""
+    for field, group, at in _secrets(config):
+        _check_secret(field, group, at, diagnostics)
+        if at[0] == "schema_sync":
+            _check_owner(field, group, at, diagnostics)
     remote = config.get("remote_cluster")
     if not isinstance(remote, dict):
         return
@@ -43,8 +47,13 @@ def validate(config: Object, diagnostics: Diagnostics) -> None:
         and any(is_known(proxy.get(name)) for name in password)
     ):
         diagnostics.error("Missing username", "The password in `remote_cluster.proxy` needs `username`.", _PROXY)
-    for field, group, at in _secrets(config):
-        _check_secret(field, group, at, diagnostics)
+
+
+def _check_owner(field: Field, group: Object, at: tuple[str, ...], diagnostics: Diagnostics) -> None:
+    """Check that a secret has the user name or certificate that it belongs to."""
+    if field.goes_with not in _given(group) and any(is_known(group.get(name)) for name in names_of(field)):
+        text = f"`{field.name}` in `{'.'.join(at)}` needs `{field.goes_with}`."
+        diagnostics.error(f"Missing {field.goes_with}", text, at)
 
 
 def _check_servers(protocol: Value, servers: Value, diagnostics: Diagnostics) -> None:
@@ -170,6 +179,26 @@ def warn_of_unencrypted_secret(context: PlanContext[Session], planned: Object) -
             "SCRAM-SHA-512 protects the password as well, but then the records can still be read.",
             (*_SASL, "mechanism"),
         )
+
+
+def warn_of_unencrypted_registry(context: PlanContext[Session], planned: Object) -> None:
+    """Warn if the plan newly sends the password of a schema registry without encryption."""
+    for side in sorted(_plain_registries(planned) - _plain_registries(context.prior)):
+        context.diagnostics.warning(
+            "Password is sent unencrypted",
+            f"The URL of the {side} schema registry begins with http, so its password can be read on the network. Use https.",
+            ("schema_sync", side, "url"),
+        )
+
+
+def _plain_registries(state: Object | None) -> set[str]:
+    sync = (state or {}).get("schema_sync")
+    registries = {side: sync.get(side) for side in ("remote", "local")} if isinstance(sync, dict) else {}
+    return {
+        side
+        for side, registry in registries.items()
+        if isinstance(registry, dict) and registry.get("username") and str(registry["url"]).lower().startswith("http:")
+    }
 
 
 def _sends_secret(state: Object | None) -> bool:

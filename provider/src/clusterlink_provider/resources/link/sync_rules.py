@@ -9,6 +9,7 @@ from clusterlink_provider.framework.planning import Object, is_known
 
 _GROUPS = ("consumer_offset_sync", "group_filters")
 _TOPICS = ("auto_create_mirror_topics", "filters")
+_SUBJECTS = ("schema_sync", "subject_filters")
 _ACLS = ("acl_sync", "filters")
 _EXAMPLE = '{ name = "*", pattern_type = "LITERAL", filter_type = "INCLUDE" }'
 
@@ -40,7 +41,7 @@ def validate(config: Object, diagnostics: Diagnostics) -> None:
 
 def _validate_names(config: Object, diagnostics: Diagnostics) -> None:
     """Report filters that cannot match anything, or that include internal topics."""
-    for path in (_GROUPS, _TOPICS):
+    for path in (_GROUPS, _TOPICS, _SUBJECTS):
         for entry in _entries(config, *path):
             name, pattern_type = entry.get("name"), entry.get("pattern_type")
             if name is None or pattern_type is None:

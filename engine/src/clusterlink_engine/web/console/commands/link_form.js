@@ -20,6 +20,8 @@ const PROTOCOL = "remote_cluster.security_protocol";
 const MECHANISM = "remote_cluster.sasl.mechanism";
 const PROXY = "remote_cluster.proxy";
 const PROXY_URL = `${PROXY}.url`;
+const SCHEMAS = "schema_sync";
+const REGISTRY_URLS = [`${SCHEMAS}.remote.url`, `${SCHEMAS}.local.url`];
 const DEFAULTS = { mode: "DESTINATION", [PROTOCOL]: "PLAINTEXT", [MECHANISM]: "SCRAM-SHA-512" };
 
 // What the form shows differently from the table of fields.
@@ -34,17 +36,21 @@ const OWN = {
   name: { isTrimmed: true },
   topic_prefix: { isTrimmed: true },
   [PROXY_URL]: { path: `link.${PROXY}`, isTrimmed: true },
+  ...Object.fromEntries(REGISTRY_URLS.map((name) => [name, { isTrimmed: true }])),
 };
+
+const hasRegistry = (values) => REGISTRY_URLS.some((name) => values[name]?.trim());
 
 function isShown({ name, when, unless }, values) {
   const isSet = (other) => other.isShown(values) && Boolean(values[other.name]);
   if (name.startsWith(PROXY) && name !== PROXY_URL && !values[PROXY_URL]?.trim()) return false;
+  if (name.startsWith(SCHEMAS) && !REGISTRY_URLS.includes(name) && !hasRegistry(values)) return false;
   const isChosen = when.every(([choice, allowed]) => allowed.includes(values[choice]));
   return isChosen && !FIELDS.some((other) => unless.includes(other.name) && isSet(other));
 }
 
-// The link itself comes first, then the way to the remote cluster, then the credentials.
-const rank = ({ name, when }) => Number(name.includes(".")) + Number(when.length > 0);
+// The link itself comes first, then the way to the remote cluster, then the credentials, then the registries.
+const rank = ({ name, when }) => (name.startsWith(SCHEMAS) ? 3 : Number(name.includes(".")) + Number(when.length > 0));
 const FIELDS = LINK_FIELDS.map((field) => ({
   ...field,
   ...OWN[field.name],
@@ -53,6 +59,15 @@ const FIELDS = LINK_FIELDS.map((field) => ({
 const CHANGEABLE = FIELDS.filter((field) => field.mask);
 
 const SYNCS = [
+  {
+    name: "subjects",
+    label: "Subjects whose schemas are copied",
+    kind: "lines",
+    help: `Leave it empty to copy all. ${FILTERS}`,
+    path: `link.${SCHEMAS}.subject_filters`,
+    mask: SCHEMAS,
+    isShown: hasRegistry,
+  },
   {
     name: "groups",
     label: "Consumer groups whose offsets are copied",
@@ -111,6 +126,7 @@ export function changeLink(link, done) {
     ...Object.fromEntries(CHANGEABLE.map(stored)),
     groups: toFilterLines(link.consumer_offset_sync?.group_filters),
     topics: toFilterLines(link.auto_create_mirror_topics?.filters),
+    subjects: toFilterLines(link.schema_sync?.subject_filters),
     ...aclValues(link.acl_sync),
     further: JSON.stringify(Object.fromEntries(FURTHER.map((name) => [name, link[name]])), null, 1),
   };
@@ -164,6 +180,7 @@ function linkOf(fields, values) {
     if (value === "" && !name.includes(".sasl.")) continue;
     link = combined(link, name.split(".").reduceRight((inner, key) => ({ [key]: inner }), value));
   }
+  if (link[SCHEMAS]) link[SCHEMAS].subject_filters = fromFilterLines(values.subjects);
   return combined(link, furtherOf(values));
 }
 
@@ -188,7 +205,13 @@ function furtherOf({ further }) {
 /** Keep the values of a link that the form does not show, such as the interval of the offset sync. */
 function merged(link, changed) {
   const sync = { ...link.consumer_offset_sync, ...changed.consumer_offset_sync };
-  return { ...changed, name: link.name, consumer_offset_sync: sync };
+  const result = { ...changed, name: link.name, consumer_offset_sync: sync };
+  if (link[SCHEMAS] && changed[SCHEMAS]) {
+    const { interval_ms, remote, local } = link[SCHEMAS];
+    const certificate = ({ certificate_pem }) => ({ certificate_pem });
+    result[SCHEMAS] = combined({ interval_ms, remote: certificate(remote), local: certificate(local) }, changed[SCHEMAS]);
+  }
+  return result;
 }
 
 /** Return the fields that the user has changed. */

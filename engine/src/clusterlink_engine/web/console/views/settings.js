@@ -10,7 +10,7 @@ const GUARDS = { ACL: "denied by an ACL, except for super users", DETECTION_ONLY
 /** Describe the settings of a link. */
 export function linkSettings(link) {
   const { remote_cluster: remote, consumer_offset_sync: groups, acl_sync: acls, topic_config_sync: configs } = link;
-  const topics = link.auto_create_mirror_topics;
+  const { auto_create_mirror_topics: topics, schema_sync: schemas } = link;
   const names = (filters) => toFilterLines(filters).split("\n").join(", ");
   const copied = configs?.include.length ? configs.include.join(", ") : "the default list";
   return list(
@@ -26,6 +26,7 @@ export function linkSettings(link) {
       ["Topics that are mirrored automatically", topics?.enable ? names(topics.filters) : "none"],
       ["Copied consumer groups", groups?.enable ? [names(groups.group_filters), every(groups)] : "none"],
       ["Copied ACLs", acls?.enable ? [acls.filters.map(aclFilter).join("; "), every(acls)] : "none"],
+      ["Copied schemas", schemas ? [schemaSync(schemas, names(schemas.subject_filters)), every(schemas)] : "none"],
       ["Copied topic settings", [copied, every(configs)]],
     ],
     link.config,
@@ -50,6 +51,11 @@ export function topicSettings(topic) {
 
 function every(sync) {
   return sync?.interval_ms > 0 && h("span", { class: "quiet" }, ` (every ${shortDuration(sync.interval_ms)})`);
+}
+
+function schemaSync({ remote, local }, subjects) {
+  const place = ({ url, context }) => (context ? `${url} (context ${context})` : url);
+  return `${subjects || "all subjects"}, from ${place(remote)} to ${place(local)}`;
 }
 
 function aclFilter(filter) {

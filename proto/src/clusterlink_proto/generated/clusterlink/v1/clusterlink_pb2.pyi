@@ -942,6 +942,7 @@ class Link(google.protobuf.message.Message):
     DELETION_PROTECTION_FIELD_NUMBER: builtins.int
     GAP_WRITES_FIELD_NUMBER: builtins.int
     CONNECTION_MODE_FIELD_NUMBER: builtins.int
+    SCHEMA_SYNC_FIELD_NUMBER: builtins.int
     name: builtins.str
     link_id: builtins.str
     """Assigned by the engine and never reused."""
@@ -1015,6 +1016,10 @@ class Link(google.protobuf.message.Message):
     def consequences(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Consequence]:
         """Only in the response to a create, or an update of the filters: warnings about the topics that these select."""
 
+    @property
+    def schema_sync(self) -> global___SchemaSync:
+        """Absent if the link copies no schemas."""
+
     def __init__(
         self,
         *,
@@ -1046,11 +1051,87 @@ class Link(google.protobuf.message.Message):
         deletion_protection: builtins.bool = ...,
         gap_writes: builtins.str = ...,
         connection_mode: builtins.str = ...,
+        schema_sync: global___SchemaSync | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["acl_sync", b"acl_sync", "auto_create_mirror_topics", b"auto_create_mirror_topics", "consumer_offset_sync", b"consumer_offset_sync", "remote_cluster", b"remote_cluster", "state_since", b"state_since", "topic_config_sync", b"topic_config_sync"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["acl_sync", b"acl_sync", "auto_create_mirror_topics", b"auto_create_mirror_topics", "config", b"config", "connection_mode", b"connection_mode", "consequences", b"consequences", "consumer_offset_sync", b"consumer_offset_sync", "deletion_protection", b"deletion_protection", "error", b"error", "error_message", b"error_message", "gap_filling", b"gap_filling", "gap_writes", b"gap_writes", "is_managed_by_terraform", b"is_managed_by_terraform", "link_id", b"link_id", "mirror_start_offset", b"mirror_start_offset", "mirror_topic_count", b"mirror_topic_count", "mode", b"mode", "name", b"name", "paused", b"paused", "property_texts", b"property_texts", "remote_cluster", b"remote_cluster", "retention_ms", b"retention_ms", "state", b"state", "state_since", b"state_since", "tasks", b"tasks", "topic_config_sync", b"topic_config_sync", "topic_prefix", b"topic_prefix", "validation_note", b"validation_note", "write_guard", b"write_guard"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["acl_sync", b"acl_sync", "auto_create_mirror_topics", b"auto_create_mirror_topics", "consumer_offset_sync", b"consumer_offset_sync", "remote_cluster", b"remote_cluster", "schema_sync", b"schema_sync", "state_since", b"state_since", "topic_config_sync", b"topic_config_sync"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["acl_sync", b"acl_sync", "auto_create_mirror_topics", b"auto_create_mirror_topics", "config", b"config", "connection_mode", b"connection_mode", "consequences", b"consequences", "consumer_offset_sync", b"consumer_offset_sync", "deletion_protection", b"deletion_protection", "error", b"error", "error_message", b"error_message", "gap_filling", b"gap_filling", "gap_writes", b"gap_writes", "is_managed_by_terraform", b"is_managed_by_terraform", "link_id", b"link_id", "mirror_start_offset", b"mirror_start_offset", "mirror_topic_count", b"mirror_topic_count", "mode", b"mode", "name", b"name", "paused", b"paused", "property_texts", b"property_texts", "remote_cluster", b"remote_cluster", "retention_ms", b"retention_ms", "schema_sync", b"schema_sync", "state", b"state", "state_since", b"state_since", "tasks", b"tasks", "topic_config_sync", b"topic_config_sync", "topic_prefix", b"topic_prefix", "validation_note", b"validation_note", "write_guard", b"write_guard"]) -> None: ...
 
 global___Link = Link
+
+@typing.final
+class SchemaSync(google.protobuf.message.Message):
+    """Copies schemas with their ids between the schema registries of both clusters, through their API."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    REMOTE_FIELD_NUMBER: builtins.int
+    LOCAL_FIELD_NUMBER: builtins.int
+    INTERVAL_MS_FIELD_NUMBER: builtins.int
+    SUBJECT_FILTERS_FIELD_NUMBER: builtins.int
+    interval_ms: builtins.int
+    """0 means the default, 5000."""
+    @property
+    def remote(self) -> global___SchemaRegistry: ...
+    @property
+    def local(self) -> global___SchemaRegistry: ...
+    @property
+    def subject_filters(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Filter]:
+        """Subjects to copy, by their names in the remote registry. Without filters, all are copied."""
+
+    def __init__(
+        self,
+        *,
+        remote: global___SchemaRegistry | None = ...,
+        local: global___SchemaRegistry | None = ...,
+        interval_ms: builtins.int = ...,
+        subject_filters: collections.abc.Iterable[global___Filter] | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["local", b"local", "remote", b"remote"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["interval_ms", b"interval_ms", "local", b"local", "remote", b"remote", "subject_filters", b"subject_filters"]) -> None: ...
+
+global___SchemaSync = SchemaSync
+
+@typing.final
+class SchemaRegistry(google.protobuf.message.Message):
+    """Schema registry with the API of Confluent Schema Registry. The secrets are never returned. An update
+    without them keeps the stored ones, if nothing changes that decides who receives them.
+    """
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    URL_FIELD_NUMBER: builtins.int
+    USERNAME_FIELD_NUMBER: builtins.int
+    PASSWORD_FIELD_NUMBER: builtins.int
+    CA_PEM_FIELD_NUMBER: builtins.int
+    CERTIFICATE_PEM_FIELD_NUMBER: builtins.int
+    KEY_PEM_FIELD_NUMBER: builtins.int
+    CONTEXT_FIELD_NUMBER: builtins.int
+    url: builtins.str
+    """http://HOST[:PORT][/PATH], or the same with https."""
+    username: builtins.str
+    """For HTTP Basic authentication."""
+    password: builtins.str
+    ca_pem: builtins.str
+    """Trusted CAs. If it is empty, those of the engine's machine."""
+    certificate_pem: builtins.str
+    """Client certificate and its unencrypted key."""
+    key_pem: builtins.str
+    context: builtins.str
+    """The only context to use. If neither registry has one, all contexts are copied."""
+    def __init__(
+        self,
+        *,
+        url: builtins.str = ...,
+        username: builtins.str = ...,
+        password: builtins.str = ...,
+        ca_pem: builtins.str = ...,
+        certificate_pem: builtins.str = ...,
+        key_pem: builtins.str = ...,
+        context: builtins.str = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["ca_pem", b"ca_pem", "certificate_pem", b"certificate_pem", "context", b"context", "key_pem", b"key_pem", "password", b"password", "url", b"url", "username", b"username"]) -> None: ...
+
+global___SchemaRegistry = SchemaRegistry
 
 @typing.final
 class ConsumerOffsetSync(google.protobuf.message.Message):
@@ -1218,7 +1299,7 @@ class LinkTask(google.protobuf.message.Message):
     STATE_FIELD_NUMBER: builtins.int
     ERRORS_FIELD_NUMBER: builtins.int
     name: builtins.str
-    """ConsumerOffsetSync, TopicConfigsSync, AclSync or AutoCreateMirror."""
+    """ConsumerOffsetSync, TopicConfigsSync, AclSync, AutoCreateMirror or SchemaSync."""
     state: global___TaskState.ValueType
     @property
     def errors(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___TaskError]:
@@ -5225,6 +5306,7 @@ class Verification(google.protobuf.message.Message):
     DIFFERENCES_FIELD_NUMBER: builtins.int
     NOT_COMPARED_COUNT_FIELD_NUMBER: builtins.int
     NOT_COMPARED_FIELD_NUMBER: builtins.int
+    SCHEMAS_FIELD_NUMBER: builtins.int
     id: builtins.str
     """Empty with `validate_only`."""
     link: builtins.str
@@ -5253,6 +5335,10 @@ class Verification(google.protobuf.message.Message):
     def not_compared(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___NotCompared]:
         """First mirror topics that could not be compared, at most 100."""
 
+    @property
+    def schemas(self) -> global___SchemaVerification:
+        """Result for the registries of a link with `schema_sync`. Absent if single mirror topics are compared."""
+
     def __init__(
         self,
         *,
@@ -5270,10 +5356,38 @@ class Verification(google.protobuf.message.Message):
         differences: collections.abc.Iterable[global___RecordDifference] | None = ...,
         not_compared_count: builtins.int = ...,
         not_compared: collections.abc.Iterable[global___NotCompared] | None = ...,
+        schemas: global___SchemaVerification | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["compared_count", b"compared_count", "current", b"current", "detail", b"detail", "difference_count", b"difference_count", "differences", b"differences", "id", b"id", "lag", b"lag", "link", b"link", "mirror_topic_count", b"mirror_topic_count", "not_compared", b"not_compared", "not_compared_count", b"not_compared_count", "offset_count", b"offset_count", "records_compared", b"records_compared", "state", b"state"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["schemas", b"schemas"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["compared_count", b"compared_count", "current", b"current", "detail", b"detail", "difference_count", b"difference_count", "differences", b"differences", "id", b"id", "lag", b"lag", "link", b"link", "mirror_topic_count", b"mirror_topic_count", "not_compared", b"not_compared", "not_compared_count", b"not_compared_count", "offset_count", b"offset_count", "records_compared", b"records_compared", "schemas", b"schemas", "state", b"state"]) -> None: ...
 
 global___Verification = Verification
+
+@typing.final
+class SchemaVerification(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    VERSIONS_COMPARED_FIELD_NUMBER: builtins.int
+    DIFFERENCE_COUNT_FIELD_NUMBER: builtins.int
+    DIFFERENCES_FIELD_NUMBER: builtins.int
+    versions_compared: builtins.int
+    """Number of versions of subjects that were compared."""
+    difference_count: builtins.int
+    """It is a part of `difference_count` of the verification."""
+    @property
+    def differences(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """First differences as sentences, at most 100."""
+
+    def __init__(
+        self,
+        *,
+        versions_compared: builtins.int = ...,
+        difference_count: builtins.int = ...,
+        differences: collections.abc.Iterable[builtins.str] | None = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["difference_count", b"difference_count", "differences", b"differences", "versions_compared", b"versions_compared"]) -> None: ...
+
+global___SchemaVerification = SchemaVerification
 
 @typing.final
 class RecordDifference(google.protobuf.message.Message):

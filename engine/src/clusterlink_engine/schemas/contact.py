@@ -1,0 +1,41 @@
+"""Try the registries of a link that is created or changed. Nothing is written."""
+
+import asyncio
+from contextlib import suppress
+from http import HTTPStatus
+
+from clusterlink_engine.base.aio import all_of
+from clusterlink_engine.base.errors import AuthenticationFailedError, FailedPreconditionError, Side
+from clusterlink_engine.model.links import Link
+from clusterlink_engine.schemas.registry import RegistryClient, RegistryError
+from clusterlink_engine.sync.task import REGISTRY_UNSUITABLE
+
+_SECONDS = 5.0
+
+
+async def check_registries(link: Link, stored: Link | None) -> None:
+    """Raise FailedPreconditionError if a new or changed registry can never work.
+
+    One that does not respond is accepted, because records must not wait for it. The task reports it.
+    """
+    sync, before = link.schema_sync, stored.schema_sync if stored is not None else None
+    if sync is None:
+        return
+    changed = [side for side in Side if before is None or before.registry(side) != sync.registry(side)]
+    await all_of(_check(link, side) for side in changed if side is Side.LOCAL or link.has_made_contact)
+
+
+async def _check(link: Link, side: Side) -> None:
+    registry = RegistryClient.of(link, side)
+    try:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_SECONDS):
+                await (registry.check_modes() if side is Side.LOCAL else registry.subjects(""))
+    except RegistryError as error:
+        at = f"link.schema_sync.{side}"
+        if error.status == HTTPStatus.UNAUTHORIZED:
+            raise FailedPreconditionError(str(error), field=at, reason=AuthenticationFailedError.reason) from error
+        if error.reason == REGISTRY_UNSUITABLE:
+            raise FailedPreconditionError(str(error), field=at, reason=error.reason) from error
+    finally:
+        await registry.close()

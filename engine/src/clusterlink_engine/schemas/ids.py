@@ -1,0 +1,64 @@
+"""Keep the ids of two registries apart. Pure.
+
+A registry gives a new schema its highest id plus one, and an import raises that highest id. So a standby would give the ids
+of schemas that it has not got yet to others. A placeholder with a much higher id prevents that.
+
+Example: the remote registry has the ids 1 to 57, so the local one gets a placeholder with 1,000,057. After a failover it
+goes on with 1,000,058, and the lost id 58 can still be imported. Before the failback imports 1,000,058, the remote registry
+gets a placeholder above that.
+"""
+
+import json
+from collections.abc import Iterable
+
+from clusterlink_engine.schemas.versions import RESERVATIONS, Catalog, Version, versions_of
+
+STANDBY_MARGIN = 1_000_000
+
+ACTIVE_MARGIN = 10_000
+"""Margin while applications use the local cluster. If both sites register schemas in turns, each turn uses one up."""
+
+
+def highest(catalog: Catalog) -> int:
+    """Return the highest id of a context, or 0."""
+    return max((version.id for version in versions_of(catalog)), default=0)
+
+
+def reservation(target: Catalog, source: Catalog, imports: Iterable[Version], margin: int) -> int | None:
+    """Return the id of the placeholder that the target needs before some imports, or None if it needs none."""
+    target_top, source_top = highest(target), highest(source)
+    room = margin // 2
+    would_follow_source = any(version.id > target_top for version in imports)
+    source_is_ahead = any(target_top < version.id <= target_top + room for version in versions_of(source))
+    source_is_near = source_top <= target_top < source_top + room
+    # The first placeholder is also the probe whether the registry keeps ids.
+    if would_follow_source or source_is_ahead or source_is_near or RESERVATIONS not in target:
+        return max(target_top, source_top) + margin
+    return None
+
+
+def placeholder(target: Catalog, reserved_id: int, source_cluster: str) -> Version:
+    """Return the version that reserves the ids up to one. `source_cluster` is empty for the remote registry."""
+    schema = {"type": "record", "name": f"Reserved{reserved_id}", "doc": _mark(source_cluster), "fields": []}
+    number = max(target.get(RESERVATIONS, {}), default=0) + 1
+    return Version(subject=RESERVATIONS, version=number, id=reserved_id, schema=json.dumps(schema), deleted=False)
+
+
+def share_a_placeholder(one: Catalog, other: Catalog) -> bool:
+    """Return whether two contexts are the same one, because each placeholder is written only once."""
+    ours, theirs = ({version.id for version in _placeholders(catalog)} for catalog in (one, other))
+    return not ours.isdisjoint(theirs)
+
+
+def receives_from(catalog: Catalog, cluster_id: str) -> bool:
+    """Return whether a link from a cluster copies its schemas to this context."""
+    return any(_mark(cluster_id) in version.text for version in _placeholders(catalog))
+
+
+def _placeholders(catalog: Catalog) -> list[Version]:
+    return [version for version in catalog.get(RESERVATIONS, {}).values() if not version.deleted]
+
+
+def _mark(source_cluster: str) -> str:
+    origin = f"cluster {source_cluster}" if source_cluster else "the other site"
+    return f"Placeholder of clusterlink. It keeps new ids apart from those of {origin}."

@@ -1,0 +1,94 @@
+"""Open registries for imports, and give them their modes back.
+
+A standby context stays in the mode IMPORT, which also refuses the new schemas of applications. A context that applications
+use keeps its mode, and only single subjects have IMPORT for a moment.
+"""
+
+from collections.abc import Awaitable, Callable, Collection, Mapping
+
+from clusterlink_engine.model.schema_sync import RegistryModes
+from clusterlink_engine.schemas.concurrency import for_each
+from clusterlink_engine.schemas.registry import IMPORT, READWRITE, RegistryClient, RegistryError
+from clusterlink_engine.schemas.versions import qualified
+
+
+class Modes:
+    """Changes of modes by one link. The callers take turns. Methods raise RegistryError and StateUnavailableError."""
+
+    def __init__(self, stored: Callable[[], RegistryModes], store: Callable[[RegistryModes], Awaitable[None]]) -> None:
+        self._stored = stored
+        self._store = store
+        self._refused: set[str] = set()  # Contexts that the link may not lock.
+
+    @property
+    def stored(self) -> RegistryModes:
+        """What the link has changed."""
+        return self._stored()
+
+    async def lock(self, local: RegistryClient, context: str) -> None:
+        """Let a context accept only imports, or do so again if another client has changed its mode.
+
+        A login may have rights for single subjects only. Then the context stays open, and `stored` shows that.
+        """
+        scope, was_locked = qualified(context, ""), context in self.stored.locked
+        if context in self._refused:
+            return
+        try:
+            mode = await local.mode(scope)
+            await self._change(locked=tuple(sorted({*self.stored.locked, context})))
+            if mode != IMPORT:
+                await local.set_mode(scope, IMPORT)
+        except RegistryError as error:
+            if was_locked or not error.is_about_one_subject:
+                raise
+            self._refused.add(context)
+            await self._forget_locks([context])
+
+    async def unlock(self, local: RegistryClient, contexts: Collection[str]) -> None:
+        """Let applications register schemas in some contexts."""
+        await for_each(contexts, lambda context: local.set_mode(qualified(context, ""), READWRITE))
+        await self._forget_locks(contexts)
+
+    async def _forget_locks(self, contexts: Collection[str]) -> None:
+        await self._change(locked=tuple(context for context in self.stored.locked if context not in contexts))
+
+    async def note_drill(self, highest_ids: Mapping[str, int]) -> None:
+        """Store the highest ids of the contexts that a drill unlocks, or that no drill is left to clean up."""
+        await self._change(drill_above=dict(highest_ids))
+
+    async def borrow(self, registry: RegistryClient, subjects: Collection[str]) -> dict[str, RegistryError]:
+        """Give subjects the mode IMPORT until `give_back`. Return why the registry refuses that for some."""
+        refused: dict[str, RegistryError] = {}
+
+        async def attempt(subject: str, request: Awaitable[str | None]) -> tuple[str, str]:
+            try:
+                return subject, await request or ""
+            except RegistryError as error:
+                if not error.is_about_one_subject:
+                    raise
+                refused[subject] = error
+                return subject, ""
+
+        before = dict(await for_each(subjects, lambda subject: attempt(subject, registry.mode(subject))))
+        before = {subject: mode for subject, mode in before.items() if subject not in refused}
+        await self._remember(registry, {**before, **self.stored.borrowed.get(registry.side, {})})
+        await for_each(before, lambda subject: attempt(subject, registry.set_mode(subject, IMPORT)))
+        if refused:  # It would refuse to restore them as well.
+            borrowed = self.stored.borrowed.get(registry.side, {})
+            await self._remember(registry, {name: mode for name, mode in borrowed.items() if name not in refused})
+        return refused
+
+    async def give_back(self, registry: RegistryClient) -> None:
+        """Restore the modes of subjects, also of those that an earlier process has borrowed."""
+        borrowed = self.stored.borrowed.get(registry.side, {})
+        await for_each(borrowed, lambda subject: registry.set_mode(subject, borrowed[subject] or None))
+        await self._remember(registry, {})
+
+    async def _remember(self, registry: RegistryClient, borrowed: Mapping[str, str]) -> None:
+        both = {**self.stored.borrowed, registry.side: dict(borrowed)}
+        await self._change(borrowed={side: modes for side, modes in both.items() if modes})
+
+    async def _change(self, **changes: object) -> None:
+        changed = self.stored.model_copy(update=changes)
+        if changed != self.stored:
+            await self._store(changed)

@@ -1,0 +1,213 @@
+"""Decide which versions one context needs from another. Pure.
+
+An id is what records contain, so it is always kept. A number is kept unless the target has given it to another schema. Then
+the version gets the next free number of its subject, because an import would overwrite the other schema.
+"""
+
+from collections.abc import Callable, Collection, Container, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from graphlib import CycleError, TopologicalSorter
+from typing import NamedTuple
+
+from clusterlink_engine.schemas.versions import (
+    RESERVATIONS,
+    Catalog,
+    Naming,
+    Reference,
+    Version,
+    is_addressable,
+    versions_of,
+)
+
+_Key = tuple[str, int]
+
+
+class Step(NamedTuple):
+    """Version as the source has it, and as the target has it or will get it."""
+
+    source: Version
+    target: Version
+
+
+@dataclass(slots=True)
+class Plan:
+    """What is missing at the target.
+
+    Attributes:
+        waves: Imports. Those of one wave need only those of earlier waves.
+        deletions: Versions to soft-delete after the imports.
+        clashes: Versions whose ids have another text at the target, with the version there.
+        rivals: For some subjects, the first number that both registries use for different schemas.
+        impossible: Versions whose name or references no registry would accept.
+        subjects: Subjects of the source that are copied.
+    """
+
+    waves: list[list[Step]] = field(default_factory=list)
+    deletions: list[Step] = field(default_factory=list)
+    clashes: list[Step] = field(default_factory=list)
+    rivals: list[Step] = field(default_factory=list)
+    impossible: list[Version] = field(default_factory=list)
+    subjects: set[str] = field(default_factory=set)
+
+    @property
+    def imports(self) -> list[Step]:
+        """All imports, in an order that is possible."""
+        return [step for wave in self.waves for step in wave]
+
+
+def plan_copy(
+    source: Catalog,
+    target: Catalog,
+    selected: Collection[str],
+    naming: Naming,
+    leads: Callable[[str], bool],
+    equivalent: Container[int] = (),
+) -> Plan:
+    """Return what makes the target hold the selected subjects of the source.
+
+    Args:
+        source: Versions to copy from.
+        target: Versions that are there already.
+        selected: Subjects of the source that the filters select.
+        naming: Names at the target.
+        leads: Returns whether the source decides about a subject. Otherwise it only adds the ids that the target lacks.
+        equivalent: Ids whose schemas are known to be the same in both, although their texts differ.
+    """
+    plan = Plan()
+    by_id = {version.id: version for version in versions_of(target)}
+    numbers: dict[_Key, int] = {}  # Number at the target, by subject and number at the source.
+    imports: dict[_Key, Step] = {}
+    for subject, versions in _wanted(source, selected, naming).items():
+        if not is_addressable(subject):
+            plan.impossible += versions
+            continue
+        plan.subjects.add(subject)
+        there = target.get(naming.subject(subject), {})
+        plan.rivals += _rival(versions, there)
+        placing = _Placing(naming.subject(subject), there, leads=leads(subject))
+        for version in versions:
+            other = by_id.get(version.id)
+            if other is not None and not other.has_text_of(version) and version.id not in equivalent:
+                plan.clashes.append(Step(version, other))
+                continue
+            placed = placing.place(version)
+            numbers[version.key] = placed.version.number
+            if placed.is_imported:
+                imports[version.key] = Step(version, placed.version)
+            if placed.is_deleted:
+                plan.deletions.append(Step(version, placed.version))
+    for key, step in imports.items():
+        # An id has one content, so another subject at the target may have fixed its references already.
+        known = by_id.get(step.source.id)
+        references = known.references if known is not None else _references(step.source, numbers, naming)
+        imports[key] = Step(step.source, step.target.model_copy(update={"references": references}))
+    _order(plan, imports, numbers.keys(), source, naming)
+    return plan
+
+
+def _wanted(source: Catalog, selected: Collection[str], naming: Naming) -> dict[str, list[Version]]:
+    """Return the versions of the selected subjects, and all that they refer to, in the order of their numbers."""
+    waiting = [version for subject in selected if subject != RESERVATIONS for version in source[subject].values()]
+    found = {version.key: version for version in waiting}
+    while waiting:
+        for referenced in _referenced(waiting.pop(), source, naming):
+            if referenced.key not in found:
+                found[referenced.key] = referenced
+                waiting.append(referenced)
+    by_subject: dict[str, list[Version]] = {}
+    for key in sorted(found):
+        by_subject.setdefault(key[0], []).append(found[key])
+    return by_subject
+
+
+def _referenced(version: Version, source: Catalog, naming: Naming) -> Iterator[Version]:
+    for subject, number in filter(None, map(naming.referenced, version.references or ())):
+        if (referenced := source.get(subject, {}).get(number)) is not None:
+            yield referenced
+
+
+def _rival(versions: Collection[Version], there: Mapping[int, Version]) -> list[Step]:
+    """Return the first number with two schemas, until a user deletes one. Later numbers differ only because of it."""
+    earlier_ids = set()
+    for version in versions:
+        other = there.get(version.number)
+        if other is not None and other.id != version.id:
+            is_moved_copy = other.id in earlier_ids
+            is_settled = is_moved_copy or version.deleted or other.deleted or other.has_text_of(version)
+            return [] if is_settled else [Step(version, other)]
+        earlier_ids.add(version.id)
+    return []
+
+
+class _Placed(NamedTuple):
+    """Version at the target, and what has to be done for it."""
+
+    version: Version
+    is_imported: bool
+    is_deleted: bool
+
+
+class _Placing:
+    """One subject at the target, with the versions that it has and will get."""
+
+    def __init__(self, subject: str, there: Mapping[int, Version], *, leads: bool) -> None:
+        self._subject = subject
+        self._leads = leads
+        self._by_number = dict(there)
+        self._by_id = {version.id: version for _, version in sorted(there.items())}
+        self._last = max(there, default=0)
+
+    def place(self, version: Version) -> _Placed:
+        """Return where a version of the source belongs."""
+        same_number, same_id = self._by_number.get(version.number), self._by_id.get(version.id)
+        if same_number is not None and same_number.id == version.id:
+            if self._leads and same_number.deleted and not version.deleted:
+                return self._add(version, version.number, is_deleted=False)  # An import restores it.
+            return self._keep(version, same_number)
+        # A schema that is registered again after its deletion has its old id and a new number.
+        if same_number is None and (self._leads or same_id is None):
+            return self._add(version, version.number, is_deleted=bool(version.deleted))
+        if same_id is not None:
+            return self._keep(version, same_id)
+        # The new number makes it the latest version. A schema that a failover has lost must not become that.
+        return self._add(version, self._last + 1, is_deleted=bool(version.deleted) or not self._leads)
+
+    def _keep(self, version: Version, there: Version) -> _Placed:
+        # A version with a higher number than at the target is the moved copy, which the engine may have deleted itself.
+        is_deleted = self._leads and bool(version.deleted) and not there.deleted and version.number <= there.number
+        return _Placed(there, is_imported=False, is_deleted=is_deleted)
+
+    def _add(self, version: Version, number: int, *, is_deleted: bool) -> _Placed:
+        copy = version.model_copy(update={"subject": self._subject, "number": number, "deleted": False})
+        self._by_number[number] = self._by_id[copy.id] = copy
+        self._last = max(self._last, number)
+        return _Placed(copy, is_imported=True, is_deleted=is_deleted)
+
+
+def _references(version: Version, numbers: Mapping[_Key, int], naming: Naming) -> tuple[Reference, ...] | None:
+    """Return the references of a version, with the names and numbers of the target."""
+    references = []
+    for reference in version.references or ():
+        key = naming.referenced(reference)
+        references.append(
+            naming.reference(reference, numbers[key]) if key is not None and key in numbers else reference
+        )
+    return tuple(references) or None
+
+
+def _order(plan: Plan, imports: Mapping[_Key, Step], placed: Container[_Key], source: Catalog, naming: Naming) -> None:
+    """Put the imports into waves. `placed` are the versions of the source that the target has or gets."""
+    needs = {key: [each.key for each in _referenced(step.source, source, naming)] for key, step in imports.items()}
+    sorter = TopologicalSorter(needs)
+    with suppress(CycleError):  # The versions in and behind the cycle never become ready.
+        sorter.prepare()
+    ordered: set[_Key] = set()
+    while ready := sorter.get_ready():
+        # A version with a clash is missing at the target, where its number may belong to another schema.
+        present = sorted(key for key in ready if key in placed)
+        sorter.done(*present)
+        ordered.update(present)
+        if wave := [imports[key] for key in present if key in imports]:
+            plan.waves.append(wave)
+    plan.impossible += [step.source for key, step in imports.items() if key not in ordered]

@@ -1,0 +1,92 @@
+"""Which registry follows the other, according to where the applications of the mirror topics are. Pure."""
+
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+from enum import Enum, auto
+
+from clusterlink_engine.base.errors import Side
+from clusterlink_engine.model.links import Direction, Link
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.model.record_sets import RecordSet
+from clusterlink_engine.model.schema_links import copies_schemas_of
+from clusterlink_engine.schemas.versions import topic_of
+from clusterlink_engine.state.view import View
+
+_STOPPED = (Phase.SEALING, Phase.RELEASING, Phase.STOPPED)
+
+
+class LocalUse(Enum):
+    """Who registers schemas in the local registry."""
+
+    STANDBY = auto()
+    """No application of the link."""
+    DRILL = auto()
+    """Only test applications."""
+    ACTIVE = auto()
+    """Applications of at least one topic."""
+
+
+@dataclass(frozen=True, slots=True)
+class Roles:
+    """Roles of both registries. The remote one is never locked, because teams without a link may use it.
+
+    Attributes:
+        local_use: Who uses the local registry.
+        copies_back: Whether records of the local cluster go to the remote one, so that their schemas must too.
+        has_diverged_records: Whether a mirror topic may have records that were written to the local cluster.
+        moved: Source topics whose applications use the local cluster.
+        have_all_moved: Whether no applications are left at the remote cluster.
+    """
+
+    local_use: LocalUse = LocalUse.STANDBY
+    copies_back: bool = False
+    has_diverged_records: bool = False
+    moved: frozenset[str] = frozenset()
+    have_all_moved: bool = False
+
+    def leader(self, subject: str) -> Side:
+        """Return the registry that decides about the deletions and the compatibility of a subject."""
+        return Side.LOCAL if self.have_all_moved or topic_of(subject) in self.moved else Side.REMOTE
+
+
+def roles_in(view: View, link: Link) -> Roles:
+    """Return the roles of the registries of a link, for the mirror topics of all links whose schemas it copies."""
+    links = {other.name for other in view.links.values() if copies_schemas_of(link, other)}
+    return roles_of(
+        [mirror for mirror in view.mirrors.values() if mirror.link in links],
+        [name for name, former in view.former.items() if former.link in links],
+        [each for each in view.sets.values() if each.link in links],
+    )
+
+
+def roles_of(mirrors: Collection[MirrorTopic], former: Collection[str], sets: Iterable[RecordSet]) -> Roles:
+    """Return the roles.
+
+    Args:
+        mirrors: Mirror topics whose schemas the link copies.
+        former: Topics that were stopped, and whose mirror topics were deleted then. Their applications are still there.
+        sets: Records of these mirror topics that are set aside.
+    """
+    outbound = [mirror for mirror in mirrors if mirror.direction is Direction.LOCAL_TO_REMOTE]
+    moved = {*former, *(mirror.source_topic for mirror in mirrors if _is_used_locally(mirror))}
+    if moved:
+        use = LocalUse.ACTIVE
+    elif any(mirror.is_in_drill for mirror in mirrors):
+        use = LocalUse.DRILL
+    else:
+        use = LocalUse.STANDBY
+    # The undo of a real failover sets records aside, and a replay writes them to the remote cluster.
+    may_be_replayed = any(each.side is Side.LOCAL and each.lost_offsets and not each.is_of_drill for each in sets)
+    return Roles(
+        use,
+        copies_back=bool(outbound) or may_be_replayed,
+        has_diverged_records=any(mirror.diverged for mirror in mirrors),
+        moved=frozenset(moved),
+        have_all_moved=bool(moved) and all(map(_is_used_locally, mirrors)),
+    )
+
+
+def _is_used_locally(mirror: MirrorTopic) -> bool:
+    if mirror.direction is Direction.LOCAL_TO_REMOTE:
+        return mirror.phase is not Phase.STOPPED
+    return mirror.phase in _STOPPED and not mirror.is_in_drill
