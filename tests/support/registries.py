@@ -106,7 +106,7 @@ class _RealRegistry:
 
     def start(self):
         self._process = subprocess.Popen(self._command, stdout=subprocess.DEVNULL)
-        wait_until(self._responds, "the registry", 180)
+        wait_until(self._responds, "the registry", deadline=180)
 
     def stop(self):
         if self._process is not None:

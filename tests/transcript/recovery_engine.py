@@ -163,6 +163,9 @@ class _Worker:
     def source_is_mirror(self, _mirror):
         return False
 
+    def schema_sync(self, _link):
+        return None
+
     def doubts(self, _name):
         return None
 

@@ -27,7 +27,7 @@ class _Runtime:
         self.calls = Counter()
         self.share = self.engine_share = None
         self.started_with = {}
-        self.flow = self.start = Mock()
+        self.flow = self.start = self.schema_sync = Mock()
         self._cursors = {}
         self.worker = LocalWorker(lambda _: self, Lease(), Mock(), self._limit_engine, Mock())
 
