@@ -12,6 +12,7 @@ from tests.console.pictures import picture
 from tests.support import produce, topics
 from tests.support.browser import Browser
 from tests.support.engine import EngineProcess
+from tests.support.fake_registry import FakeRegistry
 from tests.support.tunnel_proxy import TunnelProxy
 from tests.support.waiting import wait_until
 
@@ -204,3 +205,33 @@ def test_a_proxy_a_role_and_a_keytab(source_cluster: KafkaCluster, start_engine:
         browser.click("Preview")
         browser.wait_for("The engine accepts the change.")
     browser.errors()  # The browser reports the calls that the engine has refused.
+
+
+@pytest.mark.slow
+def test_a_schema_sync_is_added_changed_and_removed(source_cluster, start_engine, browser):
+    engine = start_engine()
+    engine.create_link("link", source_cluster.bootstrap_servers)
+
+    def change(values):
+        browser.click("Change …")
+        for label, value in values.items():
+            browser.fill(label, value)
+        browser.click("Preview")
+        browser.click("Change the link")
+        browser.wait_for("The link link is changed.")
+        return engine.links.GetLink(v1.GetLinkRequest(name="link"), timeout=30)
+
+    with FakeRegistry("me:s3cret") as east, FakeRegistry() as west:
+        browser.open(engine.http_address)
+        browser.click("link")
+        urls = {"URL of the remote schema registry": east.url, "URL of the local schema registry": west.url}
+        change(urls | {"Login of the remote schema registry": "me", "Password of the remote schema registry": "s3cret"})
+        browser.click("Settings")
+        browser.wait_for(f"all subjects, from {east.url} to {west.url}")
+        (only,) = change({"Subjects whose schemas are copied": "orders*"}).schema_sync.subject_filters
+        browser.wait_for(f"orders*, from {east.url}")
+        number = east.schemas.register("orders-value", {"schema": '"string"'})["id"]
+        wait_until(lambda: west.schemas.by_id(number), "the schema, with the stored password")
+        assert only.pattern_type == "PREFIXED"
+        change(dict.fromkeys(urls, ""))
+        wait_until(lambda: west.schemas.mode_of("") == "READWRITE", "the unlock")

@@ -8,7 +8,7 @@ from clusterlink_engine.model.filters import Filter
 from clusterlink_engine.model.schema_sync import Registry
 from clusterlink_engine.schemas.versions import RESERVATIONS
 from tests.support.registries import avro
-from tests.support.schema_link import FAILED_OVER, IN_DRILL, MIRRORED, OUTWARD, RESTORED, SchemaLink
+from tests.support.schema_link import FAILED_OVER, IN_DRILL, INWARD, MIRRORED, OUTWARD, RESTORED, SchemaLink
 
 ORDERS = "orders-value"
 A, B, C, D = (avro("Order", field) for field in "abcd")
@@ -160,7 +160,8 @@ async def test_a_drill_leaves_no_schemas_unless_it_becomes_real(east, west, beco
             await link.poll()
         link.move(MIRRORED)
         errors = await link.poll()
-        assert [west.schema(number) is not None for number in tests] == [becomes_real] * 2
+        assert (west.schema(tests[0]) is not None, bool(west.ids("test-value"))) == (becomes_real, becomes_real)
+        assert west.schema(tests[1]) is not None, "it may be a schema of another team"
         if not becomes_real:
             assert (errors, west.mode(), set(west.ids(ORDERS).values())) == (
                 {},
@@ -195,6 +196,7 @@ async def test_a_shared_registry_stays_open_and_keeps_the_modes_of_its_subjects(
     east.register("secret-value", avro("Secret"))
     async with SchemaLink(east, west, subject_filters=(Filter(name="orders-", pattern_type="PREFIXED"),)) as link:
         assert (await link.poll()).keys() == {"LEFT_ALONE"}
+        assert link.task.coverage(INWARD).unselected(["orders", "secret"]) == {"secret"}
     assert (west.ids(ORDERS), west.mode(ORDERS), "secret-value" in west.subjects()) == ({1: first}, "READONLY", False)
     assert west.register("theirs", avro("Theirs", "more")) > 1_000_000
 

@@ -34,7 +34,9 @@ async def test_only_a_hold_replaces_the_quiet_second_and_the_last_syncs(monkeypa
     blocks.announce.return_value = {"t"}
     monkeypatch.setattr(promotion, "open_transactions", AsyncMock(return_value={}))
     monkeypatch.setattr(promotion, "silence_of", lambda _: (0, (time.time() + 60) * 1000))
-    step = promotion.Promotion(parts_of(state, SimpleNamespace(flow=lambda _: flow), coordinator), blocks)
+    step = promotion.Promotion(
+        parts_of(state, SimpleNamespace(flow=lambda _: flow, schema_sync=lambda _: None), coordinator), blocks
+    )
     await step.catch_up([state.mirrors["t"]])
     assert state.mirrors["t"].phase is (Phase.SEALING if is_held else Phase.PROMOTING)
     assert flow.offset_sync.sync_last.called is flow.config_sync.sync_last.called is not is_held

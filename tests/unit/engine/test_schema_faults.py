@@ -82,20 +82,38 @@ async def test_a_source_with_a_smaller_api_is_copied(east, west, lacks):
     assert Api(west).schema(again) == A
 
 
-async def test_no_version_slips_between_two_pages(east, west, monkeypatch):
+@pytest.mark.parametrize("page", [2, 3])
+@pytest.mark.parametrize("deleted", [["t0-value"], ["t0-value", "t1-value"]], ids=len)
+async def test_no_version_slips_between_two_pages(east, west, monkeypatch, page, deleted):
     monkeypatch.setattr(listing, "_PAGE", 4)
-    _fill(east, 12, 1)
+    _fill(east, 20, 1)
 
-    def delete_the_first(method, path):
-        if east.requests.count(("GET", "/schemas")) == 2:
-            for subject in ("t0-value", "t1-value"):
+    def delete_the_first(_, path):
+        if path == "/schemas" and east.requests.count(("GET", path)) == page:
+            for subject in deleted:
                 for query in ({}, {"permanent": "true"}):
                     east.schemas.call("DELETE", ["subjects", subject], query, {})
 
-    east.fault = lambda method, path: delete_the_first(method, path) if path == "/schemas" else None
+    east.fault = delete_the_first
     async with SchemaLink(east, west) as link:
         await link.poll()
-    assert _versions(west).keys() >= _versions(east).keys()
+    assert _versions(west) == _versions(east)
+
+
+async def test_a_lost_schema_does_not_stay_the_latest_version_after_a_crash(east, west):
+    Api(east).register(ORDERS, A)
+    async with SchemaLink(east, west) as link:
+        await link.poll()
+        link.move(FAILED_OVER)
+        await link.poll()
+        lost, newest = Api(east).register(ORDERS, B), Api(west).register(ORDERS, C)
+        west.fault = lambda method, path: refusal(50001) if method == "DELETE" and "versions" in path else None
+        await link.poll()
+        west.fault = lambda *_: None
+        await link.restart()
+        await link.poll()
+        assert link.view.modes["link"].hiding == ()
+    assert (Api(west).ids(ORDERS), Api(west).schema(lost)) == ({1: 1, 2: newest}, B)
 
 
 @pytest.mark.parametrize("lacks", ["keeps_ids", "has_modes"])
@@ -217,7 +235,7 @@ async def test_retry_after_is_obeyed(east, west):
         east.fault = lambda *_: refusal(42901, **{"Retry-After": "300"})
         await link.poll()
         sent = len(east.requests)
-        assert "asked for a pause" in (await link.poll())["REGISTRY_UNAVAILABLE"]
+        assert "is throttling requests" in (await link.poll())["REGISTRY_UNAVAILABLE"]
         assert len(east.requests) == sent
 
 

@@ -64,8 +64,8 @@ def check_link(link: LinkSpec, links: Iterable[LinkSpec], mirrors: Iterable[Mirr
             and other.schema_sync.local.place == link.schema_sync.local.place
         ):
             raise FailedPreconditionError(
-                f'The link "{other.name}" copies schemas to this registry already, also for other links from its remote '
-                "cluster. The ids of another registry would collide, so set `context` in `schema_sync.local` for those.",
+                f'The link "{other.name}" already copies schemas to this registry. If both links have the same remote cluster '
+                "and no prefix, it serves both, so remove `schema_sync` here. Otherwise set `context` in `schema_sync.local`.",
                 field=f"{_AT}.local",
                 reason="REGISTRY_IN_USE",
             )
@@ -83,8 +83,8 @@ def check_new_mirror(link: LinkSpec, source_topic: str) -> None:
     """Raise FailedPreconditionError if a link would copy its schemas in two ways."""
     if link.schema_sync is not None and holds_schemas(source_topic):
         raise FailedPreconditionError(
-            f'The link "{link.name}" copies schemas with `schema_sync`, so it cannot also mirror "{source_topic}". Use only '
-            "one of both.",
+            f'The link "{link.name}" copies schemas with `schema_sync`, so it cannot also mirror "{source_topic}". Remove '
+            "`schema_sync`, or do not mirror this topic.",
             field="mirror_topic.source_topic",
             reason=_BOTH,
         )

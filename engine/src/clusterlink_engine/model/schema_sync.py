@@ -12,7 +12,7 @@ from clusterlink_engine.security.connection import Tls
 from clusterlink_proto.link.addresses import check_registry_url
 from clusterlink_proto.link.table import FIELDS
 
-CONTEXT_NAME = re.compile(r"[A-Za-z0-9][\w.-]{0,199}", re.ASCII)
+_CONTEXT_NAME = re.compile(r"[A-Za-z0-9][\w.-]{0,199}", re.ASCII)
 """Name of a context, without the dot that registries put before it. That of the default context is empty."""
 
 
@@ -43,7 +43,7 @@ class Registry(Stored):
     @field_validator("context")
     @classmethod
     def _is_context(cls, value: str) -> str:
-        if value and not CONTEXT_NAME.fullmatch(value):
+        if value and not _CONTEXT_NAME.fullmatch(value):
             raise ValueError('write the name of the context without the leading dot and colons, such as "east"')
         return value
 
@@ -100,7 +100,7 @@ def places_of(sync: SchemaSync | None) -> tuple[tuple[str, str], ...]:
 
 
 class RegistryModes(Named):
-    """Modes that the schema sync of a link has changed, or may have changed. The name is the link's name.
+    """Temporary changes that the schema sync of a link has made to the registries, or may have made. Named like the link.
 
     Each entry is stored before the mode is changed, and removed after it is restored.
     """
@@ -109,6 +109,9 @@ class RegistryModes(Named):
     """Contexts of the local registry that are in the mode IMPORT, because it is the standby."""
     borrowed: dict[Side, dict[str, str]] = Field(default_factory=dict)
     """Subjects that are in the mode IMPORT for one import, with their own modes before. Empty for an inherited one."""
+    hiding: tuple[tuple[Side, str, int, int], ...] = ()
+    """Lost schemas that are soft-deleted after their import, so that they do not stay the latest version. Each has its
+    registry, subject, number and id."""
     drill_above: dict[str, int] = Field(default_factory=dict)
     """Contexts that a drill has unlocked, with their highest ids at that time."""
 

@@ -79,14 +79,14 @@ class _Comparison:
         return SchemaReport(versions, [text for subject in sorted(differences) for text in differences[subject]])
 
     async def _differences(self, subjects: Sequence[str]) -> dict[str, list[str]]:
-        self._target.distrust()
+        self._target.invalidate()
         await self._target.refresh()
         found = await for_each(subjects, self._of_subject)
         return {subject: texts for subject, texts in found if texts}
 
     async def _of_subject(self, subject: str) -> tuple[str, list[str]]:
         source, target, there = self._source, self._target, self._naming.subject(subject)
-        leads = self._roles.leader(subject) is source.registry.side
+        leads = self._roles.owner(subject) is source.registry.side
         by_number = target.catalog.get(there, {})
         by_id = {version.id: version for version in by_number.values()}
         versions = source.catalog[subject].values()

@@ -1,9 +1,9 @@
 """Work on many items at the pace that one registry allows."""
 
-import asyncio
 from collections.abc import Awaitable, Callable, Collection
 from typing import TypeVar
 
+from clusterlink_engine.base.aio import run_all
 from clusterlink_engine.schemas.http import MAX_CONNECTIONS
 
 Item = TypeVar("Item")
@@ -19,11 +19,5 @@ async def for_each(items: Collection[Item], work: Callable[[Item], Awaitable[Res
         for item in waiting:
             results.append(await work(item))  # noqa: PERF401 - other tasks append too
 
-    workers = [asyncio.create_task(take_turns()) for _ in range(min(len(items), MAX_CONNECTIONS))]
-    try:
-        await asyncio.gather(*workers)
-    finally:
-        for worker in workers:
-            worker.cancel()
-        await asyncio.gather(*workers, return_exceptions=True)
+    await run_all(take_turns() for _ in range(min(len(items), MAX_CONNECTIONS)))
     return results

@@ -1,23 +1,26 @@
 """Synchronize one context of the remote registry with one of the local registry."""
 
 import asyncio
+import logging
 from collections.abc import Mapping
 
 from clusterlink_engine.base.aio import both
 from clusterlink_engine.base.errors import Side
 from clusterlink_engine.base.printable import quoted_name
 from clusterlink_engine.model.links import Link
-from clusterlink_engine.model.schema_sync import CONTEXT_NAME, SchemaSync
+from clusterlink_engine.model.schema_sync import SchemaSync
 from clusterlink_engine.schemas import ids
-from clusterlink_engine.schemas.copying import Copying, Outcome, rival_error
+from clusterlink_engine.schemas.copying import Copying, Outcome, version_conflict_error
 from clusterlink_engine.schemas.listing import Listing
 from clusterlink_engine.schemas.modes import Modes
 from clusterlink_engine.schemas.plan import Plan
 from clusterlink_engine.schemas.registry import READWRITE, RegistryClient, RegistryError
 from clusterlink_engine.schemas.roles import LocalUse, Roles
-from clusterlink_engine.schemas.versions import MAX_ID, RESERVATIONS, versions_of
+from clusterlink_engine.schemas.versions import MAX_ID, RESERVATIONS, is_addressable, versions_of
 from clusterlink_engine.schemas.writing import Writer
 from clusterlink_engine.sync.task import LEFT_ALONE, REGISTRY_UNSUITABLE, TOO_MANY, TaskError
+
+log = logging.getLogger(__name__)
 
 MAX_CONTEXTS = 100
 
@@ -30,7 +33,7 @@ async def paired(sync: SchemaSync, registries: Mapping[Side, RegistryClient], ro
         return [(sync.remote.context, sync.local.context)]
     names: set[str] = set()
     for side in Side if roles.copies_back else (Side.REMOTE,):
-        names |= {name for name in await registries[side].contexts() if not name or CONTEXT_NAME.fullmatch(name)}
+        names |= {name for name in await registries[side].contexts() if not name or is_addressable(name)}
         if len(names) > MAX_CONTEXTS:
             raise registries[side].error(f"has more than {MAX_CONTEXTS} contexts; choose one with `context`", TOO_MANY)
     return [(name, name) for name in sorted(names)]
@@ -72,20 +75,18 @@ class ContextPair:
         if roles.local_use is LocalUse.STANDBY and self.local.context in self._modes.stored.drill_above:
             await self._end_drill(roles)
         plan = self._plans[self._inward] = await self._inward.plan(roles)
-        if plan.clashes and RESERVATIONS not in self.local.catalog:
+        if plan.id_conflicts and RESERVATIONS not in self.local.catalog:
             # Half of the schemas would be of no use, and the registry belongs to others.
-            example = plan.clashes[0].source.id
+            example = plan.id_conflicts[0].source.id
             raise self._unsuitable(f"has other schemas with the same ids, such as {example}. {_OWN_CONTEXT}")
         await self._reserve(self._inward, plan, roles)
         if roles.local_use is LocalUse.STANDBY:
             await self._lock()
         outcome = await self._inward.carry_out(plan, self._writer(self.local))
-        outcome.errors += map(rival_error, plan.rivals)
+        outcome.errors += map(version_conflict_error, plan.version_conflicts)
         if roles.local_use is LocalUse.STANDBY and not self._is_locked:
-            text = (
-                "The local schema registry still accepts new schemas, because others use it or the link may not change its "
-                "mode. Their ids do not collide."
-            )
+            why = "others seem to use it" if self._is_used_by_others() else "the link may not change its mode"
+            text = f"The local schema registry stays writable, because {why}. New schemas get ids above the reserved range."
             outcome.errors.append(TaskError(LEFT_ALONE, text))
         return outcome
 
@@ -172,7 +173,7 @@ class ContextPair:
         """Lock the context again, and delete the schemas of the test applications, unless their records were kept."""
         context, drills = self.local.context, self._modes.stored.drill_above
         await self._modes.lock(self.local.registry, context)
-        self.local.distrust()
+        self.local.invalidate()
         await self.local.refresh()
         real = {version.id for version in versions_of(self.remote.catalog)}
         tests = [
@@ -181,7 +182,14 @@ class ContextPair:
             if version.id > drills[context] and version.id not in real and version.subject != RESERVATIONS
         ]
         if tests and not roles.has_diverged_records:
-            await self._writer(self.local).delete_all(tests, is_permanent=True)
-            self.local.distrust()
+            # Production needs the numbers of its own subjects back. Other subjects may be those of another team, whose
+            # ids must stay readable.
+            copied = set(map(self._inward.naming.subject, self.remote.catalog))
+            writer = self._writer(self.local)
+            refusals = await writer.delete_all([version for version in tests if not version.deleted])
+            refusals |= await writer.delete_all([each for each in tests if each.subject in copied], is_permanent=True)
+            for (subject, number), error in refusals.items():
+                log.warning("version %d of the drill's subject %s stays: %s", number, quoted_name(subject), error)
+            self.local.invalidate()
             await self.local.refresh()
         await self._modes.note_drill({name: top for name, top in drills.items() if name != context})

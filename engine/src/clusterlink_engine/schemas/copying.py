@@ -25,10 +25,12 @@ class Outcome:
     Attributes:
         missing: Why the target lacks a schema, by the subject at the source.
         errors: Everything that users should know.
+        excluded: Subjects that the filters leave out.
     """
 
     missing: dict[str, str] = field(default_factory=dict)
     errors: list[TaskError] = field(default_factory=list)
+    excluded: Collection[str] = ()
 
     def lacks(self, version: Version, code: str, why: str, *, is_retriable: bool = False) -> None:
         """Note a version that was not copied. Only the first one of a subject is reported."""
@@ -66,26 +68,28 @@ class Copying:
         subjects = await asyncio.to_thread(selected, self._filters, source)
         decide = partial(plan_copy, source, target, subjects, self.naming, partial(self._leads, roles))
         plan = await asyncio.to_thread(decide, ())
-        if equivalent := await self._equivalence.among(plan.clashes):
+        if equivalent := await self._equivalence.among(plan.id_conflicts):
             plan = await asyncio.to_thread(decide, equivalent)
         self._planned = source, target, roles, plan
         return plan
 
     async def carry_out(self, plan: Plan, writer: Writer) -> Outcome:
         """Import and delete what a plan says."""
-        outcome = Outcome()
-        for step in plan.clashes:
-            outcome.lacks(step.source, SCHEMA_ID_TAKEN, self.clash_text(step))
-        for version in plan.impossible:
+        outcome = Outcome(excluded=plan.excluded)
+        for step in plan.id_conflicts:
+            outcome.lacks(step.source, SCHEMA_ID_TAKEN, self._id_conflict_text(step))
+        for version in plan.unimportable:
             why = "Its name cannot be used in a URL, or it refers to a version that is not copied."
             outcome.lacks(version, REGISTRY_REFUSED, why)
+        await writer.promise_to_hide([step.target for step in plan.hidden])
         refused = await writer.import_all([[step.target for step in wave] for wave in plan.waves])
         for step in plan.imports:
             if (error := refused.get(step.target.key)) is not None:
                 outcome.lacks(step.source, error.reason, str(error), is_retriable=not error.is_about_one_subject)
         # Only what the target has is deleted. After a refusal, that number may belong to another schema.
         present = [step.target for step in plan.deletions if self._has(step.target)]
-        for (subject, _), error in (await writer.delete_all(present)).items():
+        kept = await writer.hide_promised() | await writer.delete_all(present)
+        for (subject, _), error in kept.items():
             outcome.errors.append(TaskError(error.reason, f"The subject {quoted_name(subject)} differs. {error}"))
         return outcome
 
@@ -99,20 +103,20 @@ class Copying:
             TaskError(error.reason, str(error), is_retriable=False) for error in await self.levels.copy_some(scopes)
         ]
 
-    def clash_text(self, step: Step) -> str:
+    def _id_conflict_text(self, step: Step) -> str:
         """Return the sentence about an id that the target has for another schema."""
         there = quoted_name(self.target.name(step.target.subject))
         return f"The {self.target.registry.side} registry has its id {step.source.id} for another schema, in {there}."
 
     def _leads(self, roles: Roles, subject: str) -> bool:
-        return roles.leader(subject) is self.source.registry.side
+        return roles.owner(subject) is self.source.registry.side
 
     def _has(self, version: Version) -> bool:
         there = self.target.catalog.get(version.subject, {}).get(version.number)
         return there is not None and there.id == version.id
 
 
-def rival_error(step: Step) -> TaskError:
+def version_conflict_error(step: Step) -> TaskError:
     """Return the error for a number with two schemas. The source of the step is the remote registry."""
     return TaskError(
         SCHEMA_VERSIONS_DIFFER,

@@ -4,7 +4,7 @@ A schema is registered before its first record is written. So a poll that begins
 of that record.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 
 from clusterlink_engine.schemas.versions import topic_of
@@ -17,17 +17,23 @@ class Coverage:
     Attributes:
         began_at: Start of the last complete poll on the monotonic clock. Minus infinity if there was none in this process.
         missing: Why that poll left a schema out, by subject.
-        failure: Why the polls since then were not complete, as sentences. Empty if there was no other.
+        excluded: Subjects that the filters leave out. That is the user's choice, so no promote waits for them.
+        failure: Error of the last failed poll. Empty if no poll has failed since `began_at`.
     """
 
     began_at: float = float("-inf")
     missing: Mapping[str, str] = field(default_factory=dict)
+    excluded: Collection[str] = ()
     failure: str = ""
 
     def refused(self, topics: Iterable[str]) -> dict[str, str]:
         """Return why schemas of some source topics were not copied. A subject with another name may belong to any topic."""
         by_topic = {topic_of(subject): why for subject, why in self.missing.items()}
         return {topic: why for topic in topics if (why := by_topic.get(topic) or by_topic.get(None))}
+
+    def unselected(self, topics: Iterable[str]) -> set[str]:
+        """Return the source topics after which an excluded subject is named."""
+        return set(topics).intersection(map(topic_of, self.excluded))
 
     def lacking(self, seen_at: Mapping[str, float]) -> dict[str, str]:
         """Return why source topics may have records without schemas. `seen_at` is when their newest records were seen."""

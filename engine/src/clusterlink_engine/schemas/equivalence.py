@@ -14,9 +14,9 @@ class Equivalence:
         self._target = target
         self._verdicts: dict[tuple[int, str, str], bool] = {}
 
-    async def among(self, clashes: Collection[Step]) -> set[int]:
+    async def among(self, conflicts: Collection[Step]) -> set[int]:
         """Return the ids whose schemas are the same, although their texts differ."""
-        pairs = {(step.source.id, step.source.text, step.target.text): step for step in clashes}
+        pairs = {(step.source.id, step.source.text, step.target.text): step for step in conflicts}
         self._verdicts = {key: verdict for key, verdict in self._verdicts.items() if key in pairs}
 
         async def ask(key: tuple[int, str, str]) -> None:

@@ -17,7 +17,8 @@ from clusterlink_engine.sync.task import TOO_MANY
 MAX_VERSIONS = 200_000
 MAX_CHARACTERS = 256 * 1024 * 1024
 
-_PAGE = 1000
+_PAGE, _MIN_PAGE = 1000, 8
+_MAX_ATTEMPTS = 5
 
 # The newest versions do not show that an older one was deleted.
 _WHOLE_SECONDS = 60.0
@@ -66,7 +67,7 @@ class Listing:
             catalog[subject] = {**catalog.get(subject, {}), **added}
         self.catalog = catalog
 
-    def distrust(self) -> None:
+    def invalidate(self) -> None:
         """Let the next refresh read everything."""
         self._whole_at = float("-inf")
 
@@ -110,22 +111,25 @@ class Listing:
         """Return all pages of a list, or None if the registry has no usable one.
 
         Each page begins with the last entry of the page before. If it does not, a deletion has moved the entries, and one
-        may have slipped between the pages. A page without news is the last, because a registry may ignore `limit`.
+        may have slipped between the pages. Then the list is read again.
         """
-        found: dict[tuple[str, int], Version] = {}
-        offset = characters = 0
-        while (page := await self._page(query, offset)) is not None:
-            if offset and (not page or page[0].key not in found):
-                offset = max(offset - self._page_size, 0)
-                characters += MAX_CHARACTERS // 100  # So a list that never fits together ends.
-            elif news := [version for version in page if version.key not in found]:
-                found.update((version.key, version) for version in news)
+        for _ in range(_MAX_ATTEMPTS):
+            found: dict[tuple[str, int], Version] = {}
+            offset = characters = 0
+            previous = None
+            while (page := await self._page(query, offset)) is not None:
+                if offset and (not page or page[0].key not in found):
+                    break
+                found.update((version.key, version) for version in page)
+                if len(page) <= 1 or page == previous:  # A registry may ignore `offset`.
+                    return self._of_context(found.values())
+                previous = page
                 offset += len(page) - 1
-                characters += sum(len(version.text) for version in news)
+                characters += sum(len(version.text) for version in page)
+                self._check_size(offset, characters)
             else:
-                return self._of_context(found.values())
-            self._check_size(len(found), characters)
-        return None
+                return None
+        raise self.registry.error("keeps deleting versions while they are listed. The next poll retries")
 
     async def _page(self, query: dict[str, str], offset: int) -> list[Version] | None:
         while True:
@@ -134,9 +138,9 @@ class Listing:
                     self.context, {**query, "offset": str(offset), "limit": str(self._page_size)}
                 )
             except RegistryError as error:
-                if not isinstance(error.__cause__, TooLargeError) or self._page_size <= 2:
+                if not isinstance(error.__cause__, TooLargeError) or self._page_size <= _MIN_PAGE:
                     raise
-            self._page_size = max(self._page_size // 4, 2)
+            self._page_size = max(self._page_size // 4, _MIN_PAGE)
 
     def _of_context(self, versions: Iterable[Version]) -> list[Version]:
         own = []

@@ -6,6 +6,7 @@ use keeps its mode, and only single subjects have IMPORT for a moment.
 
 from collections.abc import Awaitable, Callable, Collection, Mapping
 
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.model.schema_sync import RegistryModes
 from clusterlink_engine.schemas.concurrency import for_each
 from clusterlink_engine.schemas.registry import IMPORT, READWRITE, RegistryClient, RegistryError
@@ -55,6 +56,10 @@ class Modes:
     async def note_drill(self, highest_ids: Mapping[str, int]) -> None:
         """Store the highest ids of the contexts that a drill unlocks, or that no drill is left to clean up."""
         await self._change(drill_above=dict(highest_ids))
+
+    async def note_hiding(self, entries: Collection[tuple[Side, str, int, int]]) -> None:
+        """Store the versions that must be soft-deleted if their import has happened."""
+        await self._change(hiding=tuple(sorted(entries)))
 
     async def borrow(self, registry: RegistryClient, subjects: Collection[str]) -> dict[str, RegistryError]:
         """Give subjects the mode IMPORT until `give_back`. Return why the registry refuses that for some."""

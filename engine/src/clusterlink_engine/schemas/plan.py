@@ -36,19 +36,23 @@ class Plan:
 
     Attributes:
         waves: Imports. Those of one wave need only those of earlier waves.
-        deletions: Versions to soft-delete after the imports.
-        clashes: Versions whose ids have another text at the target, with the version there.
-        rivals: For some subjects, the first number that both registries use for different schemas.
-        impossible: Versions whose name or references no registry would accept.
+        deletions: Versions to soft-delete after the imports, because the source has done so.
+        hidden: Imports to soft-delete in subjects about which the source does not decide. No later plan has them.
+        id_conflicts: Versions whose ids have another text at the target, with the version there.
+        version_conflicts: For some subjects, the first number that both registries use for different schemas.
+        unimportable: Versions whose name or references no registry would accept.
         subjects: Subjects of the source that are copied.
+        excluded: Its other subjects.
     """
 
     waves: list[list[Step]] = field(default_factory=list)
     deletions: list[Step] = field(default_factory=list)
-    clashes: list[Step] = field(default_factory=list)
-    rivals: list[Step] = field(default_factory=list)
-    impossible: list[Version] = field(default_factory=list)
+    hidden: list[Step] = field(default_factory=list)
+    id_conflicts: list[Step] = field(default_factory=list)
+    version_conflicts: list[Step] = field(default_factory=list)
+    unimportable: list[Version] = field(default_factory=list)
     subjects: set[str] = field(default_factory=set)
+    excluded: set[str] = field(default_factory=set)
 
     @property
     def imports(self) -> list[Step]:
@@ -74,29 +78,31 @@ def plan_copy(
         leads: Returns whether the source decides about a subject. Otherwise it only adds the ids that the target lacks.
         equivalent: Ids whose schemas are known to be the same in both, although their texts differ.
     """
-    plan = Plan()
+    plan = Plan(excluded=source.keys() - set(selected))
     by_id = {version.id: version for version in versions_of(target)}
     numbers: dict[_Key, int] = {}  # Number at the target, by subject and number at the source.
     imports: dict[_Key, Step] = {}
     for subject, versions in _wanted(source, selected, naming).items():
         if not is_addressable(subject):
-            plan.impossible += versions
+            plan.unimportable += versions
             continue
         plan.subjects.add(subject)
         there = target.get(naming.subject(subject), {})
-        plan.rivals += _rival(versions, there)
+        plan.version_conflicts += _version_conflict(versions, there)
         placing = _Placing(naming.subject(subject), there, leads=leads(subject))
         for version in versions:
             other = by_id.get(version.id)
             if other is not None and not other.has_text_of(version) and version.id not in equivalent:
-                plan.clashes.append(Step(version, other))
+                plan.id_conflicts.append(Step(version, other))
                 continue
             placed = placing.place(version)
             numbers[version.key] = placed.version.number
             if placed.is_imported:
                 imports[version.key] = Step(version, placed.version)
-            if placed.is_deleted:
+            if placed.is_deleted and leads(subject):
                 plan.deletions.append(Step(version, placed.version))
+            elif placed.is_deleted:
+                plan.hidden.append(Step(version, placed.version))
     for key, step in imports.items():
         # An id has one content, so another subject at the target may have fixed its references already.
         known = by_id.get(step.source.id)
@@ -127,7 +133,7 @@ def _referenced(version: Version, source: Catalog, naming: Naming) -> Iterator[V
             yield referenced
 
 
-def _rival(versions: Collection[Version], there: Mapping[int, Version]) -> list[Step]:
+def _version_conflict(versions: Collection[Version], there: Mapping[int, Version]) -> list[Step]:
     """Return the first number with two schemas, until a user deletes one. Later numbers differ only because of it."""
     earlier_ids = set()
     for version in versions:
@@ -204,10 +210,10 @@ def _order(plan: Plan, imports: Mapping[_Key, Step], placed: Container[_Key], so
         sorter.prepare()
     ordered: set[_Key] = set()
     while ready := sorter.get_ready():
-        # A version with a clash is missing at the target, where its number may belong to another schema.
+        # A version with an id conflict is missing at the target, where its number may belong to another schema.
         present = sorted(key for key in ready if key in placed)
         sorter.done(*present)
         ordered.update(present)
         if wave := [imports[key] for key in present if key in imports]:
             plan.waves.append(wave)
-    plan.impossible += [step.source for key, step in imports.items() if key not in ordered]
+    plan.unimportable += [step.source for key, step in imports.items() if key not in ordered]

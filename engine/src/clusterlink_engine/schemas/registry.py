@@ -264,7 +264,9 @@ class RegistryClient:
     async def _obey_pause(self) -> None:
         while (seconds := self._paused_until - time.monotonic()) > 0:
             if seconds > _MAX_WAIT_SECONDS:
-                raise self.error(f"has asked for a pause of {duration(math.ceil(seconds / 60) * 60)} at most")
+                raise self.error(
+                    f"is throttling requests. The engine retries within {duration(math.ceil(seconds / 60) * 60)}"
+                )
             await asyncio.sleep(seconds)
 
     def _parsed(self, response: Response, shape: TypeAdapter[Result], what: str) -> Result:

@@ -44,7 +44,7 @@ class Roles:
     moved: frozenset[str] = frozenset()
     have_all_moved: bool = False
 
-    def leader(self, subject: str) -> Side:
+    def owner(self, subject: str) -> Side:
         """Return the registry that decides about the deletions and the compatibility of a subject."""
         return Side.LOCAL if self.have_all_moved or topic_of(subject) in self.moved else Side.REMOTE
 
@@ -54,7 +54,7 @@ def roles_in(view: View, link: Link) -> Roles:
     links = {other.name for other in view.links.values() if copies_schemas_of(link, other)}
     return roles_of(
         [mirror for mirror in view.mirrors.values() if mirror.link in links],
-        [name for name, former in view.former.items() if former.link in links],
+        [name.removeprefix(link.topic_prefix) for name, former in view.former.items() if former.link in links],
         [each for each in view.sets.values() if each.link in links],
     )
 
@@ -64,7 +64,7 @@ def roles_of(mirrors: Collection[MirrorTopic], former: Collection[str], sets: It
 
     Args:
         mirrors: Mirror topics whose schemas the link copies.
-        former: Topics that were stopped, and whose mirror topics were deleted then. Their applications are still there.
+        former: Source topics whose mirror topics were stopped, and deleted then. Their applications are still there.
         sets: Records of these mirror topics that are set aside.
     """
     outbound = [mirror for mirror in mirrors if mirror.direction is Direction.LOCAL_TO_REMOTE]

@@ -70,11 +70,13 @@ class Session:
         # The schemas that a failover has lost come first, so that a failback covers what a replay needs.
         for direction in directions:
             missing: dict[str, str] = {}
+            excluded: set[str] = set()
             for pair in self._pairs.values():
                 outcome = await self._copy(pair, direction, roles)
                 missing |= outcome.missing
+                excluded.update(outcome.excluded)
                 errors += outcome.errors
-            self.coverage[direction] = Coverage(began, missing)
+            self.coverage[direction] = Coverage(began, missing, excluded)
         on_copied()
         for pair in self._pairs.values():
             errors += await pair.copy_levels(roles)

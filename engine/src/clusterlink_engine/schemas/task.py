@@ -85,7 +85,7 @@ class SchemaSyncTask(SyncTask):
         return session.coverage[direction] if session is not None and is_current else Coverage()
 
     async def lacking(self, direction: Direction, seen_at: Mapping[str, float], seconds: float) -> dict[str, str]:
-        """Return why source topics may have records without schemas, after a poll if that helps and is quick enough.
+        """Wait for a poll that covers the records of source topics, and return why some are still not covered.
 
         Args:
             direction: Direction of their mirror topics.
@@ -107,12 +107,12 @@ class SchemaSyncTask(SyncTask):
         roles = self._roles()
         if self._running is not None and self._running[1].local_use is not roles.local_use:
             self._running[0].cancel()
-        if self._last_roles is None or _essence(self._last_roles) != _essence(roles):
+        if self._last_roles is None or _poll_triggers(self._last_roles) != _poll_triggers(roles):
             self.run_now()
 
     @asynccontextmanager
     async def released(self) -> AsyncIterator[None]:
-        """Give the registries their modes back, and keep the task still while the link loses them."""
+        """Unlock the registries, and suspend polling while the caller removes them from the link."""
         if self._running is not None:
             self._running[0].cancel()
         async with self._turn:
@@ -202,5 +202,5 @@ class SchemaSyncTask(SyncTask):
         return roles_in(self._view(), self._link())
 
 
-def _essence(roles: Roles) -> tuple[LocalUse, bool]:
+def _poll_triggers(roles: Roles) -> tuple[LocalUse, bool]:
     return roles.local_use, roles.copies_back

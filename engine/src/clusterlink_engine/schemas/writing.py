@@ -44,6 +44,28 @@ class Writer:
                 refusals |= await self._import_borrowing(versions)
         return refusals
 
+    async def promise_to_hide(self, versions: Collection[Version]) -> None:
+        """Store versions that `hide_promised` soft-deletes. After their import, no plan could tell them from others."""
+        entries = {(self._registry.side, self._target.name(each.subject), each.number, each.id) for each in versions}
+        await self._modes.note_hiding(entries.union(self._modes.stored.hiding))
+
+    async def hide_promised(self) -> Refusals:
+        """Soft-delete the promised versions of this context, also those of an earlier process."""
+        open_entries, due = [], {}
+        for entry in self._modes.stored.hiding:
+            side, name, number, schema_id = entry
+            context, subject = split(name)
+            there = self._target.catalog.get(subject, {}).get(number)
+            if side is not self._registry.side or (context or "") != self._target.context:
+                open_entries.append(entry)
+            elif there is not None and there.id == schema_id and not there.deleted:
+                due[entry] = there
+        refusals = await self.delete_all(due.values())
+        await self._modes.note_hiding(
+            [*open_entries, *(entry for entry, there in due.items() if there.key in refusals)]
+        )
+        return refusals
+
     async def reserve(self, placeholder: Version) -> None:
         """Import a placeholder. If the registry gives it another id, remove it again."""
         self._registry.check_keeps_ids()
@@ -80,7 +102,8 @@ class Writer:
             waiting = (
                 [version for version in waiting if version.key in refusals] if len(refusals) < len(waiting) else []
             )
-        self._target.put(deleted)
+        if deleted:
+            self._target.put(deleted)
         return refusals
 
     async def _import_borrowing(self, versions: Sequence[Version]) -> Refusals:
@@ -121,8 +144,10 @@ class Writer:
             return subject, _of_one_subject(error)
         if self._target.catalog.get(subject, {}).keys() >= set(numbers):
             return None
-        self._target.distrust()
-        return subject, self._registry.error("has got another version of it at the same time")
+        self._target.invalidate()
+        return subject, self._registry.error(
+            "received a new version of this subject during the import. The next poll retries"
+        )
 
     async def _remove_probe(self, placeholder: Version) -> None:
         name = self._target.name(placeholder.subject)

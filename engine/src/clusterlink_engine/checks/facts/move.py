@@ -183,11 +183,13 @@ class Schemas(NamedTuple):
         link: Name of the link that copies the schemas.
         refused: Those with a schema that cannot be copied.
         unpolled: Those with records that are newer than the last complete poll.
+        unselected: Those with a subject of their name that the filters leave out.
     """
 
     link: str
     refused: Mapping[str, str]
     unpolled: Mapping[str, str]
+    unselected: Mapping[str, str]
 
 
 class MaxLag(NamedTuple):

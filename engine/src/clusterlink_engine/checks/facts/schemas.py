@@ -29,14 +29,18 @@ def gather(context: LeaderContext, link: Link, mirrors: Sequence[MirrorTopic], a
         return None
     refused: dict[str, str] = {}
     unpolled: dict[str, str] = {}
+    unselected: dict[str, str] = {}
     for (_, direction), some in by_flow(mirrors).items():
         coverage = sync.coverage(direction)
         seen_at = {mirror.source_topic: min(_last_seen(context, mirror), as_of) for mirror in some}
         impossible, lacking = coverage.refused(seen_at), coverage.lacking(seen_at)
+        excluded = coverage.unselected(seen_at)
         for mirror in some:
+            if mirror.source_topic in excluded:
+                unselected[mirror.name] = "The subject filters of the link leave their subjects out."
             if why := lacking.get(mirror.source_topic):
                 (refused if mirror.source_topic in impossible else unpolled)[mirror.name] = why
-    return Schemas(owner.name, refused, unpolled)
+    return Schemas(owner.name, refused, unpolled, unselected)
 
 
 def _last_seen(context: LeaderContext, mirror: MirrorTopic) -> float:

@@ -72,15 +72,16 @@ def copied_schemas(facts: Failover) -> Iterator[Finding]:
     """Check that the schema sync has copied the schemas of all records."""
     if facts.schemas is None:
         return
-    link, refused, unpolled = facts.schemas
+    link, refused, unpolled, unselected = facts.schemas
     for severity, reasons, what in (
         (Severity.ERROR, refused, "Schemas are missing, so consumers may not be able to read"),
         (Severity.WARNING, unpolled, "Schemas may be missing for the newest records of"),
+        (Severity.WARNING, unselected, "No schemas are copied for"),
     ):
         if names := sorted(reasons):
             text = f"{what} these topics: {some_of(names)}. {reasons[names[0]]}"
             yield Finding("SCHEMAS_MISSING", severity, text, command_line("link task list", [link]), names)
-    if not (refused or unpolled):
+    if not (refused or unpolled or unselected):
         yield Finding("SCHEMAS_MISSING", Severity.OK, "The schemas of all records are copied.")
 
 

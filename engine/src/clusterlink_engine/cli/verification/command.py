@@ -20,7 +20,8 @@ from clusterlink_engine.cli.shared.parser import EXIT_BAD_ARGUMENTS, Parser, add
 from clusterlink_engine.cli.verification import by_engine
 from clusterlink_engine.cli.verification.by_engine import EXIT_DIFFERENCE, EXIT_NOT_COMPARED
 from clusterlink_engine.model.links import Link
-from clusterlink_engine.model.mirrors import FormerMirror, MirrorTopic
+from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.model.stored import Named
 from clusterlink_engine.schemas.comparison import compare_registries
 from clusterlink_engine.schemas.roles import roles_in
 from clusterlink_engine.state.topic import StateTopic
@@ -189,7 +190,7 @@ async def _records(loaded: settings.Settings) -> Mapping[str, object]:
 async def _compare_schemas(loaded: settings.Settings, link: Link) -> v1.SchemaVerification:
     view = View()
     records = await _records(loaded)
-    view.put({key: value for key, value in records.items() if isinstance(value, Link | MirrorTopic | FormerMirror)})
+    view.put({key: value for key, value in records.items() if isinstance(value, Named)})
     return schema_message(await compare_registries(link, roles_in(view, link)))
 
 
