@@ -1,13 +1,15 @@
 """What the schema sync does to two registries. With CLUSTERLINK_TEST_REGISTRY they are real ones."""
 
 import json
+import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from clusterlink_engine.model.filters import Filter
 from clusterlink_engine.model.schema_sync import Registry
 from clusterlink_engine.schemas.versions import RESERVATIONS
-from tests.support.registries import avro
+from tests.support.registries import avro, delayed
 from tests.support.schema_link import FAILED_OVER, IN_DRILL, INWARD, MIRRORED, OUTWARD, RESTORED, SchemaLink
 
 ORDERS = "orders-value"
@@ -69,6 +71,13 @@ async def test_everything_is_copied_with_its_id(east, west):
         east.delete("clicks-value", permanent=True)
         assert await link.poll() == {}
         assert west.schema(kept) is not None, "old records may need it"
+
+        withdrawn = east.register(ORDERS, D)
+        await link.poll()
+        east.delete(ORDERS, 5)
+        east.delete(ORDERS, 5, permanent=True)
+        await link.poll()
+        assert (west.ids(ORDERS), west.schema(withdrawn)) == (east.ids(ORDERS), D)
     assert east.mode() == "READWRITE"
     assert RESERVATIONS not in east.subjects()
 
@@ -138,13 +147,17 @@ async def test_a_reference_follows_a_version_that_got_another_number(east, west)
         east.register("item", avro("Item", "east"))
         link.move(RESTORED)
         await link.poll()
-        assert (await link.poll()).keys() == {"SCHEMA_VERSIONS_DIFFER"}
+        errors = await link.poll()
+        assert (errors.keys(), "other GUIDs" in errors["LEFT_ALONE"]) == (
+            {"SCHEMA_VERSIONS_DIFFER", "LEFT_ALONE"},
+            True,
+        )
     (reference,) = east.call("GET", "schemas", "ids", cart)["references"]
     assert east.schema(east.ids("item")[reference["version"]]) == avro("Item", "west")
 
 
 @pytest.mark.parametrize("becomes_real", [False, True])
-async def test_a_drill_leaves_no_schemas_unless_it_becomes_real(east, west, becomes_real):
+async def test_a_drill_leaves_no_live_schemas_unless_it_becomes_real(east, west, becomes_real):
     east.register(ORDERS, A)
     async with SchemaLink(east, west) as link:
         await link.poll()
@@ -160,8 +173,8 @@ async def test_a_drill_leaves_no_schemas_unless_it_becomes_real(east, west, beco
             await link.poll()
         link.move(MIRRORED)
         errors = await link.poll()
-        assert (west.schema(tests[0]) is not None, bool(west.ids("test-value"))) == (becomes_real, becomes_real)
-        assert west.schema(tests[1]) is not None, "it may be a schema of another team"
+        assert bool(west.ids("test-value")) == becomes_real
+        assert None not in map(west.schema, tests), "a record of another team may have such an id"
         if not becomes_real:
             assert (errors, west.mode(), set(west.ids(ORDERS).values())) == (
                 {},
@@ -213,7 +226,7 @@ async def test_ids_stay_apart_while_both_sites_register_in_turns(east, west):
                 known[api.register(f"{topic}-value", schema)] = schema
         assert (await link.poll(), len(known), await link.differences()) == ({}, 8, [])
     assert all(api.schema(number) == schema for api in (east, west) for number, schema in known.items())
-    assert max(known) < 1_200_000
+    assert max(known) < 2_200_000
 
 
 async def test_a_registry_is_not_locked_as_its_own_copy(east):
@@ -222,7 +235,7 @@ async def test_a_registry_is_not_locked_as_its_own_copy(east):
         for _ in range(2):
             assert "is the remote registry" in (await link.poll())["REGISTRY_UNSUITABLE"]
             await link.restart()
-    assert (east.mode(), len(east.ids(RESERVATIONS))) == ("READWRITE", 1)
+    assert (east.mode(), east.subjects()) == ("READWRITE", [ORDERS])
     east.register(ORDERS, B)
 
 
@@ -246,3 +259,87 @@ async def test_two_active_sites_need_contexts(east, west):
         west.schema(numbers[0], ":.east:east.orders-value"),
         east.schema(numbers[1], ":.west:west.orders-value"),
     ) == (A, B)
+
+
+async def test_a_later_link_does_not_lock_out_the_applications_of_an_earlier_one(east, west):
+    east.register(ORDERS, A)
+    async with SchemaLink(east, west) as link:
+        await link.poll()
+        link.move(FAILED_OVER)
+        await link.poll()
+    async with SchemaLink(east, west, link_id="2") as link:
+        assert ((await link.poll()).keys(), west.mode()) == ({"LEFT_ALONE"}, "READWRITE")
+        west.set_mode("IMPORT")
+        assert await link.poll() == {}
+        link.move(FAILED_OVER)
+        assert (await link.poll(), west.mode()) == ({}, "READWRITE")
+
+
+async def test_the_schemas_of_a_drill_stay_out_of_production_beside_a_reversed_topic(east, west):
+    east.register(ORDERS, A)
+    async with SchemaLink(east, west) as link:
+        link.move(RESTORED, "payments")
+        link.move(IN_DRILL)
+        await link.poll()
+        test, payment = west.register(ORDERS, B), west.register("payments-value", avro("Payment"))
+        for state in (IN_DRILL, MIRRORED):
+            link.move(state)
+            await link.poll()
+    assert (east.schema(test), east.schema(payment)) == (None, avro("Payment"))
+
+
+async def test_two_standbys_of_one_source_give_out_different_ids(east, west, start_registry):
+    east.register(ORDERS, A)
+    given = []
+    for name, standby in (("west", west), ("north", start_registry())):
+        async with SchemaLink(east, standby, clusters=("east", name)) as link:
+            await link.poll()
+            link.move(FAILED_OVER)
+            await link.poll()
+        given.append(standby.register(f"{name}-value", B))
+    assert abs(given[0] - given[1]) >= 10_000
+
+
+async def test_an_id_whose_reference_means_another_schema_is_a_conflict(east, west):
+    for api, version in ((east, 1), (west, 2)):
+        for item in (avro("Item"), avro("Item", "more")):
+            api.register("item", item)
+        api.register(ORDERS, avro("Cart", item="Item"), **_uses("Item", "item", version))
+    async with SchemaLink(east, west) as link:
+        assert "orders" in await link.lacking("orders")
+        assert await link.differences() == [
+            f'Version 1 of "{ORDERS}", with the id 3, is another schema in the local registry.'
+        ]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("delay_ms", [0, 60])
+async def test_ten_thousand_versions(east, west, delay_ms, capsys):
+    """Print the time of the first sync, with both registries behind a delay. Later polls cost a few requests."""
+    east.set_mode("IMPORT")
+
+    def fill(subject):
+        for version in range(1, 11):
+            east.register(
+                f"t{subject}-value", avro(f"R{subject}", f"f{version}"), id=10 * subject + version, version=version
+            )
+
+    with ThreadPoolExecutor(4) as threads:
+        list(threads.map(fill, range(1000)))
+    with delayed(east, delay_ms) as remote, delayed(west, delay_ms) as local:
+        async with SchemaLink(remote, local) as link:
+            began = time.monotonic()
+            assert await link.poll() == {}
+            first = time.monotonic() - began
+            for _ in range(6):  # The compatibility levels.
+                await link.poll()
+            polls = []
+            for _ in range(3):
+                before, began = link.requests, time.monotonic()
+                await link.poll()
+                polls.append((link.requests - before, time.monotonic() - began))
+            assert await link.differences() == []
+    requests, seconds = min(polls)
+    with capsys.disabled():
+        print(f"\n{delay_ms} ms: first sync {first:.1f} s; a poll {requests} requests, {seconds:.2f} s")  # noqa: T201
+    assert requests <= 17

@@ -8,7 +8,7 @@ from itertools import count
 import httpx2
 import pytest
 from confluent_kafka import Producer
-from confluent_kafka.schema_registry import SchemaRegistryClient, header_schema_id_serializer
+from confluent_kafka.schema_registry import SchemaRegistryClient, SchemaRegistryError, header_schema_id_serializer
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSerializer
 from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
@@ -57,7 +57,8 @@ class _Evolving:
             while not self._stopping.wait(0.1):
                 field = f"f{next(self._numbers)}"
                 serialize = AvroSerializer(client, avro("Order", field))
-                with suppress(httpx2.TransportError):  # Its registry is gone.
+                # Its registry is gone, or imports a lost schema into the subject at this moment.
+                with suppress(httpx2.TransportError, SchemaRegistryError):
                     for number in range(5):
                         self._write(serialize, {field: str(number)})
                 self._producer.flush(0.5)
@@ -287,3 +288,34 @@ def test_an_inbound_link_reaches_the_remote_registry_through_its_connector(sourc
         assert RESERVATIONS not in Api(west).subjects()
         with inbound.connector(f"{source_cluster.bootstrap_servers},127.0.0.1:{east.port}"):
             wait_until(lambda: Api(west).schema(number), "the schema")
+
+
+def test_a_registry_that_stays_locked_is_named_after_a_failover_and_a_deletion(
+    source_cluster, start_engine, topic_name
+):
+    with FakeRegistry() as east, FakeRegistry() as west:
+        engine = linked(source_cluster, start_engine(), topic_name, [topic_name], schema_sync=schema_sync(east, west))
+        wait_until(lambda: Api(west).mode() == "IMPORT", "the lock")
+        west.stop()
+        engine.run("failover", "link", "--yes")
+        wait_until(lambda: "the mode is still IMPORT" in _words(engine.run("status", code=1)), "status to say so")
+        assert 'send {"mode": "READWRITE"} with PUT /mode.' in _words(engine.run("link", "delete", "link"))
+        warned = engine.create_link("next", source_cluster.bootstrap_servers, schema_sync=schema_sync(east, west))
+        assert any("is unreachable" in each.text for each in warned.consequences)
+
+
+def test_one_link_serves_the_others_from_its_cluster(source_cluster, start_engine, topic_name):
+    with FakeRegistry() as east, FakeRegistry() as west:
+        engine = linked(source_cluster, start_engine(), topic_name, [topic_name])
+        for name, fields in (("owner", {"schema_sync": schema_sync(east, west)}), ("third", {})):
+            engine.create_link(name, source_cluster.bootstrap_servers, **fields)
+        wait_until(lambda: Api(west).mode() == "IMPORT", "the lock")
+        number = Api(east).register(f"{topic_name}-value", avro("Order"))
+        add_records(source_cluster, topic_name, 1)
+        engine.run("mirror", "promote", topic_name, "--yes")
+        assert Api(west).schema(number)
+        engine.run("link", "delete", "link")
+        polls = west.requests.count(("GET", "/schemas"))
+        wait_until(lambda: west.requests.count(("GET", "/schemas")) > polls + 4, "further polls")
+        assert Api(west).mode() == "READWRITE", "the applications of the deleted link are still there"
+        assert "also copied the schemas for third" in _words(engine.run("link", "delete", "owner"))

@@ -7,10 +7,16 @@ a program that takes bootstrap servers, a port and a name for the topic and grou
 import json
 import os
 import secrets
+import select
+import socket
+import socketserver
 import subprocess
+import threading
+import time
 import urllib.error
 import urllib.request
 from contextlib import contextmanager, suppress
+from types import SimpleNamespace
 from urllib.parse import quote
 
 from clusterlink_engine.devkit import ports
@@ -127,6 +133,33 @@ def registry(bootstrap):
         yield Api(server)
     finally:
         server.stop()
+
+
+@contextmanager
+def delayed(api, milliseconds):
+    """Provide another address of a registry, at which each request takes longer."""
+    port = int(api.url.rpartition(":")[2])
+
+    class Relay(socketserver.BaseRequestHandler):
+        def handle(self):
+            with socket.create_connection(("127.0.0.1", port)) as server, suppress(OSError):
+                peers, has_responded = {self.request: server, server: self.request}, True
+                for peer in peers:
+                    peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                while data := (sender := select.select(peers, (), ())[0][0]).recv(1 << 20):
+                    time.sleep(milliseconds / 1000 * (has_responded and sender is self.request))
+                    has_responded = sender is server
+                    peers[sender].sendall(data)
+
+    class Server(socketserver.ThreadingTCPServer):
+        request_queue_size, daemon_threads = 128, True
+
+    with Server(("127.0.0.1", 0), Relay) as relay:
+        threading.Thread(target=relay.serve_forever, daemon=True).start()
+        try:
+            yield SimpleNamespace(url=f"http://127.0.0.1:{relay.server_address[1]}")
+        finally:
+            relay.shutdown()
 
 
 def schema_sync(remote, local, **more):

@@ -22,11 +22,13 @@ RESTORED = {"phase": Phase.ACTIVE, "direction": OUTWARD}
 class SchemaLink:
     """Link with the mirror topic `orders`. An asynchronous context manager."""
 
-    def __init__(self, remote, local, /, *, prefix="", clusters=("east", "west"), **more):
+    def __init__(self, remote, local, /, *, link_id="1", prefix="", clusters=("east", "west"), **more):
         sides = {"remote": Registry(url=remote.url), "local": Registry(url=local.url), "interval_ms": 1}
         source = RemoteCluster(bootstrap_servers=("b:1",), cluster_id=clusters[0])
         sync = SchemaSync(**sides | more)
-        self.link = Link(name="link", link_id="1", producer_id=1, remote=source, topic_prefix=prefix, schema_sync=sync)
+        self.link = Link(
+            name="link", link_id=link_id, producer_id=1, remote=source, topic_prefix=prefix, schema_sync=sync
+        )
         self.view = View()
         self.view.put({"link/link": self.link})
         self.move(MIRRORED)
@@ -43,6 +45,10 @@ class SchemaLink:
         """Put a mirror topic into a state."""
         same = {"link": "link", "source_topic_id": "1", "partition_count": 1, "replication_factor": 1}
         self.view.put({f"mirror/{topic}": MirrorTopic(name=topic, source_topic=topic, **same, **state)})
+
+    @property
+    def requests(self):
+        return self.task._session._requests()
 
     async def restart(self):
         """Go on as a new engine leader does."""

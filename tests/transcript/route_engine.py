@@ -67,7 +67,7 @@ class Engine:
         self._heard = SourceAtFailover()
         self._tasks = Tasks(world.crashes.append)
         flows = {direction: self._flow(source_side(direction)) for direction in Direction}
-        worker = SimpleNamespace(find=lambda _: SimpleNamespace(flow=flows.get))
+        worker = SimpleNamespace(find=lambda _: SimpleNamespace(flow=flows.get), schema_sync=lambda _: None)
         coordinator = SimpleNamespace(
             statuses=self._statuses, wait_until=_wait_until, mirror_ends=MirrorEnds(lambda: 2)
         )

@@ -113,9 +113,14 @@ def test_a_new_field_names_the_version_of_the_state_that_added_it() -> None:
     assert sorted(plain) == sorted(_PLAIN.split())
 
 
+_REGISTRIES = {"remote": {"url": "https://east"}, "local": {"url": "https://west"}}
+
+
 def _spec(path: str = "name", value: object = "l") -> LinkSpec:
     values: dict[str, Any] = {"name": "l", "remote_cluster": {"bootstrap_servers": ["b:1"]}}
     *groups, name = path.split(".")
+    if "schema_sync" in groups:
+        values["schema_sync"] = _REGISTRIES.copy()
     holder = values
     for group in groups:
         holder = holder.setdefault(group, {})
@@ -152,7 +157,7 @@ def _with_key(label):
 @pytest.mark.parametrize("label", ["PRIVATE KEY", "RSA PRIVATE KEY", "ENCRYPTED PRIVATE KEY"])
 @pytest.mark.parametrize("path", [path for path in _PUBLIC_TEXTS if path.endswith(("_pem", "username", "scope"))])
 def test_no_public_field_takes_a_private_key(path, label):
-    message = part = v1.Link(name="a")
+    message = part = v1.Link(name="a", schema_sync=_REGISTRIES)
     *groups, name = path.split(".")
     for group in groups:
         part = getattr(part, group)

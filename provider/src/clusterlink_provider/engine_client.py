@@ -141,10 +141,10 @@ class EngineClient:
             return self._call_for_link(v1.PauseLinkRequest(name=name), name, f"pause the link {name}", seconds)
         return self._call_for_link(v1.ResumeLinkRequest(name=name), name, f"resume the link {name}", seconds)
 
-    def delete_link(self, name: str, *, seconds: float, detach: bool = False) -> None:
+    def delete_link(self, name: str, *, seconds: float, detach: bool = False) -> v1.DeleteLinkResponse | None:
         """Delete a link, and with `detach` its automatic mirror topics. A link that does not exist is not an error."""
         request = v1.DeleteLinkRequest(name=name, detach_automatic_mirror_topics=detach)
-        _if_found(lambda: self._call(request, v1.DeleteLinkResponse, f"delete the link {name}", seconds))
+        return _if_found(lambda: self._call(request, v1.DeleteLinkResponse, f"delete the link {name}", seconds))
 
     def list_consumer_groups(self, link: str, mirror_topic: str) -> v1.ListConsumerGroupsResponse:
         """Return the groups whose offsets a link has copied. An empty `mirror_topic` matches all."""

@@ -53,11 +53,19 @@ VALUES = {
     "topic.config.sync.ms": "8000",
     "topic.config.sync.include": "retention.ms,segment.bytes",
     "request.timeout.ms": "20000",
+    "schema.sync.ms": "9000",
+    "schema.sync.subject.filters": TOPICS.replace("topicFilters", "subjectFilters"),
+    **{
+        f"schema.sync.{side}.{name}": f"{name} of {side}"
+        for side in ("remote", "local")
+        for name in ("url", "username", "ca.pem", "certificate.pem", "context")
+    },
 }
 
 
 def test_every_property_comes_out_as_it_went_in() -> None:
     secrets = {"sasl.jaas.config", "sasl.oauthbearer.client.credentials.client.secret", "ssl.keystore.key"}
+    secrets |= {f"schema.sync.{side}.{name}" for side in ("remote", "local") for name in ("password", "key.pem")}
     assert ATTRIBUTES.keys() - VALUES.keys() == secrets
     link = v1.Link(name="x")
     fields = put(link, VALUES)
@@ -67,7 +75,7 @@ def test_every_property_comes_out_as_it_went_in() -> None:
         *("paused", "remote_cluster.bootstrap_servers", "remote_cluster.connector_token_sha256"),
         *("remote_cluster.proxy", "remote_cluster.sasl"),
         *("remote_cluster.security_protocol", "remote_cluster.tls", "retention_ms"),
-        *("topic_config_sync", "topic_prefix"),
+        *("schema_sync", "topic_config_sync", "topic_prefix"),
     ]
     found = {entry.name: entry.value for entry in read(link)}
     assert found == {**{name: str(entry.default) for name, entry in PROPERTIES.items()}, **VALUES}

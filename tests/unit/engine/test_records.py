@@ -26,6 +26,7 @@ from clusterlink_engine.model.mirrors import (
 from clusterlink_engine.model.operations import Confirmation, Operation
 from clusterlink_engine.model.record_sets import Cause, RecordCount, RecordSet
 from clusterlink_engine.model.routes import Route
+from clusterlink_engine.model.schema_sync import RegistryModes
 from clusterlink_engine.model.shards import Grant, ShardAssignment, ShardOwner
 from clusterlink_engine.model.states import MirrorError
 from clusterlink_engine.model.stored import Stored
@@ -152,6 +153,14 @@ def test_producer_ids_have_the_stored_name_that_earlier_engines_know() -> None:
     assert "gap_producer_ids" not in stored
 
 
+MODES = RegistryModes(name="l", locked=("",), borrowed={"remote": {"s": ""}}, hiding=[("local", "s", 2, 58)])
+
+
+def test_modes_of_registries_are_stored_in_the_format_that_added_them() -> None:
+    stored = records.encode("modes/l", MODES)
+    assert (json.loads(stored)["version"], records.decode("modes/l", stored)) == (15, MODES)
+
+
 def test_every_kind_is_covered() -> None:
     assert [
         type(value)
@@ -170,6 +179,7 @@ def test_every_kind_is_covered() -> None:
             ROUTE,
             OPERATION,
             RECORD_SET,
+            MODES,
             CLAIM,
         )
     ] == list(records.KINDS.values())

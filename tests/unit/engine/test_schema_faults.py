@@ -13,6 +13,7 @@ from clusterlink_engine.schemas import http, listing
 from clusterlink_engine.schemas.versions import RESERVATIONS
 from clusterlink_engine.security import pem
 from tests.support import ways
+from tests.support.engine import _run
 from tests.support.fake_registry import FakeRegistry, refusal
 from tests.support.registries import Api, avro
 from tests.support.schema_link import FAILED_OVER, MIRRORED, SchemaLink
@@ -239,11 +240,31 @@ async def test_retry_after_is_obeyed(east, west):
         assert len(east.requests) == sent
 
 
+async def test_an_old_pause_does_not_delay_the_unlock(east, west):
+    async with SchemaLink(east, west) as link:
+        await link.poll()
+        west.fault = lambda *_: refusal(42901, **{"Retry-After": "600"})
+        await link.poll()
+        west.fault = lambda *_: None
+        link.move(FAILED_OVER)
+        assert (await link.poll(), Api(west).mode()) == ({}, "READWRITE")
+
+
+def test_convert_makes_variables_of_the_secrets(tmp_path):
+    lines = ["bootstrap.servers=b:1", "schema.sync.local.url=${env:URL}", "schema.sync.remote.url=https://east"]
+    lines += ["schema.sync.remote.username=me", f"schema.sync.remote.password={_SECRET}"]
+    (tmp_path / "link.config").write_text("\n".join(lines))
+    converted = " ".join(_run("convert", str(tmp_path / "link.config"), code=0).stdout.split())
+    assert 'username = "me" password_wo = var.link_schema_sync_remote_password password_wo_version = 1' in converted
+    assert _SECRET not in converted
+
+
 @pytest.mark.parametrize(
     ("response", "words"),
     [
         ((200, {}, b"<html>private page</html>"), "not one of a schema registry"),
         ((200, {}, b"[" * 100_000), "not one of a schema registry"),
+        ((200, {}, b"[" + b"{}," * 300_000 + b"{}]"), "500,000 values"),
         ((500, {}, b"private page"), "status 500"),
         ((302, {"Location": "http://127.0.0.1:1/"}, b""), "redirect"),
         ((200, {}, b" " * 2000), "more than"),
@@ -253,7 +274,7 @@ async def test_retry_after_is_obeyed(east, west):
         (refusal(40301, "bad login me:s3cret or bWU6czNjcmV0\n`rm`"), "bad login *** or ***"),
         (refusal(401), "refuses the user name or password"),
     ],
-    ids=range(10),
+    ids=range(11),
 )
 async def test_a_bad_response_is_one_error_without_secrets(east, west, monkeypatch, response, words):
     monkeypatch.setattr(http, "MAX_BYTES", 1000 if words == "more than" else http.MAX_BYTES)

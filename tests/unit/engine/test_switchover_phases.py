@@ -77,7 +77,7 @@ class _Scene:
             self.kafka.attach_mock(AsyncMock(return_value=result), name)
             monkeypatch.setattr(module, name, getattr(self.kafka, name))
         self.flows = {direction: self._flow() for direction in Direction}
-        worker = SimpleNamespace(find=lambda _: SimpleNamespace(flow=self.flows.get))
+        worker = SimpleNamespace(find=lambda _: SimpleNamespace(flow=self.flows.get), schema_sync=lambda _: None)
         coordinator = SimpleNamespace(statuses=self._statuses, wait_until=self._wait_until)
         self.gateways, self.tasks = Gateways(self.state), Tasks(Mock(side_effect=AssertionError))
         self.newcomers = newcomers.Newcomers(self.gateways)

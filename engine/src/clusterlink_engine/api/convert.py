@@ -88,7 +88,7 @@ def _refuse_private_key(field: Field, value: Any, at: str) -> None:
     if not field.secret and any(map(stray_secrets.has_private_key, texts)):
         raise InvalidArgumentError(
             f"{_short(at)} is invalid: the value contains a private key, "
-            "which every viewer could read. Remove the key; only tls.key_pem takes one.",
+            "which every viewer could read. Remove the key; only key_pem takes one.",
             field=at,
         )
 

@@ -118,7 +118,11 @@ def _link_methods(leader: Leader) -> dict[str, Method]:
             await links.delete(request.name)
         sets = SetsLeft(request.name, leader.services.accounts.in_sets(request.name), now_ms())
         return v1.DeleteLinkResponse(
-            consequences=[*consequences(RemovalRequest(list(left.values()))), *consequences(sets)]
+            consequences=[
+                *consequences(RemovalRequest(list(left.values()))),
+                *consequences(sets),
+                *_registry_warnings(leader, request.name),
+            ]
         )
 
     async def pause(request: v1.PauseLinkRequest) -> v1.Link:
@@ -169,6 +173,11 @@ async def _checked(
     return response
 
 
+def _registry_warnings(leader: Leader, link: str) -> list[v1.Consequence]:
+    warnings = leader.commands.links.take_registry_warnings(link)
+    return [v1.Consequence(code="SCHEMA_REGISTRY", text=text) for text in warnings]
+
+
 def _features(link: Link) -> tuple[object, ...]:
     return link.consumer_offset_sync, link.auto_create_mirror_topics, link.acl_sync
 
@@ -180,6 +189,8 @@ async def _tried(leader: Leader, request: Any, link: Link, stored: Link | None, 
         link, note = await leader.commands.links.try_out(link, stored, fields)
     described = _link(leader, link)
     described.validation_note = note
+    if request.contact_remote_cluster or not request.validate_only:
+        described.consequences.extend(_registry_warnings(leader, link.name))
     if stored is not None:
         described.consequences.extend(consequences(LinkChange(stored, link, [*leader.state.mirrors_of(link.name)])))
     if stored is None or _features(stored) != _features(link):

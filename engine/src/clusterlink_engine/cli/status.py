@@ -121,7 +121,7 @@ def _apart_from_screens(status: v1.Status) -> v1.Status:
 
 def _is_on_screen(problem: v1.Problem, kind: str, *, is_copying: bool) -> bool:
     """Return whether the screen of a link, which has some kind, has said what a problem of that link says."""
-    if kind in ("", "LOST_RECORDS"):
+    if kind in ("", "LOST_RECORDS") or problem.state == "REGISTRY_LOCKED":
         return False
     is_idle_task = problem.kind == "task" and problem.ends_by_itself and not is_copying
     is_outage = problem.code in _OUTAGES and kind in ("SOURCE_DOWN", "FAILED_OVER")

@@ -251,6 +251,9 @@ def _probe(draft: Draft) -> v1.Link:
     probe.remote_cluster.CopyFrom(v1.RemoteCluster(bootstrap_servers=["source:9092"]))
     if link.connection_mode == "INBOUND":
         probe.ClearField("connection_mode")
+    for side in ("remote", "local") if link.HasField("schema_sync") else ():
+        registry = getattr(probe.schema_sync, side)
+        registry.CopyFrom(v1.SchemaRegistry(url=f"https://{side}", context=registry.context))
     if placeholders.find(link.mirror_start_offset):
         probe.ClearField("mirror_start_offset")
     for key, value in link.config.items():

@@ -47,8 +47,8 @@ def _check_secrets(registry: Registry, at: str) -> None:
     for public, secret in (("username", "password"), ("certificate_pem", "key_pem")):
         if bool(getattr(registry, public)) != bool(getattr(registry, secret)):
             raise InvalidArgumentError(
-                f"`{public}` and `{secret}` of `{at}` must be set together. A stored `{secret}` is kept only while "
-                f"`{public}`, `url`, `ca_pem` and the way to the registry stay the same.",
+                f"`{public}` and `{secret}` of `{at}` must be set together. Provide `{secret}` again with each "
+                f"change of `{public}`, `url`, `ca_pem`, the proxy or the connector.",
                 field=f"link.{at}.{secret}",
             )
 

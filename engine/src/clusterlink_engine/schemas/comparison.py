@@ -70,7 +70,7 @@ class _Comparison:
     async def run(self, sync: SchemaSync) -> SchemaReport:
         """Return the differences that last. The source is read first, so a new version is only late for a moment."""
         await self._source.refresh()
-        subjects = selected(sync.subject_filters, self._source.catalog)
+        subjects = selected(sync.subject_filters, self._source, self._roles)
         differences = await self._differences(subjects)
         if differences:
             await asyncio.sleep(min(2 * sync.interval_ms / 1000, _MAX_GRACE_SECONDS))
@@ -95,11 +95,14 @@ class _Comparison:
         ]
         other_ids = {step.source.id for step in reworded} - await Equivalence(target).among(reworded)
 
+        def uses_others(version: Version) -> bool:
+            return self._naming.uses_other_schemas(version, source.catalog, by_id[version.id], target.catalog)
+
         def problems(version: Version) -> Iterator[str]:
             same = by_number.get(version.number)
             if version.id not in by_id:
                 yield "is missing"
-            elif version.id in other_ids:
+            elif version.id in other_ids or uses_others(version):
                 yield "is another schema"
             elif leads and same is not None and same.id == version.id and same.deleted != version.deleted:
                 yield "is deleted" if same.deleted else "is not deleted"

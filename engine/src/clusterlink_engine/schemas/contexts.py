@@ -2,11 +2,12 @@
 
 import asyncio
 import logging
+import secrets
 from collections.abc import Mapping
 
 from clusterlink_engine.base.aio import both
 from clusterlink_engine.base.errors import Side
-from clusterlink_engine.base.printable import quoted_name
+from clusterlink_engine.base.printable import quoted_name, some_of
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.schema_sync import SchemaSync
 from clusterlink_engine.schemas import ids
@@ -59,6 +60,7 @@ class ContextPair:
         # A link with a prefix cannot be reversed.
         self._outward = None if link.topic_prefix else Copying(local, remote, "", filters)
         self._plans: dict[Copying, Plan] = {}
+        self._is_one_context = False
 
     async def refresh(self) -> None:
         """Read both contexts."""
@@ -84,6 +86,14 @@ class ContextPair:
             await self._lock()
         outcome = await self._inward.carry_out(plan, self._writer(self.local))
         outcome.errors += map(version_conflict_error, plan.version_conflicts)
+        if self._is_locked:  # Otherwise they may be the new versions of local applications.
+            await self._writer(self.local).delete_all(plan.withdrawn)
+        if plan.other_references:
+            text = (
+                f"The copies of {some_of(sorted(map(quoted_name, plan.other_references)))} have other GUIDs, because their "
+                "references differ. Records with an id are readable, but those with a GUID in a header are not."
+            )
+            outcome.errors.append(TaskError(LEFT_ALONE, text))
         if roles.local_use is LocalUse.STANDBY and not self._is_locked:
             why = "others seem to use it" if self._is_used_by_others() else "the link may not change its mode"
             text = f"The local schema registry stays writable, because {why}. New schemas get ids above the reserved range."
@@ -120,7 +130,7 @@ class ContextPair:
 
     async def _check_distinct(self) -> None:
         """Raise RegistryError if locking the local context would lock out the applications of production."""
-        if ids.share_a_placeholder(self.remote.catalog, self.local.catalog):
+        if self._is_one_context or ids.share_a_placeholder(self.remote.catalog, self.local.catalog):
             why = "is the remote registry, or reads a mirror of its topic. Correct the URL, or remove `schema_sync`"
         elif ids.receives_from(self.remote.catalog, self._local_cluster):
             why = (
@@ -141,15 +151,21 @@ class ContextPair:
         reserved = await asyncio.to_thread(ids.reservation, target.catalog, source.catalog, imports, margin)
         if reserved is None:
             return
+        if is_standby:
+            reserved += ids.stagger(self._local_cluster)
         if reserved > MAX_ID - margin:
             raise target.registry.error(f"would need ids above {MAX_ID:,}", REGISTRY_UNSUITABLE)
         is_first = RESERVATIONS not in target.catalog
         if is_first:
             await target.registry.check_modes()
         origin = self._link.remote.cluster_id if target is self.local else ""
-        await self._writer(target).reserve(ids.placeholder(target.catalog, reserved, origin))
+        placeholder = ids.placeholder(target.catalog, reserved, origin, f"{self._link.link_id}_{secrets.token_hex(8)}")
+        await self._writer(target).reserve(placeholder)
         if is_first:  # The placeholder shows whether two URLs lead to the same registry.
             await source.refresh()
+            self._is_one_context = ids.share_a_placeholder(source.catalog, target.catalog)
+            if self._is_one_context:
+                await self._writer(target).delete_all([placeholder], is_permanent=True)
             await self._check_distinct()
 
     async def _lock(self) -> None:
@@ -162,34 +178,29 @@ class ContextPair:
             self._link.topic_prefix and not self.local.context
         ):  # The prefix keeps the topics apart from those of others.
             return True
-        live = {version.subject for version in versions_of(self.local.catalog) if not version.deleted}
-        return not live <= {RESERVATIONS, *map(self._inward.naming.subject, self.remote.catalog)}
+        if ids.is_of_another_link(self.local.catalog, self._link.link_id):
+            return True
+        copied = {(self._inward.naming.subject(each.subject), each.id) for each in versions_of(self.remote.catalog)}
+        live = (each for each in versions_of(self.local.catalog) if not each.deleted and each.subject != RESERVATIONS)
+        return any((version.subject, version.id) not in copied for version in live)
 
     async def _accepts_writes(self) -> bool:
         """Return False if a user has closed the context. Then the failover must open it."""
         return await self.local.registry.mode(self.local.name("")) in (None, READWRITE)
 
     async def _end_drill(self, roles: Roles) -> None:
-        """Lock the context again, and delete the schemas of the test applications, unless their records were kept."""
+        """Lock the context again, and soft-delete the schemas of the test applications, unless their records were kept.
+
+        A hard deletion would free their numbers. But the engine cannot know that no record of another team has their ids.
+        """
         context, drills = self.local.context, self._modes.stored.drill_above
         await self._modes.lock(self.local.registry, context)
         self.local.invalidate()
         await self.local.refresh()
         real = {version.id for version in versions_of(self.remote.catalog)}
-        tests = [
-            version
-            for version in versions_of(self.local.catalog)
-            if version.id > drills[context] and version.id not in real and version.subject != RESERVATIONS
-        ]
-        if tests and not roles.has_diverged_records:
-            # Production needs the numbers of its own subjects back. Other subjects may be those of another team, whose
-            # ids must stay readable.
-            copied = set(map(self._inward.naming.subject, self.remote.catalog))
-            writer = self._writer(self.local)
-            refusals = await writer.delete_all([version for version in tests if not version.deleted])
-            refusals |= await writer.delete_all([each for each in tests if each.subject in copied], is_permanent=True)
-            for (subject, number), error in refusals.items():
-                log.warning("version %d of the drill's subject %s stays: %s", number, quoted_name(subject), error)
-            self.local.invalidate()
-            await self.local.refresh()
+        live = (each for each in versions_of(self.local.catalog) if not each.deleted and each.subject != RESERVATIONS)
+        tests = [version for version in live if version.id > drills[context] and version.id not in real]
+        refusals = {} if roles.has_diverged_records else await self._writer(self.local).delete_all(tests)
+        for (subject, number), error in refusals.items():
+            log.warning("version %d of the drill's subject %s stays: %s", number, quoted_name(subject), error)
         await self._modes.note_drill({name: top for name, top in drills.items() if name != context})

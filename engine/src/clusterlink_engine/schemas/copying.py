@@ -13,7 +13,7 @@ from clusterlink_engine.schemas.equivalence import Equivalence
 from clusterlink_engine.schemas.listing import Listing
 from clusterlink_engine.schemas.plan import Plan, Step, plan_copy
 from clusterlink_engine.schemas.roles import Roles
-from clusterlink_engine.schemas.versions import RESERVATIONS, Catalog, Naming, Version
+from clusterlink_engine.schemas.versions import RESERVATIONS, Catalog, Naming, Version, topic_of
 from clusterlink_engine.schemas.writing import Writer
 from clusterlink_engine.sync.task import REGISTRY_REFUSED, SCHEMA_ID_TAKEN, SCHEMA_VERSIONS_DIFFER, TaskError
 
@@ -40,9 +40,11 @@ class Outcome:
             self.errors.append(TaskError(code, text, is_retriable))
 
 
-def selected(filters: Collection[Filter], catalog: Catalog) -> list[str]:
-    """Return the subjects that a link copies."""
-    subjects = [subject for subject in catalog if subject != RESERVATIONS]
+def selected(filters: Collection[Filter], source: Listing, roles: Roles) -> list[str]:
+    """Return the subjects of a context that a link copies."""
+    subjects = [subject for subject in source.catalog if subject != RESERVATIONS]
+    if source.registry.side is Side.LOCAL:  # So the schemas of a drill never reach production.
+        subjects = [subject for subject in subjects if topic_of(subject) not in roles.staying]
     return select(filters, subjects) if filters else subjects
 
 
@@ -65,7 +67,7 @@ class Copying:
             planned_source, planned_target, planned_roles, plan = self._planned
             if planned_source is source and planned_target is target and planned_roles == roles:
                 return plan
-        subjects = await asyncio.to_thread(selected, self._filters, source)
+        subjects = await asyncio.to_thread(selected, self._filters, self.source, roles)
         decide = partial(plan_copy, source, target, subjects, self.naming, partial(self._leads, roles))
         plan = await asyncio.to_thread(decide, ())
         if equivalent := await self._equivalence.among(plan.id_conflicts):

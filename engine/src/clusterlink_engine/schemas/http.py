@@ -17,6 +17,7 @@ from clusterlink_engine.wire.dialing import Dialer
 
 MAX_BYTES = 16 * 1024 * 1024
 MAX_CONNECTIONS = 16
+_MAX_VALUES = 500_000
 
 # Time limits for a server that says nothing, and for one that sends single bytes.
 _SILENT_SECONDS, _TOTAL_SECONDS = 10.0, 30.0
@@ -95,6 +96,7 @@ class Http:
         if received.get(b"content-encoding") == b"gzip":
             content = bytearray(zlib.decompressobj(_GZIP).decompress(content, MAX_BYTES + 1))
             _check_size(content)
+        _check_values(content)
         return Response(response.status, received, bytes(content))
 
     async def _open(self) -> httpcore2.AsyncConnectionPool:
@@ -114,6 +116,12 @@ class Http:
 def _check_size(content: bytearray) -> None:
     if len(content) > MAX_BYTES:
         raise TooLargeError(f"sent a response of more than {MAX_BYTES // 1024**2} MiB")
+
+
+def _check_values(content: bytearray) -> None:
+    """Limit the values of a JSON text, each of which takes a hundred bytes of memory when it is parsed."""
+    if sum(map(content.count, (b",", b"{", b"["))) > _MAX_VALUES:
+        raise TooLargeError(f"sent a response of more than {_MAX_VALUES:,} values")
 
 
 class _Network(httpcore2.AsyncNetworkBackend):

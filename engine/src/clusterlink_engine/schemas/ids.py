@@ -5,11 +5,13 @@ of schemas that it has not got yet to others. A placeholder with a much higher i
 
 Example: the remote registry has the ids 1 to 57, so the local one gets a placeholder with 1,000,057. After a failover it
 goes on with 1,000,058, and the lost id 58 can still be imported. Before the failback imports 1,000,058, the remote registry
-gets a placeholder above that.
+gets a placeholder above that. The example leaves out `stagger`.
 """
 
 import json
+import re
 from collections.abc import Iterable
+from zlib import crc32
 
 from clusterlink_engine.schemas.versions import RESERVATIONS, Catalog, Version, versions_of
 
@@ -17,6 +19,9 @@ STANDBY_MARGIN = 1_000_000
 
 ACTIVE_MARGIN = 10_000
 """Margin while applications use the local cluster. If both sites register schemas in turns, each turn uses one up."""
+
+# Registries format a schema in their own way, so placeholders are compared by their names.
+_NAME = re.compile(r"Reserved_\w+")
 
 
 def highest(catalog: Catalog) -> int:
@@ -37,17 +42,32 @@ def reservation(target: Catalog, source: Catalog, imports: Iterable[Version], ma
     return None
 
 
-def placeholder(target: Catalog, reserved_id: int, source_cluster: str) -> Version:
-    """Return the version that reserves the ids up to one. `source_cluster` is empty for the remote registry."""
-    schema = {"type": "record", "name": f"Reserved{reserved_id}", "doc": _mark(source_cluster), "fields": []}
+def stagger(cluster_id: str) -> int:
+    """Return how much higher a standby reserves, so that two standbys of one source most likely get different ranges."""
+    return crc32(cluster_id.encode()) % (STANDBY_MARGIN // ACTIVE_MARGIN) * ACTIVE_MARGIN
+
+
+def placeholder(target: Catalog, reserved_id: int, source_cluster: str, nonce: str) -> Version:
+    """Return the version that reserves the ids up to one.
+
+    `source_cluster` is empty for the remote registry. `nonce` is the id of the link, an underscore, and something random.
+    """
+    schema = {"type": "record", "name": f"Reserved_{nonce}", "doc": _mark(source_cluster), "fields": []}
     number = max(target.get(RESERVATIONS, {}), default=0) + 1
     return Version(subject=RESERVATIONS, version=number, id=reserved_id, schema=json.dumps(schema), deleted=False)
 
 
 def share_a_placeholder(one: Catalog, other: Catalog) -> bool:
     """Return whether two contexts are the same one, because each placeholder is written only once."""
-    ours, theirs = ({version.id for version in _placeholders(catalog)} for catalog in (one, other))
+    ours, theirs = (
+        {name for each in _placeholders(catalog) for name in _NAME.findall(each.text)} for catalog in (one, other)
+    )
     return not ours.isdisjoint(theirs)
+
+
+def is_of_another_link(catalog: Catalog, link_id: str) -> bool:
+    """Return whether another link has copied to a context before. Its applications may have moved there."""
+    return any(f"Reserved_{link_id}_" not in version.text for version in _placeholders(catalog))
 
 
 def receives_from(catalog: Catalog, cluster_id: str) -> bool:

@@ -15,10 +15,10 @@ from clusterlink_engine.schemas.versions import Catalog, Version, qualified, spl
 from clusterlink_engine.sync.task import TOO_MANY
 
 MAX_VERSIONS = 200_000
-MAX_CHARACTERS = 256 * 1024 * 1024
+MAX_SIZE = 256 * 1024 * 1024
 
 _PAGE, _MIN_PAGE = 1000, 8
-_MAX_ATTEMPTS = 5
+_MAX_PAGES, _MAX_ATTEMPTS = 1000, 5
 
 # The newest versions do not show that an older one was deleted.
 _WHOLE_SECONDS = 60.0
@@ -73,13 +73,16 @@ class Listing:
 
     def _replace(self, catalog: Catalog) -> None:
         if catalog != self.catalog:
-            self._check_size(sum(map(len, catalog.values())), sum(len(each.text) for each in versions_of(catalog)))
+            size = sum(version.size for version in versions_of(catalog))
+            self._check_size(sum(map(len, catalog.values())), size)
             self.catalog = catalog
+            self.registry.sizes[self.context] = size
 
-    def _check_size(self, versions: int, characters: int) -> None:
-        if versions > MAX_VERSIONS or characters > MAX_CHARACTERS:
-            limits = f"{MAX_VERSIONS:,} versions or {MAX_CHARACTERS // 1024**2} MiB of schemas"
-            raise self.registry.error(f"has more than {limits} in one context", TOO_MANY)
+    def _check_size(self, versions: int, size: int) -> None:
+        of_others = sum(each for context, each in self.registry.sizes.items() if context != self.context)
+        if versions > MAX_VERSIONS or size + of_others > MAX_SIZE:
+            limits = f"{MAX_VERSIONS:,} versions in one context, or {MAX_SIZE // 1024**2} MiB of schemas"
+            raise self.registry.error(f"has more than {limits}", TOO_MANY)
 
     async def _read_changes(self) -> bool:
         """Read the subjects whose newest version has changed. Return False if there is a cheaper way, or no such list."""
@@ -115,7 +118,7 @@ class Listing:
         """
         for _ in range(_MAX_ATTEMPTS):
             found: dict[tuple[str, int], Version] = {}
-            offset = characters = 0
+            offset = size = pages = 0
             previous = None
             while (page := await self._page(query, offset)) is not None:
                 if offset and (not page or page[0].key not in found):
@@ -125,8 +128,11 @@ class Listing:
                     return self._of_context(found.values())
                 previous = page
                 offset += len(page) - 1
-                characters += sum(len(version.text) for version in page)
-                self._check_size(offset, characters)
+                size += sum(version.size for version in page)
+                self._check_size(offset, size)
+                pages += 1
+                if pages > _MAX_PAGES:
+                    raise self.registry.error(f"lists its versions in more than {_MAX_PAGES:,} pages", TOO_MANY)
             else:
                 return None
         raise self.registry.error("keeps deleting versions while they are listed. The next poll retries")
@@ -151,13 +157,13 @@ class Listing:
         return own
 
     async def _read_subjects(self, subjects: Collection[str]) -> Catalog:
-        versions = characters = 0
+        versions = size = 0
 
-        def count(more_versions: int, more_characters: int) -> None:
-            nonlocal versions, characters
+        def count(more_versions: int, more_size: int) -> None:
+            nonlocal versions, size
             versions += more_versions
-            characters += more_characters
-            self._check_size(versions, characters)
+            size += more_size
+            self._check_size(versions, size)
 
         count(len(subjects), 0)
         found = await for_each(subjects, lambda subject: self._read_subject(subject, count))
@@ -171,7 +177,7 @@ class Listing:
 
         async def fetch(number: int) -> Version | None:
             version = await self.registry.version(name, number)
-            count(0, len(version.text) if version is not None else 0)
+            count(0, version.size if version is not None else 0)
             return version
 
         # A subject that was deleted for good and created again has the same numbers with other ids.

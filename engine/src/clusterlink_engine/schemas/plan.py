@@ -4,7 +4,7 @@ An id is what records contain, so it is always kept. A number is kept unless the
 the version gets the next free number of its subject, because an import would overwrite the other schema.
 """
 
-from collections.abc import Callable, Collection, Container, Iterator, Mapping
+from collections.abc import Callable, Collection, Container, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from graphlib import CycleError, TopologicalSorter
@@ -41,6 +41,8 @@ class Plan:
         id_conflicts: Versions whose ids have another text at the target, with the version there.
         version_conflicts: For some subjects, the first number that both registries use for different schemas.
         unimportable: Versions whose name or references no registry would accept.
+        withdrawn: Live versions of the target that their subject at the source does not have.
+        other_references: Subjects of the source with a copy whose references differ.
         subjects: Subjects of the source that are copied.
         excluded: Its other subjects.
     """
@@ -51,6 +53,8 @@ class Plan:
     id_conflicts: list[Step] = field(default_factory=list)
     version_conflicts: list[Step] = field(default_factory=list)
     unimportable: list[Version] = field(default_factory=list)
+    withdrawn: list[Version] = field(default_factory=list)
+    other_references: set[str] = field(default_factory=set)
     subjects: set[str] = field(default_factory=set)
     excluded: set[str] = field(default_factory=set)
 
@@ -89,12 +93,20 @@ def plan_copy(
         plan.subjects.add(subject)
         there = target.get(naming.subject(subject), {})
         plan.version_conflicts += _version_conflict(versions, there)
+        wanted_ids = {version.id for version in source[subject].values()}
+        plan.withdrawn += [
+            version for version in there.values() if not version.deleted and version.id not in wanted_ids
+        ]
         placing = _Placing(naming.subject(subject), there, leads=leads(subject))
         for version in versions:
             other = by_id.get(version.id)
-            if other is not None and not other.has_text_of(version) and version.id not in equivalent:
-                plan.id_conflicts.append(Step(version, other))
-                continue
+            if other is not None:
+                is_same = other.has_text_of(version) or version.id in equivalent
+                if not is_same or naming.uses_other_schemas(version, source, other, target):
+                    plan.id_conflicts.append(Step(version, other))
+                    continue
+                if (other.references or ()) != (version.references or ()):
+                    plan.other_references.add(subject)
             placed = placing.place(version)
             numbers[version.key] = placed.version.number
             if placed.is_imported:
@@ -117,7 +129,7 @@ def _wanted(source: Catalog, selected: Collection[str], naming: Naming) -> dict[
     waiting = [version for subject in selected if subject != RESERVATIONS for version in source[subject].values()]
     found = {version.key: version for version in waiting}
     while waiting:
-        for referenced in _referenced(waiting.pop(), source, naming):
+        for referenced in naming.used(waiting.pop(), source).values():
             if referenced.key not in found:
                 found[referenced.key] = referenced
                 waiting.append(referenced)
@@ -125,12 +137,6 @@ def _wanted(source: Catalog, selected: Collection[str], naming: Naming) -> dict[
     for key in sorted(found):
         by_subject.setdefault(key[0], []).append(found[key])
     return by_subject
-
-
-def _referenced(version: Version, source: Catalog, naming: Naming) -> Iterator[Version]:
-    for subject, number in filter(None, map(naming.referenced, version.references or ())):
-        if (referenced := source.get(subject, {}).get(number)) is not None:
-            yield referenced
 
 
 def _version_conflict(versions: Collection[Version], there: Mapping[int, Version]) -> list[Step]:
@@ -204,7 +210,7 @@ def _references(version: Version, numbers: Mapping[_Key, int], naming: Naming) -
 
 def _order(plan: Plan, imports: Mapping[_Key, Step], placed: Container[_Key], source: Catalog, naming: Naming) -> None:
     """Put the imports into waves. `placed` are the versions of the source that the target has or gets."""
-    needs = {key: [each.key for each in _referenced(step.source, source, naming)] for key, step in imports.items()}
+    needs = {key: [each.key for each in naming.used(step.source, source).values()] for key, step in imports.items()}
     sorter = TopologicalSorter(needs)
     with suppress(CycleError):  # The versions in and behind the cycle never become ready.
         sorter.prepare()

@@ -72,12 +72,12 @@ class _Config(BaseModel):
     level: str | None = Field(default=None, alias="compatibilityLevel", pattern=r"^[A-Z_]{1,40}$")
 
 
-_NAMES, _NUMBERS, _ANYTHING = TypeAdapter(list[str]), TypeAdapter(list[int]), TypeAdapter[Any](Any)
+# Without `fail_fast`, a list of a million wrong entries would get a million errors, which take a gigabyte.
+_NAMES = TypeAdapter[list[str]](Annotated[list[str], Field(fail_fast=True)])
+_NUMBERS = TypeAdapter[list[int]](Annotated[list[int], Field(fail_fast=True)])
+_VERSIONS = TypeAdapter[list[Version]](Annotated[list[Version], Field(fail_fast=True)])
 _VERSION, _ID, _MODE, _CONFIG = TypeAdapter(Version), TypeAdapter(_Id), TypeAdapter(_Mode), TypeAdapter(_Config)
-# Some registries list schemas without their subjects and ids.
-_PAGE = TypeAdapter[list[Version] | list[dict[str, Any]]](
-    Annotated[list[Version] | list[dict[str, Any]], Field(union_mode="left_to_right")]
-)
+_ANYTHING = TypeAdapter[Any](Any)
 
 
 async def _never() -> bool:
@@ -90,6 +90,7 @@ class RegistryClient:
     Attributes:
         side: Cluster to which the registry belongs.
         requests: Number of requests that were sent.
+        sizes: Size of the versions that the engine keeps in memory, by context.
     """
 
     def __init__(
@@ -98,6 +99,7 @@ class RegistryClient:
         """Configure the client. `may_write` is asked before each request that changes something."""
         self.side = side
         self.requests = 0
+        self.sizes: dict[str, int] = {}
         self._settings = settings
         self._may_write = may_write
         self._http = Http(settings.tls if settings.uses_tls else None, proxy)
@@ -119,6 +121,10 @@ class RegistryClient:
     async def close(self) -> None:
         """Close the connections."""
         await self._http.close()
+
+    def end_pause(self) -> None:
+        """Forget that the registry has asked for a pause, because applications wait for the next request."""
+        self._paused_until = 0.0
 
     def error(self, text: str, reason: str = REGISTRY_UNAVAILABLE, status: int = 0) -> RegistryError:
         """Return an error whose text continues a sentence about the registry."""
@@ -144,11 +150,15 @@ class RegistryClient:
 
     async def page(self, context: str, query: Mapping[str, str]) -> list[Version] | None:
         """Return versions of many subjects, with their contexts in the names. None if the registry cannot list them."""
-        found = await self._get("/schemas", _PAGE, {"subjectPrefix": qualified(context, ""), **query})
-        if found is None:
+        response = await self._send("GET", "/schemas", {"subjectPrefix": qualified(context, ""), **query}, None)
+        if response.status in _ABSENT:
             return None
-        versions = [entry for entry in found if isinstance(entry, Version)]
-        return versions if len(versions) == len(found) else None
+        try:
+            return self._parsed(response, _VERSIONS, "to list schemas")
+        except RegistryError:
+            if response.status == HTTPStatus.OK:  # Some registries list schemas without their subjects and ids.
+                return None
+            raise
 
     async def numbers(self, subject: str, *, with_deleted: bool) -> list[int]:
         """Return the numbers of the versions of a subject."""

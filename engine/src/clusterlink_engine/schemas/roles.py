@@ -1,13 +1,12 @@
 """Which registry follows the other, according to where the applications of the mirror topics are. Pure."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from dataclasses import dataclass
 from enum import Enum, auto
 
 from clusterlink_engine.base.errors import Side
 from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
-from clusterlink_engine.model.record_sets import RecordSet
 from clusterlink_engine.model.schema_links import copies_schemas_of
 from clusterlink_engine.schemas.versions import topic_of
 from clusterlink_engine.state.view import View
@@ -35,14 +34,19 @@ class Roles:
         copies_back: Whether records of the local cluster go to the remote one, so that their schemas must too.
         has_diverged_records: Whether a mirror topic may have records that were written to the local cluster.
         moved: Source topics whose applications use the local cluster.
-        have_all_moved: Whether no applications are left at the remote cluster.
+        staying: Those that are mirrored to the local cluster, or are in a drill. None of their records goes the other way.
     """
 
     local_use: LocalUse = LocalUse.STANDBY
     copies_back: bool = False
     has_diverged_records: bool = False
     moved: frozenset[str] = frozenset()
-    have_all_moved: bool = False
+    staying: frozenset[str] = frozenset()
+
+    @property
+    def have_all_moved(self) -> bool:
+        """Whether no applications are left at the remote cluster."""
+        return bool(self.moved) and not self.staying
 
     def owner(self, subject: str) -> Side:
         """Return the registry that decides about the deletions and the compatibility of a subject."""
@@ -55,19 +59,16 @@ def roles_in(view: View, link: Link) -> Roles:
     return roles_of(
         [mirror for mirror in view.mirrors.values() if mirror.link in links],
         [name.removeprefix(link.topic_prefix) for name, former in view.former.items() if former.link in links],
-        [each for each in view.sets.values() if each.link in links],
     )
 
 
-def roles_of(mirrors: Collection[MirrorTopic], former: Collection[str], sets: Iterable[RecordSet]) -> Roles:
+def roles_of(mirrors: Collection[MirrorTopic], former: Collection[str]) -> Roles:
     """Return the roles.
 
     Args:
         mirrors: Mirror topics whose schemas the link copies.
         former: Source topics whose mirror topics were stopped, and deleted then. Their applications are still there.
-        sets: Records of these mirror topics that are set aside.
     """
-    outbound = [mirror for mirror in mirrors if mirror.direction is Direction.LOCAL_TO_REMOTE]
     moved = {*former, *(mirror.source_topic for mirror in mirrors if _is_used_locally(mirror))}
     if moved:
         use = LocalUse.ACTIVE
@@ -75,14 +76,12 @@ def roles_of(mirrors: Collection[MirrorTopic], former: Collection[str], sets: It
         use = LocalUse.DRILL
     else:
         use = LocalUse.STANDBY
-    # The undo of a real failover sets records aside, and a replay writes them to the remote cluster.
-    may_be_replayed = any(each.side is Side.LOCAL and each.lost_offsets and not each.is_of_drill for each in sets)
     return Roles(
         use,
-        copies_back=bool(outbound) or may_be_replayed,
+        copies_back=any(mirror.direction is Direction.LOCAL_TO_REMOTE for mirror in mirrors),
         has_diverged_records=any(mirror.diverged for mirror in mirrors),
         moved=frozenset(moved),
-        have_all_moved=bool(moved) and all(map(_is_used_locally, mirrors)),
+        staying=frozenset(mirror.source_topic for mirror in mirrors if not _is_used_locally(mirror)),
     )
 
 

@@ -47,6 +47,11 @@ class Session:
     async def open_local(self, use: LocalUse) -> None:
         """Give the local registry the modes that its applications need. This does not depend on the remote one."""
         local, modes = self._registries[Side.LOCAL], self._modes
+        if use is not self._local_use:
+            self._local_use = use
+            local.end_pause()
+            for pair in self._pairs.values():
+                pair.forget_levels()
         if use is LocalUse.DRILL and modes.stored.locked:
             highest = {context: await self._highest_id(context) for context in modes.stored.locked}
             await modes.note_drill({**highest, **modes.stored.drill_above})
@@ -101,10 +106,6 @@ class Session:
         before = self._requests()
         names = await paired(self._sync, self._registries, roles)
         self._pairs = {name: self._pairs.get(name) or self._new_pair(*name) for name in names}
-        if roles.local_use is not self._local_use:
-            self._local_use = roles.local_use
-            for pair in self._pairs.values():
-                pair.forget_levels()
         await for_each(self._pairs.values(), ContextPair.refresh)
         self.listing_requests = self._requests() - before
 

@@ -6,9 +6,11 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from functools import partial
+from itertools import chain
 
 from clusterlink_engine.base.aio import wait_for
 from clusterlink_engine.base.errors import NotLeadingError, Side
+from clusterlink_engine.base.printable import shown_name, some_of
 from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.schema_sync import RegistryModes
 from clusterlink_engine.schemas.coverage import Coverage
@@ -16,6 +18,7 @@ from clusterlink_engine.schemas.modes import Modes
 from clusterlink_engine.schemas.registry import RegistryError
 from clusterlink_engine.schemas.roles import LocalUse, Roles, roles_in
 from clusterlink_engine.schemas.session import Session, error_of
+from clusterlink_engine.schemas.versions import qualified
 from clusterlink_engine.state.view import View
 from clusterlink_engine.sync.task import LEFT_ALONE, REGISTRY_LOCKED, SyncTask, TaskError
 from clusterlink_proto.link.table import FIELDS
@@ -111,18 +114,23 @@ class SchemaSyncTask(SyncTask):
             self.run_now()
 
     @asynccontextmanager
-    async def released(self) -> AsyncIterator[None]:
-        """Unlock the registries, and suspend polling while the caller removes them from the link."""
+    async def released(self) -> AsyncIterator[str]:
+        """Unlock the registries, and suspend polling while the caller removes them from the link.
+
+        Yields:
+            A warning if a registry may keep the mode IMPORT. One that is gone for good must not keep its link alive.
+        """
         if self._running is not None:
             self._running[0].cancel()
         async with self._turn:
+            warning = ""
             try:
                 async with asyncio.timeout(_RELEASE_SECONDS):
                     await (await self._current_session()).release()
             except (RegistryError, TimeoutError) as error:
-                # A registry that is gone for good must not keep its link alive.
-                log.warning("link %s may leave a schema registry in the mode IMPORT: %s", self._link().name, error)
-            yield
+                warning = _left_locked(self._stored_modes(), str(error) or "A schema registry did not respond in time.")
+                log.warning("link %s: %s", self._link().name, warning)
+            yield warning
         self.run_now()
 
     async def run(self) -> None:
@@ -200,6 +208,12 @@ class SchemaSyncTask(SyncTask):
 
     def _roles(self) -> Roles:
         return roles_in(self._view(), self._link())
+
+
+def _left_locked(modes: RegistryModes, why: str) -> str:
+    scopes = [*(qualified(context, "") for context in modes.locked), *chain.from_iterable(modes.borrowed.values())]
+    requests = some_of([f"PUT /mode/{shown_name(scope)}" if scope else "PUT /mode" for scope in scopes])
+    return f'{why} It may still refuse new schemas. To open it, send {{"mode": "READWRITE"}} with {requests}.'
 
 
 def _poll_triggers(roles: Roles) -> tuple[LocalUse, bool]:

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterator, Mapping
-from typing import Any, NamedTuple
+from typing import Annotated, Any, NamedTuple
 
 from pydantic import BaseModel, ConfigDict, Field
 
@@ -36,7 +36,7 @@ class Version(BaseModel):
     text: str = Field(alias="schema")
     kind: str | None = Field(default=None, alias="schemaType")
     """None for Avro."""
-    references: tuple[Reference, ...] | None = None
+    references: Annotated[tuple[Reference, ...], Field(fail_fast=True)] | None = None
     metadata: dict[str, Any] | None = None
     rules: dict[str, Any] | None = Field(default=None, alias="ruleSet")
     deleted: bool | None = None
@@ -46,6 +46,17 @@ class Version(BaseModel):
     def key(self) -> tuple[str, int]:
         """Subject and number."""
         return self.subject, self.number
+
+    @property
+    def size(self) -> int:
+        """Rough number of bytes that it takes in memory."""
+        parts = (self.references, self.metadata, self.rules)
+        return (
+            len(self.subject)
+            + len(self.text)
+            + len(self.kind or "")
+            + sum(8 * len(str(part)) for part in parts if part)
+        )
 
     def has_text_of(self, other: "Version") -> bool:
         """Return whether two schemas are written alike. Registries may also format the same schema differently."""
@@ -107,3 +118,20 @@ class Naming(NamedTuple):
         if context is not None:  # The references are a part of a schema's GUID, so they keep their form.
             name = f":.{self.target_context}:{name}"
         return Reference(name=reference.name, subject=name, version=number)
+
+    def uses_other_schemas(self, version: Version, source: Catalog, copy: Version, target: Catalog) -> bool:
+        """Return whether a reference of the same name means another schema in the copy of a version."""
+        if not version.references:
+            return False
+        here, there = self.used(version, source), Naming(self.target_context).used(copy, target)
+        return any(
+            here[name].id != there[name].id and not here[name].has_text_of(there[name])
+            for name in here.keys() & there.keys()
+        )
+
+    def used(self, version: Version, catalog: Catalog) -> dict[str, Version]:
+        """Return the versions of the source context that a version refers to, by the name of each reference."""
+        keys = {reference.name: self.referenced(reference) for reference in version.references or ()}
+        return {
+            name: catalog[key[0]][key[1]] for name, key in keys.items() if key and key[1] in catalog.get(key[0], ())
+        }

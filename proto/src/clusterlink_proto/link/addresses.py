@@ -39,6 +39,8 @@ def bootstrap_addresses(servers: Iterable[str], protocol: str) -> tuple[str, ...
 
 def check_registry_url(url: str) -> None:
     """Raise ValueError unless the URL of a schema registry is valid. No message repeats it, because it may have a password."""
+    if not url:
+        raise ValueError("the URL is missing; set it for both registries")
     if "@" in url:
         raise ValueError("the URL must not contain a login; set the user name and the password separately")
     if "," in url:

@@ -143,9 +143,10 @@ def put(link: v1.Link, options: argparse.Namespace) -> list[str]:
     given.extend(properties(options.config))
     typed = {name: value for name, value in given.items() if not given.where(name)}
     if options.api_secret or any(value and name.endswith(_SECRET_ENDS) for name, value in typed.items()):
+        is_of_registry = any(name.startswith("schema.sync.") for name in link_properties.SECRETS.intersection(typed))
+        options_of_broker = "" if is_of_registry else f"--password-file, ${PASSWORD_VARIABLE} or "
         print_warning(
-            "other users of this machine can see a secret on the command line; use --password-file, "
-            f"${PASSWORD_VARIABLE} or --config FILE."
+            f"other users of this machine can see a secret on the command line; use {options_of_broker}--config FILE."
         )
     for name, value in _of_options(link, options, given).items():
         file = getattr(options, name) if name in _FILTER_FILES and value.strip() else None

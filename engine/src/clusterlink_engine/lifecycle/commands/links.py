@@ -2,8 +2,8 @@
 
 import asyncio
 import logging
-from collections.abc import Collection, Mapping
-from contextlib import AbstractAsyncContextManager, nullcontext
+from collections.abc import AsyncIterator, Collection, Mapping
+from contextlib import asynccontextmanager, nullcontext
 from uuid import uuid4
 
 from clusterlink_engine.admin import own_producer
@@ -22,7 +22,7 @@ from clusterlink_engine.lifecycle.steps.producer_blocks import log_kept_block
 from clusterlink_engine.model import schema_links
 from clusterlink_engine.model.active_side import OlderTopics, following
 from clusterlink_engine.model.links import Direction, Link, LinkMode, LinkSpec, RemoteCluster
-from clusterlink_engine.model.mirrors import Phase
+from clusterlink_engine.model.mirrors import FormerMirror, Phase
 from clusterlink_engine.model.protection import check_link_change
 from clusterlink_engine.model.recipients import new_recipient, new_way, with_registry_secrets
 from clusterlink_engine.model.renaming import check_acl_sync
@@ -30,6 +30,7 @@ from clusterlink_engine.model.schema_sync import places_of
 from clusterlink_engine.model.secret_fields import secrets_of
 from clusterlink_engine.model.specs import check_certificates, check_link
 from clusterlink_engine.model.start_offsets import record_name
+from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.topic_settings import synced_names
 from clusterlink_engine.schemas.contact import check_registries
 from clusterlink_engine.security.proxy import to_connectors
@@ -62,6 +63,11 @@ class Links:
         self._contact = contact
         self._limits = limits
         self._turns = CallerTurns()
+        self._registry_warnings: dict[str, list[str]] = {}
+
+    def take_registry_warnings(self, name: str) -> list[str]:
+        """Return what the last command for a link has found wrong with its schema registries, although it has succeeded."""
+        return self._registry_warnings.pop(name, [])
 
     async def create(self, spec: LinkSpec, client_token: str, *, validate_only: bool, replaces: str = "") -> Link:
         """Create a link. With `validate_only`, only check the request, without contacting a cluster.
@@ -93,9 +99,10 @@ class Links:
                 link = _before_contact(link)
             else:
                 link, others = await self._contact.first_contact(link)
-            await check_registries(link, None)
+            warnings = await check_registries(link, None)
             link = link.model_copy(update={"producer_id": await own_producer.init_producer_id(self._local)})
             await self._state.write(link, *others, guard=lambda: self._check_available(spec, replaces))
+        self._registry_warnings[link.name] = warnings
         log.info("link %s to cluster %s created", link.name, link.remote.cluster_id or "of its connectors")
         return link
 
@@ -184,7 +191,7 @@ class Links:
             KafkaError: The cluster rejects a request.
         """
         link, note = await self._try_cluster(link, stored, fields)
-        await check_registries(link, stored)
+        self._registry_warnings[link.name] = await check_registries(link, stored)
         return link, note
 
     async def _try_cluster(self, link: Link, stored: Link | None, fields: Collection[str]) -> tuple[Link, str]:
@@ -207,10 +214,20 @@ class Links:
             others = [link for link in self._state.links.values() if link.name != replaces]
             schema_links.check_link(spec, others, self._state.mirrors_of(spec.name))
 
-    def _without_registries(self, link: Link) -> AbstractAsyncContextManager[None]:
-        """Return the context in which a link is stored without its schema registries, which get their modes back."""
+    @asynccontextmanager
+    async def _without_registries(self, link: Link) -> AsyncIterator[None]:
+        """Give the schema registries of a link their modes back, while the caller stores it without them."""
         runtime = self._local_worker.find(link.name)
-        return runtime.schema_sync.released() if runtime is not None and link.schema_sync else nullcontext()
+        served = [other for other in self._state.links.values() if schema_links.copies_schemas_of(link, other)]
+        async with runtime.schema_sync.released() if runtime and link.schema_sync else nullcontext("") as warning:
+            yield
+        warnings = [warning] if warning else []
+        if names := [other.name for other in served if other.name != link.name and not self._state.schema_link(other)]:
+            warnings.append(
+                f"The link has also copied the schemas for {some_of(names)}. Give `schema_sync` to one of those."
+            )
+        if warnings:
+            self._registry_warnings.setdefault(link.name, []).extend(warnings)
 
     def _check_connector(self, spec: LinkSpec, stored: Link | None = None) -> None:
         """Raise RequestError if a new token of a link could not be used, or would also work for another link."""
@@ -246,7 +263,7 @@ class Links:
             log_kept_block(mirror)
         log.info("link %s deleted", name)
 
-    def _removal_changes(self, name: str) -> Mapping[str, None]:
+    def _removal_changes(self, name: str) -> Mapping[str, Stored | None]:
         """Return the changes that delete a link with its stopped mirror topics and all other records of it.
 
         The ACLs that the link has synchronized remain on the cluster. Only the record that it
@@ -258,7 +275,15 @@ class Links:
         keys = key_of("acls", name), key_of("modes", name), key_of("older", name), key_of("older", record_name(name))
         own = [key for key in keys if self._state.get(key) is not None]
         former = [key_of("former", topic) for topic, record in self._state.former.items() if record.link == name]
-        return dict.fromkeys([*mirrors, *self._state.group_keys(topics), *own, *former, key_of("link", name)])
+        changes: dict[str, Stored | None] = dict.fromkeys(
+            [*mirrors, *self._state.group_keys(topics), *own, *former, key_of("link", name)]
+        )
+        # The link that copies its schemas must go on knowing that these applications use the local registry.
+        owner = self._state.schema_link(self._state.links[name])
+        if owner is not None and owner.name != name:
+            moved = topics.union(topic for topic, record in self._state.former.items() if record.link == name)
+            changes |= {key_of("former", topic): FormerMirror(name=topic, link=owner.name) for topic in moved}
+        return changes
 
     async def _check(self, spec: LinkSpec, stored: Link | None = None) -> None:
         """Raise InvalidArgumentError if a value of the link is invalid, and the stored link does not have it yet."""

@@ -2,6 +2,7 @@
 
 import time
 import uuid
+from collections.abc import Iterable
 from dataclasses import replace
 
 from clusterlink_proto import v1
@@ -79,6 +80,7 @@ class LinkResource(identities.Importable):
                 lambda left: session.client.create_link(message, token=token, seconds=left, replaces=replaced),
                 seconds,
             )
+            _warn_of_registries(context.diagnostics, link.consequences)
         except EngineError as error:
             if not error.changed_nothing:
                 # If the engine does not respond now, keep the link in the state. The next refresh
@@ -105,7 +107,10 @@ class LinkResource(identities.Importable):
             saved_plans.refuse_if(context, [*saved_plans.differing(context, present, ["link_id"]), *changes])
         try:
             if mask:
-                when_arrived(session, lambda left: session.client.update_link(message, mask, seconds=left), seconds)
+                updated = when_arrived(
+                    session, lambda left: session.client.update_link(message, mask, seconds=left), seconds
+                )
+                _warn_of_registries(context.diagnostics, updated.consequences)
             if prior.get("paused") != planned["paused"]:
                 session.client.set_link_paused(message.name, planned["paused"], seconds=seconds)
         except EngineError:
@@ -153,7 +158,8 @@ class LinkResource(identities.Importable):
             if prior.get("on_destroy") == "FAILOVER":
                 fail_over_link(session, name, deadline)
             try:
-                session.client.delete_link(name, seconds=max(deadline - time.monotonic(), 1.0), detach=detach)
+                deleted = session.client.delete_link(name, seconds=max(deadline - time.monotonic(), 1.0), detach=detach)
+                _warn_of_registries(context.diagnostics, deleted.consequences if deleted else ())
                 break
             except EngineError as error:
                 # The link may have created another mirror topic automatically.
@@ -198,3 +204,10 @@ def _with_advice(refusal: Diagnostics) -> Diagnostics:
         "the link into their `replace_triggered_by` if the link is replaced."
     )
     return Diagnostics([replace(item, detail=f"{item.detail}\n\n{advice}") for item in refusal])
+
+
+def _warn_of_registries(diagnostics: Diagnostics, consequences: Iterable[v1.Consequence]) -> None:
+    """Show what only an apply finds out. The plan has shown the other consequences."""
+    for consequence in consequences:
+        if consequence.code == "SCHEMA_REGISTRY":
+            diagnostics.warning("Schema registry needs attention", consequence.text)

@@ -209,7 +209,8 @@ function merged(link, changed) {
   if (link[SCHEMAS] && changed[SCHEMAS]) {
     const { interval_ms, remote, local } = link[SCHEMAS];
     const certificate = ({ certificate_pem }) => ({ certificate_pem });
-    result[SCHEMAS] = combined({ interval_ms, remote: certificate(remote), local: certificate(local) }, changed[SCHEMAS]);
+    const hidden = { interval_ms, remote: certificate(remote), local: certificate(local) };
+    result[SCHEMAS] = combined(hidden, changed[SCHEMAS]);
   }
   return result;
 }
