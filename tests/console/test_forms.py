@@ -233,5 +233,5 @@ def test_a_schema_sync_is_added_changed_and_removed(source_cluster, start_engine
         number = east.schemas.register("orders-value", {"schema": '"string"'})["id"]
         wait_until(lambda: west.schemas.by_id(number), "the schema, with the stored password")
         assert only.pattern_type == "PREFIXED"
-        change(dict.fromkeys(urls, ""))
+        change(dict.fromkeys(urls, " "))  # The driver reports no input for an empty text.
         wait_until(lambda: west.schemas.mode_of("") == "READWRITE", "the unlock")
