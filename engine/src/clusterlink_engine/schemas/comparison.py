@@ -14,7 +14,7 @@ from clusterlink_engine.schemas.contexts import paired
 from clusterlink_engine.schemas.copying import selected
 from clusterlink_engine.schemas.equivalence import Equivalence
 from clusterlink_engine.schemas.listing import Listing
-from clusterlink_engine.schemas.plan import Step
+from clusterlink_engine.schemas.plan import Counterparts
 from clusterlink_engine.schemas.registry import RegistryClient
 from clusterlink_engine.schemas.roles import Roles
 from clusterlink_engine.schemas.versions import Naming, Version, is_addressable
@@ -91,9 +91,11 @@ class _Comparison:
         by_id = {version.id: version for version in by_number.values()}
         versions = source.catalog[subject].values()
         reworded = [
-            Step(each, by_id[each.id]) for each in versions if each.id in by_id and each.text != by_id[each.id].text
+            Counterparts(each, by_id[each.id])
+            for each in versions
+            if each.id in by_id and each.text != by_id[each.id].text
         ]
-        other_ids = {step.source.id for step in reworded} - await Equivalence(target).among(reworded)
+        other_ids = {pair.source.id for pair in reworded} - await Equivalence(target).among(reworded)
 
         def uses_others(version: Version) -> bool:
             return self._naming.uses_other_schemas(version, source.catalog, by_id[version.id], target.catalog)

@@ -147,7 +147,7 @@ class ContextPair:
         source, target = copying.source, copying.target
         is_standby = target is self.local and roles.local_use is not LocalUse.ACTIVE
         margin = ids.STANDBY_MARGIN if is_standby else ids.ACTIVE_MARGIN
-        imports = [step.target for step in plan.imports]
+        imports = [pair.target for pair in plan.imports]
         reserved = await asyncio.to_thread(ids.reservation, target.catalog, source.catalog, imports, margin)
         if reserved is None:
             return

@@ -11,7 +11,7 @@ from clusterlink_engine.model.filters import Filter, select
 from clusterlink_engine.schemas.compatibility import Levels
 from clusterlink_engine.schemas.equivalence import Equivalence
 from clusterlink_engine.schemas.listing import Listing
-from clusterlink_engine.schemas.plan import Plan, Step, plan_copy
+from clusterlink_engine.schemas.plan import Counterparts, Plan, plan_copy
 from clusterlink_engine.schemas.roles import Roles
 from clusterlink_engine.schemas.versions import RESERVATIONS, Catalog, Naming, Version, topic_of
 from clusterlink_engine.schemas.writing import Writer
@@ -78,18 +78,18 @@ class Copying:
     async def carry_out(self, plan: Plan, writer: Writer) -> Outcome:
         """Import and delete what a plan says."""
         outcome = Outcome(excluded=plan.excluded)
-        for step in plan.id_conflicts:
-            outcome.lacks(step.source, SCHEMA_ID_TAKEN, self._id_conflict_text(step))
+        for pair in plan.id_conflicts:
+            outcome.lacks(pair.source, SCHEMA_ID_TAKEN, self._id_conflict_text(pair))
         for version in plan.unimportable:
             why = "Its name cannot be used in a URL, or it refers to a version that is not copied."
             outcome.lacks(version, REGISTRY_REFUSED, why)
-        await writer.promise_to_hide([step.target for step in plan.hidden])
-        refused = await writer.import_all([[step.target for step in wave] for wave in plan.waves])
-        for step in plan.imports:
-            if (error := refused.get(step.target.key)) is not None:
-                outcome.lacks(step.source, error.reason, str(error), is_retriable=not error.is_about_one_subject)
+        await writer.promise_to_hide([pair.target for pair in plan.hidden])
+        refused = await writer.import_all([[pair.target for pair in wave] for wave in plan.waves])
+        for pair in plan.imports:
+            if (error := refused.get(pair.target.key)) is not None:
+                outcome.lacks(pair.source, error.reason, str(error), is_retriable=not error.is_about_one_subject)
         # Only what the target has is deleted. After a refusal, that number may belong to another schema.
-        present = [step.target for step in plan.deletions if self._has(step.target)]
+        present = [pair.target for pair in plan.deletions if self._has(pair.target)]
         kept = await writer.hide_promised() | await writer.delete_all(present)
         for (subject, _), error in kept.items():
             outcome.errors.append(TaskError(error.reason, f"The subject {quoted_name(subject)} differs. {error}"))
@@ -105,10 +105,10 @@ class Copying:
             TaskError(error.reason, str(error), is_retriable=False) for error in await self.levels.copy_some(scopes)
         ]
 
-    def _id_conflict_text(self, step: Step) -> str:
+    def _id_conflict_text(self, pair: Counterparts) -> str:
         """Return the sentence about an id that the target has for another schema."""
-        there = quoted_name(self.target.name(step.target.subject))
-        return f"The {self.target.registry.side} registry has its id {step.source.id} for another schema, in {there}."
+        there = quoted_name(self.target.name(pair.target.subject))
+        return f"The {self.target.registry.side} registry has its id {pair.source.id} for another schema, in {there}."
 
     def _leads(self, roles: Roles, subject: str) -> bool:
         return roles.owner(subject) is self.source.registry.side
@@ -118,12 +118,12 @@ class Copying:
         return there is not None and there.id == version.id
 
 
-def version_conflict_error(step: Step) -> TaskError:
-    """Return the error for a number with two schemas. The source of the step is the remote registry."""
+def version_conflict_error(pair: Counterparts) -> TaskError:
+    """Return the error for a number with two schemas. The source of the pair is the remote registry."""
     return TaskError(
         SCHEMA_VERSIONS_DIFFER,
-        f"Version {step.source.number} of the subject {quoted_name(step.source.subject)} has the id {step.source.id} in the "
-        f"{Side.REMOTE} registry, and {step.target.id} in the {Side.LOCAL} one. Records of both stay readable, because each "
+        f"Version {pair.source.number} of the subject {quoted_name(pair.source.subject)} has the id {pair.source.id} in the "
+        f"{Side.REMOTE} registry, and {pair.target.id} in the {Side.LOCAL} one. Records of both stay readable, because each "
         "copy gets another number. Soft-delete this version in the registry whose schema you do not need any more.",
         is_retriable=False,
     )

@@ -4,7 +4,7 @@ from collections.abc import Collection
 
 from clusterlink_engine.schemas.concurrency import for_each
 from clusterlink_engine.schemas.listing import Listing
-from clusterlink_engine.schemas.plan import Step
+from clusterlink_engine.schemas.plan import Counterparts
 
 
 class Equivalence:
@@ -14,9 +14,9 @@ class Equivalence:
         self._target = target
         self._verdicts: dict[tuple[int, str, str], bool] = {}
 
-    async def among(self, conflicts: Collection[Step]) -> set[int]:
+    async def among(self, conflicts: Collection[Counterparts]) -> set[int]:
         """Return the ids whose schemas are the same, although their texts differ."""
-        pairs = {(step.source.id, step.source.text, step.target.text): step for step in conflicts}
+        pairs = {(pair.source.id, pair.source.text, pair.target.text): pair for pair in conflicts}
         self._verdicts = {key: verdict for key, verdict in self._verdicts.items() if key in pairs}
 
         async def ask(key: tuple[int, str, str]) -> None:

@@ -57,10 +57,10 @@ def placeholder(target: Catalog, reserved_id: int, source_cluster: str, nonce: s
     return Version(subject=RESERVATIONS, version=number, id=reserved_id, schema=json.dumps(schema), deleted=False)
 
 
-def share_a_placeholder(one: Catalog, other: Catalog) -> bool:
+def share_a_placeholder(first: Catalog, second: Catalog) -> bool:
     """Return whether two contexts are the same one, because each placeholder is written only once."""
     ours, theirs = (
-        {name for each in _placeholders(catalog) for name in _NAME.findall(each.text)} for catalog in (one, other)
+        {name for each in _placeholders(catalog) for name in _NAME.findall(each.text)} for catalog in (first, second)
     )
     return not ours.isdisjoint(theirs)
 

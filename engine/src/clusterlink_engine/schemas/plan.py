@@ -23,7 +23,7 @@ from clusterlink_engine.schemas.versions import (
 _Key = tuple[str, int]
 
 
-class Step(NamedTuple):
+class Counterparts(NamedTuple):
     """Version as the source has it, and as the target has it or will get it."""
 
     source: Version
@@ -47,11 +47,11 @@ class Plan:
         excluded: Its other subjects.
     """
 
-    waves: list[list[Step]] = field(default_factory=list)
-    deletions: list[Step] = field(default_factory=list)
-    hidden: list[Step] = field(default_factory=list)
-    id_conflicts: list[Step] = field(default_factory=list)
-    version_conflicts: list[Step] = field(default_factory=list)
+    waves: list[list[Counterparts]] = field(default_factory=list)
+    deletions: list[Counterparts] = field(default_factory=list)
+    hidden: list[Counterparts] = field(default_factory=list)
+    id_conflicts: list[Counterparts] = field(default_factory=list)
+    version_conflicts: list[Counterparts] = field(default_factory=list)
     unimportable: list[Version] = field(default_factory=list)
     withdrawn: list[Version] = field(default_factory=list)
     other_references: set[str] = field(default_factory=set)
@@ -59,9 +59,9 @@ class Plan:
     excluded: set[str] = field(default_factory=set)
 
     @property
-    def imports(self) -> list[Step]:
+    def imports(self) -> list[Counterparts]:
         """All imports, in an order that is possible."""
-        return [step for wave in self.waves for step in wave]
+        return [pair for wave in self.waves for pair in wave]
 
 
 def plan_copy(
@@ -85,7 +85,7 @@ def plan_copy(
     plan = Plan(excluded=source.keys() - set(selected))
     by_id = {version.id: version for version in versions_of(target)}
     numbers: dict[_Key, int] = {}  # Number at the target, by subject and number at the source.
-    imports: dict[_Key, Step] = {}
+    imports: dict[_Key, Counterparts] = {}
     for subject, versions in _wanted(source, selected, naming).items():
         if not is_addressable(subject):
             plan.unimportable += versions
@@ -103,23 +103,23 @@ def plan_copy(
             if other is not None:
                 is_same = other.has_text_of(version) or version.id in equivalent
                 if not is_same or naming.uses_other_schemas(version, source, other, target):
-                    plan.id_conflicts.append(Step(version, other))
+                    plan.id_conflicts.append(Counterparts(version, other))
                     continue
                 if (other.references or ()) != (version.references or ()):
                     plan.other_references.add(subject)
             placed = placing.place(version)
             numbers[version.key] = placed.version.number
             if placed.is_imported:
-                imports[version.key] = Step(version, placed.version)
+                imports[version.key] = Counterparts(version, placed.version)
             if placed.is_deleted and leads(subject):
-                plan.deletions.append(Step(version, placed.version))
+                plan.deletions.append(Counterparts(version, placed.version))
             elif placed.is_deleted:
-                plan.hidden.append(Step(version, placed.version))
-    for key, step in imports.items():
+                plan.hidden.append(Counterparts(version, placed.version))
+    for key, pair in imports.items():
         # An id has one content, so another subject at the target may have fixed its references already.
-        known = by_id.get(step.source.id)
-        references = known.references if known is not None else _references(step.source, numbers, naming)
-        imports[key] = Step(step.source, step.target.model_copy(update={"references": references}))
+        known = by_id.get(pair.source.id)
+        references = known.references if known is not None else _references(pair.source, numbers, naming)
+        imports[key] = Counterparts(pair.source, pair.target.model_copy(update={"references": references}))
     _order(plan, imports, numbers.keys(), source, naming)
     return plan
 
@@ -139,7 +139,7 @@ def _wanted(source: Catalog, selected: Collection[str], naming: Naming) -> dict[
     return by_subject
 
 
-def _version_conflict(versions: Collection[Version], there: Mapping[int, Version]) -> list[Step]:
+def _version_conflict(versions: Collection[Version], there: Mapping[int, Version]) -> list[Counterparts]:
     """Return the first number with two schemas, until a user deletes one. Later numbers differ only because of it."""
     earlier_ids = set()
     for version in versions:
@@ -147,7 +147,7 @@ def _version_conflict(versions: Collection[Version], there: Mapping[int, Version
         if other is not None and other.id != version.id:
             is_moved_copy = other.id in earlier_ids
             is_settled = is_moved_copy or version.deleted or other.deleted or other.has_text_of(version)
-            return [] if is_settled else [Step(version, other)]
+            return [] if is_settled else [Counterparts(version, other)]
         earlier_ids.add(version.id)
     return []
 
@@ -208,9 +208,11 @@ def _references(version: Version, numbers: Mapping[_Key, int], naming: Naming) -
     return tuple(references) or None
 
 
-def _order(plan: Plan, imports: Mapping[_Key, Step], placed: Container[_Key], source: Catalog, naming: Naming) -> None:
+def _order(
+    plan: Plan, imports: Mapping[_Key, Counterparts], placed: Container[_Key], source: Catalog, naming: Naming
+) -> None:
     """Put the imports into waves. `placed` are the versions of the source that the target has or gets."""
-    needs = {key: [each.key for each in naming.used(step.source, source).values()] for key, step in imports.items()}
+    needs = {key: [each.key for each in naming.used(pair.source, source).values()] for key, pair in imports.items()}
     sorter = TopologicalSorter(needs)
     with suppress(CycleError):  # The versions in and behind the cycle never become ready.
         sorter.prepare()
@@ -222,4 +224,4 @@ def _order(plan: Plan, imports: Mapping[_Key, Step], placed: Container[_Key], so
         ordered.update(present)
         if wave := [imports[key] for key in present if key in imports]:
             plan.waves.append(wave)
-    plan.unimportable += [step.source for key, step in imports.items() if key not in ordered]
+    plan.unimportable += [pair.source for key, pair in imports.items() if key not in ordered]
