@@ -48,6 +48,7 @@ def _is_wider(promised, facts):
         ("bfc934bc", {"json-recovery-commands"}),
         ("709aa223", set()),
         ("d2a9bcc9", set()),
+        ("7bcb20bb", set()),
     ],
 )
 def test_every_part_is_frozen(commit, not_yet_released):
