@@ -43,7 +43,7 @@ def test_long_temporary_directory(shell_terraform: Terraform) -> None:
 
 def test_launcher_without_its_python_says_so(shell_terraform: Terraform, tmp_path: Path) -> None:
     # Copy the package to a machine on which nothing was installed.
-    package = Path(program().registry, "clusterlink/clusterlink/0.4.0")
+    package = Path(program().registry, "clusterlink/clusterlink/0.5.0")
     shell_terraform.write(CONFIG % "1m")
     # OpenTofu has a lock file beside it.
     found = (shell_terraform.directory / ".terraform/providers" / package).iterdir()
@@ -61,8 +61,9 @@ def test_launcher_without_its_python_says_so(shell_terraform: Terraform, tmp_pat
     [
         ("0.2.0", "IaPDXKIkHxQQC0Ngre/MIAARcg1sEBumcQ5oJvmzf24="),
         ("0.3.0", "crlPiYqdgbz9lGv6QO/z2p15sC0yuoZJw/8cc+GDQYw="),
+        ("0.4.0", "7S40rNH1oYD9OIHu4MrmmbziOB5mIfYYZiz1CPPv/Zg="),
     ],
-    ids=["0.2.0", "0.3.0"],
+    ids=["0.2.0", "0.3.0", "0.4.0"],
 )
 def test_a_configuration_and_lock_file_of_an_earlier_version_keep_working(shell_terraform, version, checksum):
     (shell_terraform.directory / ".terraform.lock.hcl").write_text(

@@ -288,7 +288,7 @@ def test_a_link_is_destroyed_although_a_mirror_topic_cannot_be_created(engine: F
     assert engine.disposals == {"orders": v1.TOPIC_DISPOSAL_KEEP_TOPIC}
 
 
-_VERSIONS = ("", "abc", "0.0.9", "0.1.0", "0.2.0", "0.3.0", "0", "-1.-1", "٠.١")
+_VERSIONS = ("", "abc", "0.0.9", "0.1.0", "0.2.0", "0.3.0", "0.4.0", "0", "-1.-1", "٠.١")
 
 
 @pytest.mark.parametrize("version", _VERSIONS)
@@ -299,7 +299,7 @@ def test_unsupported_engine_versions(engine: FakeEngine, version: str) -> None:
     assert engine.endpoint in error.detail
 
 
-@pytest.mark.parametrize("version", ["0.4.0", "0.4.99-rc1+build", "1.0.0", "99999999999.1"])
+@pytest.mark.parametrize("version", ["0.5.0", "0.5.99-rc1+build", "1.0.0", "99999999999.1"])
 def test_supported_engine_versions(engine: FakeEngine, version: str) -> None:
     engine.version = version
     assert not _judge(LINK.begin_walk())

@@ -34,11 +34,12 @@ def test_install_with_a_directory(home: Path, tmp_path: Path, capsys: pytest.Cap
     assert _files(root) == [
         ".clusterlink-0.2.0",
         ".clusterlink-0.3.0",
+        ".clusterlink-0.4.0",
         f".clusterlink-{__version__}",
         *(
             f"{host}/clusterlink/clusterlink/{version}/{platform}/{launcher.EXECUTABLE}"
             for host in sorted(launcher.HOSTS)
-            for version in ("0.2.0", "0.3.0", __version__)
+            for version in ("0.2.0", "0.3.0", "0.4.0", __version__)
         ),
     ]
     assert list(home.iterdir()) == []

@@ -19,7 +19,7 @@ EXECUTABLE: Final = "terraform-provider-clusterlink"
 PYTHON_VARIABLE: Final = "CLUSTERLINK_TERRAFORM_PYTHON"
 LINK: Final = f".clusterlink-{__version__}"
 # Their launchers are installed too, so that configurations and lock files that name them keep working on a new machine.
-EARLIER_VERSIONS: Final = ("0.2.0", "0.3.0")
+EARLIER_VERSIONS: Final = ("0.2.0", "0.3.0", "0.4.0")
 
 # The package is five directories below the directory with the link: host, namespace, type, version,
 # platform. Terraform starts the script through a link, so `-P` is needed. A copied package (plugin
