@@ -22,6 +22,10 @@ failback: one former source is a mirror again, and the other one still has a rec
 
 `state_version_13.json` has the records and events of the engine of commit d2a9bcc9, with a diverged range and a failback that
 waits. `tests/faults/test_rolling_upgrade.py` lets that engine write the same state again, and goes on with it.
+
+`state_version_14.json` has the records and events of two engines of commit 7bcb20bb, by site. A group has moved from the
+east to the west. The west also has an inbound link, whose failback has set three records aside that wait for
+their replay. `tests/faults/test_rolling_upgrade.py` writes and continues this state too.
 """
 
 import json
@@ -179,6 +183,23 @@ def test_every_record_and_event_of_version_13_is_read_whole() -> None:
     assert kinds >= {"mirror", "operation"}
     assert recorded["records"]["mirror/orders"]["value"]["diverged"]
     _assert_read_whole(recorded)
+
+
+def test_every_record_and_event_of_version_14_is_read_whole() -> None:
+    sites = json.loads(Path(__file__).with_name("state_version_14.json").read_text())
+    for site, other_site in (("east", "west"), ("west", "east")):
+        stored = sites[site]["records"]
+        assert stored["link/sites"]["version"] == 14
+        (moving,) = stored["link/sites"]["value"]["consumer_offset_sync"]["group_filters"]
+        assert moving["remote_prefix"] == f"{site}."
+        assert stored[f"group/{other_site}.clicks/clicks"]["value"]["written"]
+        _assert_read_whole(sites[site])
+
+    west = sites["west"]["records"]
+    assert west["link/link"]["value"]["connection_mode"] == "INBOUND"
+    (key,) = (key for key in west if key.startswith("set/"))
+    record_set = records.decode(key, json.dumps(west[key]).encode())
+    assert record_set.to_replay == {0: ((20, 23),)}
 
 
 def _assert_read_whole(recorded: Mapping[str, Any]) -> None:
