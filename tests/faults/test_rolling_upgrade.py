@@ -21,8 +21,10 @@ import clusterlink_engine
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.state import records
 from clusterlink_proto import v1
-from tests.support import cutover, groups, set_aside, topics
+from clusterlink_proto.channel import Tls
+from tests.support import cutover, groups, set_aside, topics, ways
 from tests.support.compare import compare_compacted
+from tests.support.connectors import Inbound
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal, caught_up
 from tests.support.load import Load
@@ -48,14 +50,14 @@ class _Release:
         self._state_topic = state_topic
         self._packages = packages
 
-    def process(self) -> "_Process":
+    def process(self, **options) -> "_Process":
         """Return a process that has not been started."""
-        return _Process(*self._start, self._state_topic, self._packages)
+        return _Process(*self._start, self._state_topic, self._packages, **options)
 
 
 class _Process(EngineProcess):
-    def __init__(self, bootstrap: str, directory: Path, state_topic: str, packages: Path | None) -> None:
-        super().__init__(bootstrap, directory, state_topic=state_topic)
+    def __init__(self, bootstrap: str, directory: Path, state_topic: str, packages: Path | None, **options) -> None:
+        super().__init__(bootstrap, directory, state_topic=state_topic, **options)
         self._packages = packages
 
     @property
@@ -181,7 +183,7 @@ def test_a_released_commit_can_read_the_state(commit: str, tmp_path: Path) -> No
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("commit", ["709aa223", "d2a9bcc9"])
+@pytest.mark.parametrize("commit", ["709aa223", "d2a9bcc9", "7bcb20bb"])
 def test_a_release_can_fail_over_and_back_and_read_the_state_afterwards(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,
@@ -270,3 +272,89 @@ def test_an_upgrade_goes_on_with_a_failback_that_waits(
         assert engine.mirror(topic_name).direction == v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL
         assert sorted(each.records for each in engine.status().record_sets) == [3, 3]
         assert not cutover.logged_errors(engine)
+
+
+def _lose_records_of_an_inbound_link(engine, inbound, source, name):
+    """Fail over without three records, and fail back. Return these records, which now wait for their replay."""
+    servers = source.bootstrap_servers
+    topics.create(servers, name, is_empty=True)
+    cutover.add_records(source, name, 20)
+    settings = ("--config", "connection.mode=INBOUND", "--config", f"connector.token.sha256={inbound.sha256}")
+    engine.run("link", "create", "link", "--remote-bootstrap-server", servers, "--mode", "BIDIRECTIONAL", *settings)
+    wait_until(lambda: '"cluster_id": ""' not in engine.run("link", "describe", "link", "-o", "json").stdout, "contact")
+    engine.create_mirror("link", name)
+    engine.wait_until_caught_up(name, source)
+    engine.pause(name)
+    cutover.add_records(source, name, 3)
+    lost = sorted(set_aside.in_topic(source, name))[-3:]
+    engine.run("failover", "link", "--yes")
+    engine.run("failback", "link", "--yes")
+    return lost
+
+
+def _mirror_the_other_site(engine, site, other_site, other_cluster, name):
+    """Mirror a topic of the other site, and let the group of the same name move between the sites."""
+    moving = v1.Filter(name=name, remote_prefix=f"{site}.")
+    sync = v1.ConsumerOffsetSync(enable=True, interval_ms=1000, group_filters=[moving])
+    servers = other_cluster.bootstrap_servers
+    engine.create_link("sites", servers, topic_prefix=f"{other_site}.", consumer_offset_sync=sync)
+    engine.create_mirror("sites", name)
+    engine.wait_until_caught_up(f"{other_site}.{name}", other_cluster)
+
+
+def _has_agreements(cluster, state_topic):
+    return any(b'"agreements"' in (record.value or b"") for record in set_aside.in_topic(cluster, state_topic))
+
+
+def _commit_and_wait_for_the_other_site(clusters, site, other_site, name, offset):
+    """Commit an offset for a site's own topic and for its mirror topic."""
+    for topic in (name, f"{other_site}.{name}"):
+        groups.commit(clusters[site].bootstrap_servers, name, topic, {0: offset})
+    expected = {(name, 0): offset, (f"{site}.{name}", 0): offset}
+    wait_until(lambda: groups.offsets(clusters[other_site].bootstrap_servers, name) == expected, "the copied offsets")
+
+
+@pytest.mark.slow
+def test_an_upgrade_keeps_a_set_to_replay_an_inbound_link_and_a_group_at_two_sites(
+    source_cluster, destination_cluster, log_directory, topic_name, tmp_path, monkeypatch
+):
+    code = tmp_path / "release"
+    old_code = _unpack("7bcb20bb", code)
+    inbound = Inbound(tmp_path)
+    monkeypatch.setenv("CLUSTERLINK_CA_FILE", str(tmp_path / "ca.pem"))
+    clusters = {"east": source_cluster, "west": destination_cluster}
+    options = {"east": {}, "west": {"settings": {"api": inbound.api}, "tls": Tls(ways.AUTHORITY.pem)}}
+    orders, clicks = f"{topic_name}-orders", f"{topic_name}-clicks"
+    with ExitStack() as stack:
+
+        def start(site, packages):
+            engine = _Release(clusters[site], log_directory, f"_{topic_name}", packages).process(**options[site])
+            stack.callback(engine.close)
+            engine.start()
+            return engine
+
+        east, west = start("east", code), start("west", code)
+        assert east.code == west.code == old_code
+        with monkeypatch.context() as patch:  # The connector is not upgraded, because it runs in another network.
+            patch.setenv("PYTHONPATH", os.pathsep.join(map(str, code.glob("*/src"))))
+            stack.enter_context(inbound.connector(source_cluster.bootstrap_servers))
+            lost = _lose_records_of_an_inbound_link(west, inbound, source_cluster, orders)
+        for cluster in clusters.values():
+            topics.create(cluster.bootstrap_servers, clicks, is_empty=True)
+            cutover.add_records(cluster, clicks, 20)
+        _mirror_the_other_site(east, "east", "west", destination_cluster, clicks)
+        _mirror_the_other_site(west, "west", "east", source_cluster, clicks)
+        _commit_and_wait_for_the_other_site(clusters, "east", "west", clicks, 5)
+        _commit_and_wait_for_the_other_site(clusters, "west", "east", clicks, 10)
+        assert (east.stop(), west.stop()) == (0, 0)
+
+        east, west = start("east", None), start("west", None)
+        # 0.4.0 has not stored on which offsets the sites agree. Until that is known, a commit counts as a conflict.
+        wait_until(lambda: all(_has_agreements(each, f"_{topic_name}") for each in clusters.values()), "the first sync")
+        _commit_and_wait_for_the_other_site(clusters, "east", "west", clicks, 15)
+        cutover.add_records(source_cluster, orders, 5)
+        west.wait_until_caught_up(orders, source_cluster)
+        west.run("replay", "link", "--topic", orders, "--yes")
+        assert set_aside.replayed(source_cluster, orders) == lost
+        assert_becomes_equal(source_cluster, destination_cluster, orders, raw=False)
+        assert not cutover.logged_errors(east) + cutover.logged_errors(west)
