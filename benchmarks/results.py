@@ -70,12 +70,12 @@ COLUMNS = {
 """
 
 _SUMMARY = (
-    ("4 partitions, lz4 batches of 50, 2 ms away: records/s", "peer/lz4-50, 2 ms", "records_s"),
-    ("4 partitions, lz4 batches of 50, 60 ms away: records/s", "peer/lz4-50, 60 ms", "records_s"),
-    ("**TLS and SCRAM, 3 replicas, 200 partitions, lz4, beside a light client:** MB/s", HEADLINE, "mb_s"),
-    ("the same: CPU time of the copier, s/GB", HEADLINE, "copier_cpu_gb"),
-    ("the same: CPU time of the destination, s/GB", HEADLINE, "destination_cpu_gb"),
-    ("the same: peak memory, MB", HEADLINE, "peak_mb"),
+    ("Ordinary topic, 2 ms away: records/s", "peer/lz4-50, 2 ms", "records_s"),
+    ("Ordinary topic, 60 ms away: records/s", "peer/lz4-50, 60 ms", "records_s"),
+    ("Secured link to three replicas: MB/s", HEADLINE, "mb_s"),
+    ("Secured link to three replicas: CPU time of the copier, s/GB", HEADLINE, "copier_cpu_gb"),
+    ("Secured link to three replicas: CPU time of the destination, s/GB", HEADLINE, "destination_cpu_gb"),
+    ("Secured link to three replicas: peak memory, MB", HEADLINE, "peak_mb"),
 )
 _NOT_COMPARED = {FETCH_ONLY, PRODUCE_ONLY, KERNEL, DIRECT, BROKER_LIMIT}
 

@@ -103,7 +103,7 @@ def _link_properties() -> tuple[str, list[str]]:
     lines += paragraph(
         """
         In Terraform and in the API these are attributes of the link, and `config` refuses them. On the command line,
-        secrets are not properties: see [rotate passwords](../how-to/rotate-passwords.md).
+        secrets are not properties: see [rotate passwords](../how-to/connect-securely.md#rotate-passwords-certificates-and-keys).
         """
     )
     return "Properties of a link", lines + definitions(Entry(k, f"`{v}`") for k, v in sorted(ATTRIBUTES.items()))
@@ -113,7 +113,7 @@ def _topic_settings() -> tuple[str, list[str]]:
     lines = paragraph(
         """
         A mirror topic has the settings of its source, except for these. See
-        [manage the settings of mirror topics](../how-to/manage-topic-settings.md).
+        [manage the settings of mirror topics](../how-to/choose-topics.md#topic-configs).
         """
     )
     lines += [
@@ -123,7 +123,7 @@ def _topic_settings() -> tuple[str, list[str]]:
             """
         A promote or failover restores the source's values. The three limits of timestamps are a little lower than shown:
         they carry the retention of the source, so that a mirror of this mirror gets it, too. `retention.ms` differs if the
-        mirror has [its own retention](../how-to/manage-topic-settings.md#keep-records-longer-or-shorter).
+        mirror has [its own retention](../how-to/choose-topics.md#keep-records-longer-or-shorter).
         """
         ),
     ]
@@ -144,9 +144,9 @@ def _permissions() -> tuple[str, list[str]]:
         """
         The local cluster gives these permissions to the user of the engine, and the remote cluster gives them to the
         user of the link. READ, WRITE, DELETE and ALTER include DESCRIBE, and ALTER_CONFIGS includes DESCRIBE_CONFIGS.
-        `clusterlink link check` finds those that are missing: see [least permissions](../how-to/least-permissions.md).
+        `clusterlink link check` finds those that are missing: see [least permissions](../how-to/permissions.md).
         It does not check DESCRIBE on the destination cluster, without which a backlog cannot be
-        [throttled for clients](../how-to/limit-bandwidth.md#clients-first), and the console shows no sizes. A
+        [throttled for clients](../operations/sizing.md#clients-first), and the console shows no sizes. A
         [switchover](../how-to/migrate-without-downtime.md) also needs all permissions of a reverse. `link check` tests
         those of a switchover once the link has a route: on the groups with offsets on its topics, and on the groups and
         transactional ids that its gateways have seen.
@@ -180,7 +180,7 @@ def _metrics() -> tuple[str, list[str]]:
     lines += ["", "## Gateway", ""]
     lines += paragraph(
         """
-        A [gateway](../operations/gateways.md) serves these metrics at its own `http.listen`, with the same label `worker`
+        A [gateway](../how-to/migrate-without-downtime.md#run-gateways-in-production) serves these metrics at its own `http.listen`, with the same label `worker`
         and the same metrics of the process.
         """
     )
@@ -246,7 +246,7 @@ def _terraform() -> tuple[str, list[str]]:
     provider = ClusterlinkProvider({})
     lines = paragraph(
         """
-        Schemas of the [provider](../index.md). [Terraform](../concepts/terraform.md) explains how plan, apply and destroy
+        Schemas of the [provider](../index.md). [Terraform](../how-to/terraform-in-a-team.md) explains how plan, apply and destroy
         behave.
         """
     )

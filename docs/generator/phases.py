@@ -14,7 +14,7 @@ from generator.sources import ROOT
 def page() -> tuple[str, list[str]]:
     """Return the title and the lines of the page."""
     lines = paragraph(
-        "[Design](design.md#the-life-of-a-mirror-topic) explains phases. Users see [states](../concepts/states.md)."
+        "[Design](design.md#the-life-of-a-mirror-topic) explains phases. Users see [states](../reference/states.md)."
     )
     lines += ["## Mirror topics", "", *table_head("phase", "meaning", "its step leads to")]
     meanings = dict(re.findall(r'(\w+) = "\w+"\s+"""(.*?)"""', inspect.getsource(Phase), re.DOTALL))

@@ -12,9 +12,9 @@ REST endpoint to the engine, and the cluster id to that of the local cluster.
 curl http://127.0.0.1:7172/kafka/v3/clusters
 ```
 
-The API key is the name of a [token](../how-to/open-the-api.md), and the API secret is the token.
+The API key is the name of a [token](../how-to/connect-securely.md#open-the-api-to-other-machines), and the API secret is the token.
 Bearer tokens of the engine and client certificates work too. An engine without tokens accepts any
-key. Roles, limits and the [history](../operations/history.md) are those of the API.
+key. Roles, limits and the [history](../operations/monitoring.md#history-and-audit-log) are those of the API.
 
 ## Routes
 
@@ -51,8 +51,8 @@ cluster. Send each action to the cluster that has the mirror. After a reverse, t
 under the local id, and has its real state under the remote id.
 
 Send `truncate-and-restore` to the cluster of the former source. If that topic has records which the
-other one lacks, the engine deletes it and copies it again; see [failback](../how-to/failback.md).
-Add `?differences=refuse` or `?differences=keep` for [another choice](../concepts/continue-in-place.md#tails).
+other one lacks, the engine deletes it and copies it again; see [failback](../how-to/survive-a-disaster.md#3-fail-back).
+Add `?differences=refuse` or `?differences=keep` for [another choice](recovery.md#topics-that-differ-recopy-keep-or-trim).
 
 ## Confluent's Terraform provider
 

@@ -44,7 +44,7 @@ def page() -> tuple[str, list[str]]:
             "Kafka, remote cluster",
             "kafka as source",
             "2.4",
-            "2.8 for a reverse or restore. See [old sources](../explanation/exactness.md#old-sources).",
+            "2.8 for a reverse or restore. See [old sources](../contributing/exactness-in-detail.md#old-sources).",
         ),
         ("Kafka, local cluster", "kafka as destination", "2.8", "with KRaft or ZooKeeper"),
         (

@@ -72,7 +72,7 @@ def test_migration(terraform: Terraform, engine: RealEngine, example: str, serve
 
 def _hand_over(terraform: Terraform, engine: RealEngine) -> None:
     """Let Terraform forget the mirror topics, so that another provider can import their topics."""
-    page = (EXAMPLES.parents[1] / "docs/how-to/hand-over-topics.md").read_text()
+    page = (EXAMPLES.parents[1] / "docs/how-to/migrate-a-cluster.md").read_text()
     (block,) = re.findall(r"^removed {.*?^}$", page, re.MULTILINE | re.DOTALL)
     (terraform.directory / "outputs.tf").unlink()
     terraform.write(block.replace(".orders", ".moved"))

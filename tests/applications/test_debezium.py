@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.empty_topics]
 
 _VERSION = "3.7.1.Final"
 _TABLES = [f"CREATE TABLE {name} (id INT)" for name in ("orders", "payments", "customers")]
-_GUIDE = Path(__file__).parents[2] / "docs/concepts/disaster-recovery.md"
+_GUIDE = Path(__file__).parents[2] / "docs/reference/recovery.md"
 
 
 class ConnectorFailedError(Exception):

@@ -1,4 +1,4 @@
-"""Pictures of the console for docs/operations/console.md."""
+"""Pictures of the console for docs/operations/monitoring.md."""
 
 import os
 from pathlib import Path

@@ -1,6 +1,6 @@
 """An outage as an operator sees it in the console: a failed mirror topic, a silent source, and a failover of everything.
 
-With CLUSTERLINK_TEST_WRITE_PICTURES=1 the test writes the pictures of docs/operations/console.md.
+With CLUSTERLINK_TEST_WRITE_PICTURES=1 the test writes the pictures of docs/operations/monitoring.md.
 """
 
 from collections.abc import Callable

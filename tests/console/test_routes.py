@@ -1,6 +1,6 @@
 """Routes in the console: fixed responses for each situation, and one real switchover.
 
-With CLUSTERLINK_TEST_WRITE_PICTURES=1 a test writes a picture of docs/operations/console.md.
+With CLUSTERLINK_TEST_WRITE_PICTURES=1 a test writes a picture of docs/operations/monitoring.md.
 """
 
 import asyncio

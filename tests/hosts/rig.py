@@ -111,7 +111,7 @@ class Rig:
         return ",".join(f"{host.address}:9092" for host in hosts.values())
 
     def _set_up_example(self) -> None:
-        """Follow docs/how-to/run-on-several-hosts.md."""
+        """Follow docs/operations/deploy.md."""
 
         def run(*command: object) -> subprocess.CompletedProcess[str]:
             return subprocess.run(command, cwd=self.directory, check=True, capture_output=True, text=True)

@@ -163,7 +163,9 @@ def test_go_back_after_a_disaster(
     shop.failover(topic_name)
     wait_until(lambda: shop.state(topic_name) == "STOPPED", "the failover")
     _follow_all(Runbook("failback-after-a-disaster", shop, tmp_path, names))
-    _follow_all(Runbook("../../how-to/failback", shop, tmp_path, names))
+    guide = Runbook("../../how-to/survive-a-disaster", shop, tmp_path, names)
+    del guide.steps["Survive a disaster"]  # test_one_screen.py compares this transcript, which needs 200 topics.
+    _follow_all(guide)
     assert len((tmp_path / "saved" / f"{topic_name}.jsonl").read_text().splitlines()) == 40
     assert len(set_aside.replayed(source_cluster, topic_name)) == 40
 

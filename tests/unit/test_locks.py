@@ -85,6 +85,7 @@ def test_nothing_is_installed_without_hashes_or_from_source() -> None:
     places += [
         *(ROOT / "examples").rglob("*.yml"),
         ROOT / "docs/operations/deploy.md",
+        ROOT / "docs/contributing/operations-in-detail.md",
         ROOT / "docs/getting-started/install.md",
     ]
     found = [(path, line.strip()) for path in places for line in path.read_text().splitlines() if "pip install" in line]

@@ -16,9 +16,10 @@ _DOCS = _ROOT / "docs"
 
 
 def test_the_generated_pages_are_up_to_date() -> None:
-    """`make docs` would change nothing, and every page of the reference but one is generated."""
+    """`make docs` would change nothing, and every page of the reference but two is generated."""
     pages = import_module("generate").render()
-    assert {f"reference/{path.name}" for path in (_DOCS / "reference").iterdir()} - {"reference/recovery.md"} == {
+    written = {"reference/recovery.md", "reference/states.md"}
+    assert {f"reference/{path.name}" for path in (_DOCS / "reference").iterdir()} - written == {
         name for name in pages if name.startswith("reference/")
     }
     old = [name for name, text in pages.items() if (_DOCS / name).read_text(encoding="utf-8") != text]
@@ -33,7 +34,7 @@ def test_the_mocked_values_are_up_to_date() -> None:
 
 
 def test_every_state_is_explained() -> None:
-    text = (_DOCS / "concepts/states.md").read_text(encoding="utf-8")
+    text = (_DOCS / "reference/states.md").read_text(encoding="utf-8")
     explained = set(re.findall(r"^\| ([A-Z_]+) \|", text, re.MULTILINE))
     assert set(MirrorTopicState) | set(LinkState) <= explained
 

@@ -1,6 +1,6 @@
 """Save records that were set aside, or that a restore would delete, to files. The command line and the provider share this.
 
-A file has one JSON object on each line. docs/concepts/last-copies.md describes it.
+A file has one JSON object on each line. docs/reference/recovery.md describes it.
 """
 
 import base64

@@ -90,8 +90,8 @@ variable "nice_name" {
 }
 
 # * The link cannot continue topics that MirrorMaker 2 has filled, because their offsets differ from
-#   those of the source. Choose another topic_prefix, or stop MirrorMaker 2 and delete its copies if
-#   the source still has all their records.
+#   those of the source. If they have a prefix, remove topic_prefix to mirror beside them. Otherwise
+#   stop MirrorMaker 2, and delete its copies if the source still has all their records.
 # * Patterns select no topics whose names begin with "_", such as _schemas. Add a
 #   clusterlink_mirror_topic for each that you need.
 # * A link copies min.insync.replicas and unclean.leader.election.enable, which MirrorMaker 2 did

@@ -48,8 +48,8 @@ variable "south_to_west_topic_prefix" {
 }
 
 # * The link cannot continue topics that MirrorMaker 2 has filled, because their offsets differ from
-#   those of the source. Choose another topic_prefix, or stop MirrorMaker 2 and delete its copies if
-#   the source still has all their records.
+#   those of the source. If they have a prefix, remove topic_prefix to mirror beside them. Otherwise
+#   stop MirrorMaker 2, and delete its copies if the source still has all their records.
 # * Patterns select no topics whose names begin with "_", such as _schemas. Add a
 #   clusterlink_mirror_topic for each that you need.
 # * A link copies min.insync.replicas and unclean.leader.election.enable, which MirrorMaker 2 did
@@ -95,8 +95,8 @@ resource "clusterlink_link" "east_to_west" {
 }
 
 # * The link cannot continue topics that MirrorMaker 2 has filled, because their offsets differ from
-#   those of the source. Choose another topic_prefix, or stop MirrorMaker 2 and delete its copies if
-#   the source still has all their records.
+#   those of the source. If they have a prefix, remove topic_prefix to mirror beside them. Otherwise
+#   stop MirrorMaker 2, and delete its copies if the source still has all their records.
 # * Patterns select no topics whose names begin with "_", such as _schemas. Add a
 #   clusterlink_mirror_topic for each that you need.
 # * The flow does not commit the offsets of consumer groups at the destination, and a link writes no
@@ -134,8 +134,8 @@ resource "clusterlink_link" "north_to_west" {
 }
 
 # * The link cannot continue topics that MirrorMaker 2 has filled, because their offsets differ from
-#   those of the source. Choose another topic_prefix, or stop MirrorMaker 2 and delete its copies if
-#   the source still has all their records.
+#   those of the source. If they have a prefix, remove topic_prefix to mirror beside them. Otherwise
+#   stop MirrorMaker 2, and delete its copies if the source still has all their records.
 # * replication.policy.class is a class of your own, so the names of the copies are unknown. Set the
 #   variable for topic_prefix, and exclude topics that are copies themselves.
 # * The flow does not commit the offsets of consumer groups at the destination, and a link writes no

@@ -121,7 +121,7 @@ def test_the_summary_has_only_medians_of_enough_runs() -> None:
     lines = results.summary({results.HEADLINE: result})
     assert lines[0] == "|  | clusterlink | franz-go copier |"
     assert lines[2].endswith("MB/s | 200 | 180 |")
-    assert "| the same: peak memory, MB | 100 | 900 |" in lines
+    assert "| Secured link to three replicas: peak memory, MB | 100 | 900 |" in lines
 
 
 def test_ratios_are_taken_within_each_round() -> None:

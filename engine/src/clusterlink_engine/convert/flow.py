@@ -104,8 +104,8 @@ def convert(flow: Flow) -> Draft:
     draft = Draft(link, flow.target, inputs=dict(flow.inputs), joins_patterns=True)
     draft.notes.append(
         "The link cannot continue topics that MirrorMaker 2 has filled, because their offsets differ from those of the "
-        "source. Choose another topic_prefix, or stop MirrorMaker 2 and delete its copies if the source still has all "
-        "their records."
+        "source. If they have a prefix, remove topic_prefix to mirror beside them. Otherwise stop MirrorMaker 2, and delete "
+        "its copies if the source still has all their records."
     )
     ignored = _connect(draft, records, flow.properties)
     own_topics = _name_topics(draft, records, flow)

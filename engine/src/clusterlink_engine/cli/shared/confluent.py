@@ -1,6 +1,6 @@
 """Options of Confluent's command line, so that its commands for links and mirror topics run as they are written.
 
-The help does not show them. `docs/how-to/coming-from-confluent.md` does.
+The help does not show them. `docs/how-to/coming-from-other-tools.md` does.
 """
 
 import argparse
