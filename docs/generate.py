@@ -103,7 +103,8 @@ def _link_properties() -> tuple[str, list[str]]:
     lines += paragraph(
         """
         In Terraform and in the API these are attributes of the link, and `config` refuses them. On the command line,
-        secrets are not properties: see [rotate passwords](../how-to/connect-securely.md#rotate-passwords-certificates-and-keys).
+        secrets are not properties: see
+        [rotate passwords](../how-to/connect-securely.md#rotate-passwords-certificates-and-keys).
         """
     )
     return "Properties of a link", lines + definitions(Entry(k, f"`{v}`") for k, v in sorted(ATTRIBUTES.items()))
@@ -180,7 +181,8 @@ def _metrics() -> tuple[str, list[str]]:
     lines += ["", "## Gateway", ""]
     lines += paragraph(
         """
-        A [gateway](../how-to/migrate-without-downtime.md#run-gateways-in-production) serves these metrics at its own `http.listen`, with the same label `worker`
+        A [gateway](../how-to/migrate-without-downtime.md#run-gateways-in-production) serves these metrics at its own
+        `http.listen`, with the same label `worker`
         and the same metrics of the process.
         """
     )
@@ -246,8 +248,8 @@ def _terraform() -> tuple[str, list[str]]:
     provider = ClusterlinkProvider({})
     lines = paragraph(
         """
-        Schemas of the [provider](../index.md). [Terraform](../how-to/terraform-in-a-team.md) explains how plan, apply and destroy
-        behave.
+        Schemas of the [provider](../index.md). [Terraform](../how-to/terraform-in-a-team.md) explains how plan, apply
+        and destroy behave.
         """
     )
     for folder, kind, found in (

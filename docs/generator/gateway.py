@@ -37,7 +37,8 @@ def page() -> tuple[str, list[str]]:
         `clusterlink gateway serve --config gateway.toml` reads these settings at its start, and options override them.
         Defaults are in parentheses. The engine's address and the token are
         [options of the command](command-line.md#options-of-all-commands-that-ask-an-engine).
-        A [gateway](../how-to/migrate-without-downtime.md#run-gateways-in-production) has no login and no client certificate for the brokers.
+        A [gateway](../how-to/migrate-without-downtime.md#run-gateways-in-production) has no login and no
+        client certificate for the brokers.
         """
     )
     lines += _settings()

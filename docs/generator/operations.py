@@ -10,7 +10,8 @@ def page() -> tuple[str, list[str]]:
         """
         An operation has the same role and limits on the [command line](command-line.md), in [Terraform](terraform.md), the
         console, the API and [Kafka REST](rest-v3.md). Before it deletes a record that has no other copy, it
-        [sets it aside](recovery.md#records-that-are-set-aside). The table has the names of options in Terraform and the console, and
+        [sets it aside](recovery.md#records-that-are-set-aside). The table has the names of options in
+        Terraform and the console, and
         `--help` has the flags. Kafka REST takes only `differences`.
         """
     )

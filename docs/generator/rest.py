@@ -12,7 +12,8 @@ REST endpoint to the engine, and the cluster id to that of the local cluster.
 curl http://127.0.0.1:7172/kafka/v3/clusters
 ```
 
-The API key is the name of a [token](../how-to/connect-securely.md#open-the-api-to-other-machines), and the API secret is the token.
+The API key is the name of a [token](../how-to/connect-securely.md#open-the-api-to-other-machines), and the API
+secret is the token.
 Bearer tokens of the engine and client certificates work too. An engine without tokens accepts any
 key. Roles, limits and the [history](../operations/monitoring.md#history-and-audit-log) are those of the API.
 

@@ -15,7 +15,8 @@ def page() -> tuple[str, list[str]]:
     )
     lines += paragraph(
         f"""
-        A finding is OK, a warning, unknown or an error. [Readiness](../how-to/prepare-for-a-disaster.md#check-that-you-could-fail-over) shows an error as
+        A finding is OK, a warning, unknown or an error.
+        [Readiness](../how-to/prepare-for-a-disaster.md#check-that-you-could-fail-over) shows an error as
         NOT_READY, and `link check` as MISSING. A switchover refuses errors and asks about the rest. It also only asks
         about {codes(sorted(ACCEPTABLE))}, because you may know that no client of the route is concerned. It shows
         {renamed}, and each of them as `{NOT_COMPARED}` if it is unknown.

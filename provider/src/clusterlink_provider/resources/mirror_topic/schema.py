@@ -75,7 +75,8 @@ SCHEMA = Schema(
         "replication_factor": Attribute(
             description="Number of replicas of each partition on the local cluster. After the creation, only a partition "
             "reassignment in Kafka can change it. If the configuration has another number, plan and apply show the command for "
-            "that, and apply changes everything else and then fails. Default: the default of the local cluster.",
+            "that, and apply changes everything else and then fails. Default: the default "
+            "of the local cluster, but at least that of the source, up to three.",
             type=cty.NUMBER,
             optional=True,
             computed=True,
