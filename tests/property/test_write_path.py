@@ -12,10 +12,11 @@ from clusterlink_engine.replication.memory_budget import Budget, Frame
 from clusterlink_engine.wire.protocol.fetch import FetchedPartition
 from clusterlink_engine.wire.protocol.produce import Acknowledgement
 from clusterlink_engine.wire.records.record import FILLER_KEY
+from clusterlink_engine.wire.records.spans import TINY_BYTES
 from tests.fake_broker.mirroring import cursor
 from tests.property.test_encoding import drawn_log, draws
 from tests.property.test_records import seen
-from tests.support.raw import last_offset
+from tests.support.raw import CODEC, attributes, base_offset, last_offset
 
 
 class _Play:
@@ -48,6 +49,7 @@ class _Play:
             records = seen(batch, self.end)
             if sum(record.key != FILLER_KEY for record in records) > 1:
                 assert len(batch) <= max(self.write.merging.topic_bytes, *map(len, self.log.batches))
+            self._check_lone_batch(batch, len(records))
             self.in_flight.append(self.end)
             self.records, self.end = self.records + records, self.end + len(records)
         elif self.write.may_fill:
@@ -58,6 +60,14 @@ class _Play:
         elif self.write.waits_at is not None:  # As seeding does.
             self.last_filler = self.core.gaps.last_filler if self.last_filler is None else self.last_filler
             self.cursor.limit_writes(self.write.waits_at)
+
+    def _check_lone_batch(self, batch, count) -> None:
+        """Check that a batch that was merged with nothing keeps its bytes, unless it is tiny or had to be changed."""
+        for source in self.log.batches:
+            is_same = (base_offset(source), last_offset(source)) == (self.end, self.end + count - 1)
+            is_plain = attributes(source) == attributes(source) & CODEC and int.from_bytes(source[57:61]) == count
+            if is_same and is_plain and len(source) > TINY_BYTES:
+                assert bytes(batch[61:]) == bytes(source[61:])
 
     def respond(self) -> None:
         if self.in_flight:

@@ -20,7 +20,7 @@ from clusterlink_engine.replication.merging import MAX_RECORDS, MAX_SPAN_MS
 from clusterlink_engine.replication.write_queue import MERGEABLE, MERGED, READY, Waiting
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_engine.wire.records import compression, encoding
-from clusterlink_engine.wire.records.batch import TornBatchError
+from clusterlink_engine.wire.records.batch import Batch, TornBatchError
 from clusterlink_engine.wire.records.encoding import Encoded
 from clusterlink_engine.wire.records.rewriting import Rules
 
@@ -151,10 +151,11 @@ def _replace(cursor: Cursor, job: Job, encoded: Encoded) -> None:
         cursor.tail_decoded(encoded.batches[0][0].header.base_offset if encoded.batches else core.log_end)
         return
     assert source.part is not None  # noqa: S101 - each fetched batch has one
-    part = source.part.retain_copies([batch.header.size for batch, _ in encoded.batches])
+    batches = _with_lone_originals(job, encoded)
+    part = source.part.retain_copies([batch.header.size for batch, _ in batches])
     pieces: list[Waiting | Gap | Filler | Tombstones] = []
     position, timestamp = job.first, source.batch.header.max_timestamp
-    for batch, fillers in encoded.batches:
+    for batch, fillers in batches:
         waiting, timestamp = (
             Waiting(batch, part, MERGED if job.may_grow else READY, fillers),
             batch.header.max_timestamp,
@@ -167,6 +168,22 @@ def _replace(cursor: Cursor, job: Job, encoded: Encoded) -> None:
         pieces += core.gaps.divide(Gap(position, encoded.end, timestamp, is_hole=True, since=job.since))
     core.gaps.note_filler(encoded.last_filler)
     write.queue.replace(encoded.end, pieces, core.write_limit)
+
+
+def _with_lone_originals(job: Job, encoded: Encoded) -> list[tuple[Batch, int]]:
+    """Return the new batches, but the source's own bytes for a batch that was merged with nothing.
+
+    `job_at` foresees most such batches, but not those beside a span, whose timestamps it does not know.
+    """
+    originals = {each.first: each for each in job.batches if each.stage == MERGEABLE and each.batch.header.batches == 1}
+    batches = []
+    for batch, fillers in encoded.batches:
+        original = originals.get(batch.header.base_offset)
+        if original is not None and original.end == batch.header.last_offset + 1 and not fillers:
+            batches.append((Batch(original.batch.header, memoryview(bytearray(original.batch.view))), 0))
+        else:
+            batches.append((batch, fillers))
+    return batches
 
 
 def _failed(cursor: Cursor, job: Job, error: ValueError, room: int) -> None:
