@@ -110,6 +110,18 @@ def _(s: Scene) -> None:
     s.show("plan")
 
 
+@scene("Invalid schema registries of a link")
+def _(s: Scene) -> None:
+    remote = 'remote = { url = "http://127.0.0.1:1", username = "me", password = "p" }'
+    for local in (
+        'url = "registry:8081"',
+        'url = "https://127.0.0.1:2", password = "p"',
+        'url = "https://127.0.0.1:2"',
+    ):
+        s.write(link(f"schema_sync = {{ {remote}, local = {{ {local} }} }}"))
+        s.show("plan")
+
+
 @scene("Invalid syncs of a link")
 def _(s: Scene) -> None:
     name = '{ name = "*", pattern_type = "LITERAL", filter_type = "INCLUDE" }'

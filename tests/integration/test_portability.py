@@ -14,6 +14,7 @@ for module, names in (
 ):
     for name in names.split():
         vars(module).pop(name, None)
+sys.modules["trio"] = None  # Only the tests bring it. It reads these constants, and the HTTP client looks for it.
 import clusterlink_engine.wire.given_up as given_up, types
 given_up.sys = types.SimpleNamespace(platform="darwin")
 runpy.run_module("clusterlink_engine", run_name="__main__")

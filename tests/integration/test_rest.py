@@ -75,7 +75,7 @@ def test_the_life_of_a_link_and_a_mirror_topic(
     (link,) = rest.ok("GET /links")["data"]
     assert (link["topic_names"], link["source_cluster_id"]) == ([name], source_cluster.cluster_id)
     assert re.fullmatch(r"[\w-]{22}", link["cluster_link_id"])
-    assert len(rest.ok("GET /links/dr?include_tasks=true")["tasks"]) == 4
+    assert len(rest.ok("GET /links/dr?include_tasks=true")["tasks"]) == 5
     ends = topics.log_ends(source_cluster.bootstrap_servers, topic_name)
     lags = [{"partition": index, "lag": 0, "last_source_fetch_offset": end} for index, end in sorted(ends.items())]
     assert [one["mirror_lags"] for one in rest.ok("GET /links/-/mirrors")["data"]] == [lags]

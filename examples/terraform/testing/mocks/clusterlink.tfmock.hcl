@@ -103,7 +103,7 @@ mock_data "clusterlink_link" {
     paused                    = false
     remote_cluster            = { bootstrap_servers = [], cluster_id = "mock-cluster-id", security_protocol = "PLAINTEXT", sasl = null, tls = null, proxy = null, connector_token_sha256 = null }
     retention_ms              = null
-    schema_sync               = { remote = { url = "mock-url", username = null, ca_pem = null, certificate_pem = null, context = null }, local = { url = "mock-url", username = null, ca_pem = null, certificate_pem = null, context = null }, interval_ms = 5000, subject_filters = null }
+    schema_sync               = null
     state                     = "ACTIVE"
     tasks                     = []
     topic_config_sync         = { interval_ms = 5000, include = null }

@@ -73,6 +73,8 @@ def _attribute(field: Field) -> Attribute:
 def _default(field: Field) -> object:
     if field.kind is Kind.FEATURE:
         return {}
+    if field.kind is Kind.GROUP:  # The mocks of `terraform test` would invent a computed one, with write-only values.
+        return NO_DEFAULT
     # The default null keeps `name = null` out of generated configuration. Nested attributes do without it, because a
     # default makes an attribute computed. The mocks of `terraform test` invent values for computed attributes, and
     # would hide a missing `tls`.
