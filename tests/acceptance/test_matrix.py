@@ -123,6 +123,15 @@ LINK_ELSEWHERE = {"remote_cluster.cluster_id"}
 LINK_ELSEWHERE |= {"deletion_protection"}
 # They need an engine that accepts connectors; see the hybrid cloud in test_examples.py.
 LINK_ELSEWHERE |= {"connection_mode", "remote_cluster.connector_token_sha256"}
+# They need schema registries; see test_schema_sync.py, and tests/property/test_provider_plans.py for their changes.
+LINK_ELSEWHERE |= {"schema_sync.interval_ms", "schema_sync.subject_filters"} | {
+    f"schema_sync.{side}.{name}"
+    for side in ("remote", "local")
+    for name in (
+        *("url", "username", "ca_pem", "certificate_pem", "context"),
+        *(secret + end for secret in ("password", "key_pem") for end in ("", "_wo", "_wo_version")),
+    )
+}
 MIRROR_REPLACEMENTS = ("link", "source_topic", "name")
 # Only an operator can change it, on the cluster; see `test_replicas_are_moved_by_an_operator`.
 MIRROR_ELSEWHERE = {"replication_factor"}

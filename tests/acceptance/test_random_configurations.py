@@ -29,7 +29,7 @@ _CORE = TerraformCore(ProviderCalls(ClusterlinkProvider({})), "clusterlink_link"
 
 
 def _for_real_clusters(config: Object, bootstrap_servers: str) -> Object:
-    """Remove attributes that need other clusters, and automatic mirror topics.
+    """Remove attributes that need other clusters or schema registries, and automatic mirror topics.
 
     Other tests use the same clusters.
     """
@@ -39,9 +39,8 @@ def _for_real_clusters(config: Object, bootstrap_servers: str) -> Object:
         **dict.fromkeys(("cluster_id", "security_protocol", "sasl", "tls", "proxy")),
     }
     # A protected link could not be destroyed at the end; test_saved_plans.py has that.
-    return sequences.mend_link({**config, "auto_create_mirror_topics": None, "deletion_protection": None}) | {
-        "remote_cluster": {**config["remote_cluster"], **remote}
-    }
+    without = dict.fromkeys(("auto_create_mirror_topics", "deletion_protection", "schema_sync"))
+    return sequences.mend_link(config | without) | {"remote_cluster": {**config["remote_cluster"], **remote}}
 
 
 def _spelled(value: Value, path: str, unknown: Any, later: dict[str, Any]) -> Any:

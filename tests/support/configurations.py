@@ -55,6 +55,9 @@ _VALUES: Mapping[str, "st.SearchStrategy[Any]"] = {
     "include": _set(st.sampled_from(["retention.ms", "cleanup.policy", "max.message.bytes"])),
     "group_filters": _set(_FILTER.map(lambda entry: entry | {"remote_prefix": None})),
     "auto_create_mirror_topics.filters": _set(_FILTER),
+    "subject_filters": _set(_FILTER),
+    "remote.url": st.sampled_from(["https://127.0.0.1:1", "https://127.0.0.1:2/api"]),
+    "local.url": st.just("https://127.0.0.1:3"),
     "acl_sync.filters": _set(_ACL_FILTER),
     "config": st.dictionaries(
         st.sampled_from(["replica.fetch.max.bytes", "request.timeout.ms"]), st.sampled_from(["50000", "60000"])

@@ -84,6 +84,9 @@ def shown(link: v1.Link) -> v1.Link:
         shown.remote_cluster.tls.ClearField("key_pem")
     if shown.remote_cluster.HasField("proxy"):
         shown.remote_cluster.proxy.ClearField("password")
+    for registry in (shown.schema_sync.remote, shown.schema_sync.local) if shown.HasField("schema_sync") else ():
+        registry.ClearField("password")
+        registry.ClearField("key_pem")
     shown.gap_filling = v1.GAP_FILLING_MARKERS
     shown.write_guard = v1.WRITE_GUARD_ACL
     shown.state_since.GetCurrentTime()
@@ -98,6 +101,8 @@ def fill_link(link: v1.Link) -> None:
     link.mirror_start_offset = link.mirror_start_offset or "earliest"
     link.topic_config_sync.interval_ms = link.topic_config_sync.interval_ms or 5000
     link.acl_sync.interval_ms = link.acl_sync.interval_ms or 5000
+    if link.HasField("schema_sync"):
+        link.schema_sync.interval_ms = link.schema_sync.interval_ms or 5000
     link.consumer_offset_sync.interval_ms = link.consumer_offset_sync.interval_ms or 30_000
     if not link.topic_config_sync.include:
         link.topic_config_sync.include_is_default = True

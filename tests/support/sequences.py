@@ -45,7 +45,16 @@ def mend_link(config: Object) -> Object:
     sync, name = ("acl_sync", "enable") if has_prefix else ("consumer_offset_sync", "group_prefix")
     if config[sync] is not None:
         config[sync] = {**config[sync], name: None}
+    if (schemas := config["schema_sync"]) is not None:
+        config["schema_sync"] = schemas | {side: _with_fitting_secrets(schemas[side]) for side in ("remote", "local")}
     return config
+
+
+def _with_fitting_secrets(registry: Object) -> Object:
+    for owner, name in (("username", "password"), ("certificate_pem", "key_pem")):
+        without = dict.fromkeys((name, f"{name}_wo", f"{name}_wo_version"))
+        registry = _with_one_secret(registry, name) if registry[owner] else registry | without
+    return registry
 
 
 def _with_fitting_security(remote: Object) -> Object:
