@@ -133,7 +133,7 @@ def with_unknown(draw: "st.DrawFn", attributes: Mapping[str, Attribute], config:
             result[name] = draw(st.sampled_from([cty.UNKNOWN, _NOT_NULL] if value is not None else [cty.UNKNOWN]))
         elif attribute.nested is not None and isinstance(value, dict):
             result[name] = draw(with_unknown(attribute.nested, value))
-        elif isinstance(value, SetValue) and draw(st.integers(0, 9)) == 0:
+        elif isinstance(value, SetValue) and draw(st.integers(0, 9)) == 0 and len(value):  # No element becomes none.
             result[name] = SetValue([*list(value)[1:], cty.UNKNOWN])
         elif isinstance(value, dict) and value and draw(st.integers(0, 9)) == 0:
             result[name] = {**value, min(value): cty.UNKNOWN}
