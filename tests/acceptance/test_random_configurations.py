@@ -107,9 +107,9 @@ def test_links(tmp_path: Path, engine: Engine, resident: ResidentProvider, fake_
         other = last | {"mirror_start_offset": "earliest" if last["mirror_start_offset"] == "latest" else "latest"}
         for number, (config, unknown) in enumerate([*steps, (last, last), (other, other)]):
             # Elements of sets cannot be unknown here, so only the model would miss an error in them.
-            seen = config if _CORE.plan(stored, config).action == "error" else unknown
+            seen = config if _CORE.validate_and_plan(stored, config).action == "error" else unknown
             (terraform.directory / "resources.tf.json").write_text(_document(config, seen, number))
-            plan = _CORE.plan(stored, seen)
+            plan = _CORE.validate_and_plan(stored, seen)
             planned = terraform.plan()
             action = "error" if planned.code == 1 else planned.actions.get(_ADDRESS, "no-op")
             done.append(action)

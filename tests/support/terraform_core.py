@@ -294,6 +294,11 @@ class TerraformCore:
         planned.diagnostics[:0] = more
         return planned
 
+    def validate_and_plan(self, stored: Stored, config: Object) -> Plan:
+        """Plan a configuration only if it is valid, as `terraform plan` does."""
+        diagnostics = self.validate(config)
+        return Plan("error", stored, diagnostics=diagnostics) if _errors(diagnostics) else self.plan(stored, config)
+
     def plan_change(self, prior: Stored, config: Object | None, applied: bytes = b"") -> Plan:
         """Plan from a refreshed state. `applied` is the private data of the plan that is being applied."""
         if prior.value is None and config is None:
