@@ -119,6 +119,7 @@ def test_links(tmp_path: Path, engine: Engine, resident: ResidentProvider, fake_
                 assert not diagnostics
                 terraform.apply()
                 terraform.expect_no_drift()
+        (terraform.directory / "resources.tf.json").unlink()  # Terraform destroys nothing with an invalid one.
         terraform.destroy()
 
     run()
