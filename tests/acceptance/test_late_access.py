@@ -30,7 +30,7 @@ resource "clusterlink_link" "primary" {{
 {mirror(source=topic_name)}""")
     arguments = ("apply", "-json", "-auto-approve", "-input=false")
     process = terraform.start(*arguments)
-    time.sleep(15)
+    time.sleep(15)  # The delay is the fault under test: the user is created after the apply has begun.
     admin = topics.admin(there)
     user = UserScramCredentialUpsertion("late", ScramCredentialInfo(ScramMechanism.SCRAM_SHA_256, 4096), b"s")
     admin.alter_user_scram_credentials([user])["late"].result(30)

@@ -142,7 +142,7 @@ def test_an_idle_connector_opens_no_connections(inbound, start_engine, source_cl
         def sockets():
             return {each.readlink() for each in Path(f"/proc/{connector.pid}/fd").iterdir()}
 
-        time.sleep(5)
+        time.sleep(5)  # Let the pause take effect. The test then watches that no socket is opened.
         before = sockets()
         for _ in range(200):
             time.sleep(0.1)

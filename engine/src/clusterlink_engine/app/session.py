@@ -109,7 +109,8 @@ class Session:
         self.leader: Leader | None = None
         self._leader_access = LeaderAccess(lambda: self.leader)
         self._settings = settings
-        self._transport, self._journal = lasting.transport, lasting.journal
+        self._transport = lasting.transport
+        self._journal = lasting.journal
         self._lasting = lasting
         self._leads_now = asyncio.Event()
         self._leaving = False
@@ -117,7 +118,8 @@ class Session:
         self._tasks = Tasks(self.end)
         self._members = Tasks(self.end)
         self._heartbeats: asyncio.Task[None] | None = None
-        local, replication = settings.local_cluster, settings.replication
+        local = settings.local_cluster
+        replication = settings.replication
         self._cluster = Cluster(
             Side.LOCAL, local.bootstrap_servers, local, timeout=replication.request_timeout_ms / 1000
         )

@@ -113,7 +113,7 @@ class CopyEstimates:
             space = Space(cost.size, None, 1)
             with suppress(KafkaError, TimeoutError):
                 async with asyncio.timeout(_SPACE_SECONDS):
-                    # Kafka's -1 for a default is no number of replicas.
+                    # -1 stands for the broker's default, so the number must be looked up.
                     replicas = max(copy.replicas, 0) or await _replicas(link, facts.most_replicated, destination)
                     space = Space.of(cost.size, len(logs), max(replicas, 1), await self._rooms(destination))
         return Estimated(cost, list(facts.caveats()), len(facts.topics), path, space)

@@ -206,7 +206,8 @@ def _complete_tls(draft: Draft, found: client.Translation, *, has_key: bool) -> 
 def _complete_registries(draft: Draft) -> None:
     """Add a variable for each secret of a schema registry, and for a URL that is missing or may contain one."""
     for side in ("remote", "local") if draft.link.HasField("schema_sync") else ():
-        registry, at = getattr(draft.link.schema_sync, side), f"schema_sync.{side}"
+        registry = getattr(draft.link.schema_sync, side)
+        at = f"schema_sync.{side}"
         if not registry.url or "@" in registry.url or "?" in registry.url:
             draft.inputs[f"{at}.url"] = Input(f"URL of the {side} schema registry, without a login.")
         if registry.username:

@@ -72,7 +72,7 @@ class LastCopies:
         if not why:
             await self.sets.require_room((await self.tally(mirror, own, deleted)).size)
             return {}
-        # A claim alone is no evidence, because an operator may make it, and may not discard records.
+        # Count only records that the engine handed out, or an operator could discard records by calling them saved.
         saved = spans.common(offsets_of(request.accepted.saved), self._handed_out.get(own.topic.topic_id, {}))
         if records := (await self.tally(mirror, own, spans.without(deleted, saved))).records:
             raise FailedPreconditionError(

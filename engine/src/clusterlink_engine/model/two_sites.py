@@ -159,7 +159,7 @@ def confirmed(agreement: Agreement, mirror: int) -> Agreement:
 def _with_receipt(agreement: Agreement, receipt: Receipt, source: int) -> Agreement:
     is_taken = source == receipt.offset if receipt.is_pending else receipt.offset != ABSENT
     counted = agreement.model_copy(update={"receipt": receipt.number})
-    # After a drill, a receipt can be that of an earlier offer. The offset that the drill has left is no progress since then.
+    # After a drill, the receipt can belong to an earlier offer. The offset left by the drill must not count as progress.
     return counted.on(receipt.offset, receipt.offset) if is_taken and agreement.has_offered else counted
 
 

@@ -24,7 +24,8 @@ def gather(context: LeaderContext, link: Link, mirrors: Sequence[MirrorTopic], a
 
     Later records do not count, because on a busy topic there always are some.
     """
-    owner, sync = context.state.schema_link(link), context.local_worker.schema_sync(link.name)
+    owner = context.state.schema_link(link)
+    sync = context.local_worker.schema_sync(link.name)
     if owner is None or sync is None:
         return None
     refused: dict[str, str] = {}
@@ -33,7 +34,8 @@ def gather(context: LeaderContext, link: Link, mirrors: Sequence[MirrorTopic], a
     for (_, direction), some in by_flow(mirrors).items():
         coverage = sync.coverage(direction)
         seen_at = {mirror.source_topic: min(_last_seen(context, mirror), as_of) for mirror in some}
-        impossible, lacking = coverage.refused(seen_at), coverage.lacking(seen_at)
+        impossible = coverage.refused(seen_at)
+        lacking = coverage.lacking(seen_at)
         excluded = coverage.unselected(seen_at)
         for mirror in some:
             if mirror.source_topic in excluded:
