@@ -20,7 +20,10 @@ class Applications:
     Attributes:
         library: Name of the library, with the version if there are several.
         roles: Roles by a name that includes the library.
+        needs_offsets: Whether a group without committed offsets can repeat records in any rebalance.
     """
+
+    needs_offsets = False
 
     def __init__(self, library, roles, directory):
         self.library = library
@@ -93,6 +96,8 @@ class Applications:
 
 
 class Librdkafka(Applications):
+    needs_offsets = True  # See `tests/comparison/test_rebalances.py`.
+
     def __init__(self, roles, directory):
         super().__init__("librdkafka", roles, directory)
 

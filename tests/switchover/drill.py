@@ -139,7 +139,8 @@ class Drill:
             self._topics[name] = random.Random(name).sample(own, len(own))
         for name, role in roles.items():
             self._age_clients(f"{self.name}-{name}", role)
-        self._commit_past([name for name, role in roles.items() if role.has_group])
+        for each in applications:
+            self._commit_past(each)
         for each in applications:
             each.start(self.bootstrap, self.name, {"output": self.output, "switch": self._switch}, self._topics)
         self._wait_for_all(
@@ -157,16 +158,17 @@ class Drill:
                 for member in range(role.members):
                     cluster.age_producer(f"{name}-{member}")
 
-    def _commit_past(self, names):
-        """Let the groups of these roles continue after the old records.
+    def _commit_past(self, applications):
+        """Let the groups of some applications continue after the old records.
 
         Otherwise the first member reads while its group forms, and a cooperative one can repeat records in that rebalance.
         """
         remote = self.clusters["remote"]
         ends = {topic: topics.log_ends(remote.bootstrap_servers, topic) for topic in self.inputs}
-        for name in names:
-            if old := {topic: ends[topic] for topic in self._topics[name] if any(ends[topic].values())}:
-                _commit(remote, f"{self.name}-{name}", old)
+        ends = {topic: found for topic, found in ends.items() if applications.needs_offsets or any(found.values())}
+        for name, role in applications.roles.items():
+            if role.has_group and (own := {topic: ends[topic] for topic in self._topics[name] if topic in ends}):
+                _commit(remote, f"{self.name}-{name}", own)
 
     def kill(self):
         for process in (*self._applications, *self.gateways):
