@@ -7,6 +7,7 @@ environment, so this does not show that a release works with its own. To add one
 """
 
 import compileall
+import json
 import os
 import re
 import subprocess
@@ -358,3 +359,58 @@ def test_an_upgrade_keeps_a_set_to_replay_an_inbound_link_and_a_group_at_two_sit
         assert set_aside.replayed(source_cluster, orders) == lost
         assert_becomes_equal(source_cluster, destination_cluster, orders, raw=False)
         assert not cutover.logged_errors(east) + cutover.logged_errors(west)
+
+
+def _records_of_format(version, cluster, state_topic):
+    """Return the keys of the state's present records that have a format."""
+    latest = {record.key: record.value for record in sorted(set_aside.in_topic(cluster, state_topic))}
+    return {key.decode() for key, value in latest.items() if value and json.loads(value)["version"] == version}
+
+
+@pytest.mark.slow
+def test_the_steps_of_the_manual_allow_a_rollback_to_the_last_release_after_disasters(
+    source_cluster, destination_cluster, log_directory, topic_name, tmp_path
+):
+    """The numbers are those of the steps in `docs/operations/upgrade.md`."""
+    _unpack("7bcb20bb", tmp_path)
+    state_topic = f"_{topic_name}"
+    old, new = (_Release(destination_cluster, log_directory, state_topic, code) for code in (tmp_path, None))
+    restored, drilled, blocked = (f"{topic_name}-{name}" for name in ("restored", "drilled", "blocked"))
+    servers = source_cluster.bootstrap_servers
+    for name in (restored, blocked):
+        topics.create(servers, name, config={"max.message.bytes": "2000000"})
+    with ExitStack() as stack:
+        stack.callback((engine := new.process()).close)
+        engine.start()
+        cutover.linked(source_cluster, engine, topic_name, [restored], mode=v1.LINK_MODE_BIDIRECTIONAL)
+        engine.run("failover", "link", "--yes")
+        cutover.add_records(source_cluster, restored, 3)
+        engine.run("failback", "link", "--yes")
+        engine.create_link("other", servers)
+        topics.create(servers, drilled)
+        for link, name in (("other", drilled), ("link", blocked)):
+            engine.create_mirror(link, name)
+            engine.wait_until_caught_up(name, source_cluster)
+        engine.run("failover", "other", "--drill", "--yes")
+        cutover.add_records(destination_cluster, drilled, 2)
+        engine.run("failover", "other", "--yes")
+        engine.run("mirror", "promote", blocked, "--block-producers", "--yes")
+        newest = _records_of_format(15, destination_cluster, state_topic)
+        assert newest >= {f"mirror/{drilled}", f"mirror/{blocked}"}
+        kept = {name: set_aside.in_topic(destination_cluster, name) for name in (drilled, blocked)}
+
+        engine.run("replay", "link", "--yes")  # 5
+        engine.wait_until_caught_up(restored, source_cluster)
+        engine.run("set-aside", "drop", "link", "--all", "--yes")
+        engine.run("mirror", "delete", restored)  # 6
+        engine.run("mirror", "create", restored, "--link", "link")
+        engine.run("mirror", "delete", drilled, blocked)  # 7
+        assert engine.stop() == 0
+        assert not _records_of_format(15, destination_cluster, state_topic)
+
+        stack.callback((engine := old.process()).close)
+        engine.start()
+        assert engine.code.is_relative_to(tmp_path)
+        cutover.add_records(source_cluster, restored, 5)
+        assert_becomes_equal(source_cluster, destination_cluster, restored, raw=False)
+        assert {name: set_aside.in_topic(destination_cluster, name) for name in kept} == kept
