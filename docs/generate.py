@@ -153,6 +153,15 @@ def _permissions() -> tuple[str, list[str]]:
         transactional ids that its gateways have seen.
         """
     )
+    lines += paragraph(
+        """
+        Unless you rename them, the state topic is `_clusterlink`, the events topic is `_clusterlink-events`, and the
+        set-aside topic is `_clusterlink-set-aside`. The engine's group and transactional ids always begin with
+        `clusterlink-`, so grant them with a prefixed ACL. For markers, `CLUSTER_ACTION` can take the place of `ALTER` on
+        the cluster, and **before Kafka 3.8 only `CLUSTER_ACTION` works**. Read
+        [what both allow](../how-to/permissions.md#what-alter-and-cluster_action-on-the-cluster-allow) before you grant one.
+        """
+    )
     needs: dict[tuple[str, str], dict[str, list[str]]] = {}
     for right in RIGHTS:
         text = f"`{right.operation.name}`" + (f" ({right.why})" if right.why else "")

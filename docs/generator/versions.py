@@ -6,26 +6,41 @@ import tomllib
 from generator.markdown import paragraph, table_head, table_row
 from generator.sources import DOCS, ROOT
 
+_NO_MARKERS = "yes, but without markers"
+
 _SERVICES = (
-    ("Amazon MSK, provisioned", "yes; with IAM before Kafka 3.8, without markers", "the same"),
-    ("Amazon MSK Express", "yes; replicas are fixed, and compaction starts at 256 MB a partition", "as provisioned"),
+    ("Amazon MSK, provisioned", "yes", "yes; with IAM before Kafka 3.8, without markers", "the same"),
+    ("Amazon MSK Express", "yes", "yes; replicas are fixed, and compaction starts at 256 MB a partition", "the same"),
     (
         "Amazon MSK Serverless",
-        "without markers; at most 120 compacted partitions, 250 new ones in 5 minutes, and 5 MB/s for each",
-        "without markers",
+        "yes",
+        f"{_NO_MARKERS}; at most 120 compacted partitions, 250 new ones in 5 minutes, and 5 MB/s for each",
+        _NO_MARKERS,
     ),
-    ("Confluent Cloud", "probably without markers", "probably without markers"),
+    ("Confluent Cloud", "yes", "yes, but probably without markers", "the same"),
     (
         "Aiven",
-        "markers need a Kafka-native ACL on the cluster; with tiering, new topics stay tiered; no diskless topics",
+        "yes",
+        f"{_NO_MARKERS} unless you add a Kafka-native ACL on the cluster; with tiering, new topics stay tiered; no "
+        "diskless topics",
         "the same",
     ),
-    ("Google Cloud", "unknown: it lists neither `producer` nor zstd as `compression.type`", "unknown"),
-    ("Strimzi", "yes", "yes, if no `KafkaTopic` manages the topic meanwhile: it would undo retention and blocks"),
-    ("AutoMQ", "yes, without chains; it has one replica", "yes. Give mirrors of its topics their number of replicas"),
-    ("Redpanda", "no: Produce ends at version 7", "no. As a source, versions with topic ids are untried"),
-    ("WarpStream", "no: it lacks DescribeProducers and DeleteRecords", "no"),
-    ("Azure Event Hubs", "no", "no; it cannot be a source either"),
+    ("Google Cloud", "yes", "unknown: it lists neither `producer` nor zstd as `compression.type`", "unknown"),
+    (
+        "Strimzi",
+        "yes",
+        "yes",
+        "yes, if no `KafkaTopic` manages the topic meanwhile, because it would undo the engine's topic configs",
+    ),
+    (
+        "AutoMQ",
+        "yes",
+        "yes, but without pipelined writes, and with one replica",
+        "yes. Give mirrors of its topics their number of replicas",
+    ),
+    ("Redpanda", "yes; versions with topic ids are untried", "no: its version of the request Produce is too old", "no"),
+    ("WarpStream", "unknown", "no: it lacks the requests DescribeProducers and DeleteRecords", "no"),
+    ("Azure Event Hubs", "no", "no", "no"),
 )
 
 
@@ -74,13 +89,15 @@ def page() -> tuple[str, list[str]]:
     lines += paragraph(
         """
         No managed service has been tried. `clusterlink link check` shows what a cluster does not allow before anything is
-        copied. The table follows the documentation of each service. *Without markers*, the engine fills gaps with empty
-        transactions, and maintenance of the brokers can
-        [make partitions FAILED](../explanation/exactness.md#clusters-that-do-not-allow-markers). The engine has
+        copied. The table follows the documentation of each service. A source is only read, so few of its limits matter.
+        *Without markers* means that the service does not allow the request WriteTxnMarkers. The engine then fills gaps in the
+        offsets with empty transactions, so maintenance of the brokers can
+        [make transactional and compacted topics FAILED](../explanation/exactness.md#clusters-that-do-not-allow-markers).
+        The engine has
         [the logins](../how-to/connect-securely.md) of Amazon MSK, Confluent Cloud and Aiven.
         """
     )
-    lines += ["", table_row("service", "as the local cluster", "failback to it"), "|---|---|---|"]
+    lines += ["", table_row("service", "as a source", "as a destination", "failback to it"), "|---|---|---|---|"]
     lines += [table_row(*row) for row in _SERVICES]
     return "Supported versions", [*lines, *_profiles()]
 

@@ -18,7 +18,7 @@ provider "clusterlink" {
 
 resource "clusterlink_link" "primary" {
   name = "from-primary"
-  mode = "BIDIRECTIONAL" # allows a failback
+  mode = "BIDIRECTIONAL" # prepares the failback
 
   remote_cluster = {
     bootstrap_servers = var.primary_bootstrap_servers

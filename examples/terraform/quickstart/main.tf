@@ -20,7 +20,7 @@ provider "clusterlink" {
 
 resource "clusterlink_link" "primary" {
   name = "from-primary"
-  mode = "BIDIRECTIONAL" # allows a failback after a failover
+  mode = "BIDIRECTIONAL" # prepares the failback after a failover
 
   remote_cluster = {
     bootstrap_servers = var.source_bootstrap_servers

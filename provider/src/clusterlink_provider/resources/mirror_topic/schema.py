@@ -15,8 +15,7 @@ _PROMOTE_TIMEOUT = OPERATIONS[Verb.PROMOTE].timeout
 
 SCHEMA = Schema(
     upgraders=(state_upgrades.mirror_topic_to_1,),
-    description="A mirror topic: a read-only copy of a topic on the remote cluster, with the same records at the same "
-    "offsets.",
+    description="A mirror topic: a copy of a topic on the remote cluster, with the same records at the same offsets.",
     attributes={
         "id": computed("`<link>/<name>`.", cty.STRING, keep_prior=True),
         "link": required(
