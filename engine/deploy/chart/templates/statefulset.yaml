@@ -35,7 +35,7 @@ spec:
       automountServiceAccountToken: false
       # Otherwise a Service with the name clusterlink would add variables that the engine reads as settings.
       enableServiceLinks: false
-      # The engine stops within 17 seconds.
+      # The engine stops within 29 seconds, also with several workers.
       terminationGracePeriodSeconds: 30
       {{- include "clusterlink.podAccess" . | nindent 6 }}
       containers:

@@ -326,7 +326,7 @@ _ROWS = (
         "Deleted the mirror topic.",
         label="Delete",
         method="DeleteMirrorTopic",
-        details="By default, the topics keep their data if the copies were complete.",
+        details="By default, the topics keep the records that have arrived, unless they are still being created or seeded.",
         effect="The engine does not copy these topics any more and forgets them.",
         options=(o.TOPIC_DISPOSAL, o.FORCE._replace(clients=Clients.COMMAND_LINE)),
         needs_admin=True,

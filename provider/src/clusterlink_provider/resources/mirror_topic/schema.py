@@ -96,11 +96,11 @@ SCHEMA = Schema(
             retention.valid,
         ),
         "on_destroy": optional(
-            "Effect of destroy on the topic. `KEEP_TOPIC` stops mirroring and keeps the topic with its data, "
-            "and with unlimited retention unless it was promoted or failed over; if its first copy is incomplete, the "
-            "topic is deleted, even if the mirror topic is paused or has failed. `DELETE_TOPIC` deletes the topic, but refuses "
-            "if it is `PROMOTED` or `FAILED_OVER`, because other clients may have written to it. `DELETE_TOPIC_WITH_DATA` "
-            "deletes it even then. If the mirror topic was reversed, this concerns the topic on the remote cluster. Default "
+            "Effect of destroy on the topic. `KEEP_TOPIC` stops mirroring and keeps the topic with its data, and with "
+            "unlimited retention unless it was promoted or failed over; a topic that is still being created or seeded is "
+            "deleted, even if the mirror topic is paused or has failed. `DELETE_TOPIC` deletes the topic, but refuses if it "
+            "is `PROMOTED` or `FAILED_OVER`, because other clients may have written to it. `DELETE_TOPIC_WITH_DATA` deletes "
+            "it even then. If the mirror topic was reversed, this concerns the topic on the remote cluster. Default "
             "`KEEP_TOPIC`. A change only updates Terraform's state.",
             cty.STRING,
             validators.one_of("KEEP_TOPIC", "DELETE_TOPIC", "DELETE_TOPIC_WITH_DATA"),
