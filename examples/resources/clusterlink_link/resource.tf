@@ -22,6 +22,8 @@ resource "clusterlink_link" "primary" {
     group_filters = [{ name = "*", pattern_type = "LITERAL", filter_type = "INCLUDE" }]
   }
 
+  on_destroy = "DETACH" # a destroy keeps the automatic mirror topics
+
   auto_create_mirror_topics = {
     enable  = true
     filters = [{ name = "orders-", pattern_type = "PREFIXED", filter_type = "INCLUDE" }]
