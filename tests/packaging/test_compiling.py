@@ -268,6 +268,7 @@ def test_compiled_modules_do_not_hide_changes_of_their_sources(tmp_path: Path) -
 
 @pytest.mark.needs("cc")
 @pytest.mark.slow
+@pytest.mark.timeout(3600)  # It compiles, and runs three folders of tests in one process.
 def test_compiled_modules_do_the_same_as_their_sources(tmp_path: Path) -> None:
     """The tests of the core, of its messages and of its records, with the modules of a compiled wheel."""
     wheel, _ = _wheel(tmp_path, CLUSTERLINK_BUILD="mypyc")

@@ -14,6 +14,7 @@ import psutil
 import pytest
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
+from tests.packaging import releases
 from tests.support import produce, programs, topics
 from tests.support.container import ContainerEngine, Image, can_start
 from tests.support.equality import assert_becomes_equal
@@ -38,12 +39,12 @@ def _built(output: Path) -> Path:
     """Build the image as a release does, on a base of Debian's packages."""
     for program in ("buildah", "debootstrap"):
         programs.require(program)
+    python = releases.python()
     storage = {"STORAGE_DRIVER": os.environ.get("STORAGE_DRIVER", "vfs")}
     if _run("buildah", "inspect", "--type", "image", _BASE, **storage).returncode:
         sites = _run("apt-get", "indextargets", "--format", "$(SITE)", "Created-By: Packages").stdout.split()
         mirror = ["--mirror", sites[0]] if sites else []
-        assert _run("make", ".venv-release/.ready").returncode == 0
-        made = _run(".venv-release/bin/python", "-m", "release.debian", _BASE, *mirror, **storage)
+        made = _run(str(python), "-m", "release.debian", _BASE, *mirror, **storage)
         assert made.returncode == 0, made.stderr
     built = _run("make", "release", f"ARGS=image --complete --base {_BASE} --output {output}", **storage)
     assert built.returncode == 0, built.stdout + built.stderr

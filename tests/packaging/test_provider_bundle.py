@@ -9,6 +9,7 @@ import pytest
 
 from tests.acceptance.provider_shell.test_faults import CONFIG, LINK
 from tests.acceptance.terraform import Terraform, program
+from tests.packaging import releases
 from tests.support.fake_engine import FakeEngine
 from tests.support.registry import Registry
 
@@ -17,6 +18,7 @@ _ADDRESS = "clusterlink/clusterlink"
 
 
 def _build(output: Path) -> Path:
+    releases.python()
     subprocess.run(
         ["make", "release", f"ARGS=provider checksums --output {output}"],
         cwd=_ROOT,

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from release.project import ROOT, copy_sources
+from release.project import copy_sources
+from tests.packaging import releases
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(3600)]
 
@@ -18,7 +19,7 @@ def _release(place: Path, parts: str) -> dict[str, bytes]:
     copy_sources(place)
     for command in (["git", "init", "--quiet"], ["git", "add", "--all"]):
         subprocess.run(command, cwd=place, check=True)
-    python = ROOT / ".venv-release/bin/python"
+    python = releases.python()
     environment = {**os.environ, "PYTHONPATH": ""}
     subprocess.run([python, "-m", "release", "--complete", *parts.split()], cwd=place, check=True, env=environment)
     return {path.name: path.read_bytes() for path in (place / "dist").iterdir()}
@@ -27,7 +28,6 @@ def _release(place: Path, parts: str) -> dict[str, bytes]:
 @pytest.mark.needs("cc", "helm")
 def test_wheels_and_chart_are_the_same_bytes_in_another_folder(tmp_path: Path) -> None:
     """The bundle of the provider is compared in `test_provider_bundle.py`."""
-    subprocess.run(["make", ".venv-release/.ready"], cwd=ROOT, check=True, capture_output=True)
     parts = "wheels compiled notes checksums chart"
     first = _release(tmp_path / "first", parts)
     second = _release(tmp_path / "a/longer/path", parts)
