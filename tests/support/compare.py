@@ -249,8 +249,10 @@ def _grouped(batches: Iterable[memoryview], ends: Mapping[int, int]) -> Iterator
 
 def _comparable(group: Sequence[memoryview], batch: memoryview) -> tuple[bytes, bytes]:
     """Return the expected and the actual bytes of a batch. A merged one has a codec of its parts, and is decompressed."""
-    # Tiny batches are merged without a look at each, so the bounds of merging can leave one alone.
-    if len(group) == 1 and (len(group[0]) > _TINY_BYTES or len(group[0]) == len(batch)):
+    # Tiny batches are merged without a look at each, so the bounds of merging can leave one alone. It is then
+    # compressed again, which can give other bytes of the same length.
+    is_plain = not raw_batches.attributes(batch) & raw_batches.CODEC
+    if len(group) == 1 and (len(group[0]) > _TINY_BYTES or (is_plain and len(group[0]) == len(batch))):
         return raw_batches.comparable(group[0]), raw_batches.comparable(batch)
     codec, *codecs = (raw_batches.attributes(each) & raw_batches.CODEC for each in (batch, *group))
     wanted = bytes([codec if codec in codecs or len(group) == 1 else codecs[0]]) + raw_batches.comparable(
