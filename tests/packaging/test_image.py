@@ -62,8 +62,11 @@ def image(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Image]:
     shutil.rmtree(directory)
 
 
-def test_the_image_has_what_the_engine_needs_and_nothing_else(image: Image) -> None:
+def test_the_image_is_small(image: Image) -> None:
     assert image.size() < 150 * _MEGABYTE
+
+
+def test_the_image_has_what_the_engine_needs_and_nothing_else(image: Image) -> None:
     assert image.config["User"] == "65532:65532"
     assert image.config["Labels"]["org.opencontainers.image.base.digest"].startswith("sha256:")
     programs = {path.name for path in image.root.rglob("*") if path.is_file() and os.access(path, os.X_OK)}
