@@ -254,6 +254,23 @@ async def test_a_promote_waits_for_offsets_that_a_transaction_is_about_to_change
     assert groups.committed(there, topic_name, topic_name, 1) == {0: 70}
 
 
+async def test_groups_with_members_are_committed_before_unused_ones(
+    source_cluster, destination_cluster, connect, topic_name, monkeypatch
+):
+    here, there = source_cluster.bootstrap_servers, destination_cluster.bootstrap_servers
+    _create_topics(here, there, topic_name)
+    unused, living = f"{topic_name}-a", f"{topic_name}-z"
+    for group in (unused, living):
+        groups.commit(here, group, topic_name, {0: 40})
+    rounds = await _rounds(await connect(Side.REMOTE, here), await connect(Side.LOCAL, there), topic_name)
+    commit = AsyncMock(wraps=offset_writer.commit_offsets)
+    monkeypatch.setattr(offset_writer, "commit_offsets", commit)
+    monkeypatch.setattr(offset_writer, "_CONNECTIONS", 1)
+    with groups.member(here, living, topic_name):
+        assert await rounds.task.work() == []
+    assert [call.args[1] for call in commit.call_args_list] == [living, unused]
+
+
 async def test_one_refused_group_delays_no_other(
     source_cluster: KafkaCluster, start_cluster: Callable[..., KafkaCluster], connect: Client, topic_name: str
 ) -> None:

@@ -305,8 +305,10 @@ class OffsetWriter:
             errors.extend(refused)
         found: list[_Group] = []
         turns = Turns()
-        for name, offsets in sorted(present.items()):
+        # Groups with members go first, because thousands of unused ones take minutes to commit.
+        for name in sorted(present, key=lambda name: (name not in snapshot.working, name)):
             await turns.share()
+            offsets = present[name]
             theirs = self._acceptable(name, past_ranges(wanted[name], mirrors), errors)
             source, there = by_topic(theirs), by_topic(offsets)
             at_rest = listed.get(name)
