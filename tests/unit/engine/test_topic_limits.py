@@ -98,3 +98,14 @@ async def test_the_wait_for_a_log_start_begins_again_after_a_crash_of_the_leader
     monkeypatch.setattr(step, "_has_heads", lambda: True)
     for now[0], epoch, expected in ((0, 0, False), (61, 0, False), (63, 2, False), (124, 2, False), (126, 2, True)):
         assert await step._is_start_on_disk({0: PartitionInfo(1, epoch, (1,))}, [1]) is expected
+
+
+async def test_one_request_finds_the_hidden_defaults_of_many_topics_and_no_others(monkeypatch):
+    shown = AsyncMock(return_value={"segment.ms": "5", "retention.ms": "-1"})
+    monkeypatch.setattr(topic_creation, "settings_of_new", shown)
+    limits = TopicLimits(None, None)
+    found = await asyncio.gather(*(limits.hidden_defaults(f"shop-{number}") for number in range(2000)))
+    assert found == [{"segment.ms": "5"}] * 2000
+    assert [call.args[1] for call in shown.call_args_list] == ["shop-0-clusterlink-check"]
+    shown.side_effect = broker_error(Code.TOPIC_AUTHORIZATION_FAILED, "Creating", Side.REMOTE)
+    assert await limits.hidden_defaults("shop-0") == {}

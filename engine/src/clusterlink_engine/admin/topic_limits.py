@@ -2,12 +2,15 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
+from math import inf
 from typing import NamedTuple
 
 from clusterlink_engine.admin import topic_creation
 from clusterlink_engine.admin.destruction import Changes
+from clusterlink_engine.admin.joint_requests import JointRequests
 from clusterlink_engine.admin.topic_admin import Settings, TopicAdmin, apply_allowed
 from clusterlink_engine.base.errors import BrokerRefusedError
+from clusterlink_engine.model.names import unused_name_like
 from clusterlink_engine.model.setting_limits import MAX_BYTES
 from clusterlink_engine.model.topic_settings import differing
 from clusterlink_engine.wire.cluster import Cluster
@@ -15,6 +18,9 @@ from clusterlink_engine.wire.error_codes import is_about_settings
 
 NO_CEILING = 2**31 - 1
 """Highest value that Kafka itself accepts for `max.message.bytes`."""
+
+HIDDEN_DEFAULTS = frozenset({"segment.ms", "segment.jitter.ms", "flush.ms"})
+"""Settings whose defaults brokers do not show for a topic that sets them."""
 
 # A cluster that rejects even this size does not allow to change the setting.
 _MIN_CEILING = 1 << 16
@@ -40,10 +46,24 @@ class TopicLimits:
         self._admin = admin
         self._ceiling = NO_CEILING  # Result of the last search.
         self._searching = asyncio.Lock()
+        self._hidden = JointRequests(self._find_hidden, most=inf)
 
     async def defaults(self, new: Candidate) -> Settings:
         """Return the settings that a new topic would have. Empty if the cluster does not show them."""
         return await self._shown(new, {})
+
+    async def hidden_defaults(self, topic: str) -> Settings:
+        """Return the defaults of `HIDDEN_DEFAULTS` for an existing topic. Empty if the cluster refuses to tell."""
+        return await self._hidden.ask(topic, None)
+
+    async def _find_hidden(self, topics: Mapping[str, None]) -> dict[str, Settings]:
+        try:
+            shown = await self.defaults(Candidate(unused_name_like(min(topics))))
+        except BrokerRefusedError:
+            shown = {}
+        # A controller responds with its own defaults. If those of the brokers differ, a wrong retention would do harm.
+        hidden: Settings = {name: shown[name] for name in HIDDEN_DEFAULTS.intersection(shown)}
+        return dict.fromkeys(topics, hidden)
 
     async def allows(self, new: Candidate, settings: Settings) -> bool:
         """Return whether the cluster would create a topic with these settings, and would ignore none of them."""

@@ -16,6 +16,11 @@ SCHEMAS_TOPIC = "_schemas"
 OFFSETS_TOPIC = "__consumer_offsets"
 
 
+def unused_name_like(topic: str) -> str:
+    """Return a name for requests that only validate. Prefixed ACLs that cover the topic cover it, too."""
+    return f"{topic[:200]}-clusterlink-check"
+
+
 def _check(what: str, value: str, longest: int, field: str) -> None:
     if not value:
         raise InvalidArgumentError(f"The {what} is empty; it must have 1 to {longest} characters.", field=field)

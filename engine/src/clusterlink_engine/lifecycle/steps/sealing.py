@@ -14,6 +14,7 @@ from collections.abc import Collection, Sequence
 from functools import partial
 
 from clusterlink_engine.admin.destruction import OwnerChose
+from clusterlink_engine.admin.topic_limits import HIDDEN_DEFAULTS
 from clusterlink_engine.base.aio import all_of, both
 from clusterlink_engine.base.errors import BrokerRefusedError, is_retriable
 from clusterlink_engine.lifecycle.context import LeaderContext
@@ -194,16 +195,19 @@ class Sealing:
         return read | {name: value for name, value in mirror.origin.former_settings.defaults.items() if value}
 
     async def _change_settings(self, mirror: MirrorTopic) -> dict[str, BrokerRefusedError]:
-        admin = self._local_worker.flow(mirror).destination.admin
-        (present, explicit), defaults = await both(admin.settings_and_own(mirror.name), self._defaults(mirror))
+        end = self._local_worker.flow(mirror).destination
+        (present, explicit), defaults = await both(end.admin.settings_and_own(mirror.name), self._defaults(mirror))
+        chosen = _chosen(mirror)
+        if mirror.stop is not Verb.FAILOVER and HIDDEN_DEFAULTS.intersection(explicit).difference(defaults, chosen):
+            defaults = {**await end.topics.limits.hidden_defaults(mirror.name), **defaults}
         following = {name: value for name, value in mirror.seed.seeded_settings.items() if name not in FORCED}
         # `desired` is only renewed while the source responds, and the user may have changed the mirror topic since.
         latest = {name: value for name, value in mirror.overrides.items() if name in FORCED}
         wanted = own_settings({**following, **mirror.desired, **latest, **self._unadapted(mirror)}, present)
         kept = await self._retention_of_source(mirror, [name for name in RETENTION if wanted.get(name, "") is None])
-        wanted |= dict.fromkeys(only_repeating({**explicit, **wanted}, defaults, _chosen(mirror)))
+        wanted |= dict.fromkeys(only_repeating({**explicit, **wanted}, defaults, chosen))
         changes = {name: value for name, value in (wanted | kept).items() if explicit.get(name) != value}
-        refusals = await admin.alter_what_is_allowed(mirror.name, changes, OwnerChose(mirror, kept, defaults))
+        refusals = await end.admin.alter_what_is_allowed(mirror.name, changes, OwnerChose(mirror, kept, defaults))
         # A cluster also rejects a setting that cannot be edited if the topic has the wanted value already.
         after = {**present, **{name: value for name, value in changes.items() if value and name not in refusals}}
         return {

@@ -17,7 +17,7 @@ from clusterlink_engine.checks.facts.link.observed import (
 from clusterlink_engine.checks.finding import Requirement
 from clusterlink_engine.checks.grants import ENGINE_PREFIX
 from clusterlink_engine.model.links import Link
-from clusterlink_engine.model.names import MAX_TOPIC_NAME
+from clusterlink_engine.model.names import MAX_TOPIC_NAME, unused_name_like
 from clusterlink_engine.model.numbers import whole_number
 from clusterlink_engine.model.seeding_settings import HEAD_SETTINGS, NEEDED_FOR_GAPS
 from clusterlink_engine.model.setting_limits import MAX_BYTES, TIERED, is_tiered
@@ -67,7 +67,7 @@ async def _unused_name(cluster: Cluster, prefix: str, names: Sequence[str]) -> s
     """Return the name of a topic that does not exist, and that the engine is most likely allowed to create."""
     found = await cluster.topics(names) if names else {}
     unused = (name for name in names if name not in found or found[name].error == Code.UNKNOWN_TOPIC_OR_PARTITION)
-    return next(unused, f"{names[0][:200] + '-' if names else prefix}{ENGINE_PREFIX}check"[:MAX_TOPIC_NAME])
+    return next(unused, unused_name_like(names[0]) if names else f"{prefix}{ENGINE_PREFIX}check"[:MAX_TOPIC_NAME])
 
 
 def _combinations(link: Link, theirs: Mapping[str, Settings], defaults: Settings) -> list[Settings]:
