@@ -16,6 +16,7 @@ import subprocess
 import sys
 import sysconfig
 from collections.abc import Iterable, Iterator
+from importlib.util import cache_from_source
 from pathlib import Path
 from py_compile import PycInvalidationMode
 
@@ -23,16 +24,18 @@ from py_compile import PycInvalidationMode
 _UNUSED = shutil.ignore_patterns(
     *("__pycache__", "site-packages", "dist-packages", "config-*", "test", "tests", "ensurepip", "idlelib"),
     *("lib2to3", "pydoc_data", "sqlite3", "tkinter", "turtle*", "curses"),
+    *("unittest", "doctest.py", "pdb.py", "pydoc.py", "_pyrepl", "venv", "xmlrpc", "_pydecimal.py"),
     *("_test*", "_ctypes_test*", "_sqlite3*", "_tkinter*", "_curses*", "readline*", "_dbm*", "_gdbm*"),
 )
 # Loaded at run time, so no program names it: glibc needs it to end a thread.
 _LOADED_LATER = ("libgcc_s.so.1",)
 # Of all services of AWS, only these can give the engine an identity for Amazon MSK.
 _AWS_SERVICES = ("sts", "sso", "sso-oidc")
-# Parts of the engine's libraries that it never loads. PyYAML uses its C extension only on request.
+# Parts of the engine's libraries that it never loads. PyYAML uses its C extension only on request, and
+# cryptography needs only the C extension of cffi.
 _UNUSED_IN_LIBRARIES = (
     *("confluent_kafka/schema_registry", "confluent_kafka/avro", "confluent_kafka/aio"),
-    *("kafka/cli", "kafka/benchmarks"),
+    *("kafka/cli", "kafka/benchmarks", "pydantic/v1", "pydantic/mypy.py", "cffi", "pycparser"),
     *("boto3/data", "google/api", "google/type", "google/**/*.proto", "yaml/_yaml.*.so", "**/*.pyi"),
 )
 _CA_BUNDLE = "etc/ssl/certs/ca-certificates.crt"
@@ -126,13 +129,20 @@ def _remove_unused_services() -> None:
 
 
 def _remove_unused_parts() -> None:
-    """Remove the parts of libraries that the engine does not use: 8 MB."""
+    """Remove the parts of libraries that the engine does not use."""
     packages = Path(sysconfig.get_path("purelib"))
     for path in [path for pattern in _UNUSED_IN_LIBRARIES for path in packages.glob(pattern)]:
         if path.is_dir():
             shutil.rmtree(path)
         else:
             path.unlink(missing_ok=True)
+
+
+def _remove_shadowed_bytecode() -> None:
+    """Remove the bytecode of the modules that mypyc has compiled, because Python loads their extension modules."""
+    for module in Path(sysconfig.get_path("purelib"), "clusterlink_engine").rglob("*.so"):
+        source = module.with_name(f"{module.name.partition('.')[0]}.py")
+        Path(cache_from_source(str(source))).unlink(missing_ok=True)
 
 
 def main(target: Path) -> None:
@@ -175,6 +185,7 @@ def main(target: Path) -> None:
             prependdir="/" if folder is copied else None,
             invalidation_mode=PycInvalidationMode.UNCHECKED_HASH,
         )
+    _remove_shadowed_bytecode()
 
 
 if __name__ == "__main__":

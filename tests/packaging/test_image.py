@@ -80,6 +80,18 @@ def test_the_image_has_what_the_engine_needs_and_nothing_else(image: Image) -> N
         assert key not in cas, own
 
 
+def test_every_module_of_the_engine_can_be_imported_in_the_image(image):
+    """The image leaves out parts of Python and of libraries."""
+    program = (
+        "import clusterlink_engine as engine, importlib, pkgutil\n"
+        "names = [module.name for module in pkgutil.walk_packages(engine.__path__, 'clusterlink_engine.')]\n"
+        "print(len([importlib.import_module(name) for name in names if not name.endswith('__main__')]))"
+    )
+    imported = _run(*image.command("python", "-c", program))
+    assert imported.returncode == 0, imported.stderr
+    assert int(imported.stdout) > 300
+
+
 def test_the_image_can_sign_tokens_for_amazon_msk(image: Image) -> None:
     program = "from clusterlink_engine.security.msk_iam import sign; print(sign('eu-central-1', 'id', 'secret')[0])"
     signed = _run(*image.command("python", "-c", program))
