@@ -1,6 +1,7 @@
 """Ordinary batches to a destination that is 60 ms away, with far more of them in flight than a broker deduplicates."""
 
 import re
+import time
 from contextlib import contextmanager
 
 import pytest
@@ -34,6 +35,10 @@ class Copy:
         assert self.end < _SHAPE.end, "the copy has ended before the fault"
 
     def assert_exact(self):
+        # A busy machine needs minutes for this many requests, so only a copy that stands still fails.
+        while (reached := self.end) < _SHAPE.end:
+            wait_until(lambda: self.end > reached, f"the copy to go on from offset {reached}", pause=1, deadline=60)
+            time.sleep(1)
         self.engine.wait_until_caught_up(self.topic, self.source)
         assert self.engine.state(self.topic) == "ACTIVE"
         assert_mirrors(self.source.bootstrap_servers, self.destination.bootstrap_servers, self.topic)

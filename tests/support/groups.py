@@ -5,10 +5,19 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, ConsumerGroupTopicPartitions, TopicPartition
+from confluent_kafka import (
+    OFFSET_BEGINNING,
+    Consumer,
+    ConsumerGroupTopicPartitions,
+    KafkaError,
+    KafkaException,
+    TopicPartition,
+)
 from confluent_kafka.admin import AdminClient
 
 from tests.support.waiting import wait_until
+
+_LOADING = {KafkaError.NOT_COORDINATOR, KafkaError.COORDINATOR_NOT_AVAILABLE, KafkaError.COORDINATOR_LOAD_IN_PROGRESS}
 
 
 def _consumer(bootstrap: str, group: str, **settings: object) -> Consumer:
@@ -28,10 +37,20 @@ def commit(bootstrap: str, group: str, topic: str, offsets: Mapping[int, int], m
     consumer = _consumer(bootstrap, group)
     try:
         partitions = [TopicPartition(topic, index, offset, metadata, 0) for index, offset in offsets.items()]
-        response = consumer.commit(offsets=partitions, asynchronous=False)
-        assert all(partition.error is None for partition in response), response
+        response = wait_until(lambda: _commit_if_loaded(consumer, partitions), f"the coordinator of {group}")
     finally:
         consumer.close()
+    if isinstance(response, KafkaException):
+        raise response
+    assert all(partition.error is None for partition in response), response
+
+
+def _commit_if_loaded(consumer, partitions):
+    """Return the result or the error of a commit, or None while a broker that has just started loads its groups."""
+    try:
+        return consumer.commit(offsets=partitions, asynchronous=False)
+    except KafkaException as error:
+        return None if error.args[0].code() in _LOADING else error
 
 
 def delete(bootstrap: str, group: str) -> None:
