@@ -42,10 +42,13 @@ def commit(bootstrap: str, group: str, topic: str, offsets: Mapping[int, int], m
         consumer.close()
     if isinstance(response, KafkaException):
         raise response
+    assert response is not None
     assert all(partition.error is None for partition in response), response
 
 
-def _commit_if_loaded(consumer, partitions):
+def _commit_if_loaded(
+    consumer: Consumer, partitions: list[TopicPartition]
+) -> list[TopicPartition] | KafkaException | None:
     """Return the result or the error of a commit, or None while a broker that has just started loads its groups."""
     try:
         return consumer.commit(offsets=partitions, asynchronous=False)
