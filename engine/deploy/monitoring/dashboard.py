@@ -4,32 +4,28 @@ The first row shows whether everything is copied, how much is at risk, and what 
 search for the reason, from the links to the processes.
 """
 
-from collections.abc import Sequence
-
-from grafana_foundation_sdk.builders import common, stat, table, timeseries
 from grafana_foundation_sdk.builders import dashboard as dashboards
-from grafana_foundation_sdk.builders.prometheus import Dataquery
+from grafana_foundation_sdk.builders import stat, table, timeseries
 from grafana_foundation_sdk.cog.encoder import JSONEncoder
-from grafana_foundation_sdk.models.common import (
-    BigValueColorMode,
-    BigValueGraphMode,
-    LegendDisplayMode,
-    LegendPlacement,
-    SortOrder,
-    StackingMode,
-    TooltipDisplayMode,
-)
 from grafana_foundation_sdk.models.dashboard import (
     DashboardCursorSync,
-    DataSourceRef,
-    DataTransformerConfig,
-    DynamicConfigValue,
     Threshold,
     VariableRefresh,
 )
-from grafana_foundation_sdk.models.prometheus import PromQueryFormat
 
-_SOURCE = DataSourceRef(type_val="prometheus", uid="${datasource}")
+from engine.deploy.monitoring.panels import (
+    BYTES,
+    COUNT,
+    GREEN,
+    RED,
+    SECONDS,
+    SHARE,
+    SOURCE,
+    graph_panel,
+    list_panel,
+    number_panel,
+)
+
 _JOB = 'job=~"$job"'
 _LINK = f'{_JOB}, link=~"$link"'
 _GATEWAYS = 'job=~"$gateways"'
@@ -37,172 +33,54 @@ _ROUTE = f'{_GATEWAYS}, route=~"$route"'
 _PARTITION = "job, link, topic, partition"
 _PROCESS = "instance, worker"
 
-_GREEN, _ORANGE, _RED = "green", "orange", "red"
-
-_SECONDS, _BYTES, _COUNT, _SHARE = "s", "bytes", "short", "percentunit"
-
 
 def _each(metric: str, *labels: str) -> str:
     """Return a query for a metric of partitions. A partition that two processes report counts once."""
     return f"max by ({', '.join((_PARTITION, *labels))}) ({metric}{{{_LINK}}})"
 
 
-def _query(expression: str, legend: str = "", *, name: str = "A", instant: bool = False) -> Dataquery:
-    query = Dataquery().expr(expression).ref_id(name).datasource(_SOURCE)
-    if instant:
-        return query.instant().format(PromQueryFormat.TABLE)
-    return query.range().legend_format(legend)
-
-
-def _number(
-    title: str, text: str, expression: str, unit: str = _COUNT, *, orange: float | None = None, red: float | None = None
-) -> stat.Panel:
-    """Return a panel with one large number. It is green below the limits."""
-    steps = [Threshold(value=None, color=_GREEN)]
-    steps += [Threshold(value=value, color=color) for value, color in ((orange, _ORANGE), (red, _RED)) if value]
-    return (
-        stat.Panel()
-        .title(title)
-        .description(text)
-        .datasource(_SOURCE)
-        .with_target(_query(expression))
-        .unit(unit)
-        .decimals(0)
-        .no_value("unknown")
-        .thresholds(dashboards.ThresholdsConfig().steps(steps))
-        .reduce_options(common.ReduceDataOptions().calcs(["lastNotNull"]))
-        .color_mode(BigValueColorMode.VALUE)
-        .graph_mode(BigValueGraphMode.AREA)
-        .height(4)
-        .span(4)
-    )
-
-
-def _graph(
-    title: str,
-    text: str,
-    queries: Sequence[tuple[str, str]],
-    unit: str = _COUNT,
-    *,
-    width: int = 8,
-    is_stacked: bool = False,
-) -> timeseries.Panel:
-    """Return a panel with lines over time, one for each series of the queries with their legends."""
-    panel = (
-        timeseries.Panel()
-        .title(title)
-        .description(text)
-        .datasource(_SOURCE)
-        .unit(unit)
-        .min(0)
-        .fill_opacity(40 if is_stacked else 8)
-        .legend(
-            common.VizLegendOptions()
-            .display_mode(LegendDisplayMode.LIST)
-            .placement(LegendPlacement.BOTTOM)
-            .show_legend(True)
-        )
-        .tooltip(common.VizTooltipOptions().mode(TooltipDisplayMode.MULTI).sort(SortOrder.DESCENDING))
-        .height(8)
-        .span(width)
-    )
-    if is_stacked:
-        panel = panel.stacking(common.StackingConfig().mode(StackingMode.NORMAL))
-    for number, (expression, legend) in enumerate(queries):
-        panel = panel.with_target(_query(expression, legend, name=chr(ord("A") + number)))
-    return panel
-
-
-def _list(
-    title: str,
-    text: str,
-    columns: Sequence[tuple[str, str, str]],
-    labels: Sequence[tuple[str, str]],
-    *,
-    nothing: str,
-    width: int = 12,
-    height: int = 8,
-) -> table.Panel:
-    """Return a panel with a table of the current values.
-
-    Args:
-        title: Title of the panel.
-        text: Description of the panel.
-        columns: Title, unit and query of each column with numbers. An empty title hides the numbers.
-        labels: Labels that are columns, with their titles.
-        nothing: Text if there are no rows.
-        width: Width of the panel; the dashboard has 24 columns.
-        height: Height of the panel.
-    """
-    panel = (
-        table.Panel().title(title).description(text).datasource(_SOURCE).no_value(nothing).height(height).span(width)
-    )
-    names = dict(labels)
-    shown = [label for label, _ in labels]
-    for number, (column, unit, expression) in enumerate(columns):
-        name = chr(ord("A") + number)
-        value = f"Value #{name}" if len(columns) > 1 else "Value"
-        panel = panel.with_target(_query(expression, name=name, instant=True))
-        if column:
-            names[value] = column
-            shown.append(value)
-            panel = panel.override_by_name(column, [DynamicConfigValue(id_val="unit", value=unit)])
-    if len(columns) > 1:
-        panel = panel.with_transformation(DataTransformerConfig(id_val="merge", options={}))
-    if columns[0][0]:
-        panel = panel.sort_by([common.TableSortByFieldState().display_name(columns[0][0]).desc(True)])
-    return panel.with_transformation(
-        DataTransformerConfig(id_val="filterFieldsByName", options={"include": {"names": shown}})
-    ).with_transformation(
-        DataTransformerConfig(
-            id_val="organize",
-            options={"renameByName": names, "indexByName": {name: place for place, name in enumerate(shown)}},
-        )
-    )
-
-
 def _overview() -> list[stat.Panel | table.Panel]:
     broken = "FAILED|LINK_FAILED|DEGRADED|SOURCE_UNAVAILABLE"
     states = f'max by (job, link, state) (clusterlink_mirror_topics{{{_LINK}, state=~"%s"}})'
     return [
-        _number(
+        number_panel(
             "Furthest behind",
             "Time since the mirror topic that is furthest behind last had all records of its source. It also grows while "
             "the source does not respond. A failover now would lose the records of this time.",
             f"max(clusterlink_mirror_lag_seconds{{{_LINK}}})",
-            _SECONDS,
+            SECONDS,
             orange=60,
             red=300,
         ),
-        _number(
+        number_panel(
             "Records at risk",
             "Offsets that the sources have and the mirror topics do not, as far as the sources have responded.",
             f"sum({_each('clusterlink_mirror_lag_offsets')})",
         ),
-        _number(
+        number_panel(
             "Silence of the source",
             "Time since a source last responded. 0 while all sources respond.",
             f"max(clusterlink_link_last_heard_seconds{{{_LINK}}})",
-            _SECONDS,
+            SECONDS,
             orange=5,
             red=10,
         ),
-        _number(
+        number_panel(
             "Mirror topics with a problem",
             "Mirror topics that have failed, may differ from their source, or cannot reach it.",
             f"sum({states % broken})",
             red=1,
         ),
-        _number(
+        number_panel(
             "Paused mirror topics",
             "Mirror topics that a user paused. Their lag grows until they are resumed.",
             f"sum({states % '(LINK_)?PAUSED'})",
             orange=1,
         ),
-        _number("Engine processes", "Processes that respond.", f"count(clusterlink_leads{{{_JOB}}})").thresholds(
-            dashboards.ThresholdsConfig().steps([Threshold(value=None, color=_RED), Threshold(value=1, color=_GREEN)])
+        number_panel("Engine processes", "Processes that respond.", f"count(clusterlink_leads{{{_JOB}}})").thresholds(
+            dashboards.ThresholdsConfig().steps([Threshold(value=None, color=RED), Threshold(value=1, color=GREEN)])
         ),
-        _list(
+        list_panel(
             "What is wrong",
             "Alerts of the file alerts.yaml. An alert is pending until it has lasted long enough to call for help.",
             [("", "", 'ALERTS{alertname=~"Clusterlink.+"}')],
@@ -228,37 +106,37 @@ def _links() -> list[timeseries.Panel]:
         return f"sum by ({by}) (rate({metric}{{{labels}}}[$__rate_interval]))"
 
     return [
-        _graph(
+        graph_panel(
             "Behind",
             "Time since the mirror topics of a link last had all records of their sources: the worst of them.",
             [(f"max by (link) (clusterlink_mirror_lag_seconds{{{_LINK}}})", "{{link}}")],
-            _SECONDS,
+            SECONDS,
         ),
-        _graph(
+        graph_panel(
             "Records at risk",
             "Offsets that the source has and the mirror topics do not. The number stays the same while the source is "
             "silent, because its new records are unknown.",
             [(f"sum by (link) ({_each('clusterlink_mirror_lag_offsets')})", "{{link}}")],
         ),
-        _graph(
+        graph_panel(
             "Silence of the source",
             "Time since the source last responded, for the partition for which this is longest ago.",
             [(f"max by (link) (clusterlink_link_last_heard_seconds{{{_LINK}}})", "{{link}}")],
-            _SECONDS,
+            SECONDS,
         ),
-        _graph(
+        graph_panel(
             "Bytes written",
             "Size of the batches that were written to the mirror topics.",
             [(rate("clusterlink_mirror_written_bytes_total"), "{{link}}")],
             "Bps",
         ),
-        _graph(
+        graph_panel(
             "Records written",
             "Records that were written to the mirror topics.",
             [(rate("clusterlink_mirror_written_records_total"), "{{link}}")],
             "rowsps",
         ),
-        _graph(
+        graph_panel(
             "Slowed down by limits and quotas",
             "Share of the time in which fetches or writes had to wait, summed over the brokers.",
             [
@@ -270,7 +148,7 @@ def _links() -> list[timeseries.Panel]:
                     "quota of the {{cluster}} cluster",
                 ),
             ],
-            _SHARE,
+            SHARE,
         ),
     ]
 
@@ -280,14 +158,14 @@ def _mirror_topics() -> list[timeseries.Panel | table.Panel]:
     lost = f"sum by (link, topic) (increase(clusterlink_mirror_offsets_lost_total{{{_LINK}}}[$__range]))"
     recently = f"max by (link, topic) (clusterlink_mirror_offsets_lost_recently{{{_LINK}}})"
     return [
-        _list(
+        list_panel(
             "Furthest behind",
             "The 20 mirror topics that are furthest behind.",
             [
-                ("Behind", _SECONDS, f"topk(20, max by (link, topic) (clusterlink_mirror_lag_seconds{{{_LINK}}}))"),
+                ("Behind", SECONDS, f"topk(20, max by (link, topic) (clusterlink_mirror_lag_seconds{{{_LINK}}}))"),
                 (
                     "Records at risk",
-                    _COUNT,
+                    COUNT,
                     f"sum by (link, topic) ({_each('clusterlink_mirror_lag_offsets')})"
                     f" and topk(20, max by (link, topic) (clusterlink_mirror_lag_seconds{{{_LINK}}}))",
                 ),
@@ -295,7 +173,7 @@ def _mirror_topics() -> list[timeseries.Panel | table.Panel]:
             topic,
             nothing="No mirror topics are copied.",
         ),
-        _list(
+        list_panel(
             "Failed partitions",
             "Partitions that cannot be copied exactly any more.",
             [("", "", f"{_each('clusterlink_mirror_failed')} == 1")],
@@ -303,15 +181,15 @@ def _mirror_topics() -> list[timeseries.Panel | table.Panel]:
             nothing="None",
             width=6,
         ),
-        _list(
+        list_panel(
             "Lost offsets",
             "Offsets that the source deleted before they were copied, in the time range of the dashboard.",
-            [("Offsets", _COUNT, f"{lost} > 0 or {recently} > 0")],
+            [("Offsets", COUNT, f"{lost} > 0 or {recently} > 0")],
             topic,
             nothing="None",
             width=6,
         ),
-        _graph(
+        graph_panel(
             "States",
             "Number of mirror topics in each state.",
             [
@@ -322,7 +200,7 @@ def _mirror_topics() -> list[timeseries.Panel | table.Panel]:
             ],
             is_stacked=True,
         ),
-        _graph(
+        graph_panel(
             "Busiest mirror topics",
             "The ten mirror topics to which most bytes are written.",
             [
@@ -334,7 +212,7 @@ def _mirror_topics() -> list[timeseries.Panel | table.Panel]:
             ],
             "Bps",
         ),
-        _graph(
+        graph_panel(
             "Blocked partitions",
             "Partitions that cannot continue at the moment, by reason. `clusterlink mirror list` explains each.",
             [(f"sum by (link, reason) ({_each('clusterlink_mirror_blocked', 'reason')})", "{{link}} {{reason}}")],
@@ -347,22 +225,22 @@ def _sync_tasks() -> list[timeseries.Panel]:
         return f"max by (link, task) ({metric}{{{_LINK}}})"
 
     return [
-        _graph(
+        graph_panel(
             "Age of the last run without errors",
             "For ConsumerOffsetSync it is the age of the oldest offset. After a failover, groups repeat that much.",
             [(f"time() - {latest('clusterlink_task_last_success_timestamp_seconds')}", "{{link}}: {{task}}")],
-            _SECONDS,
+            SECONDS,
         ),
-        _graph(
+        graph_panel(
             "Errors in the last run",
             "`clusterlink link task list LINK` shows them.",
             [(latest("clusterlink_task_errors"), "{{link}}: {{task}}")],
         ),
-        _graph(
+        graph_panel(
             "Duration of the last run",
             "Time that the last run of a task took.",
             [(latest("clusterlink_task_round_seconds"), "{{link}}: {{task}}")],
-            _SECONDS,
+            SECONDS,
         ),
     ]
 
@@ -372,7 +250,7 @@ def _routes() -> list[timeseries.Panel | table.Panel]:
         return f"max by ({', '.join(('link', 'route', *labels))}) ({metric}{{{_LINK}}})"
 
     return [
-        _list(
+        list_panel(
             "Routes",
             "The cluster that the clients of each route use. The phase is READY unless a switchover runs.",
             [("", "", latest("clusterlink_route_phase", "active", "phase"))],
@@ -380,12 +258,12 @@ def _routes() -> list[timeseries.Panel | table.Panel]:
             nothing="There are no routes.",
             width=8,
         ),
-        _graph(
+        graph_panel(
             "Active cluster",
             "1 for the cluster that the clients of a route use. It changes with each completed switchover.",
             [(latest("clusterlink_route_phase", "active"), "{{route}}: {{active}}")],
         ),
-        _graph(
+        graph_panel(
             "Silent gateways",
             "Gateways that have ended or cannot reach the engine. They prevent a switchover. "
             "`clusterlink route describe ROUTE` names them.",
@@ -411,30 +289,30 @@ def _gateways() -> list[timeseries.Panel | table.Panel]:
     name = "{{instance}} {{worker}}"
     is_gateway = f" and on (job, {_PROCESS}) {now('info')}"
     return [
-        _list(
+        list_panel(
             "Gateways",
             "Gateways that respond. 1 means that all workers of a gateway reach the engine or the cluster.",
             [
-                ("Workers", _COUNT, f"count by (route, instance) ({now('info')})"),
-                ("Engine", _COUNT, f"min by (route, instance) ({now('engine_up')})"),
-                ("Active cluster", _COUNT, reaches("active")),
-                ("Standby cluster", _COUNT, reaches("standby")),
-                ("Connections", _COUNT, f"sum by (route, instance) ({now('connections')})"),
+                ("Workers", COUNT, f"count by (route, instance) ({now('info')})"),
+                ("Engine", COUNT, f"min by (route, instance) ({now('engine_up')})"),
+                ("Active cluster", COUNT, reaches("active")),
+                ("Standby cluster", COUNT, reaches("standby")),
+                ("Connections", COUNT, f"sum by (route, instance) ({now('connections')})"),
             ],
             [("route", "Route"), ("instance", "Gateway")],
             nothing="No gateway is scraped.",
             width=16,
         ),
-        _graph(
+        graph_panel(
             "Connections",
             "Open connections of clients, by their state.",
             [(f"sum by (route, state) ({now('connections')})", "{{route}}: {{state}}")],
             is_stacked=True,
         ),
-        _graph(
+        graph_panel(
             "Requests", "Requests of clients.", [(rate("requests_total", "route, api"), "{{route}}: {{api}}")], "reqps"
         ),
-        _graph(
+        graph_panel(
             "Bytes",
             "Bytes between the clients and the gateways, without TLS.",
             [
@@ -443,40 +321,40 @@ def _gateways() -> list[timeseries.Panel | table.Panel]:
             ],
             "Bps",
         ),
-        _graph(
+        graph_panel(
             "Added latency",
             "Time that a request and its response spend in a gateway, without holds and without the broker's time.",
             [(latency(0.5), "{{route}}: median"), (latency(0.99), "{{route}}: 99th percentile")],
-            _SECONDS,
+            SECONDS,
         ),
-        _graph(
+        graph_panel(
             "Errors",
             "Connections that the gateways have closed, by reason. Their logs name the clients.",
             [(rate("errors_total", "route, reason"), "{{route}}: {{reason}}")],
             "cps",
             width=6,
         ),
-        _graph(
+        graph_panel(
             "Held requests",
             "Requests that wait for a switchover.",
             [(f"sum by (route) ({now('held_requests')})", "{{route}}")],
             width=6,
         ),
-        _graph(
+        graph_panel(
             "CPU use",
             "A process uses at most one core. If it does so all the time, add workers or gateways.",
             [(f"rate(process_cpu_seconds_total{{{_GATEWAYS}}}[$__rate_interval]){is_gateway}", name)],
-            _SHARE,
+            SHARE,
             width=6,
         ),
-        _graph(
+        graph_panel(
             "Memory",
             "Resident memory, and the part of it that buffers take.",
             [
                 (f"process_resident_memory_bytes{{{_GATEWAYS}}}{is_gateway}", name),
                 (now("buffered_bytes"), f"{name}: buffers"),
             ],
-            _BYTES,
+            BYTES,
             width=6,
         ),
     ]
@@ -486,15 +364,15 @@ def _processes() -> list[timeseries.Panel | table.Panel]:
     name = "{{instance}} {{worker}}"
     is_engine = f" and on (job, {_PROCESS}) clusterlink_leads{{{_JOB}}}"
     return [
-        _list(
+        list_panel(
             "Processes",
             "Processes that respond. Exactly one of them leads.",
             [
-                ("Leads", _COUNT, f"max by ({_PROCESS}) (clusterlink_leads{{{_JOB}}})"),
-                ("Partitions", _COUNT, f"count by ({_PROCESS}) (clusterlink_mirror_log_end_offset{{{_JOB}}})"),
+                ("Leads", COUNT, f"max by ({_PROCESS}) (clusterlink_leads{{{_JOB}}})"),
+                ("Partitions", COUNT, f"count by ({_PROCESS}) (clusterlink_mirror_log_end_offset{{{_JOB}}})"),
                 (
                     "Up",
-                    _SECONDS,
+                    SECONDS,
                     f"max by ({_PROCESS}) (time() - process_start_time_seconds{{{_JOB}}}{is_engine})",
                 ),
                 ("", "", f"max by ({_PROCESS}, version, python) (clusterlink_build_info{{{_JOB}}})"),
@@ -503,29 +381,29 @@ def _processes() -> list[timeseries.Panel | table.Panel]:
             nothing="No engine process responds.",
             width=16,
         ),
-        _graph(
+        graph_panel(
             "State topic writable",
             "1 while the engine can store changes. At 0, commands such as a failover are refused.",
             [(f"min by (job) (clusterlink_state_writable{{{_JOB}}})", "{{job}}")],
         ),
-        _graph(
+        graph_panel(
             "CPU use",
             "A process uses at most one core. If it does so all the time, add workers.",
             [(f"rate(process_cpu_seconds_total{{{_JOB}}}[$__rate_interval]){is_engine}", name)],
-            _SHARE,
+            SHARE,
         ),
-        _graph(
+        graph_panel(
             "Memory",
             "Resident memory.",
             [(f"process_resident_memory_bytes{{{_JOB}}}{is_engine}", name)],
-            _BYTES,
+            BYTES,
         ),
-        _graph(
+        graph_panel(
             "Use of the buffer",
             "Fetched records that the mirror topics have not acknowledged yet. One slow broker can fill half of the buffer. "
             "The rest is kept for the others.",
             [(f"clusterlink_buffer_used_bytes{{{_JOB}}} / clusterlink_buffer_limit_bytes{{{_JOB}}}", name)],
-            _SHARE,
+            SHARE,
         ),
     ]
 
@@ -551,7 +429,7 @@ def render() -> str:
         board = board.with_variable(
             dashboards.QueryVariable(name)
             .label(label)
-            .datasource(_SOURCE)
+            .datasource(SOURCE)
             .query(query)
             .refresh(VariableRefresh.ON_TIME_RANGE_CHANGED)
             .multi(True)
