@@ -6,7 +6,8 @@ from collections.abc import Mapping
 from clusterlink_engine.admin import partitions
 from clusterlink_engine.admin.destruction import EngineTopic
 from clusterlink_engine.admin.topic_admin import TopicAdmin
-from clusterlink_engine.admin.topics import Topics, read_offsets
+from clusterlink_engine.admin.topic_offsets import read_offsets
+from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.wire.metadata import TopicInfo
 

@@ -2,14 +2,13 @@
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Collection, Mapping
-from contextlib import suppress
+from collections.abc import Collection, Mapping
 from dataclasses import replace
-from functools import lru_cache, partial
+from functools import partial
 
-from clusterlink_engine.admin import destruction, topic_creation
+from clusterlink_engine.admin import destruction, topic_creation, topic_offsets
 from clusterlink_engine.admin import partitions as logs
-from clusterlink_engine.admin.joint_requests import JointRequests, jointly, shared
+from clusterlink_engine.admin.joint_requests import JointRequests, shared
 from clusterlink_engine.admin.loading import when_loaded
 from clusterlink_engine.admin.open_transactions import open_transactions
 from clusterlink_engine.admin.reassignments import after_moves
@@ -17,13 +16,10 @@ from clusterlink_engine.admin.size_limits import refuses_size
 from clusterlink_engine.admin.topic_admin import TopicAdmin, apply_allowed
 from clusterlink_engine.admin.topic_creation import NewTopic
 from clusterlink_engine.admin.topic_limits import Candidate, TopicLimits
-from clusterlink_engine.base.aio import all_of
 from clusterlink_engine.base.errors import (
     AlreadyExistsError,
     BrokerRefusedError,
     ClusterTimeoutError,
-    KafkaError,
-    is_retriable,
 )
 from clusterlink_engine.base.retries import Backoff, Delays
 from clusterlink_engine.model.mirrors import MirrorTopic
@@ -32,7 +28,6 @@ from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, COMMON
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error, is_about_settings
 from clusterlink_engine.wire.metadata import TopicInfo
-from clusterlink_engine.wire.protocol.types import TopicPartition
 
 log = logging.getLogger(__name__)
 
@@ -41,10 +36,6 @@ _VISIBLE_SECONDS = 30.0
 
 # Time limit until the controller has forgotten a topic that it is deleting.
 _DELETED_SECONDS = 10.0
-
-# Time for which a broker is asked again that does not know yet that it is the leader. Callers of
-# the API wait for this.
-_LEADER_SECONDS = 5.0
 
 # Time to wait for the transaction coordinators of a cluster that has just returned.
 _LOADING_SECONDS = 15.0
@@ -55,11 +46,6 @@ _REPLICAS = 3
 # Maximum number of partitions to create in one request. The controller rejects more than 10,000, and the
 # settings of the topics count too.
 _MAX_PARTITIONS = 5_000
-
-
-_Partitions = Collection[TopicPartition]
-_LogEnds = dict[TopicPartition, logs.LogEnd]
-OffsetReader = Callable[[Cluster, int, _Partitions], Awaitable[_LogEnds]]
 
 
 class Topics:
@@ -313,7 +299,7 @@ class Topics:
         Raises:
             KafkaError: A request failed.
         """
-        return await self._read_jointly(topic, logs.log_ends)
+        return await topic_offsets.read_jointly(self.cluster, topic, logs.log_ends)
 
     async def log_ends_at(self, node: int, topic: TopicInfo) -> dict[int, int]:
         """Return the log end offsets of the partitions that a broker leads, without those that it refuses.
@@ -321,9 +307,7 @@ class Topics:
         Raises:
             KafkaError: The request failed.
         """
-        led = [(topic.name, index) for index, partition in topic.partitions.items() if partition.leader == node]
-        found = await self._ask_jointly(logs.log_ends, node, topic.name, led)
-        return {index: end.offset for (_, index), end in found.items() if not end.error}
+        return await topic_offsets.log_ends_at(self.cluster, node, topic)
 
     async def log_starts(self, topic: TopicInfo) -> dict[int, int]:
         """Return the log start offset of each partition.
@@ -331,7 +315,7 @@ class Topics:
         Raises:
             KafkaError: A request failed.
         """
-        return await self._read_jointly(topic, logs.log_starts)
+        return await topic_offsets.read_jointly(self.cluster, topic, logs.log_starts)
 
     async def offsets_at(self, topic: TopicInfo, timestamp: int) -> dict[int, int]:
         """Return the offset of the first record at or after a time in each partition, or -1 if there is none.
@@ -339,7 +323,7 @@ class Topics:
         Raises:
             KafkaError: A request failed.
         """
-        return await self._read_jointly(topic, _at_time(timestamp))
+        return await topic_offsets.read_jointly(self.cluster, topic, topic_offsets.at_time(timestamp))
 
     async def stable_ends(self, topic: TopicInfo) -> dict[int, int]:
         """Return the last stable offset of each partition.
@@ -347,7 +331,7 @@ class Topics:
         Raises:
             KafkaError: A request failed.
         """
-        return await self._read_jointly(topic, logs.last_stable_offsets)
+        return await topic_offsets.read_jointly(self.cluster, topic, logs.last_stable_offsets)
 
     async def has_open_transaction(self, name: str) -> bool:
         """Return whether an unfinished transaction includes a topic. See `open_transactions`.
@@ -365,27 +349,9 @@ class Topics:
         """
         return await self._size_tests.ask(topic.name, (topic, size))
 
-    async def _read_jointly(self, topic: TopicInfo, reader: OffsetReader) -> dict[int, int]:
-        async def ask(_: Cluster, node: int, partitions: _Partitions) -> _LogEnds:
-            return await self._ask_jointly(reader, node, topic.name, partitions)
-
-        return await read_offsets(self.cluster, topic, ask)
-
-    async def _ask_jointly(self, reader: OffsetReader, node: int, topic: str, partitions: _Partitions) -> _LogEnds:
-        return await jointly(_read_at, self.cluster, reader, node).ask(topic, partitions)
-
     async def reachable_log_ends(self, topic: TopicInfo) -> dict[int, int]:
         """Return the log end offset of each partition whose leader responds. Others are missing."""
-        by_leader: dict[int, list[TopicPartition]] = {}
-        for index, partition in topic.partitions.items():
-            if partition.leader >= 0:
-                by_leader.setdefault(partition.leader, []).append((topic.name, index))
-        ends: dict[int, int] = {}
-        for leader, partitions in by_leader.items():
-            with suppress(KafkaError):
-                found = await self._ask_jointly(logs.log_ends, leader, topic.name, partitions)
-                ends |= {index: end.offset for (_, index), end in found.items() if not end.error}
-        return ends
+        return await topic_offsets.reachable_log_ends(self.cluster, topic)
 
     async def replication_factor(self, name: str) -> int:
         """Return the lowest number of replicas of all partitions of a topic.
@@ -463,56 +429,5 @@ class Topics:
             raise ClusterTimeoutError(text, side=self.cluster.side, waited=_VISIBLE_SECONDS) from error
 
 
-@lru_cache(maxsize=64)
-def _at_time(timestamp: int) -> OffsetReader:
-    """Return the same reader for the same time, so that its callers share their requests."""
-    return partial(logs.offsets_at, timestamp=timestamp)
-
-
-async def _read_at(
-    cluster: Cluster, reader: OffsetReader, node: int, topics: Mapping[str, _Partitions]
-) -> dict[str, _LogEnds]:
-    found = await reader(cluster, node, [key for partitions in topics.values() for key in partitions])
-    return {name: {key: found[key] for key in partitions} for name, partitions in topics.items()}
-
-
 def _new(mirror: MirrorTopic, settings: Mapping[str, str]) -> NewTopic:
     return NewTopic(mirror.partition_count, mirror.replication_factor, settings)
-
-
-async def read_offsets(cluster: Cluster, topic: TopicInfo, reader: OffsetReader) -> dict[int, int]:
-    """Return an offset of each partition of a topic, read from the leaders by a function of `partitions`.
-
-    If a leader has moved, or has just been elected and does not know it yet, the request is
-    repeated for a while.
-
-    Raises:
-        KafkaError: A request failed.
-    """
-    backoff = Delays(longest=1.0)
-    waiting_until = asyncio.get_running_loop().time() + _LEADER_SECONDS
-    while True:
-        try:
-            return await _read_offsets_once(cluster, topic, reader)
-        except BrokerRefusedError as error:
-            if not is_retriable(error) or asyncio.get_running_loop().time() > waiting_until:
-                raise
-        await backoff.wait()
-        found = (await cluster.metadata([topic.name])).topics.get(topic.name)
-        if found is not None and not found.error and found.topic_id == topic.topic_id:
-            topic = found
-
-
-async def _read_offsets_once(cluster: Cluster, topic: TopicInfo, reader: OffsetReader) -> dict[int, int]:
-    offsets: dict[int, int] = {}
-    by_leader: dict[int, list[TopicPartition]] = {}
-    for index, partition in topic.partitions.items():
-        if partition.leader < 0:
-            raise broker_error(Code.LEADER_NOT_AVAILABLE, f"Reading an offset of {topic.name}-{index}", cluster.side)
-        by_leader.setdefault(partition.leader, []).append((topic.name, index))
-    for response in await all_of(reader(cluster, leader, partitions) for leader, partitions in by_leader.items()):
-        for (_, index), found in response.items():
-            if found.error:
-                raise broker_error(found.error, f"Reading an offset of {topic.name}-{index}", cluster.side)
-            offsets[index] = found.offset
-    return offsets

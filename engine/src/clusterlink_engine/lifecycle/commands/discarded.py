@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from contextlib import aclosing
 
 from clusterlink_engine.admin import partitions as logs
-from clusterlink_engine.admin.topics import read_offsets
+from clusterlink_engine.admin.topic_offsets import read_offsets
 from clusterlink_engine.base.errors import FailedPreconditionError, InvalidArgumentError
 from clusterlink_engine.lifecycle.last_copies import LastCopies
 from clusterlink_engine.lifecycle.status.continuations import Continuations

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from clusterlink_engine.admin.log_comparison import ComparedLog, find_common
 from clusterlink_engine.admin.open_transactions import sees_all_transactions
 from clusterlink_engine.admin.partitions import high_watermarks
-from clusterlink_engine.admin.topics import read_offsets
+from clusterlink_engine.admin.topic_offsets import read_offsets
 from clusterlink_engine.base.aio import all_of, both, now_ms
 from clusterlink_engine.base.errors import ClusterUnavailableError
 from clusterlink_engine.lifecycle.context import LeaderContext

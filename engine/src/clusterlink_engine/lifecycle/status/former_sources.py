@@ -19,7 +19,7 @@ from clusterlink_engine.admin.brokers import topic_settings
 from clusterlink_engine.admin.log_tails import written_between
 from clusterlink_engine.admin.partitions import high_watermarks, log_starts
 from clusterlink_engine.admin.topic_admin import TopicAdmin
-from clusterlink_engine.admin.topics import OffsetReader
+from clusterlink_engine.admin.topic_offsets import OffsetReader
 from clusterlink_engine.base.aio import all_of, both, wait_for
 from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.base.printable import counted

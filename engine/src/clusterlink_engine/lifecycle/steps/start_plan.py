@@ -7,7 +7,8 @@ from sys import maxsize
 
 from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.topic_limits import Candidate, TopicLimits
-from clusterlink_engine.admin.topics import Topics, read_offsets
+from clusterlink_engine.admin.topic_offsets import read_offsets
+from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.base.errors import BrokerRefusedError, FailedPreconditionError
 from clusterlink_engine.lifecycle.steps.tail_release import LIVE_TAIL, bulk_offsets
 from clusterlink_engine.model.links import EARLIEST, LATEST

@@ -14,7 +14,7 @@ from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.brokers import topic_settings
 from clusterlink_engine.admin.log_dirs import partition_sizes
 from clusterlink_engine.admin.single_batches import LogOffset, fetch_one
-from clusterlink_engine.admin.topics import OffsetReader
+from clusterlink_engine.admin.topic_offsets import OffsetReader
 from clusterlink_engine.base.aio import all_of, now_ms, run_all
 from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.base.printable import some_of
