@@ -52,6 +52,6 @@ def state_of(*mirrors, link=LINK, routes=()):
     return StateStore(topic, topic, stored, "id", Mock(side_effect=AssertionError)), topic
 
 
-def parts_of(state, local_worker=None, coordinator=None):
+def parts_of(state, local_worker=None, processes=None):
     """Return the parts for a command or a step, with stand-ins for those that it uses."""
-    return LeaderContext(state, local_worker or SimpleNamespace(find=lambda _: None), coordinator)
+    return LeaderContext(state, local_worker or SimpleNamespace(find=lambda _: None), processes)

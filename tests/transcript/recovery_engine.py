@@ -220,15 +220,20 @@ def _coordinator(world, state, *_, **__):
         await asyncio.sleep(0.1)
         return condition()
 
-    return SimpleNamespace(
-        **dict.fromkeys(("stalls", "processes", "lost_processes", "not_joined", "cut_off"), list),
-        **dict.fromkeys(("reached_by_others", "remote_sites"), set),
+    processes = SimpleNamespace(
+        **dict.fromkeys(("stalls", "with_shards"), list),
+        remote_sites=set,
         statuses=statuses,
         copy_statuses=lambda mirror, now: {"leader": copy_status_over(statuses(mirror.name).values(), now)},
         glance=lambda _: NOTHING,
         wait_until=wait_until,
         wait_until_stopped=returning(None),
         mirror_ends=MirrorEnds(lambda: 2),
+    )
+    return SimpleNamespace(
+        **dict.fromkeys(("lost_processes", "not_joined", "cut_off"), list),
+        processes=processes,
+        reached_by_others=set,
         is_moving=False,
         problem="",
     )

@@ -68,14 +68,12 @@ class Engine:
         self._tasks = Tasks(world.crashes.append)
         flows = {direction: self._flow(source_side(direction)) for direction in Direction}
         worker = SimpleNamespace(find=lambda _: SimpleNamespace(flow=flows.get), schema_sync=lambda _: None)
-        coordinator = SimpleNamespace(
-            statuses=self._statuses, wait_until=_wait_until, mirror_ends=MirrorEnds(lambda: 2)
-        )
+        processes = SimpleNamespace(statuses=self._statuses, wait_until=_wait_until, mirror_ends=MirrorEnds(lambda: 2))
         newcomers = SimpleNamespace(check=AsyncMock(return_value=ClientCheck(None, ())), warnings=lambda _: [])
         gateways = Gateways(self.state, time.monotonic)
-        lags = Lags(LeaderContext(self.state, worker, coordinator), Writers())
+        lags = Lags(LeaderContext(self.state, worker, processes), Writers())
         self.parts = RouteParts(
-            self.state, worker, coordinator, gateways, lambda _: None, newcomers, lambda _: self._heard, lags
+            self.state, worker, processes, gateways, lambda _: None, newcomers, lambda _: self._heard, lags
         )
         self.enrollment = Enrollment(self.state, gateways)
         self.switchovers = switchover.Switchovers(self.parts, self._tasks)
@@ -135,7 +133,7 @@ class Engine:
                 copy += source[len(copy) :]
                 self._heard = SourceAtFailover(ends={0: len(source)}, heard_at=now_ms())
                 if side is Side.REMOTE:
-                    await self.parts.coordinator.mirror_ends.take([CopiedEnd("t", 0, mirror.topic_id, len(copy))])
+                    await self.parts.processes.mirror_ends.take([CopiedEnd("t", 0, mirror.topic_id, len(copy))])
             await self.state.transact(lambda: self._changes(self.state.mirrors["t"]))
 
     def _changes(self, mirror):

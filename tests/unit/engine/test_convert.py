@@ -193,7 +193,7 @@ def test_a_replication_factor_that_is_not_known_yet_is_not_shown() -> None:
 
 async def test_the_engine_tells_version_cluster_and_limits() -> None:
     local = SimpleNamespace(name="", servers_for_clients=("broker:9092",))
-    healthy = SimpleNamespace(problem=None, processes=list, remote_sites=set, links={})
+    healthy = SimpleNamespace(problem=None, processes=SimpleNamespace(with_shards=list, remote_sites=set), links={})
     leader: Any = SimpleNamespace(
         settings=SimpleNamespace(
             http=SimpleNamespace(repository_url=""),

@@ -82,8 +82,8 @@ def _restore(offsets: dict[str, dict[int, tuple[int, str]]]) -> tuple[StateStore
 
     cluster = SimpleNamespace(side=Side.REMOTE, open=connect)
     flow = Mock(destination=SimpleNamespace(cluster=cluster), offset_sync=SimpleNamespace(turn=nullcontext))
-    worker, coordinator = SimpleNamespace(flow=lambda _: flow), SimpleNamespace(statuses=lambda _: {})
-    return state, GroupRestore(parts_of(state, worker, coordinator))
+    worker, processes = SimpleNamespace(flow=lambda _: flow), SimpleNamespace(statuses=lambda _: {})
+    return state, GroupRestore(parts_of(state, worker, processes))
 
 
 @pytest.mark.parametrize(

@@ -27,7 +27,7 @@ async def test_only_a_hold_replaces_the_quiet_second_and_the_last_syncs(monkeypa
     flow.source.topics.described.return_value = SimpleNamespace(error=0, topic_id="s")
     flow.source.topics.log_ends.return_value = {0: 9}
     flow.config_sync.sync_last.return_value = flow.offset_sync.sync_last.return_value = []
-    coordinator = SimpleNamespace(
+    processes = SimpleNamespace(
         statuses=lambda _: {0: SimpleNamespace(log_end=9, is_copying=True, waits_for_transaction=False)}
     )
     blocks = AsyncMock()
@@ -35,7 +35,7 @@ async def test_only_a_hold_replaces_the_quiet_second_and_the_last_syncs(monkeypa
     monkeypatch.setattr(promotion, "open_transactions", AsyncMock(return_value={}))
     monkeypatch.setattr(promotion, "silence_of", lambda _: (0, (time.time() + 60) * 1000))
     step = promotion.Promotion(
-        parts_of(state, SimpleNamespace(flow=lambda _: flow, schema_sync=lambda _: None), coordinator), blocks
+        parts_of(state, SimpleNamespace(flow=lambda _: flow, schema_sync=lambda _: None), processes), blocks
     )
     await step.catch_up([state.mirrors["t"]])
     assert state.mirrors["t"].phase is (Phase.SEALING if is_held else Phase.PROMOTING)

@@ -44,10 +44,10 @@ class _Scene:
             offset_sync=self.offset_sync,
         )
         self.statuses = dict(enumerate(statuses))
-        coordinator = SimpleNamespace(statuses=lambda _: self.statuses, wait_until=AsyncMock())
+        processes = SimpleNamespace(statuses=lambda _: self.statuses, wait_until=AsyncMock())
         guard = SimpleNamespace(is_stuck=lambda _: False)
         self.sealing = sealing.Sealing(
-            parts_of(self.state, SimpleNamespace(flow=lambda _: flow), coordinator), guard, None
+            parts_of(self.state, SimpleNamespace(flow=lambda _: flow), processes), guard, None
         )
 
     @property

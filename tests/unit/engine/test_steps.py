@@ -248,8 +248,8 @@ async def test_a_seeding_survives_a_state_topic_that_is_away(monkeypatch: pytest
 
 async def test_a_seeding_survives_the_deletion_of_its_mirror_topic() -> None:
     _, state, _ = _make(mirror_topic(phase=Phase.SEEDING))
-    coordinator = SimpleNamespace(statuses=lambda _: {})
-    seeding = Seeding("t", cast("Any", None), cast("Any", None), state, cast("Any", coordinator))
+    processes = SimpleNamespace(statuses=lambda _: {})
+    seeding = Seeding("t", cast("Any", None), cast("Any", None), state, cast("Any", processes))
     await state.write(gone=[key_of("mirror", "t")])
     assert not seeding._is_copied()
 
@@ -261,8 +261,8 @@ async def test_a_process_that_still_writes_the_head_has_not_copied_anything(
     """The topic became ACTIVE at once if another process had its partitions. Consumers then saw fillers in its gaps."""
     _, state, _ = _make(mirror_topic(phase=Phase.SEEDING))
     status = STATUS._replace(log_start=100, log_end=write_limit, write_limit=write_limit, bulk_until=5000)
-    coordinator = SimpleNamespace(statuses=lambda _: dict.fromkeys(range(state.mirrors["t"].partition_count), status))
-    seeding = Seeding("t", cast("Any", None), cast("Any", None), state, cast("Any", coordinator))
+    processes = SimpleNamespace(statuses=lambda _: dict.fromkeys(range(state.mirrors["t"].partition_count), status))
+    seeding = Seeding("t", cast("Any", None), cast("Any", None), state, cast("Any", processes))
     assert seeding._is_copied() is is_copied
 
 
@@ -412,9 +412,9 @@ async def test_a_reversal_that_an_earlier_version_began_can_be_failed_over() -> 
         source=SimpleNamespace(admin=_Admin()),
         destination=SimpleNamespace(admin=SimpleNamespace(settings=_Admin().settings, alter=alter)),
     )
-    local_worker, coordinator = SimpleNamespace(flow=lambda _: way), SimpleNamespace(wait_until_stopped=stopped)
+    local_worker, processes = SimpleNamespace(flow=lambda _: way), SimpleNamespace(wait_until_stopped=stopped)
     with pytest.raises(ClusterUnavailableError):
-        await Reversal(parts_of(state, local_worker, coordinator)).prepare_mirrors([state.mirrors["t"]])
+        await Reversal(parts_of(state, local_worker, processes)).prepare_mirrors([state.mirrors["t"]])
 
 
 @pytest.mark.parametrize(

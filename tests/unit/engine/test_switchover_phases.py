@@ -78,14 +78,14 @@ class _Scene:
             monkeypatch.setattr(module, name, getattr(self.kafka, name))
         self.flows = {direction: self._flow() for direction in Direction}
         worker = SimpleNamespace(find=lambda _: SimpleNamespace(flow=self.flows.get), schema_sync=lambda _: None)
-        coordinator = SimpleNamespace(statuses=self._statuses, wait_until=self._wait_until)
+        processes = SimpleNamespace(statuses=self._statuses, wait_until=self._wait_until)
         self.gateways, self.tasks = Gateways(self.state), Tasks(Mock(side_effect=AssertionError))
         self.newcomers = newcomers.Newcomers(self.gateways)
         self.switchovers = switchover.Switchovers(
             stage.RouteParts(
                 self.state,
                 worker,
-                coordinator,
+                processes,
                 self.gateways,
                 lambda _: "a broker is slow",
                 self.newcomers,

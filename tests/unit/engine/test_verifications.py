@@ -93,10 +93,10 @@ class Engine:
         self.state, self.comparer, self.events = state, Comparer(state), list[Event]()
         self.tasks = Tasks(lambda error: pytest.fail(str(error)))
         statuses = {0: SimpleNamespace(log_start=5, log_end=25), 1: SimpleNamespace(log_start=-1, log_end=-1)}
-        coordinator: Any = SimpleNamespace(statuses=lambda _: statuses)
+        processes: Any = SimpleNamespace(statuses=lambda _: statuses)
         settings = Settings.model_validate({"local_cluster": {"bootstrap_servers": ["b:1"]}})
         add = lambda event, _: self.events.append(event)  # noqa: E731
-        self.all = Verifications(state, coordinator, settings, add, self.tasks)  # type: ignore[arg-type]
+        self.all = Verifications(state, processes, settings, add, self.tasks)  # type: ignore[arg-type]
 
     async def start(self, verification_id: str = "", **wanted: Any) -> verifications.Verification:
         return await self.all.start(Wanted("eu", **wanted), verification_id, validate_only=False)

@@ -71,7 +71,7 @@ class OverviewMethods:
             instance_id=leader.instance_id,
             processes=[
                 v1.EngineProcess(host=worker.host, pid=worker.pid, shards=shards)
-                for worker, shards in leader.coordinator.processes()
+                for worker, shards in leader.coordinator.processes.with_shards()
             ],
             warnings=_warnings(leader),
             modules=MODULES,
@@ -195,7 +195,7 @@ class OverviewMethods:
             group = response.groups.add(name=name)
             for topic, record in sorted(groups[name], key=lambda found: found[0]):
                 if topic not in ends:
-                    statuses = self._leader.coordinator.statuses(topic)
+                    statuses = self._leader.coordinator.processes.statuses(topic)
                     ends[topic] = {index: status.log_end for index, status in statuses.items()}
                 for index, marks in sorted(record.written.items()):
                     committed, end = marks[-1][0], ends[topic].get(index, -1)
@@ -227,7 +227,7 @@ async def all_problems(leader: Leader, snapshot: Snapshot, routes: Sequence[Rout
 
 def _warnings(leader: Leader) -> list[str]:
     problems = (leader.state.problem, leader.coordinator.problem, leader.events.problem, leader.guard.problem)
-    unknown = sorted(leader.coordinator.remote_sites() - leader.state.links.keys())
+    unknown = sorted(leader.coordinator.processes.remote_sites() - leader.state.links.keys())
     sites = (
         f'A process has remote_site.link = "{name}", but there is no such link, so it gets no work.' for name in unknown
     )

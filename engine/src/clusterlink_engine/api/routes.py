@@ -139,7 +139,7 @@ def gateway_methods(routing: Routing) -> dict[str, Method]:
         )
 
     async def watch_ends(request: v1.WatchMirrorEndsRequest) -> v1.MirrorEnds:
-        table = routing.parts.coordinator.mirror_ends
+        table = routing.parts.processes.mirror_ends
         is_known = request.leader == table.leader
         if is_known:
             await table.wait_for(request.awaited_version, min(request.wait_ms, _MAX_WAIT_MS) / 1000)

@@ -21,7 +21,7 @@ class CertificateWatch:
     """Source of the facts about certificates for `status`, the link check, readiness and the metrics."""
 
     def __init__(self, context: LeaderContext, settings: Settings, local: Cluster, gateways: Gateways) -> None:
-        self._state, self._local_worker, self._coordinator = context
+        self._state, self._local_worker, self._processes = context
         self._own, self._local, self._gateways = OfProcess(settings), local, gateways
 
     def by_link(self) -> dict[str, list[Expiry]]:
@@ -32,7 +32,7 @@ class CertificateWatch:
         """Return the certificates on which a link depends apart from its own: those of the engine and of its gateways."""
         routes = (route for route in self._state.routes.values() if route.link == link.name)
         reported = (expiry for route in routes for expiry in of_route(route, self._gateways))
-        return [*self._of_leader(), *self._coordinator.certificates(), *reported]
+        return [*self._of_leader(), *self._processes.certificates(), *reported]
 
     def facts(self, link: Link) -> Certificates:
         """Return all certificates on which a link depends."""
@@ -41,7 +41,7 @@ class CertificateWatch:
     def problems(self) -> Iterator[Problem]:
         """Yield the problems of the engine and its links. Routes have their own facts."""
         by_link = self.by_link()
-        by_link[""] += self._coordinator.certificates()
+        by_link[""] += self._processes.certificates()
         for name, found in by_link.items():
             facts = Certificates(found, time.time())
             yield from (Problem(finding, facts, "link" if name else "engine", name, name) for finding in judge(facts))

@@ -61,7 +61,7 @@ class CopyEstimates:
     """Estimates for the links of this engine, and for new ones."""
 
     def __init__(self, context: LeaderContext, settings: Settings) -> None:
-        self._state, self._local_worker, self._coordinator = context
+        self._state, self._local_worker, self._processes = context
         self._settings = settings
         self._slots: WeakValueDictionary[str, asyncio.Semaphore] = WeakValueDictionary()  # By link id.
 
@@ -159,7 +159,7 @@ class CopyEstimates:
             source_round_trip=to_source,
             destination_round_trip=to_destination,
             destination_brokers=max(brokers, 1),
-            processes=max(sum(shards > 0 for _, shards in self._coordinator.processes()), 1),
+            processes=max(sum(shards > 0 for _, shards in self._processes.with_shards()), 1),
             buffer_bytes=settings.buffer_bytes,
             seed_connections=settings.seed_connections,
             bandwidth=min(filter(None, limits), default=0),

@@ -99,11 +99,11 @@ class Descriptions:
 
     def look(self, mirror: MirrorTopic, *, partitions: bool = False) -> MirrorDetails:
         """Look at a mirror topic, and with `partitions` also at the stored progress of each partition."""
-        state, local_worker, coordinator = self.parts
+        state, local_worker, processes = self.parts
         runtime, entered = local_worker.find(mirror.link), self.state_tracker.mirror(mirror)
         if runtime is None or entered is None:
             return MirrorDetails(describe(mirror, None))
-        statuses, topic, at = coordinator.statuses(mirror.name), self.overview.topic(mirror, entered), now_ms()
+        statuses, topic, at = processes.statuses(mirror.name), self.overview.topic(mirror, entered), now_ms()
         lags, indexes = self.lags.of(mirror, statuses), range(mirror.partition_count if partitions else 0)
         now = MirrorNow(
             entered,

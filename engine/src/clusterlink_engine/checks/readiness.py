@@ -66,7 +66,7 @@ class Readiness:
     ) -> None:
         """Start without any knowledge. `tasks` continue the readings that take longer than a caller waits."""
         self._context = context
-        self._state, self._local_worker, self._coordinator = context
+        self._state, self._local_worker, self._processes = context
         self._lags = lags
         self._protection = protection
         self._certificates = certificates
@@ -232,7 +232,7 @@ class Readiness:
 
     def _is_resuming(self, mirror: MirrorTopic, known: Collection[int]) -> bool:
         """Return whether the lag of a partition is still that of its pause, although the source can be asked."""
-        runtime, statuses = self._local_worker.find(mirror.link), self._coordinator.statuses(mirror.name)
+        runtime, statuses = self._local_worker.find(mirror.link), self._processes.statuses(mirror.name)
         if runtime is None or runtime.error is not None or self._state.idle(mirror):
             return False
         return any(
@@ -245,7 +245,7 @@ class Readiness:
         state, topics, lags = self._state, [], {}
         for mirror in [mirror for direction in Direction for mirror in self._following(name, direction, only)]:
             await turns.share()
-            statuses = self._coordinator.statuses(mirror.name)
+            statuses = self._processes.statuses(mirror.name)
             known = lags[mirror.name] = self._lags.of(mirror, statuses)
             lag = self._lags.total(mirror, known, now_ms())
             is_new = any(status.is_catching_up for status in statuses.values()) or self._is_resuming(mirror, known)
@@ -275,5 +275,5 @@ class Readiness:
             routes=routes,
             protections={route.name: self._protection(route) for route in routes},
             commits=survey.known(Side.REMOTE, "commits").value or Commits(),
-            has_remote_site=name in self._coordinator.remote_sites(),
+            has_remote_site=name in self._processes.remote_sites(),
         )

@@ -78,7 +78,7 @@ class RouteChecks:
         local_security: Security,
     ) -> None:
         self._context = context
-        self._state, self._local_worker, self._coordinator = context
+        self._state, self._local_worker, self._processes = context
         self._gateways = gateways
         self._lags = lags
         self._state_tracker = state_tracker
@@ -164,7 +164,7 @@ class RouteChecks:
         # Without filters, the gateways tell which topics the clients need.
         topics = await read_topics(state, link, flow) if link.auto_create_mirror_topics.enable else SourceTopics()
         mirrors = [mirror for mirror in route.mirrors_among(state.mirrors.values()) if mirror.phase in MIRRORED]
-        lags = {mirror.name: self._lags.of(mirror, self._coordinator.statuses(mirror.name)) for mirror in mirrors}
+        lags = {mirror.name: self._lags.of(mirror, self._processes.statuses(mirror.name)) for mirror in mirrors}
         copied = await copied_groups(state, self._local_worker, mirrors, lags)
         return Coverage(
             link, other_side(route.active), Known(topics), mirrored_topics(state, link, flow.direction), copied
@@ -174,7 +174,7 @@ class RouteChecks:
         found = {}
         for mirror in route.mirrors_among(self._state.mirrors.values()):
             if (entered := self._state_tracker.mirror(mirror)) is not None:
-                statuses = self._coordinator.statuses(mirror.name)
+                statuses = self._processes.statuses(mirror.name)
                 # Records behind an open transaction are no backlog, and the transaction has a finding of its own.
                 waiting = {index for index, status in statuses.items() if status.waits_for_transaction}
                 lags = [lag for index, lag in self._lags.of(mirror, statuses).items() if index not in waiting]

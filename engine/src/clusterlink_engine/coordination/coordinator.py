@@ -8,11 +8,9 @@ fenced.
 
 import asyncio
 import logging
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
 from datetime import UTC, datetime
-from functools import reduce
 
 from clusterlink_engine.admin.transactions import init_producer
 from clusterlink_engine.base.aio import wait_for
@@ -24,7 +22,7 @@ from clusterlink_engine.base.errors import (
     StateFencedError,
     is_retriable,
 )
-from clusterlink_engine.base.retries import Backoff, Stall, stalls
+from clusterlink_engine.base.retries import Backoff
 from clusterlink_engine.coordination.assignment import (
     ASSIGNMENT,
     SHARDS,
@@ -34,11 +32,11 @@ from clusterlink_engine.coordination.assignment import (
     planned_owners,
     shard_of,
 )
+from clusterlink_engine.coordination.engine_processes import EngineProcesses
 from clusterlink_engine.coordination.group import Member, Membership
 from clusterlink_engine.coordination.lost_processes import LostProcess, LostProcesses
 from clusterlink_engine.coordination.members import MemberProcess, ThisProcess
-from clusterlink_engine.coordination.messages import Command, Key, ShardGrant, Usage, WorkerReport
-from clusterlink_engine.coordination.mirror_ends import MirrorEnds
+from clusterlink_engine.coordination.messages import Command, ShardGrant, WorkerReport
 from clusterlink_engine.coordination.shared_records import (
     SharedRecords,
     encoded,
@@ -48,19 +46,11 @@ from clusterlink_engine.coordination.shared_records import (
 )
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.model import reach
-from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.mirrors import MirrorTopic, PartitionProgress
+from clusterlink_engine.model.mirrors import PartitionProgress
 from clusterlink_engine.model.shards import ShardAssignment, ShardOwner
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.replication.gap_strategy import transactional_ids
 from clusterlink_engine.replication.lease import clock
-from clusterlink_engine.replication.status import (
-    NOTHING,
-    CopyStatus,
-    Glance,
-    PartitionStatus,
-)
-from clusterlink_engine.security.validity import Expiry
 from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.wire.cluster import Cluster
 
@@ -73,19 +63,13 @@ _SILENT_SECONDS = 10.0
 # Longest time between two checks of the assignment.
 _LOOK_SECONDS = 1.0
 
-# Longest time between two checks of a condition that a method waits for.
-_POLL_SECONDS = 0.05
-
-# Part of the time between two checks for each caller that waits. A check takes about a tenth of it.
-_TURN_SECONDS = 0.0005
-
 
 class Coordinator:
     """Assigns shards to all engine processes with the same state topic.
 
     Attributes:
         problem: Sentence about a problem that an operator must solve. None if there is none.
-        mirror_ends: Ends of the partitions for which clients wait.
+        processes: What the connected processes report.
     """
 
     def __init__(
@@ -117,11 +101,9 @@ class Coordinator:
         self._state_topic = state_topic
         self._initial = initial
         self.problem: str | None = None
-        self.mirror_ends = MirrorEnds(
-            lambda: sum(len(route.gateways) for route in state.routes.values() if route.is_synchronous)
-        )
         self._self = ThisProcess(about, local_worker)
         self._members: dict[str, MemberProcess] = {self._self.member_id: self._self}
+        self.processes = EngineProcesses(state, self._members, lambda: self._assignment)
         # Both on the clock of the lease: when a disconnected member was last heard from, and until
         # when a removed member may write.
         self._heard: dict[str, float] = {}
@@ -133,54 +115,11 @@ class Coordinator:
         self._lost.start(self._assignment.workers, self._self.member_id, self._self.about, datetime.now(UTC))
         self._updating = asyncio.Lock()
         self._wake = asyncio.Event()
-        self._news = asyncio.Event()
-        self._waiting = 0  # Callers that wait for a condition.
         self._shared = SharedRecords(state.everything())
         state.listeners.append(self._send_changes)
         local_worker.on_change = self._changed
 
-    # Status of mirror topics and processes.
-
-    def statuses(self, topic: str) -> dict[int, PartitionStatus]:
-        """Return the status of each partition of a mirror topic that a process has."""
-        found: dict[int, PartitionStatus] = {}
-        for member in self._members.values():
-            found.update(member.statuses(topic))
-        return found
-
-    def glance(self, topic: str) -> Glance:
-        """Return the summary of all partitions of a mirror topic."""
-        return reduce(Glance.beside, (member.glance(topic) for member in self._members.values()), NOTHING)
-
-    def copy_statuses(self, mirror: MirrorTopic, now: int) -> dict[str, CopyStatus]:
-        """Return for each process, by member id, the sum of its partitions of a mirror topic.
-
-        `now` is the current time in milliseconds since 1970.
-        """
-        return {name: member.copy_status(mirror, now) for name, member in self._members.items()}
-
-    def usages(self) -> dict[str, Usage]:
-        """Return the counters of each process, by member id."""
-        return {name: member.usage() for name, member in self._members.items()}
-
-    def stalls(self) -> list[Stall]:
-        """Return what has been failing in any process for too long, the oldest first."""
-        return sorted([*stalls(), *(stall for member in self._members.values() for stall in member.stalls)])
-
-    def certificates(self) -> list[Expiry]:
-        """Return the certificates that the other processes have reported."""
-        return [expiry for member in self._members.values() for expiry in member.certificates]
-
-    def processes(self) -> list[tuple[ShardOwner, int]]:
-        """Return the engine processes, each with its number of shards. A shard counts once, in however many lanes."""
-        assignment = self._assignment
-        shards = {(grant.member_id, shard % SHARDS) for shard, grant in assignment.grants.items()}
-        counts = Counter(member for member, _ in shards)
-        return [(worker, counts[member]) for member, worker in assignment.workers.items()]
-
-    def remote_sites(self) -> set[str]:
-        """Return the links at whose remote site a process works."""
-        return {member.site for member in self._members.values()} - {""}
+    # Processes that are lost or cut off.
 
     def lost_processes(self) -> list[LostProcess]:
         """Return the engine processes that are gone without a shutdown and were not replaced."""
@@ -210,77 +149,10 @@ class Coordinator:
     def _sights(self) -> dict[str, reach.Sights]:
         return {name: member.sights for name, member in self._members.items() if member.sights is not None}
 
-    async def wait_until_stopped(self, topic: str, unless: Callable[[MirrorTopic], bool] = lambda _: False) -> None:
-        """Wait until no process writes to a mirror topic any more. The state must already say that it is stopped.
-
-        The wait also ends if `unless` is true for its record.
-        """
-        waited_for = {member.member_id: member.sent for member in self._members.values()}
-        while not self._is_stopped(topic, waited_for):
-            if topic in self._state.mirrors and unless(self._state.mirrors[topic]):
-                return
-            await self._next_news()
-
-    def _is_stopped(self, topic: str, waited_for: Mapping[str, int]) -> bool:
-        mirror = self._state.mirrors.get(topic)
-        count = mirror.partition_count if mirror is not None else 0
-        first = first_shard(self._assignment.lanes, mirror)
-        for shard in {first + shard_of(topic, index) for index in range(count)}:
-            grant = self._assignment.grants.get(shard)
-            if grant is not None and grant.member_id not in self._members:
-                return False  # It is disconnected, and will come back or be removed from the group.
-        # A failover must not wait for a process that is lost with the remote site.
-        return all(
-            member.applied >= waited_for.get(member.member_id, 0) and not member.statuses(topic)
-            for member in self._members.values()
-            if not member.site
-            or mirror is None
-            or (mirror.link, mirror.direction) == (member.site, Direction.LOCAL_TO_REMOTE)
-        )
-
-    async def wait_until_settled(self, mirror: MirrorTopic) -> None:
-        """Wait until both logs of each partition of a mirror topic have been read, or its failure is stored."""
-        while not self._is_settled(mirror.name):
-            await self._next_news()
-
-    def _is_settled(self, topic: str) -> bool:
-        mirror = self._state.mirrors.get(topic)
-        if mirror is None or mirror.paused or self._state.links[mirror.link].paused:
-            return True
-        settled = set(self._state.failures(mirror)).union(*(member.settled(topic) for member in self._members.values()))
-        return settled.issuperset(range(mirror.partition_count))
-
-    async def wait_until(self, condition: Callable[[], bool], seconds: float) -> bool:
-        """Wait for a condition on the status of partitions for at most this time, and return whether it is met."""
-        with suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                while not condition():
-                    await self._next_news()
-        return condition()
-
-    def limit_writes(self, limits: Mapping[Key, int]) -> None:
-        """Tell the owners of these partitions up to which offset they may be written while they are seeded."""
-        for member in self._members.values():
-            indexes = {topic: member.statuses(topic).keys() for topic in {topic for topic, _ in limits}}
-            owned = {key: limits[key] for key in limits if key[1] in indexes[key[0]]}
-            if owned:
-                member.send(write_limits=owned)
-
     def _changed(self) -> None:
         """Check conditions and the assignment again, because something has changed in this process."""
-        self._news.set()
+        self.processes.changed()
         self._wake.set()
-
-    async def _next_news(self) -> None:
-        """Wait until a condition may have changed. If hundreds of callers wait, each one checks less often."""
-        self._waiting += 1
-        try:
-            pause = self._waiting * _TURN_SECONDS
-            self._news.clear()
-            await wait_for(self._news, max(_POLL_SECONDS, pause))
-            await asyncio.sleep(pause)
-        finally:
-            self._waiting -= 1
 
     # Connections to other processes.
 
@@ -325,7 +197,7 @@ class Coordinator:
         if member.changes_assignment(report):
             self._wake.set()
         member.update(report)
-        self._news.set()
+        self.processes.changed()
 
     def disconnected(self, member_id: str, send: Callable[[Command], None]) -> None:
         """Note that the connection to a process broke. The process keeps its shards for now."""

@@ -84,7 +84,7 @@ class LeaderAccess:
     def logs(self, topic: str) -> dict[int, LogRange]:
         """Return log start and log end of the partitions of a mirror topic, without failed and unknown ones."""
         leader = self._leader()
-        statuses = leader.coordinator.statuses(topic) if leader is not None else {}
+        statuses = leader.coordinator.processes.statuses(topic) if leader is not None else {}
         return {
             index: (max(status.log_start, 0), status.log_end)
             for index, status in statuses.items()
@@ -94,7 +94,7 @@ class LeaderAccess:
     def writing(self, topic: str) -> dict[int, Writing]:
         """Return the write status of the partitions of a mirror topic, without failed ones."""
         leader = self._leader()
-        statuses = leader.coordinator.statuses(topic) if leader is not None else {}
+        statuses = leader.coordinator.processes.statuses(topic) if leader is not None else {}
         return {
             index: Writing(status.log_end, status.source_high_watermark, status.write_error)
             for index, status in statuses.items()

@@ -159,7 +159,7 @@ class Routing:
         """Continue the unfinished switchovers, and start the loops."""
         tasks.start("watching the clusters of routes", self._clusters.run())
         self.switchovers.reconciler.start()
-        own_ends = self.parts.local_worker.ends.send_to(self.parts.coordinator.mirror_ends.take)
+        own_ends = self.parts.local_worker.ends.send_to(self.parts.processes.mirror_ends.take)
         tasks.start("publishing the ends of mirror topics", own_ends)
         tasks.start("watching the gateways", self._history.watch(self.gateways, self.protection))
 
@@ -214,9 +214,9 @@ class Leader:
             is_on=settings.replication.write_guard == "auto" and not settings.local_cluster.uses_iam,
             may_write=membership.lease.confirmed,
         )
-        parts, destroyed = LeaderContext(state, local_worker, self.coordinator), DestructionHistory(journal)
+        parts, destroyed = LeaderContext(state, local_worker, self.coordinator.processes), DestructionHistory(journal)
         creation = Creation(parts, tasks)
-        verifications = Verifications(state, self.coordinator, settings, journal.add, tasks)
+        verifications = Verifications(state, self.coordinator.processes, settings, journal.add, tasks)
         adoption = Adoption(parts, verifications)
         self.status = Status(parts, journal, self.local)
         self.sets = RecordSets(state, set_topic, journal)

@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from clusterlink_engine.coordination.coordinator import Coordinator
+from clusterlink_engine.coordination.engine_processes import EngineProcesses
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.state.store import StateStore
 
@@ -13,9 +13,9 @@ class LeaderContext(NamedTuple):
     Attributes:
         state: Stored records, and the only way to change them.
         local_worker: Running links of this process, with their connections to both clusters.
-        coordinator: Status of the partitions of all engine processes.
+        processes: Status of the partitions of all engine processes.
     """
 
     state: StateStore
     local_worker: LocalWorker
-    coordinator: Coordinator
+    processes: EngineProcesses

@@ -38,7 +38,7 @@ class Landings:
     """Watch of the records that replays have appended."""
 
     def __init__(self, context: LeaderContext, sets: RecordSets) -> None:
-        self._state, self._local_worker, self._coordinator = context
+        self._state, self._local_worker, self._processes = context
         self._sets = sets
 
     async def run(self) -> None:
@@ -86,7 +86,7 @@ class Landings:
     def _is_mirrored(self, mirror: MirrorTopic, landing: Landing) -> bool:
         if mirror.phase is Phase.STOPPED:  # After a promote, the topic has no mirror to wait for.
             return True
-        statuses = self._coordinator.statuses(mirror.name)
+        statuses = self._processes.statuses(mirror.name)
         return all(index in statuses and statuses[index].log_end >= end for index, (_, end) in landing.offsets.items())
 
     async def _lost_again(

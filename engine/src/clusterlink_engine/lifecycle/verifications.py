@@ -22,7 +22,7 @@ from clusterlink_engine.base.errors import (
     TooManyCallsError,
 )
 from clusterlink_engine.base.printable import counted
-from clusterlink_engine.coordination.coordinator import Coordinator
+from clusterlink_engine.coordination.engine_processes import EngineProcesses
 from clusterlink_engine.events.journal import Add
 from clusterlink_engine.model.events import MAX_NAMES, Event, EventKind
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
@@ -144,11 +144,11 @@ class Verifications:
     """Verifications that clients have requested. A new leader does not know those of an earlier one."""
 
     def __init__(
-        self, state: StateStore, coordinator: Coordinator, settings: Settings, add_event: Add, tasks: Tasks
+        self, state: StateStore, processes: EngineProcesses, settings: Settings, add_event: Add, tasks: Tasks
     ) -> None:
         """Configure the verifications. `add_event` takes the event of each result."""
         self._state = state
-        self._coordinator = coordinator
+        self._processes = processes
         self._settings = settings
         self._add_event = add_event
         self._tasks = tasks
@@ -226,7 +226,7 @@ class Verifications:
         turns, total = Turns(), 0
         for name in names:
             await turns.share()
-            statuses = self._coordinator.statuses(name).values()
+            statuses = self._processes.statuses(name).values()
             total += sum(max(status.log_end - max(status.log_start, 0), 0) for status in statuses)
         return total
 

@@ -181,12 +181,12 @@ class Previews:
         return "" if rate is None else " ".join(finding.text for finding in judge(LiveSource(rate)))
 
     async def _groups(self, mirrors: Sequence[MirrorTopic], action: Verb) -> tuple[list[AffectedGroup], str]:
-        state, local_worker, coordinator = self.context
+        state, local_worker, processes = self.context
         live, lags, error = [mirror for mirror in mirrors if mirror.phase in MIRRORED], {}, ""
         async with self.turns as turns:
             for mirror in live:
                 await turns.share()
-                lags[mirror.name] = self.lags.of(mirror, coordinator.statuses(mirror.name))
+                lags[mirror.name] = self.lags.of(mirror, processes.statuses(mirror.name))
         live = [mirror for mirror in live if mirror.name in state.mirrors]
         if action is Verb.FAILOVER:
             groups = await copied_groups(state, local_worker, live, lags)

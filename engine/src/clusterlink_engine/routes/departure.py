@@ -219,20 +219,20 @@ async def _large_lag(stage: RouteStage) -> str | None:
     """Return what the mirrors lack after a second of what their sources have now, except behind open transactions."""
     ends = {name: dict(some) for name, some in (await source_ends.read(stage.flow, stage.mirrors)).items()}
     for name, some in ends.items():
-        statuses = stage.parts.coordinator.statuses(name)
+        statuses = stage.parts.processes.statuses(name)
         some.update({index: status.log_end for index, status in statuses.items() if status.waits_for_transaction})
     return await _missing_records(stage, ends)
 
 
 async def _missing_records(stage: RouteStage, ends: Ends) -> str | None:
     """Wait for at most a second until the mirrors have reached these log ends, and return what they still lack."""
-    coordinator = stage.parts.coordinator
+    processes = stage.parts.processes
 
     def is_complete() -> bool:
         for mirror in stage.mirrors:
-            if text := missing_offsets(mirror.partition_count, coordinator.statuses(mirror.name), ends[mirror.name])[0]:
+            if text := missing_offsets(mirror.partition_count, processes.statuses(mirror.name), ends[mirror.name])[0]:
                 stage.doing = f'mirror topic "{mirror.name}": {text}'
                 return False
         return True
 
-    return None if await coordinator.wait_until(is_complete, _LAG_SECONDS) else stage.doing
+    return None if await processes.wait_until(is_complete, _LAG_SECONDS) else stage.doing

@@ -77,7 +77,7 @@ async def fence(stage: RouteStage) -> str | None:
     if stage.waits_for_gateways(failovers.failover_of(stage.route).dead_gateways):
         return stage.unconfirmed()
     if any(now_ms() - parts.source_now(mirror).heard_at < _RESPONDING_MS for mirror in stage.mirrors):
-        await parts.coordinator.wait_until(lambda: not expected_loss(parts, stage.route).records, _CATCH_UP_SECONDS)
+        await parts.processes.wait_until(lambda: not expected_loss(parts, stage.route).records, _CATCH_UP_SECONDS)
 
     def fenced(route: Route) -> tuple[Route, Sequence[MirrorTopic]]:
         changed, warnings = [], []

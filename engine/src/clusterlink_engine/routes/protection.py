@@ -100,7 +100,7 @@ def without_mirror(parts: RouteParts, route: Route, mirrors: list[MirrorTopic]) 
 
 
 def _has_caught_up(parts: RouteParts, mirror: MirrorTopic) -> bool:
-    statuses, recently = parts.coordinator.statuses(mirror.name), now_ms() - WAITING_MS
+    statuses, recently = parts.processes.statuses(mirror.name), now_ms() - WAITING_MS
     return (
         mirror.phase is Phase.ACTIVE
         and not mirror.paused
@@ -119,7 +119,7 @@ def _reports(parts: RouteParts, route: Route) -> dict[str, GatewayReport]:
 
 
 def _doubt(parts: RouteParts, route: Route) -> str:
-    return protection.doubt(route, _reports(parts, route), parts.coordinator.mirror_ends.of(route.protected_topics))
+    return protection.doubt(route, _reports(parts, route), parts.processes.mirror_ends.of(route.protected_topics))
 
 
 def _wait(parts: RouteParts, report: GatewayReport) -> str:
@@ -130,7 +130,7 @@ def _wait(parts: RouteParts, report: GatewayReport) -> str:
             f"clients of the gateway {report.name} wait, because a source topic does not respond, or was deleted or "
             "re-created"
         )
-    mirror, status = parts.state.mirrors.get(topic), parts.coordinator.statuses(topic).get(index)
+    mirror, status = parts.state.mirrors.get(topic), parts.processes.statuses(topic).get(index)
     if mirror is not None and index in parts.state.failures(mirror):
         cause = "its mirror has failed"
     else:

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple, Protocol, TypeVar, cast
 from clusterlink_engine.base.aio import now_ms
 from clusterlink_engine.base.errors import KafkaError, NotLeadingError, Side
 from clusterlink_engine.base.printable import some_of
-from clusterlink_engine.coordination.coordinator import Coordinator
+from clusterlink_engine.coordination.engine_processes import EngineProcesses
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.status.lags import Lags
@@ -69,7 +69,7 @@ class RouteParts:
 
     state: StateStore
     local_worker: LocalWorker
-    coordinator: Coordinator
+    processes: EngineProcesses
     gateways: Gateways
     waits_for: Callable[[str], str | None]
     newcomers: NewcomerChecks
@@ -80,7 +80,7 @@ class RouteParts:
     @property
     def of_mirrors(self) -> LeaderContext:
         """Parts with which the steps of mirror topics work."""
-        return LeaderContext(self.state, self.local_worker, self.coordinator)
+        return LeaderContext(self.state, self.local_worker, self.processes)
 
     def flow_from(self, route: Route, side: Side) -> ReplicationFlow:
         """Return the flow of a route's link that has its sources on a side.

@@ -107,7 +107,7 @@ class Peers:
         return b""
 
     async def _receive_ends(self, data: bytes, context: aio.ServicerContext[Any, Any]) -> bytes:
-        await (await self._leading(context)).mirror_ends.take(map(CopiedEnd._make, json.loads(data)))
+        await (await self._leading(context)).processes.mirror_ends.take(map(CopiedEnd._make, json.loads(data)))
         return b""
 
     async def _receive_events(self, data: bytes, context: aio.ServicerContext[Any, Any]) -> bytes:

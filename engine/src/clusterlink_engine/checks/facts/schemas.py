@@ -47,5 +47,5 @@ def gather(context: LeaderContext, link: Link, mirrors: Sequence[MirrorTopic], a
 
 def _last_seen(context: LeaderContext, mirror: MirrorTopic) -> float:
     """Return when the newest record of a source was first seen, on the monotonic clock. Now, if that is unknown."""
-    since = silence_of(context.coordinator.statuses(mirror.name).values()).since / 1000
+    since = silence_of(context.processes.statuses(mirror.name).values()).since / 1000
     return time.monotonic() - (time.time() - since if since else 0)

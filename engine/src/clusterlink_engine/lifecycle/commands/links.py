@@ -58,7 +58,7 @@ class Links:
     """Commands for the links of the local cluster."""
 
     def __init__(self, context: LeaderContext, local: Cluster, limits: Limits, contact: RemoteContact) -> None:
-        self._state, self._local_worker, self._coordinator = context
+        self._state, self._local_worker, self._processes = context
         self._local = local
         self._contact = contact
         self._limits = limits
@@ -170,7 +170,7 @@ class Links:
                 await self._state.write(changed, gone=gone, guard=check_again)
             if changed.paused and not link.paused:
                 for mirror in self._state.mirrors_of(link.name):
-                    await self._coordinator.wait_until_stopped(mirror.name)
+                    await self._processes.wait_until_stopped(mirror.name)
             self._local_worker[link.name].run_syncs_now()
         log.info("link %s updated", link.name)
         return changed

@@ -80,7 +80,7 @@ class MirrorTopics:
     ) -> None:
         """Configure the commands. `topics` belongs to the local cluster."""
         self._context = context
-        self._state, self._local_worker, self._coordinator = context
+        self._state, self._local_worker, self._processes = context
         self._topics = topics
         self._reconciler = reconciler
         self._creation = creation
@@ -181,7 +181,7 @@ class MirrorTopics:
         if settled and mirror.phase not in STARTING:
             with suppress(TimeoutError):
                 async with asyncio.timeout(_FIRST_PROBE_SECONDS):
-                    await self._coordinator.wait_until_settled(mirror)
+                    await self._processes.wait_until_settled(mirror)
         return self._state.mirror(name)
 
     async def update(self, wanted: MirrorTopicSpec, fields: Collection[str], *, validate_only: bool) -> Outcome:
@@ -282,7 +282,7 @@ class MirrorTopics:
             outcome = await apply_one(self._state, name, link, transitions.pause, validate_only=validate_only)
             if not validate_only and not outcome.note:
                 # A promote or failover can begin meanwhile, which copies again.
-                await self._coordinator.wait_until_stopped(name, unless=lambda mirror: mirror.stop is not None)
+                await self._processes.wait_until_stopped(name, unless=lambda mirror: mirror.stop is not None)
             return outcome
 
     async def resume(self, name: str, link: str, *, validate_only: bool = False) -> Outcome:

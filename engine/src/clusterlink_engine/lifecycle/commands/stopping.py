@@ -41,7 +41,7 @@ class StopCommands:
     def __init__(
         self, context: LeaderContext, reconciler: MirrorTopicReconciler, lags: Lags, former_sources: FormerSources
     ) -> None:
-        self._context, self._state, self._coordinator = context, context.state, context.coordinator
+        self._context, self._state, self._processes = context, context.state, context.processes
         self._reconciler = reconciler
         self._lags = lags
         self._former_sources = former_sources
@@ -85,7 +85,7 @@ class StopCommands:
         if isinstance(found, MirrorTopic) and mirror.phase is Phase.ACTIVE:
             if wanted.kind is Verb.PROMOTE and not wanted.is_forced:
                 check_not_in_use(mirror, self._state.routes.values())
-            is_seeding = any(status.is_seeding for status in self._coordinator.statuses(mirror.name).values())
+            is_seeding = any(status.is_seeding for status in self._processes.statuses(mirror.name).values())
             transitions.require_complete(mirror, is_seeding=is_seeding, has_failed=bool(self._state.failures(mirror)))
             if not wanted.options.ignores_groups:
                 self._require_all_groups(mirror)
@@ -184,7 +184,7 @@ class StopCommands:
         now = now_ms()
         if mirror.is_in_drill:
             return self._former_sources.during_drill(mirror, now)
-        lags = self._lags.of(mirror, self._coordinator.statuses(mirror.name))
+        lags = self._lags.of(mirror, self._processes.statuses(mirror.name))
         lag = self._lags.total(mirror, lags, now)
         asked = self._lags.asked(mirror)
         return SourceAtFailover(

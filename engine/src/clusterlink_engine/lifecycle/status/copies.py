@@ -3,7 +3,7 @@
 from collections import defaultdict
 from collections.abc import Mapping
 
-from clusterlink_engine.coordination.coordinator import Coordinator
+from clusterlink_engine.coordination.engine_processes import EngineProcesses
 from clusterlink_engine.model.copy_progress import CopyMeter, CopyProgress, CopyTotals
 from clusterlink_engine.model.lag import TopicLag
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
@@ -24,8 +24,8 @@ _COPYING = frozenset(
 class Copies:
     """Copies of all links. An overview calls `read` for each mirror topic, and then `progress`."""
 
-    def __init__(self, coordinator: Coordinator) -> None:
-        self._coordinator = coordinator
+    def __init__(self, processes: EngineProcesses) -> None:
+        self._processes = processes
         self._meters: dict[str, CopyMeter] = {}
         self._readings: defaultdict[str, dict[str, CopyTotals]] = defaultdict(dict)
 
@@ -40,9 +40,9 @@ class Copies:
         is_behind = is_seeding or is_late or lag.fillers > 0
         if state not in _COPYING or not lag.heard_at or not (is_behind or (meter and mirror.name in meter.topics)):
             return
-        statuses = self._coordinator.statuses(mirror.name).values()
+        statuses = self._processes.statuses(mirror.name).values()
         busy = {name for name, copy in copies.items() if copy.lag.records}
-        usages = {name: usage for name, usage in self._coordinator.usages().items() if name in busy}
+        usages = {name: usage for name, usage in self._processes.usages().items() if name in busy}
         self._readings[mirror.link][mirror.name] = CopyTotals(
             at=now / 1000,
             copied=sum(max(each.log_end - max(each.log_start, each.fillers_until), 0) for each in statuses),

@@ -59,7 +59,7 @@ class Lags:
     """Lag of mirror topics. It comes from the fetches, or from the log ends of both topics if nothing is fetched."""
 
     def __init__(self, context: LeaderContext, writers: Writers) -> None:
-        self._view, self._local_worker, self._coordinator = context
+        self._view, self._local_worker, self._processes = context
         self._writers = writers
         self._read: dict[_Key, _Idle] = {}
         self._asked: dict[_Key, AskedEnds] = {}
@@ -80,7 +80,7 @@ class Lags:
 
     def now(self, mirror: MirrorTopic, now: int) -> TopicLag:
         """Return the lag of a mirror topic."""
-        return self.total(mirror, self.of(mirror, self._coordinator.statuses(mirror.name)), now)
+        return self.total(mirror, self.of(mirror, self._processes.statuses(mirror.name)), now)
 
     def with_fetched(self, mirror: MirrorTopic, fetched: TopicLag, now: int) -> TopicLag:
         """Return the lag of a mirror topic. `fetched` is the sum of its fetches, which is cheap, and usually all there is."""
@@ -108,7 +108,7 @@ class Lags:
 
     def exact_ends(self, mirror: MirrorTopic) -> dict[int, int]:
         """Return where the copied records end, also if the source has never responded. Unknown ends are missing."""
-        written = {index: max(status.log_end, 0) for index, status in self._coordinator.statuses(mirror.name).items()}
+        written = {index: max(status.log_end, 0) for index, status in self._processes.statuses(mirror.name).items()}
         read = {index: min(pair) for index, pair in self._read.get(_key(mirror), _Idle()).ends.items()}
         return written | read | self._view.exact_ends(mirror)
 
@@ -155,7 +155,7 @@ class Lags:
         return sum(self.asked(mirror).rate_since(first) for mirror, first in zip(live, firsts, strict=True))
 
     def _may_be_written(self, mirror: MirrorTopic, now: int) -> bool:
-        statuses = self._coordinator.statuses(mirror.name).values()
+        statuses = self._processes.statuses(mirror.name).values()
         is_watched = not self._is_idle(mirror) and all(now - status.heard_at < SILENT_MS for status in statuses)
         return not is_watched or now - silence_of(statuses).last_write < SILENT_MS
 
@@ -163,7 +163,7 @@ class Lags:
         """Return the lag of all paused and failed partitions, by mirror topic and number."""
         found: dict[tuple[str, int], PartitionLag] = {}
         for mirror in filter(self._is_idle, self._view.mirrors.values()):
-            lags, idle = self.of(mirror, self._coordinator.statuses(mirror.name)), self._view.idle(mirror)
+            lags, idle = self.of(mirror, self._processes.statuses(mirror.name)), self._view.idle(mirror)
             found |= {
                 (mirror.name, index): lags[index] for index in lags if index in idle or index >= mirror.partition_count
             }
@@ -208,7 +208,7 @@ class Lags:
 
     def _is_unheard(self, mirror: MirrorTopic) -> bool:
         """Return whether no fetch of a mirror topic has had a response, as after a resume during an outage."""
-        statuses = self._coordinator.statuses(mirror.name).values()
+        statuses = self._processes.statuses(mirror.name).values()
         return mirror.phase in MIRRORED and all(status.lag() is None for status in statuses)
 
     def _by_flow(self, mirrors: Iterable[MirrorTopic]) -> Iterator[tuple[ReplicationFlow, list[MirrorTopic]]]:

@@ -172,13 +172,13 @@ class Overview:
     ) -> None:
         self.samples = Samples()
         self._unselected: dict[str, tuple[object, Sequence[str]]] = {}
-        self._view, self._local_worker, self._coordinator = context
+        self._view, self._local_worker, self._processes = context
         self._lags = lags
         self._states = states
         self._former_sources = former_sources
         self._bootstraps = bootstraps
         self._evidence = Evidence()
-        self._copies = Copies(self._coordinator)
+        self._copies = Copies(self._processes)
         self._topics: dict[str, TopicNow] = {}
         self._changed_names: set[str] = set()
         self._looking = asyncio.Lock()
@@ -266,7 +266,7 @@ class Overview:
         throttled = {name for name, link in self._view.links.items() if value_of(link.config, MAX_BYTES_PER_SECOND)}
         changed, self._changed_names = self._changed_names, set()
         stalls: dict[tuple[str, str], list[Stall]] = defaultdict(list)
-        for stall in self._coordinator.stalls():
+        for stall in self._processes.stalls():
             stalls["" if stall.topic else stall.link, stall.topic].append(stall)
         for name in sorted(mirrors):
             await turns.share()
@@ -276,7 +276,7 @@ class Overview:
             entered = state_of(mirror) if mirror else None
             if mirror is None or entered is None:
                 continue  # It was deleted in the meantime, or its link is starting.
-            copies = self._coordinator.copy_statuses(mirror, now)
+            copies = self._processes.copy_statuses(mirror, now)
             lag, heard = self._lag(mirror, copies, now)
             self._copies.read(mirror, entered.state, lag, copies, now)
             topics[mirror.link].append(

@@ -34,7 +34,7 @@ class StateTracker:
 
     def __init__(self, context: LeaderContext, recorder: EventRecorder) -> None:
         self._recorder = recorder
-        self._view, self._local_worker, self._coordinator = context
+        self._view, self._local_worker, self._processes = context
         # By ids that are never reused, so a re-created link or topic does not continue the state of the old one.
         self._links: dict[str, Entered[LinkState]] = {}
         self._mirrors: dict[tuple[str, str], Entered[MirrorTopicState]] = {}
@@ -106,7 +106,7 @@ class StateTracker:
         return entered
 
     def _mirror_state(self, mirror: MirrorTopic, link: LinkState) -> MirrorTopicState:
-        glance = self._coordinator.glance(mirror.name)
+        glance = self._processes.glance(mirror.name)
         is_stopping = mirror.phase in (Phase.PROMOTING, Phase.SEALING, Phase.RELEASING)
         turns = mirror.is_being_reversed
         if mirror.direction is Direction.LOCAL_TO_REMOTE and link is LinkState.UNAVAILABLE:

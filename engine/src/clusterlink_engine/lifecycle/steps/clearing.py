@@ -53,7 +53,7 @@ class Clearing:
     def __init__(
         self, context: LeaderContext, continuations: Continuations, last_copies: LastCopies, history: DestructionHistory
     ) -> None:
-        self._state, self._local_worker, self._coordinator = context
+        self._state, self._local_worker, self._processes = context
         self._continuations, self._last_copies, self._history = continuations, last_copies, history
         self._timers, self._turns = WaitTimers(), asyncio.Lock()
 
@@ -64,7 +64,7 @@ class Clearing:
             FailedPreconditionError: The topic cannot be deleted. The mirror topic was not changed.
             KafkaError: A cluster does not respond.
         """
-        await self._coordinator.wait_until_stopped(mirror.name)
+        await self._processes.wait_until_stopped(mirror.name)
         flow = self._local_worker.flow(mirror)
         if not self._has_turn(mirror):
             if (

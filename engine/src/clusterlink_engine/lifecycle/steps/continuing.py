@@ -39,7 +39,7 @@ class Continuing:
     ) -> None:
         self._context, self._groups = context, groups
         self._continuations, self._last_copies = continuations, last_copies
-        self._state, self._local_worker, self._coordinator = context
+        self._state, self._local_worker, self._processes = context
         self._fill_until: dict[str, float] = {}
 
     async def prepare(self, mirror: MirrorTopic) -> str | None:
@@ -52,7 +52,7 @@ class Continuing:
         """
         if mirror.producer_block:  # Its settings would be taken for those of the source.
             return "the producers of the source are being released"
-        await self._coordinator.wait_until_stopped(mirror.name)
+        await self._processes.wait_until_stopped(mirror.name)
         if waits_for := await self._secure_start(mirror):
             return waits_for
         await self._last_copies.try_to_secure_ranges(self._state.mirror(mirror.name))

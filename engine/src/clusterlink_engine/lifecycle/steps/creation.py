@@ -49,7 +49,7 @@ class Creation:
 
     def __init__(self, context: LeaderContext, tasks: Tasks) -> None:
         self.new: set[str] = set()
-        self._state, self._local_worker, self._coordinator = context
+        self._state, self._local_worker, self._processes = context
         self._tasks = tasks
         self._seedings: dict[str, tuple[Seeding, asyncio.Future[None]]] = {}  # By topic id.
         self._uncleaned: set[str] = set()  # Ids of source topics whose fillers stayed. A new engine leader tries again.
@@ -163,7 +163,7 @@ class Creation:
         name, flow = mirror.name, self._local_worker.flow(mirror)
         if mirror.topic_id not in self._seedings:
             end = flow.destination
-            seeding = Seeding(name, end.cluster, end.admin, self._state, self._coordinator)
+            seeding = Seeding(name, end.cluster, end.admin, self._state, self._processes)
             self._seedings[mirror.topic_id] = seeding, asyncio.ensure_future(seeding.run())
             self._tasks.start(f"seed {name}", self._watch(mirror))
         seeding, running = self._seedings[mirror.topic_id]

@@ -33,7 +33,7 @@ class GroupRestore:
     """Last step of a restore or undo."""
 
     def __init__(self, context: LeaderContext) -> None:
-        self._state, self._local_worker, self._coordinator = context
+        self._state, self._local_worker, self._processes = context
 
     async def restore_offsets(self, mirror: MirrorTopic) -> str | None:
         """Commit the saved offsets as soon as the mirror has all records that both topics had.
@@ -59,7 +59,7 @@ class GroupRestore:
         """Return whether the mirror has all records that both topics had, or was stopped and gets no more."""
         if mirror.phase is Phase.STOPPED:
             return True
-        statuses, failures = self._coordinator.statuses(mirror.name), self._state.failures(mirror)
+        statuses, failures = self._processes.statuses(mirror.name), self._state.failures(mirror)
         return all(
             index in failures or (index in statuses and statuses[index].log_end >= end)
             for index, end in mirror.end_offsets.items()

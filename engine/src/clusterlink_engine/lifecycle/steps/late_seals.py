@@ -51,7 +51,7 @@ class LateSeals:
     """Step of STOPPED mirror topics with unsealed partitions."""
 
     def __init__(self, context: LeaderContext) -> None:
-        self._state, self._local_worker, self._coordinator = context
+        self._state, self._local_worker, self._processes = context
 
     async def write(self, mirror: MirrorTopic) -> str | None:
         """Seal the partitions that have a leader again. A leader that does not respond does not delay the others.
@@ -59,7 +59,7 @@ class LateSeals:
         Raises:
             KafkaError: The cluster does not respond.
         """
-        await self._coordinator.wait_until_stopped(mirror.name)
+        await self._processes.wait_until_stopped(mirror.name)
         cluster = self._local_worker.flow(mirror).destination.cluster
         topic = await self._local_worker.flow(mirror).destination.topics.find(mirror.name)
         if topic is None or topic.topic_id != mirror.topic_id:

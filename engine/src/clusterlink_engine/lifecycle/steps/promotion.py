@@ -143,7 +143,7 @@ class Promotion:
 
     def __init__(self, context: LeaderContext, blocks: ProducerBlocks) -> None:
         self._context = context
-        self._state, self._local_worker, self._coordinator = context
+        self._state, self._local_worker, self._processes = context
         self._blocks = blocks
         self._progress: defaultdict[str, _Progress] = defaultdict(_Progress)
         self._groups: dict[tuple[str, Direction], _Groups] = {}
@@ -243,7 +243,7 @@ class Promotion:
         """Return which records a mirror topic lacks. With `may_block`, a few do not count."""
         if self._state.links[mirror.link].paused:
             return "the link is paused"
-        statuses = self._coordinator.statuses(mirror.name)
+        statuses = self._processes.statuses(mirror.name)
         text, count = missing_offsets(mirror.partition_count, statuses, ends[mirror.name])
         return None if may_block and 0 < count <= _BLOCK_OFFSETS else text
 
@@ -257,7 +257,7 @@ class Promotion:
             ):
                 topics = self._local_worker.flow(schemas).source.topics
                 if (topic := await topics.find(schemas.source_topic)) is not None:
-                    statuses, ends = self._coordinator.statuses(schemas.name), await topics.log_ends(topic)
+                    statuses, ends = self._processes.statuses(schemas.name), await topics.log_ends(topic)
                     if lacking := missing_offsets(schemas.partition_count, statuses, ends)[0]:
                         text = f'"{schemas.name}" may lack the schemas of its records: {lacking}'
                         this.delay({mirror.name: text for mirror in this.ready if mirror.name != schemas.name})
@@ -303,7 +303,7 @@ class Promotion:
         if not mirror.needs_block or mirror.stopping.options.is_held:
             return None
         progress = self._progress[mirror.name]
-        _, last_write = silence_of(self._coordinator.statuses(mirror.name).values())
+        _, last_write = silence_of(self._processes.statuses(mirror.name).values())
         quiet = min(
             time.time() - last_write / 1000, _now() - progress.quiet_since if progress.is_live else float("inf")
         )
@@ -355,7 +355,7 @@ class Promotion:
 
     async def _rough_ends(self, name: str) -> Mapping[int, int]:
         """Return recent log ends of the source of a mirror topic that is not being promoted."""
-        mirror, statuses = self._state.mirrors.get(name), self._coordinator.statuses(name)
+        mirror, statuses = self._state.mirrors.get(name), self._processes.statuses(name)
         known = {index: status.source_high_watermark for index, status in statuses.items() if status.is_copying}
         if mirror is not None and len(known) < mirror.partition_count:  # It is paused, or has failed.
             topics = self._local_worker.flow(mirror).source.topics
@@ -365,7 +365,7 @@ class Promotion:
         return known
 
     def _silent_seconds(self, mirror: MirrorTopic) -> float:
-        return time.time() - silence_of(self._coordinator.statuses(mirror.name).values()).since / 1000
+        return time.time() - silence_of(self._processes.statuses(mirror.name).values()).since / 1000
 
     def _ignores_groups(self, mirror: MirrorTopic) -> bool:
         is_overdue = mirror.is_being_reversed and self._progress[mirror.name].is_blocked_for(_GROUPS_SECONDS)
@@ -394,7 +394,7 @@ class Promotion:
         blocked = [
             mirror
             for mirror in mirrors
-            if any(status.waits_for_transaction for status in self._coordinator.statuses(mirror.name).values())
+            if any(status.waits_for_transaction for status in self._processes.statuses(mirror.name).values())
         ]
         stuck = [mirror.name for mirror in (*blocked, *quiet) if mirror.name in ends and self._missing(mirror, ends)]
         if stuck and this.ready:

@@ -28,7 +28,7 @@ class Removal:
 
     def __init__(self, context: LeaderContext, clearing: Clearing) -> None:
         self._clearing = clearing
-        self._state, self._local_worker, self._coordinator = context
+        self._state, self._local_worker, self._processes = context
 
     async def delete(self, mirror: MirrorTopic) -> str | None:
         """Delete the topic, then the records of the mirror topic.
@@ -38,7 +38,7 @@ class Removal:
                 changed.
             KafkaError: The cluster does not respond.
         """
-        await self._coordinator.wait_until_stopped(mirror.name)
+        await self._processes.wait_until_stopped(mirror.name)
         topics = self._local_worker.flow(mirror).destination.topics
         if waits_for := await self._clearing.delete(mirror):
             return waits_for
@@ -66,7 +66,7 @@ class Removal:
             BrokerRefusedError: The local cluster rejects a request. The topic is still mirrored.
             KafkaError: The local cluster does not respond.
         """
-        await self._coordinator.wait_until_stopped(mirror.name)
+        await self._processes.wait_until_stopped(mirror.name)
         try:
             await asyncio.wait_for(lift_own_block(self._local_worker.flow(mirror).destination, mirror), _READ_SECONDS)
         except (KafkaError, TimeoutError):

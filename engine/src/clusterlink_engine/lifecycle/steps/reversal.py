@@ -25,7 +25,7 @@ class Reversal:
     """Steps that reverse one mirror topic, or a joint stop."""
 
     def __init__(self, context: LeaderContext) -> None:
-        self._state, self._local_worker, self._coordinator = context
+        self._state, self._local_worker, self._processes = context
 
     async def switch_direction(self, mirrors: Sequence[MirrorTopic]) -> None:
         """Store that the sources of sealed mirror topics are the mirrors from now on. No record is written to them yet.
@@ -77,7 +77,7 @@ class Reversal:
             KafkaError: A cluster does not respond, or rejects a request.
         """
         for mirror in mirrors:
-            await self._coordinator.wait_until_stopped(mirror.name)
+            await self._processes.wait_until_stopped(mirror.name)
         changes = await all_of(map(self._prepare, mirrors))
         ready = [(mirror, change) for mirror, change in zip(mirrors, changes, strict=True) if change is not None]
         if len(ready) < len(mirrors):

@@ -62,7 +62,7 @@ class Sealing:
     """Steps of mirror topics in the phases SEALING and RELEASING."""
 
     def __init__(self, context: LeaderContext, guard: WriteGuard, reversal: Reversal) -> None:
-        self._state, self._local_worker, self._coordinator = context
+        self._state, self._local_worker, self._processes = context
         self._context = context
         self._guard = guard
         self._reversal = reversal
@@ -77,7 +77,7 @@ class Sealing:
         Raises:
             KafkaError: The cluster of the mirror does not respond.
         """
-        await self._coordinator.wait_until(lambda: not any(map(self._unsealed, mirrors)), _NEWS_SECONDS)
+        await self._processes.wait_until(lambda: not any(map(self._unsealed, mirrors)), _NEWS_SECONDS)
         unsealed = {mirror.name: self._unsealed(mirror) for mirror in mirrors}
         obstacles = await all_of(self._obstacle(mirror, unsealed[mirror.name]) for mirror in mirrors)
         if any(obstacles):
@@ -99,7 +99,7 @@ class Sealing:
             KafkaError: The direction cannot be reversed now, because a cluster does not respond.
         """
         for mirror in mirrors:
-            await self._coordinator.wait_until_stopped(mirror.name)
+            await self._processes.wait_until_stopped(mirror.name)
         is_reverse = mirrors[0].is_being_reversed
         # After a reverse, producers must be able to write to this topic. So a reverse waits until the guard is removed.
         obstacles = [self._guard.lifting(mirror.name, give_up=not is_reverse) for mirror in mirrors]
@@ -130,7 +130,7 @@ class Sealing:
         """Return what a mirror topic with these unsealed partitions waits for. None if it does not wait for them."""
         if not unsealed:
             return None
-        is_owned = self._coordinator.statuses(mirror.name).keys() >= set(unsealed)
+        is_owned = self._processes.statuses(mirror.name).keys() >= set(unsealed)
         what, seconds = ("seals", _SEAL_SECONDS) if is_owned else ("owners", _OWNER_SECONDS)
         if not self._timers.has_expired(mirror.name, what, seconds):
             if self._timers.has_expired(mirror.name, "ends", _SLOW_SEAL_SECONDS):
@@ -144,7 +144,7 @@ class Sealing:
         warnings = await self._restore_settings(mirror)
         if mirror.seed.seeded_settings and mirror.seed.seed_until:
             warnings[MirrorWarning.FILLERS_MAY_REMAIN] = FILLERS_REMAIN
-        seals = {index for index, status in self._coordinator.statuses(mirror.name).items() if status.has_seal}
+        seals = {index for index, status in self._processes.statuses(mirror.name).items() if status.has_seal}
         ends = await self._ends(mirror)
         return partial(transitions.sealed, ends=ends, unsealed=tuple(unsealed), warnings=warnings, seals=seals)
 
@@ -152,7 +152,7 @@ class Sealing:
         """Return the partitions that still need a seal. Failed ones do not."""
         if not mirror.is_being_reversed and self._guard.is_stuck(mirror.name):
             return []  # The guard cannot be removed, so it also rejects late batches of the engine.
-        statuses, failures = self._coordinator.statuses(mirror.name), self._state.failures(mirror)
+        statuses, failures = self._processes.statuses(mirror.name), self._state.failures(mirror)
         return [
             index
             for index in range(mirror.partition_count)
@@ -230,13 +230,13 @@ class Sealing:
         If a process dies now, the next one seals its partitions again, and their logs do not show where the first
         seal is.
         """
-        sealed = {index for index, status in self._coordinator.statuses(mirror.name).items() if status.is_sealed}
+        sealed = {index for index, status in self._processes.statuses(mirror.name).items() if status.is_sealed}
         if sealed - mirror.end_offsets.keys():
             ends = {index: end for index, end in self._known_ends(mirror).items() if index in sealed}
             await store_step(self._state, mirror, lambda stored: stored.changed(end_offsets=ends | stored.end_offsets))
 
     def _known_ends(self, mirror: MirrorTopic) -> dict[int, int]:
-        statuses = self._coordinator.statuses(mirror.name)
+        statuses = self._processes.statuses(mirror.name)
         read = {index: status.log_end - status.has_seal for index, status in statuses.items() if status.log_end >= 0}
         return {**read, **mirror.end_offsets}
 

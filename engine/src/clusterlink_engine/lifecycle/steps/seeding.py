@@ -43,7 +43,7 @@ from clusterlink_engine.base.errors import (
     is_retriable,
 )
 from clusterlink_engine.base.retries import Backoff, Delays, Trouble
-from clusterlink_engine.coordination.coordinator import Coordinator
+from clusterlink_engine.coordination.engine_processes import EngineProcesses
 from clusterlink_engine.core.batch_header import DELETE_HORIZON_BIT
 from clusterlink_engine.lifecycle.steps.tail_release import LIVE_TAIL, RESERVE, TailRelease
 from clusterlink_engine.model.mirrors import MirrorTopic
@@ -117,7 +117,7 @@ class Seeding:
     """
 
     def __init__(
-        self, name: str, cluster: Cluster, admin: TopicAdmin, state: StateStore, coordinator: Coordinator
+        self, name: str, cluster: Cluster, admin: TopicAdmin, state: StateStore, processes: EngineProcesses
     ) -> None:
         """Configure the seeding.
 
@@ -126,7 +126,7 @@ class Seeding:
             cluster: Destination cluster.
             admin: Topic administration of the destination cluster.
             state: State store.
-            coordinator: Coordinator of the processes that mirror the partitions.
+            processes: Engine processes that mirror the partitions.
         """
         self.waits_for: str | None = None
         self.is_overdue = False
@@ -136,7 +136,7 @@ class Seeding:
         self._cluster = cluster
         self._admin = admin
         self._state = state
-        self._coordinator = coordinator
+        self._processes = processes
         self._releases: defaultdict[int, TailRelease] = defaultdict(TailRelease)  # By partition.
         self._allows_keyless = False  # Whether the topic currently accepts records without keys.
         self._leaders: Mapping[int, PartitionInfo] = {}  # Of the partitions with a head, when they were last seen.
@@ -248,13 +248,13 @@ class Seeding:
                     granted |= {
                         index: each.source_last_stable for index, each in statuses.items() if not each.bulk_until
                     }
-                self._coordinator.limit_writes({(self._name, index): end for index, end in granted.items()})
+                self._processes.limit_writes({(self._name, index): end for index, end in granted.items()})
             await asyncio.sleep(_POLL_SECONDS)
 
     def _is_keyless_rejected(self) -> bool:
         """Return whether a record without a key was rejected. The source may have some from before it was compacted."""
         return any(
-            status.write_error == Code.INVALID_RECORD for status in self._coordinator.statuses(self._name).values()
+            status.write_error == Code.INVALID_RECORD for status in self._processes.statuses(self._name).values()
         )
 
     async def _allow_keyless(self, allowed: bool) -> None:
@@ -291,7 +291,7 @@ class Seeding:
 
     async def _release_portions(self, remaining: Mapping[int, bool]) -> None:
         """Let partitions write their next portion, which may close a segment. `remaining` is what `_remaining` returned."""
-        statuses = self._coordinator.statuses(self._name)
+        statuses = self._processes.statuses(self._name)
         waiting = {index: status for index, status in statuses.items() if index in remaining and status.waits_at >= 0}
         portions, clock = {}, asyncio.get_running_loop().time
         for index, timestamp in (await self._last_timestamps(waiting)).items():
@@ -299,7 +299,7 @@ class Seeding:
             release = self._releases[index]
             if release.is_due(has_horizon=remaining[index], behind=behind, now=clock(), timestamp=timestamp):
                 portions[self._name, index] = waiting[index].waits_at
-        self._coordinator.limit_writes(portions)
+        self._processes.limit_writes(portions)
 
     async def _last_timestamps(self, statuses: Mapping[int, PartitionStatus]) -> dict[int, int]:
         """Return the newest timestamp in the last batch of the partitions that can be read."""
@@ -325,7 +325,7 @@ class Seeding:
         """
         name, topic_id = self._name, self._mirror.topic_id
         remaining: dict[int, bool] = {}
-        starts = {index: status.log_start for index, status in self._coordinator.statuses(name).items()}
+        starts = {index: status.log_start for index, status in self._processes.statuses(name).items()}
         try:
             topic = (await self._cluster.metadata([name])).topics[name]
             for index, (first, end) in fillers.items():
@@ -353,7 +353,7 @@ class Seeding:
     def _working(self) -> dict[int, PartitionStatus] | None:
         """Return the status of all partitions that have not failed. None while a partition is not mirrored."""
         mirror = self._mirror
-        failures, statuses = self._state.failures(mirror), self._coordinator.statuses(self._name)
+        failures, statuses = self._state.failures(mirror), self._processes.statuses(self._name)
         working = {index: status for index, status in statuses.items() if not status.has_failed}
         missing = set(range(mirror.partition_count)) - failures.keys() - statuses.keys()
         return working if statuses and not missing else None
