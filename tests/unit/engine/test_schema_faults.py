@@ -5,18 +5,19 @@ import gzip
 import ssl
 import threading
 import time
+from contextlib import asynccontextmanager
 
 import pytest
 
 from clusterlink_engine.model.schema_sync import Registry
-from clusterlink_engine.schemas import http, listing
+from clusterlink_engine.schemas import http, listing, modes
 from clusterlink_engine.schemas.versions import RESERVATIONS
 from clusterlink_engine.security import pem
 from tests.support import ways
 from tests.support.engine import _run
 from tests.support.fake_registry import FakeRegistry, refusal
 from tests.support.registries import Api, avro
-from tests.support.schema_link import FAILED_OVER, MIRRORED, SchemaLink
+from tests.support.schema_link import FAILED_OVER, IN_DRILL, MIRRORED, SchemaLink
 from tests.support.waiting import wait_until
 
 ORDERS = "orders-value"
@@ -179,6 +180,99 @@ async def test_a_new_leader_goes_on_after_each_write(state):
         if was_complete:
             return
     pytest.fail("the poll never ended")
+
+
+async def test_a_failed_write_does_not_abandon_the_others(east, west):
+    _fill(east, 2, 1)
+    arrived, events = threading.Event(), []
+
+    def fail_one_and_delay_the_other(method, path):
+        if (method, path) == ("PUT", "/mode/t1-value"):
+            arrived.wait(60)
+            return refusal(50001)
+        if (method, path) == ("PUT", "/mode/t0-value"):
+            arrived.set()
+            time.sleep(0.3)
+        if method != "GET" and path == "/mode/t0-value":
+            events.append(method)
+        return None
+
+    west.fault = fail_one_and_delay_the_other
+    async with SchemaLink(east, west) as link:
+        for topic in ("t0", "t1"):
+            link.move(MIRRORED, topic)
+        link.move(FAILED_OVER)
+        assert (await link.poll()).keys() == {"REGISTRY_UNAVAILABLE"}
+    assert (events, west.schemas.modes) == (["PUT", "DELETE"], {})
+
+
+@asynccontextmanager
+async def _late(link, west, path):
+    """End a poll while its PUT hangs in the registry, and let that take effect after the block."""
+    arrived, thaw = threading.Event(), threading.Event()
+
+    def hang_once(*request):
+        if request == ("PUT", path) and not arrived.is_set():
+            arrived.set()
+            thaw.wait(60)
+
+    west.fault = hang_once
+    polling = asyncio.create_task(link.poll())
+    try:
+        assert await asyncio.to_thread(arrived.wait, 60)
+        polling.cancel()
+        await asyncio.gather(polling, return_exceptions=True)
+        yield
+    finally:
+        thaw.set()
+    await asyncio.to_thread(wait_until, lambda: "IMPORT" in west.schemas.modes.values(), "the late request")
+
+
+@pytest.mark.parametrize("is_restarted", [False, True], ids=["same leader", "new leader"])
+@pytest.mark.parametrize("own", [{}, {ORDERS: "READWRITE"}], ids=["inherited mode", "own mode"])
+async def test_a_late_request_does_not_leave_a_subject_locked(east, west, is_restarted, own):
+    Api(east).register(ORDERS, A)
+    west.schemas.modes.update(own)
+    async with SchemaLink(east, west) as link:
+        link.move(FAILED_OVER)
+        async with _late(link, west, f"/mode/{ORDERS}"):
+            if is_restarted:
+                await link.restart()
+            assert (await link.poll(), west.schemas.modes) == ({}, own)
+        assert (await link.poll(), west.schemas.modes) == ({}, own)
+
+
+async def test_a_late_lock_does_not_outlast_a_failover(east, west):
+    Api(east).register(ORDERS, A)
+    async with SchemaLink(east, west) as link:
+        async with _late(link, west, "/mode"):
+            link.move(FAILED_OVER)
+            assert (await link.poll(), Api(west).mode()) == ({}, "READWRITE")
+        await link.restart()
+        assert (await link.poll(), Api(west).mode()) == ({}, "READWRITE")
+
+
+async def test_a_late_lock_does_not_open_the_standby_after_a_drill(east, west):
+    async with SchemaLink(east, west) as link:
+        async with _late(link, west, "/mode"):
+            link.move(IN_DRILL)
+            await link.poll()
+        link.move(MIRRORED)
+        await link.poll()
+        west.requests.clear()
+        assert (await link.poll(), west.writes(), Api(west).mode()) == ({}, [], "IMPORT")
+
+
+async def test_the_watch_for_a_late_request_ends(east, west, monkeypatch):
+    monkeypatch.setattr(modes, "_LATE_SECONDS", 0)
+    Api(east).register(ORDERS, A)
+    async with SchemaLink(east, west) as link:
+        link.move(FAILED_OVER)
+        async with _late(link, west, f"/mode/{ORDERS}"):
+            pass
+        await link.poll()
+        await link.poll()
+        assert (link.view.modes["link"].borrowed, west.schemas.modes) == ({}, {})
 
 
 async def test_a_failover_unlocks_at_once_while_the_remote_registry_hangs(east, west, monkeypatch):

@@ -108,7 +108,8 @@ class RegistryModes(Named):
     locked: tuple[str, ...] = ()
     """Contexts of the local registry that are in the mode IMPORT, because it is the standby."""
     borrowed: dict[Side, dict[str, str]] = Field(default_factory=dict)
-    """Subjects that are in the mode IMPORT for one import, with their own modes before. Empty for an inherited one."""
+    """Subjects that are in the mode IMPORT for one import, with their own modes before. Empty for an inherited one.
+    Also subjects and contexts for which a request for that mode may still be under way."""
     hiding: tuple[tuple[Side, str, int, int], ...] = ()
     """Lost schemas that are soft-deleted after their import, so that they do not stay the latest version. Each has its
     registry, subject, number and id."""

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Mapping
 
-from clusterlink_engine.schemas.concurrency import for_each
+from clusterlink_engine.schemas.concurrency import write_each
 from clusterlink_engine.schemas.registry import RegistryClient, RegistryError
 
 # Scopes in one poll: those that were never looked at, and those that were looked at longest ago.
@@ -28,7 +28,7 @@ class Levels:
         self._refusals = {scope: error for scope, error in self._refusals.items() if scope in scopes}
         new = [scope for scope in scopes if scope not in self._copied]
         due = [*new[:_MAX_NEW], *list(self._copied)[:_MAX_OLD]]
-        await for_each(due, lambda scope: self._copy(scope, scopes[scope]))
+        await write_each(due, lambda scope: self._copy(scope, scopes[scope]))
         return self._refusals.values()
 
     async def _copy(self, scope: str, there: str) -> None:

@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable, Collection
 from typing import TypeVar
 
-from clusterlink_engine.base.aio import run_all
+from clusterlink_engine.base.aio import all_of, run_all
 from clusterlink_engine.schemas.http import MAX_CONNECTIONS
 
 Item = TypeVar("Item")
@@ -21,3 +21,17 @@ async def for_each(items: Collection[Item], work: Callable[[Item], Awaitable[Res
 
     await run_all(take_turns() for _ in range(min(len(items), MAX_CONNECTIONS)))
     return results
+
+
+async def write_each(items: Collection[Item], write: Callable[[Item], Awaitable[object]]) -> None:
+    """Write items. After an error no write begins, but those in flight finish, so that no later write overtakes them."""
+    waiting = list(items)[::-1]
+
+    async def take_turns() -> None:
+        try:
+            while waiting:
+                await write(waiting.pop())
+        finally:
+            waiting.clear()
+
+    await all_of(take_turns() for _ in range(min(len(items), MAX_CONNECTIONS)))

@@ -2,15 +2,23 @@
 
 A standby context stays in the mode IMPORT, which also refuses the new schemas of applications. A context that applications
 use keeps its mode, and only single subjects have IMPORT for a moment.
+
+A request for IMPORT that got no response can take effect after the request that undoes it. So the mode of such a subject or
+context is watched: each poll restores it again, until the first request can no longer be under way.
 """
 
+import math
+import time
 from collections.abc import Awaitable, Callable, Collection, Mapping
 
 from clusterlink_engine.base.errors import Side
 from clusterlink_engine.model.schema_sync import RegistryModes
-from clusterlink_engine.schemas.concurrency import for_each
+from clusterlink_engine.schemas.concurrency import for_each, write_each
 from clusterlink_engine.schemas.registry import IMPORT, READWRITE, RegistryClient, RegistryError
 from clusterlink_engine.schemas.versions import qualified
+
+# How long a registry that responds again may need for the requests that it received before.
+_LATE_SECONDS = 60.0
 
 
 class Modes:
@@ -20,6 +28,8 @@ class Modes:
         self._stored = stored
         self._store = store
         self._refused: set[str] = set()  # Contexts that the link may not lock.
+        # The end of each watch, on the monotonic clock. An earlier process may have died with requests in flight.
+        self._watched = {(side, scope): math.inf for side, scopes in stored().borrowed.items() for scope in scopes}
 
     @property
     def stored(self) -> RegistryModes:
@@ -37,8 +47,9 @@ class Modes:
         try:
             mode = await local.mode(scope)
             await self._change(locked=tuple(sorted({*self.stored.locked, context})))
+            await self._forget_borrowed(local, [scope])
             if mode != IMPORT:
-                await local.set_mode(scope, IMPORT)
+                await self._set_import(local, scope)
         except RegistryError as error:
             if was_locked or not error.is_about_one_subject:
                 raise
@@ -47,7 +58,10 @@ class Modes:
 
     async def unlock(self, local: RegistryClient, contexts: Collection[str]) -> None:
         """Let applications register schemas in some contexts."""
-        await for_each(contexts, lambda context: local.set_mode(qualified(context, ""), READWRITE))
+        scopes = [qualified(context, "") for context in contexts]
+        await write_each(scopes, lambda scope: local.set_mode(scope, READWRITE))
+        watched = {scope: READWRITE for scope in scopes if (local.side, scope) in self._watched}
+        await self._remember(local, {**self._borrowed(local), **watched})
         await self._forget_locks(contexts)
 
     async def _forget_locks(self, contexts: Collection[str]) -> None:
@@ -76,18 +90,33 @@ class Modes:
 
         before = dict(await for_each(subjects, lambda subject: attempt(subject, registry.mode(subject))))
         before = {subject: mode for subject, mode in before.items() if subject not in refused}
-        await self._remember(registry, {**before, **self.stored.borrowed.get(registry.side, {})})
-        await for_each(before, lambda subject: attempt(subject, registry.set_mode(subject, IMPORT)))
-        if refused:  # It would refuse to restore them as well.
-            borrowed = self.stored.borrowed.get(registry.side, {})
-            await self._remember(registry, {name: mode for name, mode in borrowed.items() if name not in refused})
+        await self._remember(registry, {**before, **self._borrowed(registry)})
+        await write_each(before, lambda subject: attempt(subject, self._set_import(registry, subject)))
+        await self._forget_borrowed(registry, refused)  # It would refuse to restore them as well.
         return refused
 
     async def give_back(self, registry: RegistryClient) -> None:
-        """Restore the modes of subjects, also of those that an earlier process has borrowed."""
-        borrowed = self.stored.borrowed.get(registry.side, {})
-        await for_each(borrowed, lambda subject: registry.set_mode(subject, borrowed[subject] or None))
-        await self._remember(registry, {})
+        """Restore the borrowed modes, also those of an earlier process. Forget those that are not watched any more."""
+        borrowed, began = self._borrowed(registry), time.monotonic()
+        await write_each(borrowed, lambda scope: registry.set_mode(scope, borrowed[scope] or None))
+        for key in self._watched.keys() & {(registry.side, scope) for scope in borrowed}:
+            self._watched[key] = min(self._watched[key], time.monotonic() + _LATE_SECONDS)
+        self._watched = {key: end for key, end in self._watched.items() if end > began}
+        await self._forget_borrowed(registry, {name for name in borrowed if (registry.side, name) not in self._watched})
+
+    async def _set_import(self, registry: RegistryClient, scope: str) -> None:
+        try:
+            await registry.set_mode(scope, IMPORT)
+        except BaseException:  # A cancellation, too.
+            self._watched[registry.side, scope] = math.inf
+            raise
+
+    def _borrowed(self, registry: RegistryClient) -> Mapping[str, str]:
+        return self.stored.borrowed.get(registry.side, {})
+
+    async def _forget_borrowed(self, registry: RegistryClient, scopes: Collection[str]) -> None:
+        kept = {scope: mode for scope, mode in self._borrowed(registry).items() if scope not in scopes}
+        await self._remember(registry, kept)
 
     async def _remember(self, registry: RegistryClient, borrowed: Mapping[str, str]) -> None:
         both = {**self.stored.borrowed, registry.side: dict(borrowed)}

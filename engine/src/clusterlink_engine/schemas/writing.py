@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 
-from clusterlink_engine.schemas.concurrency import for_each
+from clusterlink_engine.schemas.concurrency import for_each, write_each
 from clusterlink_engine.schemas.listing import Listing
 from clusterlink_engine.schemas.modes import Modes
 from clusterlink_engine.schemas.registry import RegistryError
@@ -98,7 +98,7 @@ class Writer:
         waiting = list(versions)
         while waiting:
             refusals.clear()
-            await for_each(waiting, delete)
+            await write_each(waiting, delete)
             waiting = (
                 [version for version in waiting if version.key in refusals] if len(refusals) < len(waiting) else []
             )
@@ -132,7 +132,7 @@ class Writer:
             else:
                 imported.append(version)
 
-        await for_each([version for version in versions if version.key not in refusals], write)
+        await write_each([version for version in versions if version.key not in refusals], write)
         self._target.put(imported)
         return refusals
 
