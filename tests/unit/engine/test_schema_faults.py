@@ -17,7 +17,7 @@ from tests.support import ways
 from tests.support.engine import _run
 from tests.support.fake_registry import FakeRegistry, refusal
 from tests.support.registries import Api, avro
-from tests.support.schema_link import FAILED_OVER, IN_DRILL, MIRRORED, SchemaLink
+from tests.support.schema_link import FAILED_OVER, IN_DRILL, MIRRORED, RESTORED, SchemaLink
 from tests.support.waiting import wait_until
 
 ORDERS = "orders-value"
@@ -242,10 +242,13 @@ async def test_a_late_request_does_not_leave_a_subject_locked(east, west, is_res
         assert (await link.poll(), west.schemas.modes) == ({}, own)
 
 
-async def test_a_late_lock_does_not_outlast_a_failover(east, west):
+@pytest.mark.parametrize("is_restarted", [False, True], ids=["same leader", "new leader"])
+async def test_a_late_lock_does_not_outlast_a_failover(east, west, is_restarted):
     Api(east).register(ORDERS, A)
     async with SchemaLink(east, west) as link:
         async with _late(link, west, "/mode"):
+            if is_restarted:
+                await link.restart()
             link.move(FAILED_OVER)
             assert (await link.poll(), Api(west).mode()) == ({}, "READWRITE")
         await link.restart()
@@ -273,6 +276,46 @@ async def test_the_watch_for_a_late_request_ends(east, west, monkeypatch):
         await link.poll()
         await link.poll()
         assert (link.view.modes["link"].borrowed, west.schemas.modes) == ({}, {})
+
+
+async def test_a_request_that_was_sent_again_does_not_leave_a_subject_locked(east, west):
+    def drop_the_first(*request):
+        if request == ("PUT", f"/mode/{ORDERS}") and west.requests.count(request) == 1:
+            raise ConnectionResetError
+
+    Api(east).register(ORDERS, A)
+    west.fault = drop_the_first
+    async with SchemaLink(east, west) as link:
+        link.move(FAILED_OVER)
+        assert await link.poll() == {}
+        west.schemas.modes[ORDERS] = "IMPORT"  # A load balancer had passed the first request on.
+        assert (await link.poll(), west.schemas.modes) == ({}, {})
+
+
+async def test_a_subject_that_could_not_be_borrowed_does_not_block_the_others(east, west):
+    _fill(east, 2, 1)
+    codes = {"/mode/t0-value": 40301, "/mode/t1-value": 50001}
+    west.fault = lambda method, path: refusal(codes[path]) if method != "GET" and path in codes else None
+    async with SchemaLink(east, west) as link:
+        for topic in ("t0", "t1"):
+            link.move(MIRRORED, topic)
+        link.move(FAILED_OVER)
+        await link.poll()
+        del codes["/mode/t1-value"]
+        assert (await link.poll()).keys() == {"REGISTRY_REFUSED"}
+    assert (list(_versions(west)), west.schemas.modes) == (["t1-value"], {})
+
+
+async def test_a_paused_link_restores_the_modes_of_the_remote_registry(east, west):
+    Api(west).register(ORDERS, A)
+    east.fault = lambda *request: refusal(50001) if request == ("DELETE", f"/mode/{ORDERS}") else None
+    async with SchemaLink(east, west) as link:
+        link.move(RESTORED)
+        await link.poll()
+        assert east.schemas.modes == {ORDERS: "IMPORT"}
+        east.fault = lambda *_: None
+        link.view.put({"link/link": link.link.model_copy(update={"paused": True})})
+        assert (await link.poll(), east.schemas.modes) == ({}, {})
 
 
 async def test_a_failover_unlocks_at_once_while_the_remote_registry_hangs(east, west, monkeypatch):

@@ -42,9 +42,14 @@ class Response(NamedTuple):
 
 
 class Http:
-    """Connections to one server. The caller limits its requests in flight to `MAX_CONNECTIONS`."""
+    """Connections to one server. The caller limits its requests in flight to `MAX_CONNECTIONS`.
+
+    Attributes:
+        repeated: Number of requests that were sent again, because their connection had ended without a response.
+    """
 
     def __init__(self, tls: Tls | None, proxy: Proxy | None) -> None:
+        self.repeated = 0
         self._tls = tls
         self._network = _Network(Dialer(proxy))
         self._pool: httpcore2.AsyncConnectionPool | None = None
@@ -62,6 +67,7 @@ class Http:
                     return await self._exchange(method, url, headers, body)
                 except (httpcore2.RemoteProtocolError, ConnectionResetError, BrokenPipeError):
                     # Servers and load balancers close idle connections at any moment.
+                    self.repeated += 1
                     return await self._exchange(method, url, headers, body)
         except TimeoutError:
             raise HttpError("did not respond in time") from None

@@ -30,6 +30,7 @@ class Modes:
         self._refused: set[str] = set()  # Contexts that the link may not lock.
         # The end of each watch, on the monotonic clock. An earlier process may have died with requests in flight.
         self._watched = {(side, scope): math.inf for side, scopes in stored().borrowed.items() for scope in scopes}
+        self._watched |= {(Side.LOCAL, qualified(context, "")): math.inf for context in stored().locked}
 
     @property
     def stored(self) -> RegistryModes:
@@ -50,6 +51,7 @@ class Modes:
             await self._forget_borrowed(local, [scope])
             if mode != IMPORT:
                 await self._set_import(local, scope)
+            self._limit_watches(local, [scope])
         except RegistryError as error:
             if was_locked or not error.is_about_one_subject:
                 raise
@@ -98,18 +100,24 @@ class Modes:
     async def give_back(self, registry: RegistryClient) -> None:
         """Restore the borrowed modes, also those of an earlier process. Forget those that are not watched any more."""
         borrowed, began = self._borrowed(registry), time.monotonic()
-        await write_each(borrowed, lambda scope: registry.set_mode(scope, borrowed[scope] or None))
-        for key in self._watched.keys() & {(registry.side, scope) for scope in borrowed}:
-            self._watched[key] = min(self._watched[key], time.monotonic() + _LATE_SECONDS)
+        await write_each(borrowed, lambda scope: _restore(registry, scope, borrowed[scope] or None))
+        self._limit_watches(registry, borrowed)
         self._watched = {key: end for key, end in self._watched.items() if end > began}
         await self._forget_borrowed(registry, {name for name in borrowed if (registry.side, name) not in self._watched})
 
     async def _set_import(self, registry: RegistryClient, scope: str) -> None:
+        repeated, is_settled = registry.repeated, False
         try:
             await registry.set_mode(scope, IMPORT)
-        except BaseException:  # A cancellation, too.
-            self._watched[registry.side, scope] = math.inf
-            raise
+            is_settled = registry.repeated == repeated
+        finally:
+            if not is_settled:
+                self._watched[registry.side, scope] = math.inf
+
+    def _limit_watches(self, registry: RegistryClient, scopes: Collection[str]) -> None:
+        """Give watches their end, because the registry responds again."""
+        for key in self._watched.keys() & {(registry.side, scope) for scope in scopes}:
+            self._watched[key] = min(self._watched[key], time.monotonic() + _LATE_SECONDS)
 
     def _borrowed(self, registry: RegistryClient) -> Mapping[str, str]:
         return self.stored.borrowed.get(registry.side, {})
@@ -126,3 +134,12 @@ class Modes:
         changed = self.stored.model_copy(update=changes)
         if changed != self.stored:
             await self._store(changed)
+
+
+async def _restore(registry: RegistryClient, scope: str, mode: str | None) -> None:
+    """Set a mode. A login that may not do so could not borrow it either, so then it is enough that the mode is right."""
+    try:
+        await registry.set_mode(scope, mode)
+    except RegistryError as error:
+        if not error.is_about_one_subject or await registry.mode(scope) != mode:
+            raise

@@ -118,6 +118,11 @@ class RegistryClient:
         proxy = link.remote.security.via if side is Side.REMOTE else None
         return cls(side, link.schema_sync.registry(side), proxy, may_write)
 
+    @property
+    def repeated(self) -> int:
+        """See `Http`."""
+        return self._http.repeated
+
     async def close(self) -> None:
         """Close the connections."""
         await self._http.close()

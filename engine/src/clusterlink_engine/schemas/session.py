@@ -61,16 +61,19 @@ class Session:
             await modes.note_drill({})
         await modes.give_back(local)
 
+    async def open_remote(self) -> None:
+        """Give the subjects of the remote registry their modes back."""
+        await self._modes.give_back(self._registries[Side.REMOTE])
+
     async def release(self) -> None:
         """Give both registries their modes back."""
         await self.open_local(LocalUse.ACTIVE)
-        await self._modes.give_back(self._registries[Side.REMOTE])
+        await self.open_remote()
 
     async def poll(self, roles: Roles, on_copied: Callable[[], None]) -> list[TaskError]:
         """Read both registries, and copy what is missing. Call `on_copied` as soon as `coverage` is current."""
         began, errors = time.monotonic(), []
         directions = [Direction.REMOTE_TO_LOCAL, *([Direction.LOCAL_TO_REMOTE] if roles.copies_back else [])]
-        await self._modes.give_back(self._registries[Side.REMOTE])
         await self._refresh(roles)
         # The schemas that a failover has lost come first, so that a failback covers what a replay needs.
         for direction in directions:

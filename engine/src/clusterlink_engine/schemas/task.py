@@ -176,10 +176,11 @@ class SchemaSyncTask(SyncTask):
                 return [error_of(error)]
             text = f"Applications may not be able to register new schemas, because the mode is still IMPORT. {error}"
             return [TaskError(REGISTRY_LOCKED, text)]
-        if self._link().paused:
-            session.note_failure(f'The link "{self._link().name}" is paused.')
-            return []
         try:
+            await session.open_remote()
+            if self._link().paused:
+                session.note_failure(f'The link "{self._link().name}" is paused.')
+                return []
             return await session.poll(roles, self._announce)
         except RegistryError as error:
             session.note_failure(str(error))
