@@ -88,7 +88,8 @@ def page() -> tuple[str, list[str]]:
     lines += ["", "## Managed services", ""]
     lines += paragraph(
         """
-        No managed service has been tried. `clusterlink link check` shows what a cluster does not allow before anything is
+        No managed service has been tried, and neither has Confluent Platform.
+        `clusterlink link check` shows what a cluster does not allow before anything is
         copied. The table follows the documentation of each service. A source is only read, so few of its limits matter.
         *Without markers* means that the service does not allow the request WriteTxnMarkers. The engine then fills gaps in the
         offsets with empty transactions, so maintenance of the brokers can
