@@ -66,6 +66,7 @@ def _count_requests(engine, source, destination, proxy, prefix, count):
     return counted
 
 
+@pytest.mark.whole_machine  # Polls are counted too, and the load of other tests makes each step last for more of them.
 def test_no_step_sends_a_request_for_each_topic(source_cluster, destination_cluster, start_engine, topic_name):
     with Proxy(source_cluster.nodes[0].port, 1) as proxy:
         # Requests are combined while they wait for an earlier one.

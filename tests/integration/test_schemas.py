@@ -76,7 +76,9 @@ def test_no_topic_becomes_a_mirror_under_a_registry_that_may_write(engine, sourc
 def test_missing_schemas_are_named_and_a_promote_waits_for_them(engine, source_cluster, topic_name):
     topics.create(source_cluster.bootstrap_servers, topic_name)
     engine.create_mirror("link", topic_name)
-    assert "gives an id out twice" in " ".join(engine.run("link", "readiness", "link", code=None).stdout.split())
+    readiness = " ".join(engine.run("link", "readiness", "link", code=None).stdout.split())
+    assert "The topic _schemas of a schema registry has no mirror" in readiness
+    assert "of the link, or mirror the topic" in readiness
     engine.create_mirror("link", "_schemas")
     engine.wait_until_caught_up("_schemas", source_cluster)
     engine.pause("_schemas")
