@@ -13,6 +13,7 @@ from clusterlink_engine.cli.shared import call
 from clusterlink_engine.cli.shared.output import print_error
 from clusterlink_engine.cli.shared.parser import EXIT_BAD_ARGUMENTS, EXIT_FAILURE, Parser, add_global_options
 from clusterlink_engine.configs import text
+from clusterlink_engine.configs.errors import ConfigError
 from clusterlink_engine.inbound import PORT
 from clusterlink_engine.inbound.connector import Address, Connector
 from clusterlink_engine.observability import logging
@@ -60,7 +61,7 @@ def run(options: argparse.Namespace) -> int:
             raise ValueError("the token is missing or too short; `clusterlink token new NAME --connector` prints one")
         file = call.ca_file(options)
         tls = ssl.create_default_context(cadata=text.read(file) if file else None)
-    except (ValueError, OSError, ClusterlinkError) as error:
+    except (ValueError, OSError, ClusterlinkError, ConfigError) as error:
         print_error(f"--ca-file has no certificate: {error}" if isinstance(error, ssl.SSLError) else str(error))
         return EXIT_BAD_ARGUMENTS
     logging.configure("info")

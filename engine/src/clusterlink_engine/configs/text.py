@@ -17,31 +17,34 @@ _MARKS = (
 )
 
 
-def read_bytes(path: Path) -> bytes:
+def read_bytes(path: Path, name: str = "") -> bytes:
     """Return the content of a file, which may also be a pipe.
+
+    Errors show `name` in place of the path. Give one for the file of a secret, because users mistake the secret for its path.
 
     Raises:
         ConfigError: It cannot be read, or is larger than `MAX_BYTES`.
     """
+    name = name or str(path)
     try:
         with path.expanduser().open("rb") as file:
             data = file.read(MAX_BYTES + 1)
     except OSError as error:
-        raise ConfigError(str(path), f"cannot be read: {error.strerror}") from error
+        raise ConfigError(name, f"cannot be read: {error.strerror}") from error
     except (ValueError, RuntimeError) as error:  # A null character, or an unknown user after the tilde.
-        raise ConfigError(str(path), "cannot be read: this is not the name of a file") from error
+        raise ConfigError(name, "cannot be read: this is not the name of a file") from error
     if len(data) > MAX_BYTES:
-        raise ConfigError(str(path), f"is larger than {MAX_BYTES >> 20} MiB; check that it is the right file")
+        raise ConfigError(name, f"is larger than {MAX_BYTES >> 20} MiB; check that it is the right file")
     return data
 
 
-def read(path: Path) -> str:
-    r"""Return the text of a file, with `\n` as its line break.
+def read(path: Path, name: str = "") -> str:
+    r"""Return the text of a file, with `\n` as its line break. For `name`, see `read_bytes`.
 
     Raises:
         ConfigError: It cannot be read, is too large, or is not text.
     """
-    return decode(read_bytes(path), str(path))
+    return decode(read_bytes(path, name), name or str(path))
 
 
 def decode(data: bytes, source: str, *, otherwise: str = "") -> str:

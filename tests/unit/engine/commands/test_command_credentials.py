@@ -20,6 +20,24 @@ CREATE = ("link", "create", "new", "--remote-bootstrap-server", "b:9092", "--use
 SASL = ("--config", "security.protocol=SASL_PLAINTEXT,sasl.mechanism=PLAIN")
 
 
+@pytest.mark.parametrize(
+    "words",
+    [
+        (*CREATE, *SASL, "--password-file"),
+        (*CREATE[:-2], "--proxy", "http://me@proxy:3128", "--proxy-password-file"),
+        ("status", "--token-file"),
+        ("status", "--key-file"),
+        ("connect", "--link", "x", "--engine", "127.0.0.1:1", "--allow", "b:9092", "--token-file"),
+    ],
+    ids=" ".join,
+)
+def test_a_secret_in_place_of_its_file_is_not_printed(engine, capsys, words):
+    assert run(*words, "hunter2") == 2
+    printed = capsys.readouterr().err
+    assert f"{words[-1]}: cannot be read" in printed
+    assert "hunter2" not in printed
+
+
 def test_a_password_comes_from_a_file_the_environment_or_a_terminal(
     engine: FakeEngine, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:

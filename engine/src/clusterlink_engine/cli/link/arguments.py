@@ -246,7 +246,7 @@ def _put_proxy(remote: v1.RemoteCluster, wanted: dict[str, str], options: argpar
     if wanted.get("proxy.url") == "":
         remote.ClearField("proxy")
     elif options.proxy_password_file is not None:
-        remote.proxy.password = text.read(options.proxy_password_file).rstrip("\r\n")
+        remote.proxy.password = text.read(options.proxy_password_file, "--proxy-password-file").rstrip("\r\n")
     elif remote.proxy.username:
         raise UsageError('the password for the proxy is missing; add --proxy-password-file, or --proxy-username ""')
     elif not remote.proxy.url:
@@ -316,7 +316,7 @@ def _check_key(remote: v1.RemoteCluster) -> None:
 def _password(options: argparse.Namespace, username: str, configured: str | None) -> str:
     """Return the password: from its own file, from the properties, from the environment, or from the user."""
     if options.password_file is not None:
-        return text.read(options.password_file).rstrip("\r\n")
+        return text.read(options.password_file, "--password-file").rstrip("\r\n")
     password = configured or os.environ.get(PASSWORD_VARIABLE)
     if password is None:
         if not sys.stdin.isatty():

@@ -183,7 +183,7 @@ def reason_of(error: grpc.RpcError) -> tuple[str, dict[str, str]]:
 def token_of(options: argparse.Namespace) -> str:
     """Return the token in --token-file or in the environment, or nothing."""
     if options.token_file is not None:
-        return text.read(options.token_file).strip()
+        return text.read(options.token_file, "--token-file").strip()
     return os.environ.get(TOKEN_VARIABLE, "")
 
 
@@ -199,9 +199,8 @@ def _tls(options: argparse.Namespace) -> Tls | None:
     file = ca_file(options)
     if file is not None and options.ca_file is None and not os.access(file, os.R_OK):
         raise CredentialsError(f'${CA_VARIABLE} is "{file}", which cannot be read; correct or remove it')
-    ca, certificate, key = (
-        None if path is None else text.read(path) for path in (file, options.certificate_file, options.key_file)
-    )
+    ca, certificate = (None if path is None else text.read(path) for path in (file, options.certificate_file))
+    key = None if options.key_file is None else text.read(options.key_file, "--key-file")
     if not (options.tls or options.server_name or ca or certificate or key):
         return None
     return Tls(ca, certificate, key, options.server_name or os.environ.get(SERVER_NAME_VARIABLE) or None)
