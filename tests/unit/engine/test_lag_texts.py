@@ -13,8 +13,10 @@ from clusterlink_engine.checks.descriptions import MirrorDetails, MirrorNow, des
 from clusterlink_engine.cli.shared.lag import short_lag
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.state_details import promoting
-from clusterlink_engine.model.lag import PartitionLag
+from clusterlink_engine.model.lag import PartitionLag, TopicLag
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase, SourceAtFailover
+from clusterlink_engine.model.record_totals import missing
+from clusterlink_engine.model.screens import missing_text
 from clusterlink_engine.model.states import Entered, MirrorTopicState
 from clusterlink_engine.state.view import View
 from clusterlink_proto import v1
@@ -108,3 +110,13 @@ def test_a_promote_always_says_what_it_waits_for() -> None:
     assert promoting(ClusterUnavailableError("No broker.", side=Side.REMOTE), now, now, "").startswith(
         "the remote cluster is unavailable: "
     )
+
+
+def test_a_screen_does_not_say_only_new_records_if_a_topic_is_not_counted():
+    now = 1_800_000_000_000
+    complete, emptied = TopicLag(0, 0, 0, now, 0), TopicLag(0, 0, 4, 0, -1)
+    assert missing_text(missing({"a": complete}, now), now) == "only records written after 08:00:00 UTC"
+    assert missing_text(missing({"a": complete, "b": emptied}, now), now).splitlines() == [
+        "records written after 08:00:00 UTC, and maybe older ones",
+        "The number is unknown for 4 further partitions.",
+    ]

@@ -90,8 +90,12 @@ def missing_text(total: RecordTotal, now: int) -> str:
     text = records_of(total)
     if total.as_of and total.is_known:
         time = clock(total.as_of, now, with_seconds=True)
-        has_any = any(total.by_topic.values())
-        text = f"{text}, and any written after {time}" if has_any else f"only records written after {time}"
+        if any(total.by_topic.values()):
+            text = f"{text}, and any written after {time}"
+        elif total.caveat:  # A topic that is not counted can be empty.
+            text = f"records written after {time}, and maybe older ones"
+        else:
+            text = f"only records written after {time}"
     return f"{text}\n{total.caveat}".rstrip()
 
 

@@ -323,7 +323,7 @@ class NotFailedOver(Found):
     """Mirror topics that the failover has left."""
 
     names: Sequence[str]
-    lack_first_copy: bool
+    are_not_ready: bool
 
 
 @dataclass(frozen=True)

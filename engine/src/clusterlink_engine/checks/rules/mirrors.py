@@ -43,7 +43,8 @@ def working_topics(facts: Failover) -> Iterator[Finding]:
         for mirror, *_ in facts.topics
         if mirror.phase is Phase.SEEDING or mirror.phase not in MIRRORED or mirror.is_restoring
     ]
-    yield from _named("INCOMPLETE_TOPICS", Severity.ERROR, "Still being created, seeded or restored", names, listing)
+    text = "Still being created, seeded or restored, so they may be empty or lack records of any age"
+    yield from _named("INCOMPLETE_TOPICS", Severity.ERROR, text, names, listing)
     behind = (topic for topic in facts.topics if topic.is_catching_up and not (topic.has_failed or topic.mirror.paused))
     names = sorted({topic.mirror.name for topic in behind}.difference(names))
     text = "Not caught up since copying began, so the missing records can be of any age"

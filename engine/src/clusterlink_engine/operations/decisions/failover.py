@@ -168,7 +168,7 @@ def _concluded(request: Operation, scope: LinkScope, plan: OperationPlan, progre
     if left := live(request, scope):
         reasons = {result.reason for result in refusals.values()}
         reason = min(reasons - {NOT_READY, NOT_CONFIRMED}, default=NOT_FAILED_OVER)
-        status = findings.NotFailedOver(names_of(left), lack_first_copy=reasons == {NOT_READY})
+        status = findings.NotFailedOver(names_of(left), are_not_ready=reasons == {NOT_READY})
         return replace(plan, state=OperationState.FAILED, reason=reason, status=status)
     return replace(plan, state=OperationState.DONE, stage=None)
 

@@ -396,11 +396,8 @@ def _already_failing_over(finding: findings.AlreadyFailingOver) -> str:
 @text.register
 def _not_failed_over(finding: findings.NotFailedOver) -> str:
     sentence = f"Not failed over: {listed(finding.names)}."
-    return (
-        f"{sentence} Delete them, or repeat this when they have their first copy."
-        if finding.lack_first_copy
-        else sentence
-    )
+    advice = "They are not ready yet, so repeat this in a minute. Delete only those whose topics have no records."
+    return f"{sentence} {advice}" if finding.are_not_ready else sentence
 
 
 @text.register
