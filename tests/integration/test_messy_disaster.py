@@ -4,12 +4,12 @@
 """
 
 import threading
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import partial
 from itertools import count
 
 import pytest
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import Consumer, KafkaException, Producer
 
 from clusterlink_proto import v1
 from tests.support import groups, topics
@@ -98,6 +98,7 @@ class _Shop:
         """Let a group read. One that stays behind stops after `most` records, and keeps its membership."""
         settings = {"bootstrap.servers": cluster.bootstrap_servers, "group.id": group, "log_level": 0}
         settings |= {"auto.offset.reset": "earliest", "auto.commit.interval.ms": 300, "session.timeout.ms": _SESSION_MS}
+        settings["enable.auto.offset.store"] = False  # Or librdkafka skips transactions: see `test_closing.py`.
         consumer = Consumer(settings | {"socket.timeout.ms": 1000, "fetch.wait.max.ms": 100})
         consumer.subscribe(list(READS[group]))
 
@@ -105,7 +106,11 @@ class _Shop:
             if most is not None and len(self.seen[group]) >= most:
                 return
             messages = consumer.consume(most or 500, 0.05)
-            self.seen[group].update(message.value() for message in messages if message.error() is None)
+            for message in messages:
+                if message.error() is None:
+                    self.seen[group].add(message.value())
+                    with suppress(KafkaException):  # The member has lost the partition.
+                        consumer.store_offsets(message)
 
         application = _Application(read, consumer.close)
         self._stack.callback(application.stop)
