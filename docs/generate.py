@@ -29,7 +29,7 @@ from clusterlink_engine.replication.memory_budget import Budget
 from clusterlink_engine.settings import Settings
 from clusterlink_engine.state.store import StateStore
 from clusterlink_provider.resources.provider import ClusterlinkProvider
-from generator import clients, commands, errors, gateway, operations, phases, rest, rules, versions
+from generator import api, clients, commands, errors, gateway, operations, phases, rest, rules, versions
 from generator.markdown import Entry, definitions, name_list, paragraph
 from generator.settings import sections
 from generator.sources import DOCS, ROOT
@@ -287,6 +287,7 @@ _PAGES: Mapping[str, Callable[[], tuple[str, list[str]]]] = {
     "reference/rules.md": rules.page,
     "reference/errors.md": errors.page,
     "reference/terraform.md": _terraform,
+    "reference/api.md": api.page,
     "reference/rest-v3.md": rest.page,
     "reference/supported-versions.md": versions.page,
     "contributing/phases.md": phases.page,

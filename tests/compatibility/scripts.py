@@ -12,8 +12,7 @@ from clusterlink_engine.cli.main import main
 from clusterlink_proto import v1
 from tests.compatibility.filled_engine import serving
 
-# Commands of all released commits.
-FIRST_COMMANDS = (
+COMMANDS = (
     "health",
     "link list",
     "link describe x",
@@ -36,26 +35,19 @@ FIRST_COMMANDS = (
     "mirror promote x --no-wait",
     "mirror promote x --dry-run",
     "mirror promote x --cancel",
-    "mirror failover x --no-wait",
-    "mirror failover x --dry-run",
+    "mirror failover x --no-wait --yes",
+    "mirror failover x --dry-run --yes",
     "mirror reverse-and-start x --no-wait",
     "mirror reverse-and-pause x --no-wait",
     "mirror truncate-and-restore x --dry-run",
     "mirror truncate-and-restore x --yes --no-wait",
     "mirror truncate-and-restore x --yes",
-)
-COMMANDS = (
-    *(f"{command} --yes" if "failover" in command else command for command in FIRST_COMMANDS),
     "status",
     "events",
     "verify x",
     "link group list x",
     "mirror clear-warnings x",
     "mirror pause --link x --all",
-)
-
-# Commands since bfc934bc.
-LATER_COMMANDS = (
     "link readiness x",
     "mirror update x --retention 1d",
     "mirror acknowledge x",
@@ -70,10 +62,6 @@ LATER_COMMANDS = (
     "switchover x --to local --dry-run",
     "switchover x --to local --yes --no-wait",
     "switchover x --cancel --no-wait",
-)
-
-# Commands and options since 709aa223.
-RECOVERY_COMMANDS = (
     "failover x --dry-run",
     "failover x --yes",
     "failback x --dry-run",
@@ -82,6 +70,15 @@ RECOVERY_COMMANDS = (
     "route failover x --yes --no-wait",
     "route update x --acknowledge sync",
     "mirror failover x --skip-offsets 5 --yes --no-wait",
+    "failover x --drill --yes",
+    "failover x --undo --yes",
+    "replay x --dry-run",
+    "replay x --yes",
+    "set-aside list",
+    "set-aside drop x --all --yes",
+    "cancel x",
+    "mirror repair x --yes --no-wait",
+    "mirror adopt x --link x --yes --no-wait",
 )
 
 # Commands with an exit code that says more than success or failure, with the values that the engine returns.
@@ -128,9 +125,9 @@ def shape(value, path=""):
         yield f"{path} {json.dumps(value) if isinstance(value, str) and value.isupper() else type(value).__name__}"
 
 
-def json_shapes(commands=COMMANDS):
+def json_shapes():
     with serving() as active, serving({"MirrorTopic.state": v1.MIRROR_TOPIC_STATE_PENDING_SYNCHRONIZE}) as reversing:
-        for command in commands:
+        for command in COMMANDS:
             code, output = run(f"{command} -o json", reversing if "reverse" in command else active)
             yield f"{command}: exit code {code}"
             lines = shape(json.loads(output)) if output.startswith(("{", "[")) else output.splitlines()

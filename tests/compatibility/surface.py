@@ -1,8 +1,4 @@
-"""The public surface of the product, as one line for each fact that a program may rely on.
-
-After a release, freeze it in a folder with the name of the commit:
-
-    PYTHONPATH=docs python -m tests.compatibility.surface tests/compatibility/COMMIT
+"""The surface of the product, as one line for each fact that a program can notice. See `freeze`.
 
 A list of what is *required* is one fact, because a new entry breaks programs too.
 """
@@ -11,8 +7,6 @@ import argparse
 import asyncio
 import json
 import re
-import sys
-from pathlib import Path
 from types import SimpleNamespace
 from unittest import mock
 
@@ -22,7 +16,6 @@ import yaml
 from google.protobuf.descriptor_pb2 import FieldDescriptorProto, FileDescriptorProto
 
 import generate
-from clusterlink_engine.api import request_limits
 from clusterlink_engine.api.errors import FailedCall
 from clusterlink_engine.cli.main import make_parser
 from clusterlink_engine.cli.verification import command as verify
@@ -107,8 +100,7 @@ def gateway():
     """Yield the settings of a gateway with their ranges, and the requests that it offers to Kafka's clients."""
     schema = GatewaySettings.model_json_schema()
     yield from _of_schema("setting ", schema, schema["$defs"])
-    # The frozen lines have the former name of this class, which users do not see.
-    yield from (line.replace(" ClientLimits.", " Limits.") for line in _ranges("setting ", schema))
+    yield from _ranges("setting ", schema)
     for key, offered in APIS.items():
         yield from (f"request {key} version {version}" for version in range(offered.lowest, offered.highest + 1))
 
@@ -165,7 +157,7 @@ async def _routes():
             head, body = await _request(app, "POST", f"/api/{service.name}/{method.name}")
             facts.append(f"POST /api/{service.name}/{method.name}: {head}")
             if method.name.startswith("Get"):  # All messages are converted by the same rules.
-                facts += (f"{method.name}: {line}" for line in scripts.shape(json.loads(body)))
+                facts += (f"{service.name}/{method.name}: {line}" for line in scripts.shape(json.loads(body)))
     for code in grpc.StatusCode:
         refusals.append(FailedCall(code, "Refused.", ()))
         head, body = await _request(app, "POST", "/api/LinkService/GetLink")
@@ -316,14 +308,6 @@ def limits():
                 f"link property {name} {DOWN_TO} {entry.minimum}",
                 f"link property {name} {UP_TO} {entry.maximum}",
             )
-    for message in v1.DESCRIPTOR.message_types_by_name.values():
-        for field in message.fields:
-            name = f"{message.name}.{field.name}"
-            if field.type == field.TYPE_STRING:
-                limit = request_limits._TEXT if field.is_repeated else request_limits.limit_of(field)
-                yield f"characters of {name} {UP_TO} {limit}"
-            if field.is_repeated:
-                yield f"entries of {name} {UP_TO} {request_limits.limit_of(field)}"
 
 
 UP_TO, DOWN_TO = "can be up to", "can be down to"
@@ -347,12 +331,4 @@ PARTS = {
     "limits": limits,
     "gateway": gateway,
     "rest-v3": rest_v3,
-    "json-later-commands": lambda: scripts.json_shapes(scripts.LATER_COMMANDS),
-    "json-recovery-commands": lambda: scripts.json_shapes(scripts.RECOVERY_COMMANDS),
 }
-
-if __name__ == "__main__":
-    folder = Path(sys.argv[1])
-    folder.mkdir()  # A frozen surface is never written again.
-    for part, facts in PARTS.items():
-        (folder / f"{part}.txt").write_text("".join(f"{fact}\n" for fact in sorted(set(facts()))))

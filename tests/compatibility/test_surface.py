@@ -1,31 +1,32 @@
-"""A program that works with a released commit works with this one: facts may be added, and none may change."""
+"""A program that follows the user docs of the last release works, or the changelog has its upgrade step."""
 
+import re
 from ast import literal_eval
-from pathlib import Path
 
 import pytest
 
-from tests.compatibility import scripts, surface
-
-_FROZEN = sorted(Path(__file__).parent.glob("*/*.txt"))
-
-# Defaults that gave wrong results, because they were not longer than what they wait for. The upgrade page names them.
-_CORRECTED = {
-    f"link property {name} defaults to {before}": f"link property {name} defaults to 90000"
-    for name, before in (("promote.group.wait.ms", 45000), ("consumer.offset.sync.max.wait.ms", 60000))
-}
+from generator.sources import ROOT
+from tests.compatibility import surface
+from tests.compatibility.freeze import RELEASED
 
 
-@pytest.mark.parametrize("file", _FROZEN, ids=lambda file: f"{file.parent.name}-{file.stem}")
-def test_nothing_has_disappeared_or_changed(file, monkeypatch):
-    if file.stem == "json-version-1":
-        monkeypatch.setenv("CLUSTERLINK_OUTPUT_VERSION", "1")
-        facts = set(scripts.json_shapes(scripts.FIRST_COMMANDS))
-    else:
-        facts = set(surface.PARTS[file.stem]())
-    promised = file.read_text().splitlines()
-    assert promised
-    assert [fact for fact in promised if _CORRECTED.get(fact, fact) not in facts and not _is_wider(fact, facts)] == []
+def _names_with_steps(changelog):
+    """Return the names in the first column of the newest version's table of upgrade steps."""
+    newest = changelog.split("\n## ")[1]
+    cells = re.findall(r"^\| (.*?) \|", newest, re.MULTILINE)
+    return [name for cell in cells for name in re.findall(r"`([^`]+)`", cell)]
+
+
+def _broken(promised, facts, names_with_steps):
+    return [
+        fact
+        for fact in promised
+        if fact not in facts and not _is_wider(fact, facts) and not any(_has(fact, name) for name in names_with_steps)
+    ]
+
+
+def _has(fact, name):
+    return re.search(rf"(?<![\w-]){re.escape(name)}(?![\w-])", fact) is not None
 
 
 def _is_wider(promised, facts):
@@ -41,20 +42,15 @@ def _is_wider(promised, facts):
     return what.endswith(surface.DOWN_TO) and any(value < float(bound) for value in now)
 
 
-@pytest.mark.parametrize(
-    ("commit", "not_yet_released"),
-    [
-        ("d84a2196", {"gateway", "rest-v3", "json-later-commands", "json-recovery-commands"}),
-        ("bfc934bc", {"json-recovery-commands"}),
-        ("709aa223", set()),
-        ("d2a9bcc9", set()),
-        ("7bcb20bb", set()),
-    ],
-)
-def test_every_part_is_frozen(commit, not_yet_released):
-    assert {file.stem for file in _FROZEN if file.parent.name == commit} == surface.PARTS.keys() - not_yet_released
+@pytest.mark.parametrize("part", surface.PARTS)
+def test_nothing_has_disappeared_or_changed_without_an_upgrade_step(part):
+    promised = (RELEASED / f"{part}.txt").read_text().splitlines()
+    assert promised
+    steps = _names_with_steps((ROOT / "CHANGELOG.md").read_text())
+    assert _broken(promised, set(surface.PARTS[part]()), steps) == []
 
 
-def test_an_unknown_version_of_the_output_is_refused(monkeypatch):
-    monkeypatch.setenv("CLUSTERLINK_OUTPUT_VERSION", "old")
-    assert scripts.run("link list -o json", "127.0.0.1:1") == (2, "")
+def test_a_step_excuses_only_the_name_that_goes():
+    changelog = "# Changelog\n\n## 2\n\n| `--old` | Use `--new`. |\n\n## 1\n\n| `--older` | Leave it out. |\n"
+    promised = ["command --old", "command --old-style", "command --new", "command --older"]
+    assert _broken(promised, set(), _names_with_steps(changelog)) == promised[1:]

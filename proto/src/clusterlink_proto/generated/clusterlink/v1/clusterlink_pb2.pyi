@@ -7,6 +7,8 @@ Links and mirror topics are resources with the usual methods: create, get, list,
 delete. Changes of their state, such as a promote, have their own methods. The names of states,
 properties and errors are those of Cluster Linking.
 
+A method whose comment begins with "Internal" serves our own programs, and can change in any version.
+
 An error has a gRPC status code and, in `grpc-status-details-bin`, a google.rpc.Status. It
 contains an ErrorInfo with the domain "clusterlink.v1", a stable `reason` and metadata. If one
 field is at fault, it also contains a BadRequest. Its field path is written as in this file, for
