@@ -1,4 +1,4 @@
-# Builds and publishes a release when a tag such as v0.5.0 is pushed. docs/contributing/releasing.md says
+# Builds and publishes a release when a tag such as v0.6.0 is pushed. docs/contributing/releasing.md says
 # which accounts and secrets it needs; nothing in this file has to be changed.
 name: release
 on:

@@ -30,7 +30,7 @@ terraform {
   required_providers {
     clusterlink = {
       source  = "clusterlink/clusterlink"
-      version = "0.5.0"
+      version = "0.6.0"
     }
   }
 }

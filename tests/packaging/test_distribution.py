@@ -88,7 +88,7 @@ def _demo(commands, place, **variables):
 
 def _assert_version(commands, modules):
     assert _run(commands / "clusterlink", "--version", cwd=commands) == (
-        f"clusterlink 0.5.0 (modules: {modules}, record code: compiled)\n"
+        f"clusterlink 0.6.0 (modules: {modules}, record code: compiled)\n"
     )
 
 
@@ -101,7 +101,7 @@ def test_from_a_git_url_the_demo_mirrors_a_topic_without_terraform(sources, lock
     variables = {**locked, "TMPDIR": str(temporary)}
     # The pip that comes with Python 3.11 refuses a URL without a host.
     commands = _install("pip", f"clusterlink[demo] @ git+file://localhost{sources}", tmp_path, variables)
-    assert _run(commands / "terraform-provider-clusterlink", "--version", cwd=tmp_path) == "0.5.0\n"
+    assert _run(commands / "terraform-provider-clusterlink", "--version", cwd=tmp_path) == "0.6.0\n"
     _assert_version(commands, "compiled")
     # The same Java as the other tests, if they have one on the path. Otherwise that of the extra.
     java = shutil.which("java")
@@ -151,7 +151,7 @@ def test_every_tool_installs_from_the_sources(tool, kind, modules, sources, buil
 @pytest.mark.needs("cc")
 def test_the_sdist_has_no_tests_and_its_wheel_has_all_files(built):
     with tarfile.open(built["sdist"]) as sdist:
-        assert "clusterlink-0.5.0/engine/compile_modules.py" in sdist.getnames()
+        assert "clusterlink-0.6.0/engine/compile_modules.py" in sdist.getnames()
         assert not [name for name in sdist.getnames() if "/tests/" in name or name.endswith(".so")]
     with zipfile.ZipFile(built["wheel"]) as wheel:
         names = set(wheel.namelist())

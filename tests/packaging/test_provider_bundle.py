@@ -44,7 +44,7 @@ def test_release_is_reproducible(release: Path, tmp_path: Path) -> None:
     first = _checksums(release)
     assert _checksums(_build(tmp_path / "second")) == first
     (archive,) = release.glob("*.zip")
-    sums = (release / "terraform-provider-clusterlink_0.5.0_SHA256SUMS").read_text()
+    sums = (release / "terraform-provider-clusterlink_0.6.0_SHA256SUMS").read_text()
     assert f"{first[archive.name]}  {archive.name}\n" in sums
 
 

@@ -97,7 +97,7 @@ class FakeEngine:
         token: Token that clients must send; empty for none.
     """
 
-    version: str = "0.5.0"
+    version: str = "0.6.0"
     max_links: int = 10
     min_sync_interval_ms: int = 1000
     links: dict[str, v1.Link] = field(default_factory=dict)

@@ -3,7 +3,7 @@ apiVersion: v2
 name: clusterlink
 description: Engine that keeps mirror topics on Apache Kafka byte-identical and offset-exact
 type: application
-version: 0.5.0
-appVersion: 0.5.0
+version: 0.6.0
+appVersion: 0.6.0
 kubeVersion: ">=1.25.0-0"
 keywords: [kafka, mirror, replication, disaster-recovery, strimzi]

@@ -1,3 +1,3 @@
 """Engine of clusterlink, which keeps mirror topics on Apache Kafka offset-exact."""
 
-__version__ = "0.5.0"
+__version__ = "0.6.0"

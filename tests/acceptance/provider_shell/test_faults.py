@@ -83,7 +83,7 @@ def test_older_engine(terraform: Terraform, fake_engine: FakeEngine) -> None:
     terraform.write(CONFIG % "1m")
     planned = terraform.plan()
     assert planned.code == 1
-    assert planned.error("Engine is too old", "0.0.9", "0.5.0", fake_engine.endpoint)
+    assert planned.error("Engine is too old", "0.0.9", "0.6.0", fake_engine.endpoint)
 
 
 def test_stricter_engine(terraform: Terraform, fake_engine: FakeEngine) -> None:

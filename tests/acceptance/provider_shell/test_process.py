@@ -43,7 +43,7 @@ def test_long_temporary_directory(shell_terraform: Terraform) -> None:
 
 def test_launcher_without_its_python_says_so(shell_terraform: Terraform, tmp_path: Path) -> None:
     # Copy the package to a machine on which nothing was installed.
-    package = Path(program().registry, "clusterlink/clusterlink/0.5.0")
+    package = Path(program().registry, "clusterlink/clusterlink/0.6.0")
     shell_terraform.write(CONFIG % "1m")
     # OpenTofu has a lock file beside it.
     found = (shell_terraform.directory / ".terraform/providers" / package).iterdir()

@@ -299,7 +299,7 @@ def test_unsupported_engine_versions(engine: FakeEngine, version: str) -> None:
     assert engine.endpoint in error.detail
 
 
-@pytest.mark.parametrize("version", ["0.5.0", "0.5.99-rc1+build", "1.0.0", "99999999999.1"])
+@pytest.mark.parametrize("version", ["0.6.0", "0.6.99-rc1+build", "1.0.0", "99999999999.1"])
 def test_supported_engine_versions(engine: FakeEngine, version: str) -> None:
     engine.version = version
     assert not _judge(LINK.begin_walk())

@@ -14,7 +14,7 @@ class EngineDataSource:
     schema = Schema(
         description="The engine that the provider is connected to.",
         attributes={
-            "version": computed("Version of the engine, such as `0.5.0`.", cty.STRING),
+            "version": computed("Version of the engine, such as `0.6.0`.", cty.STRING),
             "local_cluster_id": computed("Id of the local cluster.", cty.STRING),
             "max_links": computed("Maximum number of links.", cty.NUMBER),
             "min_sync_interval_ms": computed("Shortest allowed interval of a sync, in milliseconds.", cty.NUMBER),
