@@ -14,7 +14,7 @@ OPTIONS = $(if $(filter 1,$(REQUIRE_PROGRAMS)),--require-programs) $(if $(SHARD)
 ifdef EFFORT
 export CLUSTERLINK_TEST_EFFORT = $(EFFORT)
 endif
-FAST = tests/unit tests/transcript tests/compatibility
+FAST = tests/unit tests/transcript tests/compatibility tests/upgrade/test_migrations.py
 export PYTHONDONTWRITEBYTECODE :=
 # Compiled when the engine is installed, if there is a C compiler.
 RECORD_CODE = engine/hatch_build.py $(wildcard engine/src/clusterlink_engine/wire/records/_*.[ch])

@@ -20,8 +20,8 @@ PROMISES = {
     "moves running clients to the other cluster and back": (
         "tests/switchover/test_switchover.py::test_java_applications_move_there_and_back"
     ),
-    "upgrade them one at a time, and roll back": (
-        "tests/faults/test_rolling_upgrade.py::test_a_rolling_upgrade_under_load_and_the_rollback[d84a2196]"
+    "Mirrors stay exact through an": (
+        "tests/upgrade/test_from_the_release.py::test_processes_are_replaced_while_records_are_in_flight[kill]"
     ),
     # `make test` runs the same test with the compiled modules.
     "transactions, compacted topics, and logs that do not start at offset 0": (

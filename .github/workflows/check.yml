@@ -23,6 +23,7 @@ jobs:
       - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
         with:
           persist-credentials: false
+          fetch-depth: 0 # A test runs the last release.
       - uses: ./.github/actions/set-up
       - run: .ci/run
       - if: failure()

@@ -25,6 +25,7 @@ jobs:
       - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
         with:
           persist-credentials: false
+          fetch-depth: 0 # A test runs the last release.
       - uses: ./.github/actions/set-up
       - run: make test-tools
       - run: make test-all REQUIRE_PROGRAMS=1 SHARD=${{ matrix.part }}/16

@@ -84,7 +84,7 @@ def test_no_output_has_the_secret(
     assert "harm less" not in kept
     assert_hidden(kept)
 
-    # An event of 0.1.0 is hidden, and the history continues after the purge that the upgrade page describes.
+    # An event of 0.1.0 is hidden, and the history continues after the purge that SECURITY.md describes.
     old = {"version": 1, "time": 0, "kind": "COMMAND", "message": f'Refused: The topic prefix "x{SECRET_LINES[1]}"'}
     produce.write(bootstrap, topic, [produce.Record(None, json.dumps(old).encode(), partition=0)])
     assert f"The topic prefix {stray_secrets.HIDDEN}" in engine.run("events", "-o", "json").stdout

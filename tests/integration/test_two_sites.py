@@ -147,7 +147,7 @@ def test_a_copy_that_follows_the_end_of_a_first_copy_does_not_travel_back(
     assert len(copies) > 4, "the copies have followed the log ends"
     assert "changed at both sites" not in west.errors()
 
-    # Without the prefix, the state is one that the previous version opens.
+    # They would be stale if the prefix came back.
     assert _has_agreements(destination_cluster, west.engine)
     west.engine.run("link", "update", "link", "--include-groups", topic_name)
     wait_until(lambda: not _has_agreements(destination_cluster, west.engine), "the agreements to be dropped")

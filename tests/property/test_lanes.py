@@ -12,7 +12,6 @@ from clusterlink_engine.coordination.assignment import (
 )
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.shards import ShardAssignment, ShardOwner
-from clusterlink_engine.state import records
 from tests.support.stored import mirror_topic
 
 _MIRRORS = [mirror_topic(link=link, direction=direction) for link in "lm" for direction in Direction]
@@ -67,11 +66,3 @@ def test_lanes_end_when_all_processes_have_stopped():
     assert split.lanes
     stopped = next_assignment(split, {"a": MemberStatus(worker, leaving=True, released=split.grants.keys())}, ["near"])
     assert (stopped.lanes, stopped.grants, stopped.unsettled) == ((), {}, tuple(range(SHARDS)))
-
-
-def test_only_an_assignment_with_lanes_prevents_a_rollback():
-    plain, split = (
-        records.encode("allocation/all", ShardAssignment(name="all", lanes=lanes)) for lanes in ((), ("l/x",))
-    )
-    assert b"lanes" not in plain
-    assert records.decode("allocation/all", split).lanes == ("l/x",)

@@ -2,9 +2,11 @@
 
 A point is `step:number:when`: before or after the step is taken for that time, counted from the first request on. With
 `frozen` it stops before the step, and goes on at SIGCONT. With the point `wrong_retention` it does not die,
-but wants to give each mirror topic a retention that no owner chose.
+but wants to give each mirror topic a retention that no owner chose. With `commit:NUMBER` it dies in that transaction of
+the state topic, counted from its claim on.
 """
 
+import itertools
 import os
 import signal
 import sys
@@ -18,6 +20,7 @@ from clusterlink_engine.cli.main import main
 from clusterlink_engine.lifecycle import write_guard
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.set_aside.topic import SetTopic
+from clusterlink_engine.state import transaction
 from clusterlink_engine.state.topic import StateTopic
 from clusterlink_engine.sync import acls, topic_configs
 
@@ -55,6 +58,9 @@ def arm(point: str) -> None:
         right = topic_configs.mirror_settings
         topic_configs.mirror_settings = lambda *args, **options: {**right(*args, **options), "retention.ms": "1"}
         return
+    if point.startswith("commit:"):
+        _die_before_commit(int(point.removeprefix("commit:")))
+        return
     step, number, when = point.split(":")
     owner, name = STEPS[step]
     function: Callable[..., Any] = getattr(owner, name)
@@ -81,6 +87,17 @@ def arm(point: str) -> None:
         return result
 
     setattr(owner, name, deadly)
+
+
+def _die_before_commit(number: int) -> None:
+    commit, calls = transaction._commit, itertools.count(1)
+
+    def deadly(*arguments: Any) -> None:
+        if next(calls) == number:
+            os.kill(os.getpid(), signal.SIGKILL)
+        commit(*arguments)
+
+    transaction._commit = deadly
 
 
 def _is_compacted(topic: topic_creation.NewTopic) -> bool:

@@ -8,23 +8,29 @@ from unittest.mock import Mock
 
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.model.links import Link, RemoteCluster
-from clusterlink_engine.model.mirrors import MirrorTopic
-from clusterlink_engine.state import records
+from clusterlink_engine.model.mirrors import MirrorTopic, Origin, Replacement, Seed, Stopping
 from clusterlink_engine.state.store import StateStore
 
 LINK = Link(name="l", link_id="id", remote=RemoteCluster(bootstrap_servers=("a:1",), cluster_id="c"), producer_id=7)
 
+_GROUPS = {"origin": Origin, "seed": Seed, "stopping": Stopping, "replacement": Replacement}
 _FIELDS = {"link": "l", "source_topic_id": "s", "topic_id": "m", "partition_count": 1, "replication_factor": 1}
 
 
 def mirror_topic(name="t", **fields):
-    """Return a mirror topic with fields that are named as in the state topic, without their groups."""
-    return MirrorTopic.model_validate(records.grouped({"name": name, "source_topic": name, **_FIELDS, **fields}))
+    """Return a mirror topic. The fields of its groups are named without their groups."""
+    fields = {"name": name, "source_topic": name, **_FIELDS, **fields}
+    for group, kind in _GROUPS.items():
+        fields[group] = {name: fields.pop(name) for name in kind.model_fields if name in fields}
+    return MirrorTopic.model_validate(fields)
 
 
 def with_fields(mirror, **fields):
     """Return a mirror topic with other values. See `mirror_topic`."""
-    return mirror_topic(**{**records._flat(mirror.model_dump()), **fields})
+    present = mirror.model_dump()
+    for group in _GROUPS:
+        present |= present.pop(group)
+    return mirror_topic(**present | fields)
 
 
 class StateTopicInMemory:

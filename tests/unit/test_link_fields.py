@@ -11,9 +11,8 @@ from pydantic import BaseModel
 from clusterlink_engine.api import convert
 from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.model.limits import Limits
-from clusterlink_engine.model.links import Link, LinkSpec, stored_path
+from clusterlink_engine.model.links import LinkSpec, stored_path
 from clusterlink_engine.model.properties import PROPERTIES
-from clusterlink_engine.model.secret_fields import place_of
 from clusterlink_engine.model.specs import check_link
 from clusterlink_engine.state import records
 from clusterlink_proto import v1
@@ -42,15 +41,6 @@ _TYPES = {
     Kind.FEATURE: (FieldDescriptor.TYPE_MESSAGE, False),
     Kind.FILTERS: (FieldDescriptor.TYPE_MESSAGE, True),
 }
-
-# Fields that every engine of `records.PLAIN_VERSION` knows. This list never grows, because they reject other fields.
-_PLAIN = """
-    name mode topic_prefix mirror_start_offset paused config remote_cluster bootstrap_servers cluster_id security_protocol
-    sasl mechanism username password aws_region oauth token_endpoint_url client_id client_secret scope parameters
-    extensions ca_pem tls ca_pem certificate_pem key_pem accept_any_server_name topic_config_sync interval_ms include
-    consumer_offset_sync enable interval_ms group_prefix group_filters acl_sync enable interval_ms filters
-    auto_create_mirror_topics enable filters
-"""
 
 
 def _groups(fields: tuple[Field, ...], message: Any, model: type[BaseModel]) -> Iterator[Any]:
@@ -102,15 +92,8 @@ def test_fields_refer_only_to_what_exists() -> None:
         assert set(field.used_with) <= set(choices), path
         assert all(f"{group}.{name}" in FIELDS for name in filter(None, (*field.replaces, field.goes_with))), path
         assert field.mutable or not group, "an update replaces a group as a whole"
-        assert field.since <= records.VERSION, path
     names = [*PROPERTIES, *(field.kafka_name for field in FIELDS.values() if field.kafka_name)]
     assert len(names) == len(set(names))
-
-
-def test_a_new_field_names_the_version_of_the_state_that_added_it() -> None:
-    later = tuple(f"{path}." for path, field in FIELDS.items() if field.since > records.PLAIN_VERSION)
-    plain = [field.name for path, field in FIELDS.items() if not f"{path}.".startswith(later)]
-    assert sorted(plain) == sorted(_PLAIN.split())
 
 
 _REGISTRIES = {"remote": {"url": "https://east"}, "local": {"url": "https://west"}}
@@ -135,15 +118,6 @@ def test_the_engine_has_the_minimum_of_the_table(path: str) -> None:
     with pytest.raises(InvalidArgumentError) as refusal:
         check_link(_spec(path, minimum - 1 or -1), Limits())  # 0 stands for the default.
     assert refusal.value.field == f"link.{path}"
-
-
-def test_a_link_with_defaults_is_stored_without_later_fields() -> None:
-    spec = _spec("remote_cluster.sasl", {"mechanism": "PLAIN", "username": "u", "password": "p"})
-    record = json.loads(records.encode("link/l", Link(**dict(spec), link_id="i", producer_id=1)))
-    assert record["version"] == records.PLAIN_VERSION
-    for path, field in FIELDS.items():
-        holder, name = place_of(record["value"], stored_path(path))
-        assert not holder or (name in holder) == (not field.since), path
 
 
 _PUBLIC_TEXTS = [path for path, field in FIELDS.items() if field.kind is Kind.TEXT and not field.secret]

@@ -21,7 +21,7 @@ from tests.support.stored import LINK, mirror_topic, parts_of, state_of
 @pytest.mark.parametrize("is_held", [True, False])
 async def test_only_a_hold_replaces_the_quiet_second_and_the_last_syncs(monkeypatch, is_held) -> None:
     options = StopOptions(is_held=is_held, ignores_groups=True)
-    state, _ = state_of(mirror_topic(phase=Phase.PROMOTING, stop="REVERSE_AND_START", terms=options))
+    state, _ = state_of(mirror_topic(phase=Phase.PROMOTING, stop="REVERSE_AND_START", options=options))
     flow = AsyncMock()
     flow.config_sync.source_settings = Mock(return_value=None)
     flow.source.topics.described.return_value = SimpleNamespace(error=0, topic_id="s")

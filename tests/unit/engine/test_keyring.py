@@ -15,6 +15,7 @@ from clusterlink_engine.base.errors import StateError, StateTooNewError
 from clusterlink_engine.cli import main
 from clusterlink_engine.coordination.messages import Command
 from clusterlink_engine.model.links import Link, RemoteCluster
+from clusterlink_engine.model.migrations import STATE_FORMAT
 from clusterlink_engine.model.secret_fields import SECRET_FIELDS, secrets_of
 from clusterlink_engine.security.sasl import Sasl
 from clusterlink_engine.settings import Settings, SettingsError, State
@@ -146,12 +147,12 @@ def test_a_secret_beside_another_address_protocol_or_authority_is_refused(change
         records.decode("link/eu", json.dumps(content).encode(), KEYS)
 
 
-def test_a_secret_of_the_previous_version_can_be_read_and_is_to_be_encrypted_again() -> None:
+def test_a_secret_of_format_6_can_be_read() -> None:
     content = json.loads(records.encode("link/eu", link()))
     stored = KEYS.encrypt(SECRET, 'the secret remote.sasl.password of the state record "link/eu"')
     data = with_password(json.dumps({**content, "version": 6}).encode(), stored)
     assert records.decode("link/eu", data, KEYS) == link()
-    assert records.key_ids("link/eu", data) == {""}
+    assert records.format_of(data) == 6
 
 
 def test_a_newer_record_is_told_as_such_whatever_its_secrets_look_like() -> None:
@@ -160,7 +161,7 @@ def test_a_newer_record_is_told_as_such_whatever_its_secrets_look_like() -> None
         records.decode("link/eu", json.dumps({**content, "version": 99}).encode(), Keyring())
 
 
-@pytest.mark.parametrize("version", range(1, records.VERSION + 1))
+@pytest.mark.parametrize("version", range(1, STATE_FORMAT + 1))
 @pytest.mark.parametrize("keyring", [Keyring(), KEYS], ids=["without a key", "with one"])
 def test_a_secret_that_is_stored_as_it_is_can_be_read(version: int, keyring: Keyring) -> None:
     content = {**json.loads(records.encode("link/eu", link())), "version": version}

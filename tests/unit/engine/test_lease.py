@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from clusterlink_engine.coordination.group import LONGEST_SESSION_SECONDS, Member, choose_leader
+from clusterlink_engine.coordination.group import Member, choose_leader
 from clusterlink_engine.replication import lease as grant
 from clusterlink_engine.replication.lease import Lease, Moment, WriteGrant
 
@@ -80,12 +80,9 @@ def test_a_generation_is_outranked_only_by_a_higher_one() -> None:
     assert own.outranked_by == 0
 
 
-def test_engines_of_the_previous_version_understand_what_members_tell() -> None:
+def test_a_member_ignores_the_fields_of_a_later_version() -> None:
     member = Member("host", 1, "unix:/socket", "host:7173", leads=True, session_seconds=6.0)
-    former = member.to_json("leader-3")
-    assert former == {"host": "host", "pid": 1, "address": "unix:/socket", "remote": "host:7173", "leads": True}
-    assert Member.from_json(former) == member._replace(session_seconds=LONGEST_SESSION_SECONDS)
-    assert Member.from_json({**member.to_json("leader-4"), "of a later version": 1}) == member
+    assert Member.from_json({**member._asdict(), "of a later version": 1}) == member
 
 
 @pytest.mark.parametrize(

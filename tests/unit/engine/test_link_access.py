@@ -108,17 +108,9 @@ def test_another_proxy_is_a_new_recipient() -> None:
     assert new_recipient(proxied, _remote(proxy=_PROXY | {"password": "new"})) is None
 
 
-def test_other_links_are_stored_as_before() -> None:
-    record = json.loads(encode("link/a", _link(), _KEYS))
-    assert record["version"] == 9
-    assert record["value"]["remote"].keys() == {"bootstrap_servers", "cluster_id", "security_protocol", "sasl", "tls"}
-    assert record["value"]["remote"]["sasl"].keys() == {"mechanism", "username", "password", "oauth", "aws_region"}
-
-
 @pytest.mark.parametrize("fields", [{"proxy": _PROXY}, {"sasl": _KERBEROS}])
-def test_new_secrets_are_encrypted_in_format_10(fields: dict[str, Any]) -> None:
+def test_the_secrets_of_proxy_and_kerberos_are_encrypted(fields: dict[str, Any]) -> None:
     data = encode("link/a", _link(**fields), _KEYS)
-    assert json.loads(data)["version"] == 10
     assert [secret for secret in ("hidden", _KEYTAB) if secret in data.decode() + repr(_link(**fields))] == []
     assert decode("link/a", data, _KEYS) == _link(**fields)
 

@@ -100,7 +100,7 @@ def _of_size(directory: Path, size: int) -> Path:
 async def test_processes_meet_whatever_the_length_of_the_temporary_directory(
     directory: Path, monkeypatch: pytest.MonkeyPatch, excess: int
 ) -> None:
-    """The directory is kept as long as any process id fits, because earlier versions look for sockets only there."""
+    """The directory is kept as long as any process id fits."""
     temporary = _of_size(directory, _MAX_DIRECTORY_BYTES + excess)
     temporary.mkdir()
     monkeypatch.setattr(tempfile, "tempdir", str(temporary))

@@ -7,18 +7,15 @@ import pytest
 from clusterlink_engine.base.errors import Side, StateError, StateTooNewError
 from clusterlink_engine.model.acls import Acl
 from clusterlink_engine.model.active_side import OlderTopics
-from clusterlink_engine.model.filters import Filter
 from clusterlink_engine.model.links import (
-    AutoCreateMirrorTopics,
-    ConsumerOffsetSync,
     Link,
     RemoteCluster,
     TopicConfigSync,
 )
+from clusterlink_engine.model.migrations import STATE_FORMAT
 from clusterlink_engine.model.mirrors import (
     DetachedMirror,
     FormerMirror,
-    MirrorTopic,
     PartitionFailure,
     PartitionProgress,
     Phase,
@@ -119,6 +116,7 @@ RECORD_SET = RecordSet(
     tally=RecordCount(4, 100),
     extents=((0, 4),),
 )
+MODES = RegistryModes(name="l", locked=("",), borrowed={"remote": {"s": ""}}, hiding=[("local", "s", 2, 58)])
 CLAIM = records.Claim(instance_id="i", host="h", pid=1, version="0.1.0")
 
 
@@ -139,26 +137,15 @@ CLAIM = records.Claim(instance_id="i", host="h", pid=1, version="0.1.0")
         ("route", ROUTE),
         ("operation", OPERATION),
         ("set", RECORD_SET),
+        ("modes", MODES),
         ("claim", CLAIM),
     ],
 )
 def test_a_record_comes_back_as_it_was(kind: str, value: Stored) -> None:
     key = records.key_of(kind, "x")
-    assert records.decode(key, records.encode(key, value)) == value
-
-
-def test_producer_ids_have_the_stored_name_that_earlier_engines_know() -> None:
-    stored = json.loads(records.encode("allocation/all", ASSIGNMENT))["value"]
-    assert stored["fillers"] == [5, 2**40]
-    assert "gap_producer_ids" not in stored
-
-
-MODES = RegistryModes(name="l", locked=("",), borrowed={"remote": {"s": ""}}, hiding=[("local", "s", 2, 58)])
-
-
-def test_modes_of_registries_are_stored_in_the_format_that_added_them() -> None:
-    stored = records.encode("modes/l", MODES)
-    assert (json.loads(stored)["version"], records.decode("modes/l", stored)) == (15, MODES)
+    data = records.encode(key, value)
+    assert records.decode(key, data) == value
+    assert json.loads(data) == {"version": STATE_FORMAT, "value": value.model_dump(mode="json")}
 
 
 def test_every_kind_is_covered() -> None:
@@ -193,10 +180,10 @@ def test_the_same_object_is_the_same_bytes() -> None:
 @pytest.mark.parametrize(
     "data",
     [
-        {"version": records.VERSION + 1, "value": {}},
-        {"version": records.VERSION + 1},
-        {"version": records.VERSION + 1, "value": [1]},
-        {"version": records.VERSION + 1, "value": None, "more": 1},
+        {"version": STATE_FORMAT + 1, "value": {}},
+        {"version": STATE_FORMAT + 1},
+        {"version": STATE_FORMAT + 1, "value": [1]},
+        {"version": STATE_FORMAT + 1, "value": None, "more": 1},
         {"version": 99, "value": {"name": "x"}},
     ],
 )
@@ -235,67 +222,3 @@ def test_rubbish_is_refused_and_named(data: bytes) -> None:
     with pytest.raises(StateError, match='state record "link/eu" is invalid') as caught:
         records.decode("link/eu", data)
     assert not isinstance(caught.value, StateTooNewError)
-
-
-def test_what_the_first_version_could_not_mirror_goes_on() -> None:
-    mirror = MirrorTopic(
-        name="m", link="l", source_topic="m", source_topic_id="0" * 32, partition_count=2, replication_factor=1
-    )
-    value = json.loads(records.encode("mirror/m", mirror))["value"]
-    value["failures"] = {
-        "0": {"error": "OFFSET_GAP", "message": "compaction"},
-        "1": {"error": "FOREIGN_WRITE", "message": "another client"},
-    }
-    for name in ("first_offsets", "seed_until"):
-        del value[name]
-    decoded = records.decode("mirror/m", json.dumps({"version": 1, "value": value}).encode())
-    failure = PartitionFailure(error=MirrorError.FOREIGN_WRITE, message="another client")
-    assert decoded == mirror.model_copy(update={"failures": {1: failure}})
-
-
-_DETACHED = DetachedMirror(
-    name="t", source_topic="s", source_topic_id="1", topic_id="2", remote_cluster_id="c", log_ends={}
-)
-_REGEX = (Filter(name="a.*", pattern_type="REGEX"),)
-
-
-@pytest.mark.parametrize(
-    ("key", "value", "version"),
-    [
-        ("mirror/t", mirror_topic(phase="PROMOTING", stop="PROMOTE"), 9),
-        ("mirror/t", mirror_topic(phase="PROMOTING", stop="PROMOTE", terms={"quiet_ms": 5}), 10),
-        ("mirror/t", mirror_topic(phase="SEALING", joint_stop={"id": "c", "size": 2}), 10),
-        ("mirror/t", mirror_topic(warnings={"GROUPS_STILL_ACTIVE": "x"}), 10),
-        ("mirror/t", MIRROR.model_copy(update={"before": mirror_topic(terms={"ignores_groups": True})}), 10),
-        ("mirror/t", mirror_topic(source_topic="s", renamed=True), 10),
-        ("mirror/t", mirror_topic(kept_retention={"retention.ms": "5"}), 11),
-        ("mirror/t", MIRROR.model_copy(update={"before": mirror_topic(kept_retention={"retention.ms": "5"})}), 11),
-        ("mirror/t", mirror_topic(kept_settings={"segment.ms": "5"}), 12),
-        ("detached/t", _DETACHED, 9),
-        ("detached/t", _DETACHED.model_copy(update={"renamed_on": "l"}), 10),
-        ("link/eu", LINK, 9),
-        ("link/eu", LINK.model_copy(update={"config": {"destination.clients.first": "0"}}), 10),
-        ("link/eu", LINK.model_copy(update={"config": {"promote.group.wait.ms": "5"}}), 10),
-        ("link/eu", LINK.model_copy(update={"topic_prefix": "x" * 12}), 9),
-        ("link/eu", LINK.model_copy(update={"topic_prefix": "x" * 13}), 10),
-        ("link/eu", LINK.model_copy(update={"consumer_offset_sync": ConsumerOffsetSync(group_filters=_REGEX)}), 10),
-        ("link/eu", LINK.model_copy(update={"auto_create_mirror_topics": AutoCreateMirrorTopics(filters=_REGEX)}), 10),
-    ],
-)
-def test_only_what_is_new_prevents_a_rollback(key, value, version):
-    data = records.encode(key, value)
-    assert json.loads(data)["version"] == version
-    assert records.decode(key, data) == value
-
-
-def test_a_mirror_topic_is_stored_with_the_fields_of_version_9():
-    before = mirror_topic(phase="SEEDING", has_head=True)
-    stored = json.loads(records.encode("mirror/t", before.model_copy(update={"before": before})))["value"]
-    assert stored.keys() == stored["before"].keys()
-    assert " ".join(sorted(stored)) == (
-        "automatic before client_token config desired direction end_offsets failures first_offsets has_head "
-        "held_off "  # words: stored name
-        "knows_groups link name own_until partition_count paused phase remote_config replaces "
-        "replication_factor restoring seed_until seeded_settings source_at_failover source_topic source_topic_id start "
-        "start_offsets stop topic_id unsealed warnings was_paused"
-    )

@@ -261,10 +261,8 @@ def test_a_property_comes_back_as_it_was_written_until_its_value_changes() -> No
 
 def test_texts_are_stored_without_secrets_and_only_if_there_are_any() -> None:
     assert stored(acl_sync_ms="7000").property_texts == {"acl.sync.ms": "7000"}
-    for link, version in ((stored(), records.PLAIN_VERSION), (stored(acl_sync_ms="7000"), 10)):
+    for link in (stored(), stored(acl_sync_ms="7000")):
         data = records.encode("link/dr", link)
-        assert data.endswith(b'"version": %d}' % version)
-        assert (b"property_texts" in data) == bool(link.property_texts)
         assert records.decode("link/dr", data).property_texts == link.property_texts  # type: ignore[attr-defined]
 
 

@@ -124,19 +124,18 @@ def test_sequences_are_exact_only_without_any_doubt(doubt):
     assert desired_state(stored, 3).has_exact_sequences is (not doubt)
 
 
-def test_records_get_the_newer_format_only_if_they_use_it():
+def test_the_records_of_a_failover_are_read_as_they_were_written():
     failed_over = failovers.updated(failovers.started(_ROUTE, {"t": _MIRROR}, 0, (), 1), loss=Loss(1, 1))
     progress = PartitionProgress(name="t/0", topic_id="1")
     with_batches = progress.model_copy(update={"last_batches": _saved(_fetched(_WRITTEN, [0]))})
-    for key, version, value in (
-        ("route/apps", 10, _ROUTE),
-        ("route/apps", 12, failed_over),
-        ("route/apps", 12, _ROUTE.changed(abandoned_topics=("t",))),
-        ("partition/t/0", 9, progress),
-        ("partition/t/0", 12, with_batches),
+    for key, value in (
+        ("route/apps", _ROUTE),
+        ("route/apps", failed_over),
+        ("route/apps", _ROUTE.changed(abandoned_topics=("t",))),
+        ("partition/t/0", progress),
+        ("partition/t/0", with_batches),
     ):
         data = records.encode(key, value)
-        assert f'"version": {version}'.encode() in data
         assert records.decode(key, data) == value
 
 

@@ -1,6 +1,5 @@
 """The tables of a switchover stay true for each producer, also over many switchovers."""
 
-import json
 import secrets
 from collections.abc import Mapping, Sequence
 
@@ -232,12 +231,8 @@ def test_after_a_failover_lookups_are_dropped_only_for_lack_of_room(count: int, 
     assert (found.sequences[0].lookup, sum(1 for each in found.sequences if each.lookup)) == (_LOOKUP, kept)
 
 
-@pytest.mark.parametrize(("tables", "version", "fields"), [(_table(), 10, 7), (_with_lookup(), 12, 8)])
-def test_earlier_engines_can_read_a_route_unless_it_has_a_lookup(
-    tables: ProducerTables, version: int, fields: int
-) -> None:
+@pytest.mark.parametrize("tables", [_table(), _with_lookup()])
+def test_the_tables_of_a_route_are_read_as_they_were_written(tables: ProducerTables) -> None:
     route = Route(name="r", link="l", advertise="h:1", active=Side.LOCAL, cluster_id="c", tables=tables)
     data = records.encode("route/r", route)
-    stored = json.loads(data)
-    assert (stored["version"], len(stored["value"]["tables"]["sequences"][0])) == (version, fields)
     assert records.decode("route/r", data) == route

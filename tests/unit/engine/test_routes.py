@@ -1,7 +1,6 @@
 """Routes without brokers: their commands, their record, and the calls of their gateways."""
 
 import asyncio
-import json
 from types import SimpleNamespace
 
 import pytest
@@ -410,7 +409,6 @@ async def test_the_record_of_a_route_is_read_as_it_was_written(engine):
         handovers=(GroupHandover(group="g", members=("m",), placeholder=Placeholder("placeholder", 1)),),
     )
     data = records.encode("route/apps", route)
-    assert json.loads(data)["version"] == 10
     assert records.decode("route/apps", data) == route
     orders = convert_routes.desired_state(route, 0)
     assert (orders.sequences[0].producer_id, orders.handovers[0].seat_member_id) == (1 << 60, "placeholder")

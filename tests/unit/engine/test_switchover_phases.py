@@ -18,7 +18,7 @@ from clusterlink_engine.checks.selection import judge
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.gateway_reports import GatewayReport, RouteClient
 from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.mirrors import Phase, SourceAtFailover, StopOptions
+from clusterlink_engine.model.mirrors import Phase, SourceAtFailover
 from clusterlink_engine.model.routes import (
     GroupHandover,
     Placeholder,
@@ -480,11 +480,6 @@ async def test_a_paused_topic_is_refused_by_name(scene) -> None:
     await scene.change_mirrors(lambda mirror: transitions.pause(mirror) if mirror.name == "b" else None)
     with pytest.raises(FailedPreconditionError, match="not ACTIVE mirror topics of the remote cluster: b"):
         await scene.start()
-
-
-def test_options_without_a_hold_are_stored_as_before() -> None:
-    assert StopOptions(quiet_ms=1).model_dump() == {"quiet_ms": 1, "blocks_producers": False, "ignores_groups": False}
-    assert StopOptions.model_validate(StopOptions(is_held=True).model_dump()).is_held
 
 
 async def test_attempts_that_wait_do_not_prepare_the_target_again(scene) -> None:

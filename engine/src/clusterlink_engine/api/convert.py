@@ -215,7 +215,7 @@ def _shown(fields: Iterable[Field], model: BaseModel) -> dict[str, Any]:
             value = [{part.name: getattr(entry, part.name) for part in field.fields} for entry in value]
         elif field.kind is Kind.MAP:
             value = {stray_secrets.hide_in_value(key): stray_secrets.hide_in_value(text) for key, text in value.items()}
-        elif isinstance(value, str):  # Earlier versions have stored stray secrets.
+        elif isinstance(value, str):  # A stored field can have a stray secret. See `model.migrations`.
             value = stray_secrets.hide_in_value(value)
         values[field.name] = f"LINK_MODE_{value}" if field.kind is Kind.MODE else value
     return values

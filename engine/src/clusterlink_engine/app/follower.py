@@ -142,7 +142,7 @@ async def remove_dead_members(records: Records, membership: Membership) -> None:
         if is_dead(worker.process)
     }
     claim = records.get(CLAIM_KEY)
-    if isinstance(claim, Claim) and not claim.released and is_dead(claim.process):
+    if isinstance(claim, Claim) and is_dead(claim.process):
         dead.add(claim.member_id)
     for member_id in dead - {""}:
         try:

@@ -230,9 +230,8 @@ class Session:
         if self.ended.done():  # The API has resigned, and must not get this leader.
             return
         state = StateStore(self._state_topic, self._provisioner, records, topic_id, self.end)
-        # An engine of an earlier version owned all partitions, and may have left pending writes on some of them.
-        former = self._state_topic.former_claim
-        was_left = former is not None and not former.released
+        # If a former leader has left no assignment, it is unknown which partitions have its pending writes.
+        was_left = self._state_topic.former_claim is not None
         self._local_worker.use(state, leads=True)
         leader = self.leader = Leader(
             self._settings,
@@ -269,7 +268,7 @@ class Session:
     @property
     def is_ready(self) -> bool:
         """Whether a rolling upgrade may replace the next process."""
-        # This process gets no work before the last one with the old version, or without `peers`, has stopped.
+        # This process gets no work while the leader has another version, or lacks `peers`.
         is_at_work = self._local_worker.has_grants or self.follower.gets_no_work()
         return is_at_work and self.membership.lease.is_valid()
 
@@ -334,7 +333,7 @@ class Session:
         misses = reach.misses(
             self._local_worker.sights(), has_looked=self._local_worker.has_grants or not self._local.has_other_hosts
         )
-        # Without an address and shards, members of earlier versions choose a process at a remote site last.
+        # A process at a remote site never leads, so it names no address to which the others could relay calls.
         place = socket.gethostname(), os.getpid(), self._transport.socket, "" if self._site else self._transport.address
         return Member(*place, site=self._site, misses=misses, problem=self.follower.problem)
 

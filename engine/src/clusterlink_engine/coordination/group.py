@@ -28,14 +28,7 @@ log = logging.getLogger(__name__)
 
 _PROTOCOL_TYPE = "clusterlink"
 
-# Formats of the members' metadata, the newest first. The coordinator chooses one that all members
-# support, so engines of the previous version stay in the group during an upgrade.
-_PROTOCOL = "leader-4"
-_FORMER_PROTOCOL = "leader-3"  # Without `session_seconds` and `works`.
-_FORMER_FIELDS = ("host", "pid", "address", "remote", "leads")
-
-# Longest session that the settings allow.
-LONGEST_SESSION_SECONDS = 60.0
+_PROTOCOL = "leader-4"  # Format of the members' metadata.
 
 # Seconds between the end of a lease and the time at which the coordinator may remove the member.
 _MARGIN_SECONDS = 1.0
@@ -61,8 +54,7 @@ class Member(NamedTuple):
         remote: Address `host:port` for other machines. Empty if there is none.
         leads: Whether it is the leader now.
         session_seconds: Length of its session. Its lease may last this long after the process was
-            removed from the group. Engines of earlier versions do not send the value, so the
-            default is the longest session that is allowed.
+            removed from the group.
         works: Whether it has shards. During an upgrade only processes with the leader's version do.
         site: Link at whose remote site it runs. Such a process never leads.
         misses: Result of `reach.misses`.
@@ -74,16 +66,11 @@ class Member(NamedTuple):
     address: str
     remote: str = ""
     leads: bool = False
-    session_seconds: float = LONGEST_SESSION_SECONDS
+    session_seconds: float = 0.0
     works: bool = False
     site: str = ""
     misses: int = 0
     problem: str = ""
-
-    def to_json(self, protocol: str) -> dict[str, Any]:
-        """Return the fields that a protocol contains, as JSON values."""
-        values = self._asdict()
-        return values if protocol == _PROTOCOL else {name: values[name] for name in _FORMER_FIELDS}
 
     @classmethod
     def from_json(cls, values: Mapping[str, Any]) -> "Member":
@@ -168,8 +155,7 @@ class Membership:
     @property
     def leads(self) -> bool:
         """Whether this process is the leader."""
-        # A member of an earlier version can choose a process at a remote site.
-        return bool(self.member_id) and self.group_view.leader == self.member_id and not self._me().site
+        return bool(self.member_id) and self.group_view.leader == self.member_id
 
     def why_no_lease(self, earlier_error: str = "") -> str:
         """Return a sentence if the lease is not valid, or no member can lead. `earlier_error` is one from before the join."""
@@ -259,13 +245,10 @@ class Membership:
         """Join if necessary, and send heartbeats until the process must join again."""
         if self._joined is None:
             self._has_news = False
-            me = self._me()
-            me = me._replace(
-                session_seconds=self._session_seconds, leads=self.leads, works=self._has_work() and not me.site
-            )
+            me = self._me()._replace(session_seconds=self._session_seconds, leads=self.leads, works=self._has_work())
             joined = await group.join(
                 self.member_id,
-                {name: json.dumps(me.to_json(name)).encode() for name in (_PROTOCOL, _FORMER_PROTOCOL)},
+                {_PROTOCOL: json.dumps(me._asdict()).encode()},
                 session_seconds=self._session_seconds,
                 rebalance_seconds=self._session_seconds,
             )
@@ -355,5 +338,5 @@ def _assign(joined: Joined) -> dict[str, bytes]:
         return {}
     members = {member_id: Member.from_json(json.loads(about)) for member_id, about in joined.members.items()}
     leader = choose_leader(members)
-    message = {"leader": leader, "members": {name: about.to_json(joined.protocol) for name, about in members.items()}}
+    message = {"leader": leader, "members": {name: about._asdict() for name, about in members.items()}}
     return dict.fromkeys(members, json.dumps(message).encode())

@@ -13,8 +13,6 @@ To tell it how many hubs there are, and to see that it runs, a hub sends this on
 
     hub:       PING HUBS
     connector: PONG
-
-Connectors of version 0.4 do not know these two lines. Those that do have an id of the form ID@HOST.
 """
 
 GREETING = "clusterlink/1"

@@ -91,7 +91,7 @@ class Connector:
         self._link, self._token, self._tls, self._allowed = link, token, tls, allowed
         self._entrances = [_Entrance(address) for address in engines]
         self._tasks: set[asyncio.Task[None]] = set()
-        self._hubs: int | None = None  # As a hub has last said. Those of version 0.4 do not say it.
+        self._hubs: int | None = None  # As a hub has last said.
         self._said: dict[str, str] = {}
 
     async def run(self) -> None:

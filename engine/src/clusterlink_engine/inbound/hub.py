@@ -148,7 +148,7 @@ class Hub:
         retested, retest_at = "", 0.0
         try:
             while pool.connectors.get(connector_id) is connector and connector.is_present and self._accepts(hashed):
-                if "@" in connector_id and (pinging is None or pinging.done() or connector.is_silent):
+                if pinging is None or pinging.done() or connector.is_silent:
                     pinging = asyncio.create_task(connector.ping(self._engine.hubs()))
                 if connector.is_silent and pool.others(connector):
                     connector.end_tunnels()  # Otherwise each would wait for its request timeout.

@@ -29,7 +29,7 @@ async def list_older(link: Link) -> OlderTopics:
 
 
 async def add_missing(state: StateStore) -> None:
-    """Store the record for each link that an earlier engine has created, as soon as its cluster responds."""
+    """Store the record for each link that lacks it, as soon as its cluster responds. See `model.migrations`."""
 
     async def add(link: Link) -> None:
         try:

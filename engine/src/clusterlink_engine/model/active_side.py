@@ -40,10 +40,6 @@ class OlderTopics(Named):
         at = bisect_left(self.checksums, checksum := _checksum(topic))
         return checksum in self.checksums[at : at + 1]
 
-    def oldest_format(self) -> int:
-        """See `Stored`."""
-        return 11
-
 
 def _checksum(topic: str) -> int:
     return crc32(topic.encode())

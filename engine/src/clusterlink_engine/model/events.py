@@ -10,10 +10,11 @@ from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Any
 
-from pydantic import BaseModel, ConfigDict, Field, ValidationError, model_validator
+from pydantic import BaseModel, ConfigDict, Field, TypeAdapter, ValidationError
 
 from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.base.printable import counted
+from clusterlink_engine.model import migrations
 from clusterlink_engine.model.lag import MAX_RECORDS
 from clusterlink_engine.model.names import MAX_TOPIC_NAME, is_topic_name
 from clusterlink_proto import stray_secrets
@@ -27,6 +28,8 @@ MAX_NAMES = 1_000
 """Maximum number of mirror topics in one event."""
 
 _MAX_CHARACTERS = 2_000
+
+_JSON_OBJECT = TypeAdapter(dict[str, Any])
 
 _REFUSAL = re.compile(r"\b(?:Refused|Failed): ")
 _QUOTED = re.compile(r'"([^"]*)"?')
@@ -71,13 +74,6 @@ class Event(BaseModel):
     is_dry_run: bool = False
     """Whether the command only validated."""
 
-    @model_validator(mode="before")
-    @classmethod
-    def _upgraded(cls, stored: Any) -> Any:
-        """Read an event of an earlier version, in which only the message marks a dry run."""
-        is_old = isinstance(stored, dict) and "is_dry_run" not in stored
-        return {**stored, "is_dry_run": True} if is_old and str(stored.get("message")).startswith(DRY_RUN) else stored
-
 
 def limited(event: Event) -> Event:
     """Return an event without refused values, with texts of limited length, and a number that fits into the API.
@@ -98,7 +94,7 @@ def limited(event: Event) -> Event:
 
 
 def _without_values(event: Event) -> str:
-    """Return the message up to its first secret or refused value. Earlier versions have stored whole errors."""
+    """Return the message up to its first secret or refused value."""
     text = event.message
     refusal = _REFUSAL.search(text) if event.kind is EventKind.COMMAND else None
     if refusal is None:
@@ -122,7 +118,7 @@ def encode(event: Event) -> bytes:
 def decode(value: bytes) -> Event | None:
     """Return the event in a record, or None if another client has written something else to the topic."""
     try:
-        event = limited(Event.model_validate_json(value))
+        event = limited(Event.model_validate(migrations.event(_JSON_OBJECT.validate_json(value))))
         event.time.astimezone(UTC)
     except (ValidationError, OverflowError):
         return None

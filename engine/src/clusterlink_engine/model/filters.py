@@ -3,8 +3,6 @@
 from collections.abc import Callable, Collection, Iterable
 from typing import Literal, NamedTuple
 
-from pydantic import SerializerFunctionWrapHandler, model_serializer
-
 from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.model.patterns import matcher
 from clusterlink_engine.model.stored import Stored
@@ -19,10 +17,6 @@ class Filter(Stored):
     filter_type: Literal["INCLUDE", "EXCLUDE"] = "INCLUDE"
     remote_prefix: str = ""
     """Only for groups that move between two active sites. See `model.two_sites`."""
-
-    @model_serializer(mode="wrap")
-    def _as_earlier_engines_read_it(self, dump: SerializerFunctionWrapHandler) -> dict[str, str]:
-        return {name: value for name, value in dump(self).items() if value or name != "remote_prefix"}
 
 
 def select(filters: Collection[Filter], names: Iterable[str]) -> list[str]:

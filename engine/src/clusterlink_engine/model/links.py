@@ -1,14 +1,14 @@
 """Stored record of a link."""
 
 from enum import StrEnum
-from typing import Annotated, Literal
+from typing import Literal
 
 from pydantic import Field
 
 from clusterlink_engine.model.acls import AclFilter
 from clusterlink_engine.model.filters import Filter
 from clusterlink_engine.model.schema_sync import SchemaSync
-from clusterlink_engine.model.stored import Named, Since, Stored
+from clusterlink_engine.model.stored import Named, Stored
 from clusterlink_engine.security.connection import RemoteSecurity, Security, Tls
 from clusterlink_engine.security.proxy import Proxy, to_connectors
 from clusterlink_engine.security.sasl import Sasl
@@ -144,7 +144,7 @@ class Link(LinkSpec):
     contain it. Immutable."""
     remote_producer_id: int = -1
     """Producer id from the remote cluster. It is -1 until the link writes there, and changes only with the cluster."""
-    is_id_unconfirmed: Annotated[bool, Since(15)] = False
+    is_id_unconfirmed: bool = False
     """Whether a user has named the id of the remote cluster, and no connector has let the engine check that cluster yet."""
 
     @property

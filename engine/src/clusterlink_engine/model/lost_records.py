@@ -28,7 +28,7 @@ INTERRUPTED = "their replay was interrupted, so a key may have an old value unti
 
 _FROM_TRANSACTIONS = "they are from transactions"
 _WITH_TRANSACTIONS = "some are from transactions, and the topic is compacted"
-_NOT_COUNTED = "an earlier version has set them aside, and they may be from transactions"
+_NOT_COUNTED = "they were set aside without their kind, so they may be from transactions"
 _DOUBTFUL = "their keys may have been deleted since, and compaction has removed the evidence"
 _NOT_LOST = "a replay takes only the committed records that a failover has left behind"
 

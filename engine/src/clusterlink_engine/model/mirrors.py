@@ -2,9 +2,9 @@
 
 from collections.abc import Collection, Iterable, Mapping
 from enum import StrEnum
-from typing import Annotated, Any, TypedDict, Unpack
+from typing import TypedDict, Unpack
 
-from pydantic import Field, SerializerFunctionWrapHandler, model_serializer
+from pydantic import Field
 
 from clusterlink_engine.model import spans
 from clusterlink_engine.model.diverged import Diverged, Ranges, above, offsets
@@ -14,7 +14,7 @@ from clusterlink_engine.model.links import EARLIEST, Direction, Link
 from clusterlink_engine.model.owner_settings import FormerSettings, SourceSettings
 from clusterlink_engine.model.spans import Span, Spans
 from clusterlink_engine.model.states import MirrorError, MirrorWarning
-from clusterlink_engine.model.stored import Named, Since, Stored
+from clusterlink_engine.model.stored import Named, Stored
 from clusterlink_engine.model.topic_settings import (
     CLEANUP_POLICY,
     FORCED,
@@ -49,7 +49,7 @@ class Phase(StrEnum):
     already write to it."""
     STOPPED = "STOPPED"
     """The topic is a normal topic. The record remains as its history."""
-    REVERSING = "TURNING"
+    REVERSING = "REVERSING"
     """The direction was reversed. The new mirror gets the settings of a mirror topic, and nothing is written yet."""
     DETACHING = "DETACHING"
     """The engine no longer writes to the topic. The topic will be kept."""
@@ -83,7 +83,7 @@ class PartitionFailure(Stored):
 
     error: MirrorError
     message: str
-    exact_below: Annotated[int | None, Since(11)] = None
+    exact_below: int | None = None
     """If the logs of source and mirror differ, an offset below which they are known to be equal."""
 
     @property
@@ -91,11 +91,6 @@ class PartitionFailure(Stored):
         """Offset below which the mirror has the records of its source. None if all that was copied is exact."""
         is_gone = self.error is MirrorError.MIRROR_TOPIC_CHANGED and self.exact_below is None
         return 0 if is_gone else self.exact_below
-
-    @model_serializer(mode="wrap")
-    def _without_unused(self, dump: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        """Leave out a missing offset, because earlier engines reject the field."""
-        return {name: value for name, value in dump(self).items() if value is not None}
 
 
 class SourceAtFailover(Stored):
@@ -109,7 +104,7 @@ class SourceAtFailover(Stored):
     """Time of the failover in milliseconds since 1970."""
     lag_ms: int = -1
     """Milliseconds by which the mirror topic was behind, -1 if unknown."""
-    drill_ends: Annotated[dict[int, int], Since(15)] = Field(default_factory=dict)
+    drill_ends: dict[int, int] = Field(default_factory=dict)
     """Log ends of the topic itself when its drill became real. The records below are test data, or copied ones."""
 
 
@@ -127,18 +122,18 @@ class Origin(Stored):
     own_until: dict[int, int] = Field(default_factory=dict)
     """Offsets by partition below which the mirror has its own records, because it was the source
     when they were written. Aborted records exist there, too."""
-    kept_retention: Annotated[dict[str, str], Since(11)] = Field(default_factory=dict)
+    kept_retention: dict[str, str] = Field(default_factory=dict)
     """Retention that the topic had as the source, and keeps as the mirror. See `topic_settings.kept_retention`."""
-    kept_settings: Annotated[dict[str, str], Since(12)] = Field(default_factory=dict)
+    kept_settings: dict[str, str] = Field(default_factory=dict)
     """Settings that the local topic had as the source, and that the link did not synchronize. They take the place of
     the cluster's defaults. They are not added to `config`, which Terraform may declare."""
-    former_settings: Annotated[FormerSettings, Since(15)] = FormerSettings()
+    former_settings: FormerSettings = FormerSettings()
     """What it needs to get its own settings back when it is the source again."""
-    is_restored: Annotated[bool, Since(12)] = False
+    is_restored: bool = False
     """Whether a truncate-and-restore has made it the mirror."""
-    has_stale_groups: Annotated[bool, Since(13)] = False
+    has_stale_groups: bool = False
     """Whether groups have worked on the topic before it continued. Their offsets up to `start_offsets` are replaced."""
-    repairs: Annotated[dict[int, int], Since(13)] = Field(default_factory=dict)
+    repairs: dict[int, int] = Field(default_factory=dict)
     """Number of repairs by partition. A change makes its owner start the partition again."""
 
     def recreated(self, first_offsets: Mapping[int, int]) -> "Origin":
@@ -168,19 +163,13 @@ class StopOptions(Stored):
     """Whether a promote blocks the producers of the source, and leaves them blocked."""
     ignores_groups: bool = False
     """Whether consumer groups that still work at the source are not waited for."""
-    is_held: Annotated[bool, Since(10)] = False
+    is_held: bool = False
     """Whether the gateways of a route hold the producers. Its switchover has synchronized the settings, and copies the
     offsets of groups itself."""
-    skip_offsets: Annotated[int, Since(12)] = 0
+    skip_offsets: int = 0
     """Offsets that each partition skips after a failover, beyond those that its source is known to have had."""
-    is_drill: Annotated[bool, Since(15)] = False
+    is_drill: bool = False
     """Whether production stays at the source during a failover, so that only test applications use the topic."""
-
-    @model_serializer(mode="wrap")
-    def _without_unused(self, dump: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        """Leave out later fields unless they are used, because earlier engines reject them."""
-        later = ("is_held", "skip_offsets", "is_drill")
-        return {name: value for name, value in dump(self).items() if value or name not in later}
 
     def plus(self, more: "StopOptions") -> "StopOptions":
         """Return these options with all that are chosen in `more`."""
@@ -192,17 +181,17 @@ class Stopping(Stored):
 
     stop: Verb | None = None
     """Always one for which `is_stop` is true."""
-    options: Annotated[StopOptions, Since(10)] = Field(default=StopOptions(), alias="terms")  # words: stored name
+    options: StopOptions = StopOptions()
     was_paused: bool = False
     """Whether the mirror topic was paused before a promote or reverse. It is paused again if that is cancelled."""
     source_at_failover: SourceAtFailover | None = None
     """Set when a failover begins."""
-    source_settings: Annotated[SourceSettings | None, Since(15)] = None
+    source_settings: SourceSettings | None = None
     """Set while a promote or reverse is SEALING, which must not depend on the source."""
     unsealed: tuple[int, ...] = ()
     """Partitions that were unreachable when the others were sealed. Each one is sealed, and removed
     from this list, as soon as it has a leader."""
-    acknowledged_ends: Annotated[dict[int, int], Since(10)] = Field(default_factory=dict)
+    acknowledged_ends: dict[int, int] = Field(default_factory=dict)
     """Log ends of the former source up to which a user knows that it has records that are not here."""
 
 
@@ -221,14 +210,12 @@ class Replacement(Stored):
     """UUID of that topic. Set in the phases CLEARING and CREATING, and during `restoring`."""
     restoring: bool = False
     """Whether a restore or undo is in progress: the mirror lacks records below `end_offsets`, or the offsets of its groups."""
-    saved_ends: Annotated[dict[int, int], Since(10)] = Field(default_factory=dict)
-    """Only earlier engines use it."""
-    given_up: Annotated[dict[int, tuple[Span, ...]], Since(14)] = Field(default_factory=dict)
+    given_up: dict[int, tuple[Span, ...]] = Field(default_factory=dict)
     """Offsets of that topic, or of the one that continues or is deleted, whose records the request has given up."""
-    own_block: Annotated[dict[str, str], Since(14)] = Field(default_factory=dict)
+    own_block: dict[str, str] = Field(default_factory=dict)
     """Settings that block the producers of that topic, with their earlier values, which are empty for a default. Stored
     before they are changed."""
-    fills_source: Annotated[bool, Since(13)] = False
+    fills_source: bool = False
     """Whether the topic continues instead, and its source gets markers up to that offset. An undo only reads its source."""
 
 
@@ -282,7 +269,7 @@ class MirrorTopic(Named):
     client_token: str = ""
     automatic: bool = False
     """Whether the link created the mirror topic automatically, and no client has taken it over."""
-    renamed: Annotated[bool, Since(10)] = False
+    renamed: bool = False
     """Whether the name is not the link's prefix followed by the name of the source topic. Immutable."""
 
     # Valid in all phases.
@@ -298,52 +285,50 @@ class MirrorTopic(Named):
     remote_config: dict[str, str] = Field(default_factory=dict)
     """Same as `config` for the topic on the remote cluster. Set to its own settings when the
     direction is reversed. While that topic is the source of a mirror with another retention, it also has its retention."""
-    retention_ms: Annotated[int, Since(10)] = 0
+    retention_ms: int = 0
     """Retention of the topic on the local cluster, -1 for no limit. 0 if its log start follows the source."""
-    inherits_retention: Annotated[bool, Since(14)] = False
+    inherits_retention: bool = False
     """Whether `retention_ms` is that of its link, and changes with it."""
-    is_protected: Annotated[bool, Since(14)] = False
+    is_protected: bool = False
     """Whether its deletion is refused."""
     desired: dict[str, str] = Field(default_factory=dict)
     """Values that the topic gets when it is STOPPED, for settings that mirroring overrides.
     Overridden settings without a value here get the default of the cluster."""
-    repairs_itself: Annotated[bool, Since(13)] = False
+    repairs_itself: bool = False
     """Whether the engine repairs partitions that have parted from their source, and keeps their tails."""
-    restored_at: Annotated[int, Since(13)] = 0
+    restored_at: int = 0
     """Time of the last restore or undo in milliseconds since 1970. Only Terraform needs it, so it is 0 for others."""
-    diverged: Annotated[dict[int, tuple[Diverged, ...]], Since(13)] = Field(default_factory=dict)
+    diverged: dict[int, tuple[Diverged, ...]] = Field(default_factory=dict)
     """Ranges in which both topics differ, by partition. Trimmed ones stay while the source has their offsets."""
-    secured: Annotated[dict[str, dict[int, tuple[Span, ...]]], Since(14)] = Field(default_factory=dict)
+    secured: dict[str, dict[int, tuple[Span, ...]]] = Field(default_factory=dict)
     """Parts of these ranges whose records are set aside or given up, by the id of each topic."""
     origin: Origin = Origin()
     replacement: Replacement = Replacement()
     end_offsets: dict[int, int] = Field(default_factory=dict)
     """End of the records that came from the source, by partition: the offset of a seal. Set when
     the partitions are sealed. During a restore, the offsets that complete it."""
-    producer_block: dict[str, str] = Field(default_factory=dict, alias="held_off")  # words: stored name
+    producer_block: dict[str, str] = Field(default_factory=dict)
     """Settings of the source that block its producers, with their original values. Stored before
     they are changed, and emptied after they are restored."""
-    blocks_explicit_limit: Annotated[bool, Since(15)] = False
+    blocks_explicit_limit: bool = False
     """Whether the owner of the source had set those values, which may equal the defaults."""
     warnings: dict[MirrorWarning, str] = Field(default_factory=dict)
     """Reasons why the mirror may differ from its source, as sentences. Warnings of single
     partitions are in `PartitionProgress`."""
     failures: dict[int, PartitionFailure] = Field(default_factory=dict)
-    """Failures by partition, as version 2 of the state stored them. Newer failures are stored in
-    `PartitionProgress`."""
+    """Failures by partition that are not in `PartitionProgress`. None is added here. See `migrations`."""
     knows_groups: bool = False
-    """Whether all offsets that the engine committed for groups on this topic are stored
-    (`SyncedGroup`). False for a topic that an earlier version mirrored, or that was detached in the
-    meantime."""
+    """Whether all offsets that the engine has committed for groups on this topic are stored (`SyncedGroup`). That is not
+    so for a topic that was adopted, or detached in the meantime."""
 
     # Valid in some phases: see `transition_table.VALID_IN`.
 
     seed: Seed = Seed()
     stopping: Stopping = Stopping()
-    seals: Annotated[tuple[int, ...], Since(11)] = ()
+    seals: tuple[int, ...] = ()
     """Partitions that got a seal in the last stop or reverse, or will get one because they are `unsealed`."""
-    joint_stop: Annotated[JointStop | None, Since(10)] = Field(default=None, alias="cohort")  # words: stored name
-    with_link: Annotated[bool, Since(13)] = False
+    joint_stop: JointStop | None = None
+    with_link: bool = False
     """See `DetachedMirror`."""
     before: "MirrorTopic | None" = None
     """Record to restore if the cluster refuses to delete the topic."""
@@ -510,12 +495,6 @@ class MirrorTopic(Named):
             return self
         return self.changed(remote_config={**self.remote_config, **retention})
 
-    def oldest_format(self) -> int:
-        """See `Stored`."""
-        if self.phase in (Phase.COMPARING, Phase.CONTINUING):
-            return 13
-        return 10 if MirrorWarning.GROUPS_STILL_ACTIVE in self.warnings else 0
-
     def changed(self, **changes: Unpack[MirrorTopicChanges]) -> "MirrorTopic":
         """Return the record with other values, in the same phase."""
         return self.model_copy(update=changes)
@@ -554,7 +533,7 @@ class PartitionProgress(Named):
     complete_at: int = 0
     """Time in milliseconds since 1970 up to which deletions in a compacted source were repeated on
     the mirror. 0 if unknown."""
-    last_batches: Annotated[LastBatches | None, Since(12)] = None
+    last_batches: LastBatches | None = None
     """For the failover of a route. Stored while the source does not respond, and at a failover."""
 
 
@@ -571,9 +550,9 @@ class FormerMirror(Named):
 class DetachedMirror(Named):
     """Position of a detached mirror topic, so that a later create request can continue from there."""
 
-    retention_ms: Annotated[int, Since(10)] = 0
+    retention_ms: int = 0
     """See `MirrorTopic`."""
-    renamed_on: Annotated[str, Since(10)] = ""
+    renamed_on: str = ""
     """Name of the link if the mirror topic was `renamed`. Otherwise the prefix in its name shows the link."""
     source_topic: str
     source_topic_id: str
@@ -582,13 +561,11 @@ class DetachedMirror(Named):
     log_ends: dict[int, int]
     """Log end by partition after the last acknowledged write. If it differs later, another client
     has written to the topic."""
-    unread: dict[int, int] = Field(default_factory=dict)
-    """Partitions that had no leader, so they are missing in `log_ends`. Only earlier engines use the values."""
-    producer_ids: tuple[int, ...] = ()
-    """Producer ids of the engine, by which earlier engines recognize the last batch of an unread partition."""
+    unread: tuple[int, ...] = ()
+    """Partitions that had no leader, so they are missing in `log_ends`."""
     failure: str = ""
     """Failure of the mirror topic when it was detached. A failed topic is not attached again."""
-    with_link: Annotated[bool, Since(13)] = False
+    with_link: bool = False
     """Whether it was detached only because its link was deleted. Then the next link that selects it continues it."""
-    diverged: Annotated[dict[int, tuple[Diverged, ...]], Since(13)] = Field(default_factory=dict)
+    diverged: dict[int, tuple[Diverged, ...]] = Field(default_factory=dict)
     """See `MirrorTopic.visible_ranges`."""

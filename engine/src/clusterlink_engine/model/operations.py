@@ -2,14 +2,14 @@
 
 from collections.abc import Iterable, Mapping
 from hashlib import blake2b
-from typing import Annotated, NamedTuple
+from typing import NamedTuple
 
 from pydantic import Field
 
 from clusterlink_engine.model.continuation import Continuation, Truncation
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, StopOptions, TopicDisposal
-from clusterlink_engine.model.stored import Named, Since, Stored
+from clusterlink_engine.model.stored import Named, Stored
 from clusterlink_engine.model.treatment import Differences, Treatment
 from clusterlink_proto.operations.table import OPERATIONS, OperationSpec, Verb
 
@@ -90,20 +90,18 @@ class Operation(Named):
     is_together: bool = False
     is_forced: bool = False
     start: str = ""
-    differences: Differences = Field(default=Differences.RECOPY, validation_alias="tails", serialization_alias="tails")
+    differences: Differences = Differences.RECOPY
     dead_gateways: tuple[str, ...] = ()
     ignores_transactions: bool = False
     accepts_risks: bool = False
     waits_for_copy: bool = False
     is_unattended: bool = False
-    discards: Annotated[bool, Since(14)] = False
+    discards: bool = False
     disposal: TopicDisposal | None = Field(default=None, exclude=True)
 
-    skips_transactions: Annotated[bool, Since(15)] = False
+    skips_transactions: bool = False
     """Whether a replay leaves out the records of transactions, because its user has named no topics."""
     saves_records: bool = False
-    discards_shown: Annotated[bool, Since(14)] = False
-    """Only earlier engines use it."""
     resumes: bool = False
     """Whether a failback still has to resume what is paused. It does not undo a later pause."""
     is_automatic: bool = Field(default=False, exclude=True)
@@ -149,8 +147,3 @@ class Operation(Named):
     def step(self, verb: Verb, names: Iterable[str], **changes: object) -> "Operation":
         """Return the request for some mirror topics that has its options."""
         return self.model_copy(update={"kind": verb, "names": tuple(names), "is_for_all": False, **changes})
-
-    def oldest_format(self) -> int:
-        """See `Stored`."""
-        is_new = self.differences is Differences.REFUSE or self.kind in (Verb.REPAIR, Verb.REPLAY)
-        return 14 if is_new else 13

@@ -18,8 +18,7 @@ from clusterlink_proto.link.table import FIELDS
 class Property:
     """Integer property with its default, its inclusive range and its meaning.
 
-    A property with `is_live` takes effect without restarting the link. `since` is the version of the stored
-    state that added it, as for the fields of a link.
+    A property with `is_live` takes effect without restarting the link.
     """
 
     name: str
@@ -28,7 +27,6 @@ class Property:
     maximum: int
     meaning: str
     is_live: bool = False
-    since: int = 0
 
     @property
     def allowed(self) -> str:
@@ -50,7 +48,6 @@ class TextProperty:
     meaning: str
     default: str = ""
     is_live: bool = False
-    since: int = 0
 
     @property
     def allowed(self) -> str:
@@ -135,7 +132,6 @@ PROPERTIES: Mapping[str, Property | TextProperty] = {
         TextProperty(
             CLIENT_RACK,
             "rack or zone of the engine; records are read from an in-sync replica with this broker.rack, if there is one",
-            since=15,
         ),
         Property(
             MAX_BYTES_PER_SECOND,
@@ -153,7 +149,6 @@ PROPERTIES: Mapping[str, Property | TextProperty] = {
             "1 slows a backlog down while other clients write to a destination broker and it responds too slowly; "
             "0 always copies at full speed",
             is_live=True,
-            since=10,
         ),
         Property(
             CLIENT_BUDGET_MS,
@@ -162,7 +157,6 @@ PROPERTIES: Mapping[str, Property | TextProperty] = {
             60_000,
             "milliseconds that a destination broker may take for a write before a backlog is slowed down for its clients",
             is_live=True,
-            since=12,
         ),
         Property(
             CHAINED_WRITES,
@@ -170,7 +164,6 @@ PROPERTIES: Mapping[str, Property | TextProperty] = {
             0,
             1,
             "1 sends transactions and other gaps to a distant destination without waiting for each; 0 always waits",
-            since=14,
         ),
         Property(
             REPLICATION_FACTOR,
@@ -180,7 +173,6 @@ PROPERTIES: Mapping[str, Property | TextProperty] = {
             "replicas of new mirror topics that have no number of their own, such as automatic ones; 0 means the default "
             "of the local cluster, but at least as many as the source has, up to three and the number of brokers",
             is_live=True,
-            since=10,
         ),
         Property(
             ADOPT,
@@ -189,7 +181,6 @@ PROPERTIES: Mapping[str, Property | TextProperty] = {
             1,
             "1 lets each new mirror topic, also an automatic one, adopt an existing topic that has the records of its source",
             is_live=True,
-            since=13,
         ),
         Property(
             AUTO_REPAIR,
@@ -198,7 +189,6 @@ PROPERTIES: Mapping[str, Property | TextProperty] = {
             1,
             "1 repairs each partition that has parted from its source, as `mirror repair --keep-diverged` does",
             is_live=True,
-            since=13,
         ),
         Property(
             MAX_FAILOVER_MS,
@@ -207,7 +197,6 @@ PROPERTIES: Mapping[str, Property | TextProperty] = {
             2**53,
             "milliseconds after a failover from which topics without a second copy are a problem; 0 means never",
             is_live=True,
-            since=14,
         ),
         Property(
             GROUP_WAIT_MS,
@@ -217,7 +206,6 @@ PROPERTIES: Mapping[str, Property | TextProperty] = {
             "milliseconds that a promote waits for a consumer group that has members and unprocessed records, but "
             "commits no offsets; set it above the longest commit interval of your applications",
             is_live=True,
-            since=10,
         ),
         Property(
             OFFSET_WAIT_MS,
@@ -227,7 +215,6 @@ PROPERTIES: Mapping[str, Property | TextProperty] = {
             "milliseconds that offsets of consumer groups wait until the mirror topics have everything that was written "
             "before them; then they are copied anyway, and the task reports that a failover may skip records",
             is_live=True,
-            since=10,
         ),
     )
 }

@@ -2,14 +2,14 @@
 
 from collections.abc import Iterable, Mapping
 from enum import StrEnum
-from typing import Annotated, NamedTuple
+from typing import NamedTuple
 
 from pydantic import Field
 
 from clusterlink_engine.base.errors import Side
 from clusterlink_engine.model import spans
 from clusterlink_engine.model.spans import Span, Spans
-from clusterlink_engine.model.stored import Named, Since, Stored
+from clusterlink_engine.model.stored import Named, Stored
 
 # A failover asks a living source for its log ends right before it begins.
 _JUST_BEFORE_MS = 1_000
@@ -140,21 +140,21 @@ class LostRecords(Stored):
     offsets: dict[int, tuple[Span, ...]] = Field(default_factory=dict)
     at: int = 0
     """Time of the failover in milliseconds since 1970, or 0."""
-    census: Annotated[Census | None, Since(15)] = None
-    """None if an earlier engine has set them aside."""
+    census: Census | None = None
+    """None if they were not counted. See `migrations`."""
     replayed: dict[int, tuple[Span, ...]] = Field(default_factory=dict)
-    plain_replayed: Annotated[dict[int, tuple[Span, ...]], Since(15)] = Field(default_factory=dict)
+    plain_replayed: dict[int, tuple[Span, ...]] = Field(default_factory=dict)
     """The same for a replay that leaves out the records of transactions."""
     records: int = 0
     """Number of the records that were appended."""
-    doubtful: Annotated[int, Since(15)] = 0
+    doubtful: int = 0
     """Number of those that a compacted topic did not get, because their keys may have been deleted since."""
     position: int = 0
     """Offset in the topic of the sets at which the next page begins."""
-    skips_transactions: Annotated[bool, Since(15)] = False
+    skips_transactions: bool = False
     """Kind of the replay to which `position` and `attempt` belong."""
     attempt: PageAttempt | None = None
-    landings: Annotated[tuple[Landing, ...], Since(15)] = ()
+    landings: tuple[Landing, ...] = ()
 
     def after_page(self, done: Spans, position: int, landing: Landing | None, doubtful: int = 0) -> "LostRecords":
         """Return the progress after a page whose records are all acknowledged. `landing` is None if it had none to append."""
@@ -218,13 +218,13 @@ class RecordSet(Named):
     extents: tuple[Span, ...] = ()
     """Offsets in that topic that have its records, between those of other sets. Interrupted writes lie outside."""
     loss: LostRecords = LostRecords()
-    is_of_drill: Annotated[bool, Since(15)] = False
+    is_of_drill: bool = False
     """Whether it has the test records of a declared drill."""
-    gone: Annotated[int, Since(15)] = 0
+    gone: int = 0
     """Number of its records that the topic of the sets has lost. If these are all, it stays only as a notice of that."""
-    missed: Annotated[int, Since(15)] = 0
+    missed: int = 0
     """Number of those that were neither replayed nor saved by then. A later replay or save does not return them."""
-    saved_at: Annotated[int, Since(15)] = 0
+    saved_at: int = 0
     """Time at which a client has saved all its records, in milliseconds since 1970, or 0."""
 
     @property
@@ -265,10 +265,6 @@ class RecordSet(Named):
     def with_loss(self, loss: LostRecords) -> "RecordSet":
         """Return the set with another progress of its replay."""
         return self.model_copy(update={"loss": loss})
-
-    def oldest_format(self) -> int:
-        """See `Stored`."""
-        return 14
 
 
 def by_mirror_topic(sets: Iterable[RecordSet]) -> dict[str, list[RecordSet]]:

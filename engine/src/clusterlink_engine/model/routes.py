@@ -5,15 +5,15 @@ A route shows one cluster to the clients of its gateways, and says which cluster
 
 from collections.abc import Iterable, Mapping
 from enum import StrEnum
-from typing import Annotated, NamedTuple, TypedDict, Unpack
+from typing import NamedTuple, TypedDict, Unpack
 
-from pydantic import Field, field_serializer
+from pydantic import Field
 
 from clusterlink_engine.base.errors import Side
 from clusterlink_engine.model.doubts import DoubtResult, SequenceKey
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic
-from clusterlink_engine.model.stored import Named, Since, Stored
+from clusterlink_engine.model.stored import Named, Stored
 
 DEFAULT_MAX_PAUSE_MS = 5000
 
@@ -128,15 +128,6 @@ class ProducerTables(Stored):
     sequences: tuple[ProducerSequence, ...] = ()
     transactional_ids: tuple[MovedTransactionalId, ...] = ()
 
-    def oldest_format(self) -> int:
-        """See `Stored`."""
-        return 12 if any(entry.lookup for entry in self.sequences) else 0
-
-    @field_serializer("sequences")
-    def _without_unused(self, sequences: tuple[ProducerSequence, ...]) -> list[tuple[object, ...]]:
-        """Leave out the lookup of an entry unless it has one, because earlier engines reject the field."""
-        return [entry if entry.lookup else entry[:-1] for entry in sequences]
-
 
 class PreparedId(NamedTuple):
     """Producer id and epoch that a cluster has issued for a transactional id."""
@@ -157,13 +148,13 @@ class GroupHandover(Stored):
 
     group: str
     uses_consumer_protocol: bool = False
-    members: Annotated[tuple[str, ...], Field(alias="guests")] = ()  # words: stored name
+    members: tuple[str, ...] = ()
     """Member ids."""
-    idle_members: Annotated[tuple[str, ...], Field(alias="idle_guests")] = ()  # words: stored name
+    idle_members: tuple[str, ...] = ()
     """Those that have no partitions to give up, so that they count as arrived."""
     instances: dict[str, str] = Field(default_factory=dict)
     """Member ids of the static migrating members, by instance id."""
-    placeholder: Annotated[Placeholder | None, Field(alias="seat")] = None  # words: stored name
+    placeholder: Placeholder | None = None
     is_complete: bool = False
     """Whether all migrating members have arrived, or were given up."""
 
@@ -191,11 +182,11 @@ class Switchover(Stored):
     """Start of the phase COPYING_GROUPS."""
     pause_ms: int = 0
     """Time for which writes were held."""
-    joint_stop_id: Annotated[str, Field(alias="cohort_id")] = ""  # words: stored name
+    joint_stop_id: str = ""
     """Id of the joint stop that reverses the topics."""
-    abort_reason: Annotated[str, Field(alias="rollback_reason")] = ""  # words: stored name
+    abort_reason: str = ""
     """Why it has to be aborted, for example because a gateway was replaced. No effect after the point of no return."""
-    placeholders: dict[str, Placeholder] = Field(default_factory=dict, alias="seats")  # words: stored name
+    placeholders: dict[str, Placeholder] = Field(default_factory=dict)
     """Placeholders by group."""
     prepared_ids: dict[str, PreparedId] = Field(default_factory=dict)
     """Producer ids on the target, by transactional id."""
@@ -252,9 +243,9 @@ class RouteSpec(Named):
     topics: tuple[str, ...] = ()
     """Sorted names of mirror topics. Empty for all of the link."""
     max_pause_ms: int = DEFAULT_MAX_PAUSE_MS
-    acknowledge: Annotated[Acknowledge, Since(12)] = Acknowledge.ASYNC
-    sync_timeout_ms: Annotated[int, Since(12)] = 0
-    allow_release: Annotated[bool, Since(12)] = False
+    acknowledge: Acknowledge = Acknowledge.ASYNC
+    sync_timeout_ms: int = 0
+    allow_release: bool = False
 
     @property
     def is_synchronous(self) -> bool:
@@ -332,16 +323,16 @@ class Route(RouteSpec):
     """Transactional ids that gateways have reported in this generation. An idle producer has no connection that shows it."""
     handovers: tuple[GroupHandover, ...] = ()
     """Groups of the last switchover that has reached SETTLING, or of the last failover that has left FENCING."""
-    failover: Annotated[RouteFailover | None, Since(12)] = None
-    abandoned_topics: Annotated[tuple[str, ...], Since(12)] = ()
+    failover: RouteFailover | None = None
+    abandoned_topics: tuple[str, ...] = ()
     """Topics that were failed over without the route, or are still mirrors after its failover. They get no records."""
-    protected_topics: Annotated[dict[str, str], Since(12)] = Field(default_factory=dict)
+    protected_topics: dict[str, str] = Field(default_factory=dict)
     """Ids of the mirror topics for which clients wait, by name. See `model.protection`."""
-    protection_revision: Annotated[int, Since(12)] = 0
+    protection_revision: int = 0
     """Revision at which these topics, or the conditions of a release, have last changed."""
-    is_proven: Annotated[bool, Since(12)] = False
+    is_proven: bool = False
     """Whether these mirror topics have all that clients have seen, and no gateway can show them more."""
-    unmirrored_topics: Annotated[tuple[str, ...], Since(12)] = ()
+    unmirrored_topics: tuple[str, ...] = ()
     """Topics without a mirror that clients of a synchronous route have written. Their records outlast these clients."""
 
     @property
@@ -401,10 +392,6 @@ class Route(RouteSpec):
         if running is None or running.abort_reason:
             return self.changed(gateways=gateways)
         return self.changed(gateways=gateways, switchover=running.model_copy(update={"abort_reason": abort_reason}))
-
-    def oldest_format(self) -> int:
-        """See `Stored`."""
-        return 10
 
 
 def other_side(side: Side) -> Side:

@@ -115,7 +115,3 @@ class RegistryModes(Named):
     registry, subject, number and id."""
     drill_above: dict[str, int] = Field(default_factory=dict)
     """Contexts that a drill has unlocked, with their highest ids at that time."""
-
-    def oldest_format(self) -> int:
-        """See `Stored`."""
-        return 15

@@ -1,12 +1,11 @@
 """Stored records of the engine processes, and of the shards that they may write."""
 
 from collections.abc import Iterable
-from typing import Annotated
 from zlib import crc32
 
-from pydantic import AliasChoices, Field
+from pydantic import Field
 
-from clusterlink_engine.model.stored import Named, Since, Stored
+from clusterlink_engine.model.stored import Named, Stored
 
 
 class Grant(Stored):
@@ -44,15 +43,12 @@ class ShardAssignment(Named):
     """Grants by shard. No process writes to a shard without a grant."""
     unsettled: tuple[int, ...] = ()
     """Shards without a grant whose last owner may have a write pending in a broker."""
-    lanes: Annotated[tuple[str, ...], Since(13)] = ()
+    lanes: tuple[str, ...] = ()
     """Directions of links whose partitions have shards of their own, because only some processes can take them."""
     workers: dict[str, ShardOwner] = Field(default_factory=dict)
     """Processes by member id: all that have grants, and candidates for new grants."""
-    gap_producer_ids: tuple[int, ...] = Field(
-        default=(), validation_alias=AliasChoices("fillers", "gap_producer_ids"), serialization_alias="fillers"
-    )
-    """Producer ids of all transactional ids that fill gaps or may have filled some, as `gap_producer_on` returns them.
-    Stored as `fillers`."""
+    gap_producer_ids: tuple[int, ...] = ()
+    """Producer ids of all transactional ids that fill gaps or may have filled some, as `gap_producer_on` returns them."""
 
 
 def gap_producer_on(link_id: str, producer_id: int) -> int:

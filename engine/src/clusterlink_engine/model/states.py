@@ -98,7 +98,7 @@ class MirrorError(StrEnum):
     UNEXPECTED_TRUNCATION = "UNEXPECTED_TRUNCATION"
     """The source lost records that the mirror has: its log ends earlier, or has other leader epochs there."""
     UNSUPPORTED_MESSAGE_FORMAT = "UNSUPPORTED_MESSAGE_FORMAT"
-    """Messages of format 0 or 1 were not converted, as by earlier versions of the engine. Rebuild the mirror topic."""
+    """Messages of format 0 or 1 were not converted. Rebuild the mirror topic."""
     RECORDS_REFUSED = "RECORDS_REFUSED"
     """The mirror's cluster refuses a batch although the settings of the topic allow it, for example because of its size."""
 

@@ -1,11 +1,9 @@
 """Stored records of the ACLs and group offsets that the engine has written to a cluster."""
 
-from typing import Annotated
-
 from pydantic import Field
 
 from clusterlink_engine.model.acls import Acl, denial
-from clusterlink_engine.model.stored import Named, Since
+from clusterlink_engine.model.stored import Named
 from clusterlink_engine.model.two_sites import Agreement
 
 
@@ -62,5 +60,5 @@ class SyncedGroup(Named):
     copied: dict[int, Mark] = Field(default_factory=dict)
     """Last copied commit of the source by partition. After a reversal the engine may replace it.
     Empty unless the link is BIDIRECTIONAL."""
-    agreements: Annotated[dict[int, Agreement], Since(15)] = Field(default_factory=dict)
+    agreements: dict[int, Agreement] = Field(default_factory=dict)
     """By partition, for a group that moves between two active sites."""

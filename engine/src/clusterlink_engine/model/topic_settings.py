@@ -94,10 +94,9 @@ _STEP = 1009
 _LOWEST_MARK = 2**62
 _MARK_VALUES = range(int(_UNLIMITED), _LOWEST_MARK, -_STEP)
 
-# Engines that wrote version 6 of the state did not set `_MARKS`. They set these on each mirror
-# topic, and no other topic has this combination. Retention is left out, because other tools tend to
-# change it.
-_FORMER_MARKS = ("compression.type", "max.message.bytes", "message.timestamp.type")
+# A mirror topic without `_MARKS` still has these, and no other topic has this combination. Retention is left out, because
+# other tools tend to change it.
+_TYPICAL = ("compression.type", "max.message.bytes", "message.timestamp.type")
 
 # Without these settings, a topic is not a mirror topic, regardless of its size limit.
 _OF_MIRRORS = _MARKS | {"compression.type", "message.timestamp.type"}
@@ -222,7 +221,7 @@ def is_mirror(own: Mapping[str, str]) -> bool:
 
     The settings are replaced when the topic is promoted or failed over.
     """
-    return _is_marked(own) or all(own.get(name) == FORCED[name] for name in _FORMER_MARKS)
+    return _is_marked(own) or all(own.get(name) == FORCED[name] for name in _TYPICAL)
 
 
 def _is_marked(settings: Mapping[str, str]) -> bool:

@@ -27,7 +27,7 @@ class Differences(StrEnum):
     """They stay, and the two logs differ in that range of offsets. A compacted topic is copied again instead."""
     TRIM = "TRIM"
     """They are set aside, and all records of the partition up to the end of the tail are deleted."""
-    RECOPY = "DELETE"
+    RECOPY = "RECOPY"
     """They are set aside, and the topic is deleted and copied again. This is the default of a failback."""
 
     @property
@@ -124,7 +124,7 @@ class Treatment:
         """Why it is refused, as a clause, and a sentence with the choices that would work."""
         others = (self.keeping(self.logs), self.trimming(self.logs))
         choices = [other.choice for other in others if other.continues] + [Differences.RECOPY]
-        names = " or ".join(choice.name.lower() for choice in choices)
+        names = " or ".join(choice.lower() for choice in choices)
         return f"{self.obstacle}. Repeat the command for this topic with the differences {names}."
 
     @property

@@ -286,7 +286,7 @@ class Operations:
         return run.seconds_left(plan) if plan.state is OperationState.RUNNING else None
 
     async def _show(self, run: OperationRun, plan: OperationPlan) -> None:
-        """Let clients see a plan. After the end of an operation they may roll the engine back, so its record goes first."""
+        """Let clients see a plan. The record of an ended operation goes first, or the next leader would resume it."""
         planner = run.planner
         if plan.state.is_final:
             await self._delete_record(run)

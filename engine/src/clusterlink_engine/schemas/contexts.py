@@ -159,7 +159,8 @@ class ContextPair:
         if is_first:
             await target.registry.check_modes()
         origin = self._link.remote.cluster_id if target is self.local else ""
-        placeholder = ids.placeholder(target.catalog, reserved, origin, f"{self._link.link_id}_{secrets.token_hex(8)}")
+        facts = ids.Reservation(link_id=self._link.link_id, nonce=secrets.token_hex(8), source_cluster=origin)
+        placeholder = ids.placeholder(target.catalog, reserved, facts)
         await self._writer(target).reserve(placeholder)
         if is_first:  # The placeholder shows whether two URLs lead to the same registry.
             await source.refresh()

@@ -9,10 +9,13 @@ gets a placeholder above that. The example leaves out `stagger`.
 """
 
 import json
-import re
 from collections.abc import Iterable
+from typing import Literal
 from zlib import crc32
 
+from pydantic import BaseModel, ConfigDict
+
+from clusterlink_engine.model import migrations
 from clusterlink_engine.schemas.versions import RESERVATIONS, Catalog, Version, versions_of
 
 STANDBY_MARGIN = 1_000_000
@@ -20,8 +23,19 @@ STANDBY_MARGIN = 1_000_000
 ACTIVE_MARGIN = 10_000
 """Margin while applications use the local cluster. If both sites register schemas in turns, each turn uses one up."""
 
-# Registries format a schema in their own way, so placeholders are compared by their names.
-_NAME = re.compile(r"Reserved_\w+")
+
+class Reservation(BaseModel):
+    """Facts of a placeholder, in the property `clusterlink` of its schema."""
+
+    model_config = ConfigDict(frozen=True)
+
+    version: Literal[1] = 1
+    """Version of this format. See `model.migrations`."""
+    link_id: str = ""
+    nonce: str
+    """Random text that no other placeholder has."""
+    source_cluster: str = ""
+    """Cluster from which the link copies to this registry. Empty in the remote registry."""
 
 
 def highest(catalog: Catalog) -> int:
@@ -47,38 +61,43 @@ def stagger(cluster_id: str) -> int:
     return crc32(cluster_id.encode()) % (STANDBY_MARGIN // ACTIVE_MARGIN) * ACTIVE_MARGIN
 
 
-def placeholder(target: Catalog, reserved_id: int, source_cluster: str, nonce: str) -> Version:
-    """Return the version that reserves the ids up to one.
-
-    `source_cluster` is empty for the remote registry. `nonce` is the id of the link, an underscore, and something random.
-    """
-    schema = {"type": "record", "name": f"Reserved_{nonce}", "doc": _mark(source_cluster), "fields": []}
+def placeholder(target: Catalog, reserved_id: int, facts: Reservation) -> Version:
+    """Return the version that reserves the ids up to one."""
+    origin = f"cluster {facts.source_cluster}" if facts.source_cluster else "the other site"
+    schema = {
+        "type": "record",
+        # A registry may compare schemas without their properties, and would then reuse the id of another placeholder.
+        "name": f"Reserved_{facts.link_id}_{facts.nonce}",
+        "doc": f"Placeholder of clusterlink. It keeps new ids apart from those of {origin}.",
+        "fields": [],
+        "clusterlink": facts.model_dump(),
+    }
     number = max(target.get(RESERVATIONS, {}), default=0) + 1
     return Version(subject=RESERVATIONS, version=number, id=reserved_id, schema=json.dumps(schema), deleted=False)
 
 
 def share_a_placeholder(first: Catalog, second: Catalog) -> bool:
     """Return whether two contexts are the same one, because each placeholder is written only once."""
-    ours, theirs = (
-        {name for each in _placeholders(catalog) for name in _NAME.findall(each.text)} for catalog in (first, second)
-    )
-    return not ours.isdisjoint(theirs)
+    return not _reservations(first).isdisjoint(_reservations(second))
 
 
 def is_of_another_link(catalog: Catalog, link_id: str) -> bool:
     """Return whether another link has copied to a context before. Its applications may have moved there."""
-    return any(f"Reserved_{link_id}_" not in version.text for version in _placeholders(catalog))
+    return any(facts.link_id != link_id for facts in _reservations(catalog))
 
 
 def receives_from(catalog: Catalog, cluster_id: str) -> bool:
     """Return whether a link from a cluster copies its schemas to this context."""
-    return any(_mark(cluster_id) in version.text for version in _placeholders(catalog))
+    return any(facts.source_cluster == cluster_id for facts in _reservations(catalog))
 
 
-def _placeholders(catalog: Catalog) -> list[Version]:
-    return [version for version in catalog.get(RESERVATIONS, {}).values() if not version.deleted]
+def _reservations(catalog: Catalog) -> set[Reservation]:
+    return {_facts_of(version) for version in catalog.get(RESERVATIONS, {}).values() if not version.deleted}
 
 
-def _mark(source_cluster: str) -> str:
-    origin = f"cluster {source_cluster}" if source_cluster else "the other site"
-    return f"Placeholder of clusterlink. It keeps new ids apart from those of {origin}."
+def _facts_of(version: Version) -> Reservation:
+    """Return the facts of a placeholder. One that this engine cannot read counts as that of another link."""
+    try:
+        return Reservation.model_validate(migrations.placeholder(json.loads(version.text)))
+    except (AttributeError, LookupError, RecursionError, TypeError, ValueError):
+        return Reservation(nonce=version.text)

@@ -398,7 +398,7 @@ def _with_loss(record_set: RecordSet, occasion: Occasion) -> RecordSet:
         return record_set
     mirror = occasion.mirror
     census = loss.census
-    # An earlier engine may have begun the set, and has not counted its part.
+    # A census that began in the middle of the lost records would count too few.
     if census is None and not spans.common(record_set.spans, offsets):
         source = mirror.stopping.source_at_failover
         drill_ends = source.drill_ends if source else {}

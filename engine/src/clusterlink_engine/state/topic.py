@@ -2,8 +2,8 @@
 
 A process claims the topic when it opens it. `init_transactions` makes Kafka reject all later writes
 of an older process, whose producer epoch is lower (KIP-98). The older process follows the topic, so
-the claim record tells it to stop. The versions of all records are checked before the claim, so an
-older engine never takes over the state of a newer one.
+the claim record tells it to stop. All records are decoded before the claim, so a process never
+takes over a state that it cannot read.
 """
 
 import asyncio
@@ -93,7 +93,7 @@ class StateTopic:
     async def open(self, claim: Claim, timeout: float) -> Records:
         """Claim the state and return all records by key, except for claims.
 
-        Secrets in plain text, or with an older key, are encrypted again with the first key.
+        Afterwards all records have today's format, and the first key encrypts all secrets.
 
         Args:
             claim: Identity of this process.
@@ -115,7 +115,7 @@ class StateTopic:
         changed = {key: data for key, data in values.items() if data != known.get(key)}
         records = {key: before[key] for key in values if key not in changed}
         records |= await self._run(self._reading, self._decode, changed)
-        await self._run(self._writing, self._writer.reencrypt, values, records)
+        await self._run(self._writing, self._writer.rewrite, values, records)
         loop = asyncio.get_running_loop()
         loop.run_in_executor(self._reading, self._follow, claim, loop)
         return {key: value for key, value in records.items() if not isinstance(value, Claim)}

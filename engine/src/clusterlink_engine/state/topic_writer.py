@@ -14,11 +14,13 @@ from confluent_kafka import KafkaError as LibraryError
 from confluent_kafka import KafkaException, Producer
 
 from clusterlink_engine.base.errors import StateError, StateFencedError, StateTooNewError, StateUnavailableError
+from clusterlink_engine.base.printable import counted
+from clusterlink_engine.model.migrations import STATE_FORMAT
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.settings import LocalCluster
 from clusterlink_engine.state import transaction
 from clusterlink_engine.state.keyring import HOW_TO_MAKE_ONE, Keyring
-from clusterlink_engine.state.records import CLAIM_KEY, Claim, encode, key_ids
+from clusterlink_engine.state.records import CLAIM_KEY, Claim, encode, format_of, key_ids
 from clusterlink_engine.state.topic_reader import (
     CLIENT_ID,
     SOCKET_TIMEOUTS,
@@ -45,6 +47,7 @@ _SHORT_TIMEOUTS = {**SOCKET_TIMEOUTS, "message.timeout.ms": 5_000}
 _SHORT_ATTEMPTS, _PATIENT_SECONDS = 3, 600.0
 
 _MAX_BYTES = 32 * 1024 * 1024  # Maximum size of a record before its compression.
+_REWRITTEN_TOGETHER = 1_000  # A transaction with a whole large state could exceed its time limit.
 _UNKNOWN_RESULT_SECONDS = 0.5  # Pause before a transaction with an unknown result is repeated.
 
 
@@ -105,27 +108,36 @@ class TopicWriter:
         """Drop the producer, with its threads and connections."""
         self._producer, self._settings = None, {}
 
-    def reencrypt(self, values: Values, records: Mapping[str, Stored]) -> None:
-        """Encrypt secrets again that are in plain text, or encrypted with an older key.
+    def rewrite(self, values: Values, records: Mapping[str, Stored]) -> None:
+        """Write the records again that have another format, or whose secrets the first key has not encrypted.
+
+        Each record names its own format and keys. So if this process dies meanwhile, the next one writes the rest.
 
         Args:
             values: Encoded records by key, as they were read.
             records: The same records, decoded.
         """
-        used = {key: ids for key, data in values.items() if (ids := key_ids(key, data))}
-        stale = sorted(key for key, ids in used.items() if not self._keyring.current or ids != {self._keyring.current})
-        if stale and not self._keyring.current:
-            log.warning(
-                "the secrets of %s are stored unencrypted, because there is no key; %s",
-                ", ".join(stale),
-                HOW_TO_MAKE_ONE,
-            )
-            return
-        if stale:
-            self.write({key: records[key] for key in stale})
-            log.info("encrypted the secrets of %s with the key %s", ", ".join(stale), self._keyring.current)
+        to_migrate = [key for key, data in values.items() if format_of(data) != STATE_FORMAT]
+        to_encrypt = self._to_encrypt(values)
+        keys = sorted({*to_migrate, *to_encrypt})
+        for first in range(0, len(keys), _REWRITTEN_TOGETHER):
+            self.write({key: records[key] for key in keys[first : first + _REWRITTEN_TOGETHER]})
+        if to_migrate:
+            log.info("migrated %s of the state to version %d", counted(len(to_migrate), "record"), STATE_FORMAT)
+        if to_encrypt:
+            log.info("encrypted the secrets of %s with the key %s", ", ".join(to_encrypt), self._keyring.current)
         if self._keyring.older:
             log.info("these keys are no longer needed: %s", ", ".join(self._keyring.older))
+
+    def _to_encrypt(self, values: Values) -> list[str]:
+        """Return the records whose secrets need the first key. If there is no key, warn of them instead."""
+        used = {key: ids for key, data in sorted(values.items()) if (ids := key_ids(key, data))}
+        if self._keyring.current:
+            return [key for key, ids in used.items() if ids != {self._keyring.current}]
+        if used:
+            text = "the secrets of %s are stored unencrypted, because there is no key; %s"
+            log.warning(text, ", ".join(used), HOW_TO_MAKE_ONE)
+        return []
 
     def write(self, changes: Mapping[str, Stored | None]) -> None:
         """Write changes in one transaction. If its result is unknown, repeat it until the changes are stored.

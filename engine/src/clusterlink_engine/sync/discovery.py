@@ -253,7 +253,7 @@ class AutoCreateOutbound(AutoCreateMirror):
     async def _eligible(self, new: list[str], names: Collection[str]) -> list[str]:
         if (older := self._view().older_topics(self._link())) is not None:
             return older.newer(new)
-        # An earlier engine has reversed the topics, or the filters are newer than that.
+        # The filters are newer than the reverse, or the state was migrated.
         if self.is_enabled and not self._has_mirrors(Direction.REMOTE_TO_LOCAL):
             await self._store([OlderTopics.of(self._link(), names)])
             log.info("link %s mirrors new local topics from now on, and leaves the older topics", self._link().name)

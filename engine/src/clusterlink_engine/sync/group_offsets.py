@@ -152,13 +152,13 @@ def known_commits(
         # The group had read everything when the direction was reversed. The marker at the end may
         # count as read, too.
         had_everything = index in mirror.origin.own_until and there.offset - mirror.origin.own_until[index] in (0, 1)
-        # An earlier version of the engine has probably committed this offset without storing it.
-        is_older = not mirror.knows_groups and not may_have_worked and index in source
+        # The engine has probably committed this offset, and has no record of that any more.
+        is_forgotten = not mirror.knows_groups and not may_have_worked and index in source
         # The group has worked on this topic before it became the mirror again.
         is_stale = mirror.origin.has_stale_groups and 0 <= there.offset <= mirror.origin.start_offsets.get(index, 0)
         # The group had stopped in a diverged range, and was copied to its end before the direction was reversed.
         was_moved = index in mirror.origin.own_until and outside(mirror.diverged, index, there.offset) != there.offset
-        if had_everything or is_stale or was_moved or (is_older and 0 <= there.offset <= source[index].offset):
+        if had_everything or is_stale or was_moved or (is_forgotten and 0 <= there.offset <= source[index].offset):
             written[index] = (*written.get(index, ()), mark_of(there))
     return SyncedGroup(name=f"{mirror.name}/{group}", topic_id=mirror.topic_id, written=written)
 

@@ -5,7 +5,6 @@ A cluster has control connections for each broker. Fetching and writing use sepa
 """
 
 import asyncio
-import contextlib
 import random
 from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, Sequence
 from functools import partial
@@ -637,9 +636,7 @@ class Cluster:
 
 
 def _bootstrap(servers: Sequence[str], protocol: str) -> list[tuple[str, int]]:
-    with contextlib.suppress(ValueError):  # Stored by an older version, which accepted more formats.
-        servers = bootstrap_addresses(servers, protocol)
-    return [parse_address(server) for server in servers]
+    return [parse_address(server) for server in bootstrap_addresses(servers, protocol)]
 
 
 def as_many(cluster: Cluster, what: str, results: Sequence[Result], count: int) -> Sequence[Result]:

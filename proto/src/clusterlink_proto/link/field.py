@@ -61,8 +61,8 @@ class Field(NamedTuple):
     """Fields of the same group that must not be set if this one is."""
     goes_with: str | None = None
     """Field of the same group that needs this secret, and without which the secret has no use."""
-    since: int = 0
-    """Version of the stored state that added the field. 0 if every engine that allows a rollback knows it."""
+    may_be_left_out: bool = False
+    """Whether Terraform accepts a filter without this part, which is null then."""
     label: str | None = None
     """Label in the console's form. A field without one is edited as JSON."""
     hint: str | None = None

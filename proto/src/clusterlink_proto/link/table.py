@@ -126,7 +126,6 @@ SASL = (
         allowed_with=(AWS_MSK_IAM,),
         replaces=("username", "password"),
         kafka_name="aws.role.arn",
-        since=10,
         label="AWS role (ARN)",
         hint="Instead of an access key. The settings of the engine must allow it.",
     ),
@@ -138,7 +137,6 @@ SASL = (
         needed_by=(GSSAPI,),
         kafka_name="sasl.kerberos.keytab.base64",
         in_jaas=True,
-        since=10,
         label="Keytab (base64)",
         hint="The output of: base64 FILE",
     ),
@@ -148,7 +146,6 @@ SASL = (
         if_unset="`kafka`",
         allowed_with=(GSSAPI,),
         kafka_name="sasl.kerberos.service.name",
-        since=10,
         label="Kerberos service of the brokers",
         hint="Leave it empty for kafka.",
     ),
@@ -261,14 +258,12 @@ REMOTE_CLUSTER = (
         "Proxy for all connections to the brokers and to the token endpoint. It resolves their host names. Default: none.",
         Kind.GROUP,
         _PROXY,
-        since=10,
     ),
     Field(
         "connector_token_sha256",
         "SHA-256 hash, in hexadecimal digits, of the token of `clusterlink connect`. Required with the connection mode "
         "`INBOUND`.",
         kafka_name="connector.token.sha256",
-        since=14,
     ),
 )
 
@@ -292,7 +287,7 @@ GROUP_FILTER = (
         "remote_prefix",
         "For groups that move between two active sites: the `topic_prefix` of the other site's link from this cluster. Their "
         "offsets on those mirrors are copied back, and they follow the site that has their members.",
-        since=14,
+        may_be_left_out=True,
     ),
 )
 
@@ -487,7 +482,6 @@ LINK = (
         default="OUTBOUND",
         choices=("OUTBOUND", "INBOUND"),
         kafka_name="connection.mode",
-        since=14,
     ),
     Field("remote_cluster", "The remote Kafka cluster.", Kind.GROUP, REMOTE_CLUSTER, required=True),
     Field(
@@ -525,7 +519,6 @@ LINK = (
         minimum=-1,
         on_change="A change is made in place, and can delete old records at once.",
         kafka_name="mirror.topic.retention.ms",
-        since=14,
     ),
     Field(
         "deletion_protection",
@@ -533,7 +526,6 @@ LINK = (
         Kind.FLAG,
         default=False,
         kafka_name="deletion.protection",
-        since=14,
     ),
     Field(
         "topic_config_sync",
@@ -567,7 +559,6 @@ LINK = (
         "with a mirror of the topic `_schemas`. Default: none.",
         Kind.GROUP,
         _SCHEMA_SYNC,
-        since=15,
     ),
     Field(
         "config",
@@ -577,7 +568,7 @@ LINK = (
         Kind.MAP,
         on_change="A change is made in place, and a property that is removed returns to its default.",
     ),
-    Field("property_texts", "Properties as a REST client has written them.", Kind.MAP, in_terraform=False, since=10),
+    Field("property_texts", "Properties as a REST client has written them.", Kind.MAP, in_terraform=False),
 )
 
 

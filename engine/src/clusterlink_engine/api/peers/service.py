@@ -25,9 +25,9 @@ from clusterlink_engine.coordination.mirror_ends import CopiedEnd
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.model import events
 from clusterlink_engine.model.events import Event
+from clusterlink_engine.model.migrations import STATE_FORMAT
 from clusterlink_engine.model.mirrors import PartitionProgress
 from clusterlink_engine.replication.status import PartitionStatus
-from clusterlink_engine.state.records import VERSION as STATE_VERSION
 from clusterlink_engine.state.records import decode, encode, key_of
 
 log = logging.getLogger(__name__)
@@ -39,7 +39,7 @@ _VERSION = "clusterlink-version"
 # Processes with different records or message fields cannot work together, even between two
 # releases.
 _REPORT_FIELDS = len(fields(WorkerReport)) + len(PartitionStatus._fields)
-_OWN_VERSION = f"{__version__} (state version {STATE_VERSION}, {_REPORT_FIELDS} report fields)"
+_OWN_VERSION = f"{__version__} (state version {STATE_FORMAT}, {_REPORT_FIELDS} report fields)"
 _OTHER_VERSION = grpc.StatusCode.UNIMPLEMENTED
 
 

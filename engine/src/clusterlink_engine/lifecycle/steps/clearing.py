@@ -149,7 +149,7 @@ class Clearing:
 
     async def _make_final(self, mirror: MirrorTopic, own: ClusterTopic) -> str | None:
         """Set aside what a topic has so far, and block its producers. Return what its final end still waits for."""
-        if not mirror.replacement.own_block:
+        if FINAL_BLOCK.keys() - mirror.replacement.own_block.keys():
             if (evidence := await self._secure(mirror, own)).last_copies:
                 return progress_of(evidence)
             async with self._turns:  # The stored block takes the turn.
@@ -157,7 +157,7 @@ class Clearing:
                     return _WAITS_FOR_TURN
                 if not await self._announce_block(mirror, own):
                     return "another command has come"
-        if not await self._is_blocked(mirror, own):
+        if not await self._is_blocked(own):
             return "the brokers are applying the producer block"
         if await own.site.topics.has_open_transaction(mirror.name):
             return "a transaction on the topic has not ended"
@@ -198,21 +198,21 @@ class Clearing:
     async def _announce_block(self, mirror: MirrorTopic, own: ClusterTopic) -> bool:
         self._timers.reset(mirror.name, "block")
         _, explicit = await own.site.admin.settings_and_own(mirror.name)
-        block = {"own_block": {name: explicit.get(name, "") for name in FINAL_BLOCK}}
+        # A setting that is announced already may have the value of the block by now.
+        earlier = {name: explicit.get(name, "") for name in FINAL_BLOCK} | mirror.replacement.own_block
+        block = {"own_block": earlier}
         return await store_step(
             self._state, mirror, lambda stored: stored.changed(replacement=stored.replacement.model_copy(update=block))
         )
 
-    async def _is_blocked(self, mirror: MirrorTopic, own: ClusterTopic) -> bool:
+    async def _is_blocked(self, own: ClusterTopic) -> bool:
         """Block the producers of a topic. Return whether that has its effect, as far as the cluster allows a block."""
         name = own.topic.name
-        # An earlier engine has announced fewer settings, and only announced ones are restored.
-        block = {setting: FINAL_BLOCK[setting] for setting in mirror.replacement.own_block}
         try:
-            refused = await own.site.admin.alter_what_is_allowed(name, block)
+            refused = await own.site.admin.alter_what_is_allowed(name, FINAL_BLOCK)
             if not refused.keys().isdisjoint(BLOCK):
                 raise next(iter(refused.values()))
-            allowed = {setting: value for setting, value in block.items() if setting not in refused}
+            allowed = {setting: value for setting, value in FINAL_BLOCK.items() if setting not in refused}
             if await is_applied(own.site, name, blocked=True) and await leaders_have(own.site, name, allowed):
                 return True
         except BrokerRefusedError as error:

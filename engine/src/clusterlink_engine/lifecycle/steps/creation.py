@@ -192,7 +192,7 @@ class Creation:
         return None
 
     async def _store_settings(self, mirror: MirrorTopic, flow: ReplicationFlow) -> None:
-        """Store the settings that a failover needs without the source. Versions before 7 of the state did not have them."""
+        """Store the settings that a failover needs without the source. A migrated record can lack them."""
         source = (await flow.source.admin.settings([mirror.source_topic]))[mirror.source_topic]
         include = link_of(self._state, mirror.link).topic_config_sync.include
         seeded = {"seeded_settings": await self._settings(mirror, flow, source)}

@@ -94,7 +94,7 @@ class ProducerBlocks:
 
 
 async def _reset(admin: TopicAdmin, topic: str, earlier: Mapping[str, str]) -> None:
-    """Give settings their defaults. An earlier engine has not stored whether they had them, so the values are compared."""
+    """Give settings their defaults, unless producers would then have other values than before the block."""
     await admin.alter(topic, dict.fromkeys(earlier))
     present, own = await admin.settings_and_own(topic)
     # A broker that still shows an own value has not learned of the reset, and maybe not of the block.

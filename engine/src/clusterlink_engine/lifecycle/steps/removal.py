@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from contextlib import suppress
 
 from clusterlink_engine.base.errors import BrokerRefusedError, ClusterlinkError, KafkaError, is_retriable
-from clusterlink_engine.coordination.assignment import ASSIGNMENT
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.status.log_ends import copied_ends
 from clusterlink_engine.lifecycle.steps.clearing import Clearing, lift_own_block
@@ -15,7 +14,6 @@ from clusterlink_engine.model import transitions
 from clusterlink_engine.model.diverged import above
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import DetachedMirror, MirrorTopic
-from clusterlink_engine.model.shards import gap_producers_on
 from clusterlink_engine.state.records import key_of
 
 log = logging.getLogger(__name__)
@@ -106,10 +104,7 @@ class Removal:
         # Records of other clients must not count as copied ones when the topic is attached again.
         copied = await copied_ends(self._state, topics.cluster, {mirror.name: log_ends}, _READ_SECONDS)
         log_ends |= copied.get(mirror.name, {})
-        link, assignment = link_of(self._state, mirror.link), self._state.allocations.get(ASSIGNMENT)
-        unread = {
-            index: mirror.origin.start_offsets.get(index, 0) for index in present.partitions.keys() - log_ends.keys()
-        }
+        link = link_of(self._state, mirror.link)
         failures = [f"{failure.error}: {failure.message}" for failure in self._state.failures(mirror).values()]
         starts: Mapping[int, int] = {}
         with suppress(KafkaError):  # A trim may not have happened yet. In doubt, its ranges stay.
@@ -123,15 +118,9 @@ class Removal:
             retention_ms=int(mirror.own_retention.get("retention.ms", 0)),
             renamed_on=link.name if mirror.renamed else "",
             log_ends=log_ends,
-            unread=unread,
+            unread=tuple(sorted(present.partitions.keys() - log_ends.keys())),
             with_link=mirror.with_link,
             diverged=above(mirror.diverged, starts),
-            producer_ids=(
-                link.producer_id,
-                *gap_producers_on("", assignment.gap_producer_ids if assignment is not None else ()),
-            )
-            if unread
-            else (),
             failure=failures[0] if failures else "",
         )
         await store_step(self._state, mirror, lambda _: None, others={key_of("detached", mirror.name): record})

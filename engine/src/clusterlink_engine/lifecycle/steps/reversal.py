@@ -91,7 +91,7 @@ class Reversal:
         flow, include = self._local_worker.flow(mirror), self._state.links[mirror.link].topic_config_sync.include
         source, settings = await settings_to_continue(flow, mirror, include)
         desired = mirror.desired_from(source, include)
-        if not mirror.desired:  # Version 6 of the state did not have them, but a failover needs them from now on.
+        if not mirror.desired:  # A migrated record can lack them, and a failover needs them from now on.
             await store_step(self._state, mirror, lambda stored: stored.changed(desired=desired))
         await flow.destination.admin.alter(mirror.name, settings, OwnerChose(mirror, source))
         is_open = await is_applied(flow.destination, mirror.name, blocked=False)
@@ -101,7 +101,7 @@ class Reversal:
 def former_settings(mirror: MirrorTopic, source: TopicSettings, other: TopicSettings) -> FormerSettings:
     """Return what the source of a stopped mirror topic needs to know of its settings, when it becomes the mirror."""
     effective, explicit = {**source.effective, **mirror.producer_block}, mirror.without_block(source.own)
-    # The state topic shows the local defaults, so only names are needed there. A record without defaults allows a rollback.
+    # The state topic shows the local defaults, which a stored copy would outlast. So only names are needed there.
     names = other.own.keys() if mirror.direction is Direction.LOCAL_TO_REMOTE else other.effective.keys()
     return FormerSettings.of(
         effective, explicit, other=other.effective, other_replicas=mirror.replication_factor, names=names

@@ -156,7 +156,7 @@ def preview(request: Operation, facts: ReplayFacts, scope: LinkScope | None) -> 
 
 
 def _is_taken(request: Operation, record_set: RecordSet) -> bool:
-    """Return whether a request may take records of a set. In that of an earlier engine, no record shows its kind."""
+    """Return whether a request may take records of a set. In one without a census, no record shows its kind."""
     return not request.skips_transactions or record_set.loss.census is not None
 
 

@@ -49,7 +49,7 @@ def remember_place(resource: Resource[Any], session: Any, private: dict[str, Any
 
 
 def knows_place(private: dict[str, Any]) -> bool:
-    """Return whether `remember_place` was called for a state. Earlier providers did not."""
+    """Return whether `remember_place` was called for a state."""
     return _PLACE in private
 
 

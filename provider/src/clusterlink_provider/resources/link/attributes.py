@@ -103,9 +103,9 @@ def _validators(field: Field) -> tuple[Validator, ...]:
 
 def _of_filter(part: Field) -> Attribute:
     """Return a part of a filter. Those with a default are required, because objects in a set cannot have one."""
-    if part.since:
+    if part.may_be_left_out:
         return Attribute(
-            description=f"{part.meaning} Default: none. {_IN_PLACE}",
+            description=f"{part.meaning} Default: {part.if_unset}. {_IN_PLACE}",
             type=cty.STRING,
             optional=True,
             validators=_validators(part),

@@ -107,7 +107,7 @@ def _from_value(field: Field, message: Any, base: Value) -> Value:
         return field.default
     if field.kind is Kind.FILTERS:
         return SetValue(
-            {part.name: getattr(entry, part.name) or (None if part.since else "") for part in field.fields}
+            {part.name: getattr(entry, part.name) or (None if part.may_be_left_out else "") for part in field.fields}
             for entry in value
         )
     if field.kind is Kind.TEXTS:

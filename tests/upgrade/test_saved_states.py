@@ -1,52 +1,25 @@
-"""An engine goes on with the state that an earlier version left behind.
-
-`state_version_6.json` is the state topic of the engine of commit f1aec15, the last one that wrote version 6. That engine had a
-mirror topic for each phase that it could leave behind. It was started with some functions replaced: for the mirror topic in
-question they waited for ever, before or after the work of the original (creating or deleting the topic, blocking producers,
-giving groups their offsets back). When all were where they should be, the process was killed. The file has these parts:
-
-* `records`: the last value of each key of the state topic. Names of machines and processes are made up.
-* `source`, `destination`: the addresses and ids of the two clusters, and their topics with id, log starts and log ends. Mirrors
-  that are still copied are empty here, because only the engine can write what it takes for its own.
-
-`state_version_10.json` was written by the engine of commit bfc934bc. Its route has moved running producers (idempotent and
-transactional) and consumer groups (classic, static and KIP-848) to the local cluster. Then the engine was stopped. Reversed
-mirrors end where they were reversed, and topics also have their settings. The file has two more parts:
-
-* `earlier`: a value of the route and of one of its mirror topics for each phase that they went through.
-* `events`: the events topic, in version 1.
-
-`state_version_12.json` was written by the engine of commit 709aa223, and has the same parts except `earlier`. The link `dr`
-has a synchronous route that is in sync. On `archive`, a former source keeps its retention. `back` is in the middle of a
-failback: one former source is a mirror again, and the other one still has a record to discard.
-
-`state_version_13.json` has the records and events of the engine of commit d2a9bcc9, with a diverged range and a failback that
-waits. `tests/faults/test_rolling_upgrade.py` lets that engine write the same state again, and goes on with it.
-
-`state_version_14.json` has the records and events of two engines of commit 7bcb20bb, by site. A group has moved from the
-east to the west. The west also has an inbound link, whose failback has set three records aside that wait for
-their replay. `tests/faults/test_rolling_upgrade.py` writes and continues this state too.
-"""
+"""An engine goes on with the states of `states/`, on clusters that get the saved topics again."""
 
 import json
+import signal
 import time
-from base64 import urlsafe_b64decode
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from pathlib import Path
 from typing import Any
 
 import pytest
-from confluent_kafka import Producer, TopicCollection
+from confluent_kafka import Producer
 from confluent_kafka.cimpl import NewTopic
 
 from clusterlink_engine.devkit import ports
 from clusterlink_engine.devkit.kafka import KafkaCluster
-from clusterlink_engine.model import events
+from clusterlink_engine.model.migrations import STATE_FORMAT
 from clusterlink_engine.state import records
 from clusterlink_proto import v1
-from tests.support import cutover, groups, produce, reading, topics
+from tests.support import cutover, groups, produce, reading, set_aside, topics
 from tests.support.clusters import DESTINATION, SOURCE
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
@@ -55,10 +28,8 @@ from tests.switchover import disaster
 from tests.switchover.conftest import new_drill  # noqa: F401 - a fixture
 from tests.switchover.drill import ROUTE, Drill
 from tests.switchover.gateway import GatewayProcess
+from tests.upgrade import saved
 
-_RECORDED = Path(__file__).with_name("state_version_6.json")
-_WITH_ROUTE = Path(__file__).with_name("state_version_10.json")
-_IN_FAILBACK = Path(__file__).with_name("state_version_12.json")
 _PREFIX = "upgraded-"
 _SECONDS = 60.0
 
@@ -79,7 +50,9 @@ _ENDS = {
 }
 
 
-def _repeat(cluster: KafkaCluster, recorded: Mapping[str, Any], written_at: int = 1_700_000_000_000) -> dict[str, str]:
+def _repeat(
+    cluster: KafkaCluster, recorded: Mapping[str, Any], written_at: int = 1_700_000_000_000, *, is_aged: bool = False
+) -> dict[str, str]:
     """Create the topics of a recorded cluster again; return their new ids, and the cluster's, by the recorded ones."""
     here, known = cluster.bootstrap_servers, recorded["topics"]
     client = topics.admin(here)
@@ -87,6 +60,8 @@ def _repeat(cluster: KafkaCluster, recorded: Mapping[str, Any], written_at: int 
         [NewTopic(name, len(topic["ends"]), 1, config=topic.get("config", {})) for name, topic in known.items()]
     ).values():
         future.result(_SECONDS)
+    for name in known if is_aged else ():
+        cluster.age_topic(name, is_empty=True)  # The state remembers the leader epochs of the source.
     producer = Producer({"bootstrap.servers": here, "log_level": 0})
     for name, topic in known.items():
         for index, end in enumerate(topic["ends"]):
@@ -97,10 +72,7 @@ def _repeat(cluster: KafkaCluster, recorded: Mapping[str, Any], written_at: int 
         if any(topic["starts"]):
             topics.delete_records(here, name, dict(enumerate(topic["starts"])))
     now = {recorded["cluster_id"]: cluster.cluster_id, recorded["servers"]: here}
-    for name, future in client.describe_topics(TopicCollection(list(known))).items():
-        if known[name]["id"]:
-            now[known[name]["id"]] = urlsafe_b64decode(f"{future.result(_SECONDS).topic_id}==").hex()
-    return now
+    return now | {topic["id"]: saved.topic_id(cluster, name) for name, topic in known.items() if topic["id"]}
 
 
 def _store(
@@ -125,12 +97,12 @@ def _states(engine: EngineProcess) -> dict[str, str]:
     }
 
 
-def test_every_mirror_topic_of_version_6_ends_where_it_should(
+def test_every_mirror_topic_of_format_6_ends_where_it_should(
     start_cluster: Callable[..., KafkaCluster], start_engine: Callable[..., EngineProcess]
 ) -> None:
     # Else a mirror that begins above 0 is SEEDING for a minute.
     settings = {"log.flush.start.offset.checkpoint.interval.ms": 1000}
-    recorded = json.loads(_RECORDED.read_text())
+    recorded = saved.load("format_6")
     user = recorded["records"]["link/secured"]["value"]["remote"]["sasl"]["username"]
     source, destination = (
         start_cluster(users={user: "s"}, settings=settings, past=past) for past in (SOURCE, _KEEPING)
@@ -155,64 +127,6 @@ def test_every_mirror_topic_of_version_6_ends_where_it_should(
     assert secured.state == v1.LINK_STATE_ACTIVE
 
 
-def _leaves(value: Any, path: str = "") -> set[str]:
-    """Return each plain value of a JSON document with its path."""
-    if isinstance(value, dict | list):
-        entries = value.items() if isinstance(value, dict) else enumerate(value)
-        return {path}.union(*(_leaves(entry, f"{path}/{name}") for name, entry in entries))
-    return {f"{path} = {value!r}"}
-
-
-def test_every_record_and_event_of_version_10_is_read_whole() -> None:
-    recorded = json.loads(_WITH_ROUTE.read_text())
-    route = recorded["records"]["route/apps"]
-    assert route["version"] == 10
-    assert all((route["value"]["handovers"], *route["value"]["tables"].values()))
-    _assert_read_whole(recorded)
-
-
-def test_every_record_and_event_of_version_12_is_read_whole() -> None:
-    recorded = json.loads(_IN_FAILBACK.read_text())
-    assert recorded["records"]["route/apps"]["version"] == 12
-    _assert_read_whole(recorded)
-
-
-def test_every_record_and_event_of_version_13_is_read_whole() -> None:
-    recorded = json.loads(Path(__file__).with_name("state_version_13.json").read_text())
-    kinds = {key.partition("/")[0] for key, record in recorded["records"].items() if record["version"] == 13}
-    assert kinds >= {"mirror", "operation"}
-    assert recorded["records"]["mirror/orders"]["value"]["diverged"]
-    _assert_read_whole(recorded)
-
-
-def test_every_record_and_event_of_version_14_is_read_whole() -> None:
-    sites = json.loads(Path(__file__).with_name("state_version_14.json").read_text())
-    for site, other_site in (("east", "west"), ("west", "east")):
-        stored = sites[site]["records"]
-        assert stored["link/sites"]["version"] == 14
-        (moving,) = stored["link/sites"]["value"]["consumer_offset_sync"]["group_filters"]
-        assert moving["remote_prefix"] == f"{site}."
-        assert stored[f"group/{other_site}.clicks/clicks"]["value"]["written"]
-        _assert_read_whole(sites[site])
-
-    west = sites["west"]["records"]
-    assert west["link/link"]["value"]["connection_mode"] == "INBOUND"
-    (key,) = (key for key in west if key.startswith("set/"))
-    record_set = records.decode(key, json.dumps(west[key]).encode())
-    assert record_set.to_replay == {0: ((20, 23),)}
-
-
-def _assert_read_whole(recorded: Mapping[str, Any]) -> None:
-    """Allow that a later version adds fields when it writes them again, but not that it drops or changes any."""
-    for key, record in (*recorded["records"].items(), *recorded.get("earlier", ())):
-        again = json.loads(records.encode(key, records.decode(key, json.dumps(record).encode())))
-        assert not _leaves(record["value"]) - _leaves(again["value"]), key
-    for stored in recorded["events"]:
-        event = events.decode(json.dumps(stored).encode())
-        assert event is not None, stored
-        assert not _leaves(stored) - _leaves(json.loads(events.encode(event)))
-
-
 def _continue(recorded, start_cluster, new_drill) -> Drill:  # noqa: F811
     """Start today's engine on recorded clusters with a route."""
     route = recorded["records"]["route/apps"]["value"]
@@ -231,11 +145,11 @@ def _continue(recorded, start_cluster, new_drill) -> Drill:  # noqa: F811
 
 
 @pytest.mark.slow
-def test_the_route_of_version_10_is_served_and_switches_over(
+def test_the_route_of_format_10_is_served_and_switches_over(
     start_cluster: Callable[..., KafkaCluster],
     new_drill: Callable[..., Drill],  # noqa: F811 - a fixture
 ) -> None:
-    recorded, topic = json.loads(_WITH_ROUTE.read_text()), "kept-orders"
+    recorded, topic = saved.load("format_10"), "kept-orders"
     route = recorded["records"]["route/apps"]["value"]
     drill = _continue(recorded, start_cluster, new_drill)
     source, gateway = drill.clusters["remote"], drill.bootstrap
@@ -267,8 +181,8 @@ def test_the_route_of_version_10_is_served_and_switches_over(
     assert not cutover.logged_errors(engine)
 
 
-def test_version_12_keeps_its_protection_and_its_retention_and_ends_its_failback(start_cluster, new_drill):  # noqa: F811
-    drill = _continue(json.loads(_IN_FAILBACK.read_text()), start_cluster, new_drill)
+def test_format_12_keeps_its_protection_and_its_retention_and_ends_its_failback(start_cluster, new_drill):  # noqa: F811
+    drill = _continue(saved.load("format_12"), start_cluster, new_drill)
     engine, source, destination = drill.engine, drill.clusters["remote"], drill.clusters["local"]
     states = dict.fromkeys(("orders", "retained", "restored"), "ACTIVE") | {"failed-over": "STOPPED"}
     wait_until(lambda: _states(engine) == states, "the mirror topics to continue")
@@ -293,3 +207,97 @@ def test_version_12_keeps_its_protection_and_its_retention_and_ends_its_failback
         assert_becomes_equal(source, destination, name, raw=False)
         assert len(reading.visible(source.bootstrap_servers, name)) == 26
     assert not cutover.logged_errors(engine)
+
+
+def _start_on(recorded, start_cluster, start_engine):
+    source, destination = start_cluster(), start_cluster(past=_KEEPING)
+    written_at = int(time.time() - _SECONDS) * 1000
+    now = _repeat(source, recorded["source"], written_at, is_aged=True)
+    now |= _repeat(destination, recorded["destination"], written_at)
+    if recorded["set_aside"]:
+        now |= _repeat_sets(destination, recorded, now)
+    _store(destination, "_state", "compact", recorded["records"].items(), now)
+    return start_engine(destination.bootstrap_servers, state_topic="_state"), source, destination
+
+
+def _repeat_sets(cluster, recorded, now):
+    """Create the set-aside topic again, and return its new id by the saved one."""
+    name = "_state-set-aside"
+    topics.create(cluster.bootstrap_servers, name)
+    producer = Producer({"bootstrap.servers": cluster.bootstrap_servers, "log_level": 0})
+    for record in recorded["set_aside"]:
+        headers = [(header, now.get(text, text)) for header, text in record["headers"]]
+        producer.produce(name, record["value"], record["key"], headers=headers)
+    assert producer.flush(_SECONDS) == 0
+    kept_in = {record["value"]["kept_in"] for key, record in recorded["records"].items() if key.startswith("set/")}
+    return dict.fromkeys(kept_in, saved.topic_id(cluster, name))
+
+
+@pytest.mark.parametrize("announced", [{}, {"max.message.bytes": "777777"}], ids=["no block", "half a block"])
+def test_format_13_sets_aside_a_diverged_range_and_a_topic_that_it_was_about_to_delete(
+    start_cluster, start_engine, announced
+):
+    recorded = saved.load("format_13_deletion")
+    recorded["records"]["mirror/cleared"]["value"]["own_block"] = announced  # Format 14 has blocked with one setting.
+    recorded["source"]["topics"]["kept"]["ends"] = [23]  # Only the engine can write the records that it has copied.
+    engine, source, destination = _start_on(recorded, start_cluster, start_engine)
+    cutover.wait_for_state(engine, ["cleared"], "ACTIVE")
+
+    def offsets_set_aside(name):
+        found = set_aside.with_places(destination, set_aside.topic_of(engine))
+        return [each.offset for place, each in found if (place["topic"], place["cluster"]) == (name, source.cluster_id)]
+
+    assert offsets_set_aside("cleared") == [20, 21, 22]
+    history = [
+        json.loads(each.value) for each in set_aside.in_topic(destination, "_state") if each.key == b"mirror/cleared"
+    ]
+    blocks = [each["value"]["replacement"]["own_block"] for each in history if each["version"] == STATE_FORMAT]
+    assert {"max.message.bytes": "", "compression.type": "", **announced} in blocks
+    wait_until(lambda: offsets_set_aside("kept") == [20, 21, 22], "the diverged range to be set aside")
+    assert_becomes_equal(destination, source, "cleared", raw=False)
+    assert not cutover.logged_errors(engine)
+
+
+def test_format_14_replays_its_set(start_cluster, start_engine):
+    engine, source, destination = _start_on(saved.load("format_14_set"), start_cluster, start_engine)
+    engine.wait_until_caught_up("orders", source)
+    engine.run("replay", "link", "--topic", "orders", "--yes")
+    replayed = [(each.offset, each.value) for each in set_aside.replayed(source, "orders")]
+    assert replayed == [(20, b"lost 0"), (21, b"lost 1"), (22, b"lost 2")]
+    assert_becomes_equal(source, destination, "orders", raw=False)
+    assert not cutover.logged_errors(engine)
+
+
+def test_a_leader_that_dies_during_the_migration_leaves_the_rest_to_the_next(
+    destination_cluster, log_directory, topic_name, request
+):
+    known = {
+        "source_topic": "t",
+        "source_topic_id": "1",
+        "topic_id": "2",
+        "remote_cluster_id": "c",
+        "producer_ids": [7],
+    }
+    old = {
+        f"detached/t{number}": {"version": 9, "value": {**known, "name": f"t{number}", "log_ends": {"0": number}}}
+        for number in range(2500)
+    }
+    _store(destination_cluster, topic_name, "compact", old.items(), {})
+    engine = EngineProcess(destination_cluster.bootstrap_servers, log_directory, state_topic=topic_name)
+    request.addfinalizer(engine.close)
+
+    def formats():
+        stored = saved.records_of(destination_cluster, topic_name)
+        for key, record in old.items():
+            assert records.decode(key, json.dumps(stored[key]).encode()) == records.decode(
+                key, json.dumps(record).encode()
+            )
+        return Counter(stored[key]["version"] for key in old)
+
+    with suppress(RuntimeError):  # It may die before its API responds.
+        engine.crash_at("commit:3")
+    assert engine.wait() == -signal.SIGKILL
+    assert formats() == {STATE_FORMAT: 1000, 9: 1500}
+    engine.start()
+    assert formats() == {STATE_FORMAT: 2500}
+    assert "migrated 1,500 records" in engine.log()

@@ -1,0 +1,183 @@
+"""Bring data that earlier versions have stored into today's format: pure functions from JSON to JSON.
+
+A change of a stored record needs a new `STATE_FORMAT` and a step in `_STEPS`. That is also true for a new field, because
+an engine must stop at a record that it would write back incomplete. A step uses no model, because models know only today's
+format. A field that a record lacks gets the default of its model, so the change of a default needs a step too.
+
+These gaps cannot be closed without a cluster, so the engine handles them where it meets them:
+
+* A link that starts at `latest` lacks the list of its older source topics (`lifecycle.older_sources`).
+* A link whose local cluster is active lacks the list of the older local topics (`sync.discovery`).
+* A mirror topic that is SEEDING or REVERSING lacks the settings for a failover (`lifecycle.steps.creation` and `reversal`).
+* A mirror topic has the `failures` of its partitions, which belong into other records (`state.view`).
+* A set has no `census`, so each of its records may be from a transaction (`model.lost_records`).
+* A field or an event that is not secret has a secret, which is hidden when it is shown (`api.convert`, `model.events`).
+"""
+
+import re
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from itertools import pairwise
+from typing import Any
+
+from clusterlink_engine.base.address import format_address, parse_address
+from clusterlink_proto.link.addresses import bootstrap_addresses
+
+Json = dict[str, Any]
+
+STATE_FORMAT = 16
+"""The only format of the state topic that the engine writes."""
+
+
+def state_record(kind: str, stored_format: int, value: Json) -> Json:
+    """Return the value of a record of the state topic in today's format. Its secrets must be decrypted."""
+    for next_format, steps in _STEPS.items():
+        if stored_format < next_format and kind in steps:
+            value = steps[kind](value)
+    return value
+
+
+def binds_secrets(stored_format: int) -> bool:
+    """Return whether the secrets of a format are authenticated together with the fields next to them."""
+    return stored_format >= 7
+
+
+def event(stored: Json) -> Json:
+    """Return an event with `is_dry_run`, which only its message had."""
+    is_dry_run = str(stored.get("message")).startswith("Dry run; nothing was changed.")
+    return {"is_dry_run": is_dry_run, **stored}
+
+
+def placeholder(schema: Json) -> Json:
+    """Return the facts of a placeholder in a schema registry. Before their version 1, its name and its `doc` had them."""
+    if "clusterlink" in schema:
+        return dict(schema["clusterlink"])
+    link_id, _, nonce = schema["name"].removeprefix("Reserved_").rpartition("_")
+    source = re.search(r"apart from those of cluster (.+)\.$", schema.get("doc", ""))
+    return {"version": 1, "link_id": link_id, "nonce": nonce, "source_cluster": source[1] if source else ""}
+
+
+# Format 2.
+
+_LIFTED = (
+    "SOURCE_RETENTION_OVERTOOK",
+    "LOG_START_ABOVE_ZERO",
+    "OFFSET_GAP",
+    "TRANSACTIONAL_RECORDS",
+    "LOG_APPEND_TIME_RECORDS",
+)
+
+
+def _mirror_to_2(mirror: Json) -> Json:
+    """Let the partitions continue that have failed only because the engine lacked a feature."""
+    failures = mirror.get("failures", {})
+    return {**mirror, "failures": {index: why for index, why in failures.items() if why["error"] not in _LIFTED}}
+
+
+# Format 7.
+
+
+def _partition_to_7(progress: Json) -> Json:
+    """Mark the gaps without a leader epoch, as if each epoch had ended after one record.
+
+    A fetch then compares only the newest epoch. An older epoch may have ended in a gap, which is not a loss of data.
+    """
+    epochs = progress.get("source_epochs", [])
+    with_gaps = []
+    for (epoch, first), (_, end) in pairwise(epochs):
+        with_gaps += [entry for entry in ([epoch, first], [-1, first + 1]) if entry[1] < end]
+    return {**progress, "source_epochs": with_gaps + epochs[-1:]}
+
+
+# Format 16 has the names and the nesting of the models.
+
+_GROUPS_OF_MIRROR = {
+    "origin": (
+        *("start", "first_offsets", "start_offsets", "own_until", "kept_retention", "kept_settings", "former_settings"),
+        *("is_restored", "has_stale_groups", "repairs"),
+    ),
+    "seed": ("has_head", "seed_until", "seeded_settings"),
+    "stopping": (
+        *("stop", "options", "was_paused", "source_at_failover", "source_settings", "unsealed", "acknowledged_ends"),
+    ),
+    "replacement": ("replaces", "restoring", "given_up", "own_block", "fills_source"),
+}
+_NAMES_OF_MIRROR = {"terms": "options", "held_off": "producer_block", "cohort": "joint_stop"}  # words: stored name
+_NAMES_OF_SWITCHOVER = {
+    "cohort_id": "joint_stop_id",  # words: stored name
+    "rollback_reason": "abort_reason",  # words: stored name
+    "seats": "placeholders",  # words: stored name
+}
+_NAMES_OF_HANDOVER = {"guests": "members", "idle_guests": "idle_members", "seat": "placeholder"}  # words: stored name
+
+
+def _mirror_to_16(flat: Json) -> Json:
+    mirror = _renamed(_without(flat, "saved_ends"), _NAMES_OF_MIRROR)
+    for group, names in _GROUPS_OF_MIRROR.items():
+        mirror[group] = {name: mirror.pop(name) for name in names if name in mirror}
+    if mirror.get("phase") == "TURNING":
+        mirror["phase"] = "REVERSING"
+    if mirror.get("before"):
+        mirror["before"] = _mirror_to_16(mirror["before"])
+    return mirror
+
+
+def _detached_to_16(detached: Json) -> Json:
+    return {**_without(detached, "producer_ids"), "unread": list(detached.get("unread", ()))}
+
+
+def _route_to_16(route: Json) -> Json:
+    switchover = route.get("switchover")
+    return {
+        **route,
+        "switchover": switchover and _renamed(switchover, _NAMES_OF_SWITCHOVER),
+        "handovers": [_renamed(handover, _NAMES_OF_HANDOVER) for handover in route.get("handovers", ())],
+    }
+
+
+def _operation_to_16(stored: Json) -> Json:
+    operation = _renamed(_without(stored, "discards_shown"), {"tails": "differences"})
+    if operation.get("differences") == "DELETE":
+        operation["differences"] = "RECOPY"
+    return operation
+
+
+def _link_to_16(link: Json) -> Json:
+    """Write the bootstrap servers in a form that is valid today. An address without such a form has never worked."""
+    remote = link["remote"]
+    protocol = remote.get("security_protocol", "")
+    servers = [_valid_form(server, protocol) for server in remote["bootstrap_servers"]]
+    return {**link, "remote": {**remote, "bootstrap_servers": [server for server in servers if server]}}
+
+
+def _valid_form(server: str, protocol: str) -> str | None:
+    with suppress(ValueError):
+        bootstrap_addresses([server], protocol)
+        return server
+    with suppress(ValueError):  # For example, an IPv6 address without brackets.
+        return bootstrap_addresses([format_address(*parse_address(server))], protocol)[0]
+    return None
+
+
+def _renamed(value: Json, names: Mapping[str, str]) -> Json:
+    return {names.get(name, name): content for name, content in value.items()}
+
+
+def _without(value: Json, dropped: str) -> Json:
+    return {name: content for name, content in value.items() if name != dropped}
+
+
+# The steps to each format, by the kind of record. The other formats have only added fields and kinds.
+_STEPS: Mapping[int, Mapping[str, Callable[[Json], Json]]] = {
+    2: {"mirror": _mirror_to_2},
+    7: {"partition": _partition_to_7},
+    16: {
+        "allocation": lambda assignment: _renamed(assignment, {"fillers": "gap_producer_ids"}),
+        "claim": lambda claim: _without(claim, "released"),
+        "detached": _detached_to_16,
+        "link": _link_to_16,
+        "mirror": _mirror_to_16,
+        "operation": _operation_to_16,
+        "route": _route_to_16,
+    },
+}
