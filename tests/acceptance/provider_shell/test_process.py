@@ -5,7 +5,6 @@ import signal
 from pathlib import Path
 
 import psutil
-import pytest
 
 from tests.acceptance.provider_shell.test_faults import CONFIG, LINK
 from tests.acceptance.terraform import Terraform, program
@@ -54,29 +53,6 @@ def test_launcher_without_its_python_says_so(shell_terraform: Terraform, tmp_pat
     (platform / "terraform-provider-clusterlink").write_bytes(launcher)
     (platform / "terraform-provider-clusterlink").chmod(0o755)
     assert shell_terraform.plan().error("is not set up on this machine", "run: terraform-provider-clusterlink install")
-
-
-@pytest.mark.parametrize(
-    ("version", "checksum"),
-    [
-        ("0.2.0", "IaPDXKIkHxQQC0Ngre/MIAARcg1sEBumcQ5oJvmzf24="),
-        ("0.3.0", "crlPiYqdgbz9lGv6QO/z2p15sC0yuoZJw/8cc+GDQYw="),
-        ("0.4.0", "7S40rNH1oYD9OIHu4MrmmbziOB5mIfYYZiz1CPPv/Zg="),
-    ],
-    ids=["0.2.0", "0.3.0", "0.4.0"],
-)
-def test_a_configuration_and_lock_file_of_an_earlier_version_keep_working(shell_terraform, version, checksum):
-    (shell_terraform.directory / ".terraform.lock.hcl").write_text(
-        f'provider "{program().registry}/clusterlink/clusterlink" {{\n  version = "{version}"\n  constraints = "{version}"\n'
-        f'  hashes = ["h1:{checksum}"]\n}}\n'
-    )
-    (shell_terraform.directory / "main.tf").write_text(
-        "terraform {\n  required_providers {\n"
-        f'    clusterlink = {{ source = "clusterlink/clusterlink", version = "{version}" }}\n  }}\n}}\n'
-        f'provider "clusterlink" {{\n  endpoint = "{shell_terraform.endpoint}"\n}}\n' + CONFIG % "1m"
-    )
-    shell_terraform.run("init", "-lockfile=readonly")
-    assert shell_terraform.plan().code == 2
 
 
 def test_log_lines_are_sorted_by_level(shell_terraform: Terraform) -> None:

@@ -32,14 +32,10 @@ def test_install_with_a_directory(home: Path, tmp_path: Path, capsys: pytest.Cap
     assert cli.run(["install", "--dir", str(root)]) == 0
     platform = environment.terraform_platform()
     assert _files(root) == [
-        ".clusterlink-0.2.0",
-        ".clusterlink-0.3.0",
-        ".clusterlink-0.4.0",
         f".clusterlink-{__version__}",
         *(
-            f"{host}/clusterlink/clusterlink/{version}/{platform}/{launcher.EXECUTABLE}"
+            f"{host}/clusterlink/clusterlink/{__version__}/{platform}/{launcher.EXECUTABLE}"
             for host in sorted(launcher.HOSTS)
-            for version in ("0.2.0", "0.3.0", "0.4.0", __version__)
         ),
     ]
     assert list(home.iterdir()) == []
@@ -61,33 +57,6 @@ def test_install_for_the_user(home: Path, capsys: pytest.CaptureFixture[str]) ->
     assert cli.run(["install"]) == 0
     assert cli.run(["uninstall"]) == 0
     assert [name for name in _files(home) if name != ".terraformrc"] == []
-
-
-def _environment(place, script):
-    (place / "bin").mkdir()
-    (place / "bin/python3").write_text(f"#!/bin/sh\n{script}\n")
-    (place / "bin/python3").chmod(0o755)
-    return place
-
-
-@pytest.mark.parametrize("script", ["exit 1", f"echo {__version__}"], ids=["uninstalled", "upgraded"])
-def test_the_pinned_launcher_leaves_an_environment_that_no_longer_has_its_version(home, tmp_path, script):
-    root = tmp_path / "mirror"
-    root.mkdir()
-    (root / launcher.link_of("0.2.0")).symlink_to(_environment(home, script))
-    assert cli.run(["install", "--dir", str(root)]) == 0
-    assert (root / launcher.link_of("0.2.0")).readlink() == Path(sys.prefix)
-
-
-def test_an_installation_of_the_pinned_version_in_another_environment_stays(home: Path, tmp_path: Path) -> None:
-    root = tmp_path / "mirror"
-    launcher.write(root, environment.terraform_platform(), "0.2.0")
-    (root / launcher.link_of("0.2.0")).symlink_to(_environment(home, "echo 0.2.0"))
-    before = _files(root)
-    assert cli.run(["install", "--dir", str(root)]) == 0
-    assert (root / launcher.link_of("0.2.0")).readlink() == home
-    assert cli.run(["uninstall", "--dir", str(root)]) == 0
-    assert _files(root) == before
 
 
 def _kinds(text: str) -> list[str]:

@@ -62,19 +62,11 @@ def _install(directory: Path | None) -> int:
         return 1
     if failed := environment.compile_byte_code():
         print(f"Could not compile {', '.join(failed)}, so each start of the provider will be slower.", file=sys.stderr)
-    # An installation of an earlier version in another environment stays in use.
-    earlier = [
-        link
-        for version in launcher.EARLIER_VERSIONS
-        for link in _links(directory, launcher.link_of(version))
-        if environment.check_python(link / "bin/python3", version)
-    ]
-    for link in (*_links(directory, launcher.LINK), *earlier):
+    for link in _links(directory):
         environment.set_link(link)
         print(f"linked   {link} -> {sys.prefix}")
-    for version in (__version__, *launcher.EARLIER_VERSIONS):
-        for script in launcher.write(root, environment.terraform_platform(), version):
-            print(f"wrote    {script}")
+    for script in launcher.write(root, environment.terraform_platform()):
+        print(f"wrote    {script}")
     if directory is not None:
         print(f"\nAdd this directory to Terraform's CLI configuration:\n\n{doctor.mirror_block(root)}")
     for found in doctor.check_configuration(root) if directory is None else ():
@@ -86,12 +78,7 @@ def _install(directory: Path | None) -> int:
 def _uninstall(directory: Path | None) -> int:
     root = _root(directory)
     removed = launcher.remove(root) if root.is_dir() else []
-    links = _links(directory, launcher.LINK)
-    for version in launcher.EARLIER_VERSIONS:
-        if (root / launcher.link_of(version)).resolve() == (root / launcher.LINK).resolve():
-            removed += launcher.remove(root, version)
-            links += _links(directory, launcher.link_of(version))
-    for link in links:
+    for link in _links(directory):
         if link.is_symlink():
             link.unlink()
             removed.append(link)
@@ -112,8 +99,9 @@ def _doctor(directory: Path | None) -> int:
     return 1 if problems else 0
 
 
-def _links(directory: Path | None, name: str) -> list[Path]:
-    return [_root(directory) / name, *([] if directory else [environment.user_link().with_name(name)])]
+def _links(directory: Path | None) -> list[Path]:
+    beside_packages = _root(directory) / launcher.LINK
+    return [beside_packages] if directory else [beside_packages, environment.user_link()]
 
 
 def _root(directory: Path | None) -> Path:

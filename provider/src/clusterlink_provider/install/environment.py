@@ -80,8 +80,8 @@ def _package_directories(package: str) -> list[str]:
     return list(spec.submodule_search_locations or []) if spec else []
 
 
-def check_python(python: Path, version: str = __version__) -> str | None:
-    """Return why an interpreter cannot run a version of the plugin, or None if it can."""
+def check_python(python: Path) -> str | None:
+    """Return why an interpreter cannot run this version of the plugin, or None if it can."""
     code = "import clusterlink_provider, grpc, msgpack, cryptography; print(clusterlink_provider.__version__)"
     try:
         # Use -I as the launcher does, so that neither the environment nor the current directory
@@ -93,4 +93,4 @@ def check_python(python: Path, version: str = __version__) -> str | None:
         last = result.stderr.strip().splitlines()[-1:] or ["no message"]
         return f"{python}: {last[0]}"
     found = result.stdout.strip()
-    return None if found == version else f"{python} has version {found} of the provider, not {version}"
+    return None if found == __version__ else f"{python} has version {found} of the provider, not {__version__}"

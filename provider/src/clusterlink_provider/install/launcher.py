@@ -18,8 +18,6 @@ ADDRESS: Final = ("clusterlink", "clusterlink")
 EXECUTABLE: Final = "terraform-provider-clusterlink"
 PYTHON_VARIABLE: Final = "CLUSTERLINK_TERRAFORM_PYTHON"
 LINK: Final = f".clusterlink-{__version__}"
-# Their launchers are installed too, so that configurations and lock files that name them keep working on a new machine.
-EARLIER_VERSIONS: Final = ("0.2.0", "0.3.0", "0.4.0")
 
 # The package is five directories below the directory with the link: host, namespace, type, version,
 # platform. Terraform starts the script through a link, so `-P` is needed. A copied package (plugin
@@ -38,45 +36,35 @@ exit 1
 """
 
 
-def link_of(version: str) -> str:
-    """Return the name of the link by which the launcher of a version finds its Python."""
-    return LINK.replace(__version__, version)
-
-
-def script_of(version: str) -> str:
-    """Return the launcher of a version."""
-    return LAUNCHER.replace(__version__, version)
-
-
 def package_hash() -> str:
     """Return the hash by which a lock file knows the package. It is a hash of the list of files and their hashes."""
     listing = f"{hashlib.sha256(LAUNCHER.encode()).hexdigest()}  {EXECUTABLE}\n"
     return f"h1:{base64.b64encode(hashlib.sha256(listing.encode()).digest()).decode()}"
 
 
-def package_directory(root: Path, host: str, platform: str, version: str = __version__) -> Path:
+def package_directory(root: Path, host: str, platform: str) -> Path:
     """Return the directory of the package below the root of a filesystem mirror."""
-    return root.joinpath(host, *ADDRESS, version, platform)
+    return root.joinpath(host, *ADDRESS, __version__, platform)
 
 
-def write(root: Path, platform: str, version: str = __version__) -> list[Path]:
+def write(root: Path, platform: str) -> list[Path]:
     """Write the packages for all hosts, and return the scripts."""
     scripts = []
     for host in HOSTS:
-        directory = package_directory(root, host, platform, version)
+        directory = package_directory(root, host, platform)
         directory.mkdir(parents=True, exist_ok=True)
         script = directory / EXECUTABLE
-        script.write_text(script_of(version))
+        script.write_text(LAUNCHER)
         script.chmod(0o755)
         scripts.append(script)
     return scripts
 
 
-def remove(root: Path, version: str = __version__) -> list[Path]:
-    """Remove the packages of a version for all platforms, and return their directories."""
+def remove(root: Path) -> list[Path]:
+    """Remove the packages for all platforms, and return their directories."""
     removed = []
     for host in HOSTS:
-        for script in root.joinpath(host, *ADDRESS, version).glob(f"*/{EXECUTABLE}"):
+        for script in root.joinpath(host, *ADDRESS, __version__).glob(f"*/{EXECUTABLE}"):
             script.unlink()
             _remove_empty(script.parent, root)
             removed.append(script.parent)
