@@ -215,14 +215,7 @@ def _tasks(runtimes: Iterable[LinkRuntime]) -> Iterator[Metric]:
         if ages := [found for sync in syncs if (found := sync.age()) is not None]:
             age.add_metric([runtime.name], max(ages))
         restored.add_metric([runtime.name], sum(flow.config_sync.restored for flow in runtime.flows))
-    mended = CounterMetricFamily(
-        "clusterlink_mirror_settings_mended",
-        "Deprecated: use `clusterlink_mirror_settings_corrected_total`, which has the same value.",
-        labels=["link"],
-    )
-    for sample in restored.samples:
-        mended.add_metric([sample.labels["link"]], sample.value)
-    yield from (errors, rounds, seconds, succeeded, age, restored, mended)
+    yield from (errors, rounds, seconds, succeeded, age, restored)
 
 
 async def _partitions(
@@ -254,12 +247,6 @@ async def _partitions(
         "1 while the mirror partition cannot continue, with the reason: "
         f"{', '.join(Blocker)}. A partition that can continue has no series.",
         labels=(*_PARTITION, "reason"),
-    )
-    transactions = GaugeMetricFamily(
-        "clusterlink_mirror_held_by_open_transaction",
-        "Deprecated: use `clusterlink_mirror_blocked` with the reason OPEN_TRANSACTION. 1 while the mirror partition "
-        "waits only for an open transaction at the source.",
-        labels=_PARTITION,
     )
     failed = GaugeMetricFamily(
         "clusterlink_mirror_failed",
@@ -305,7 +292,6 @@ async def _partitions(
         end.add_metric(labels, status.log_end)
         if (blocker := status.blocked_by) is not None:
             blocked.add_metric([*labels, blocker], 1)
-        transactions.add_metric(labels, int(status.waits_for_transaction))
         failed.add_metric(labels, int(status.has_failed))
         filled.add_metric(labels, status.offsets_filled)
         lost.add_metric(labels, view.progress(topic, mirror.topic_id, index).lost_offsets)
@@ -331,7 +317,6 @@ async def _partitions(
         heard,
         end,
         blocked,
-        transactions,
         failed,
         filled,
         lost,
