@@ -157,13 +157,13 @@ def test_fields_of_the_service_monitor_replace_those_of_the_chart() -> None:
     ]
 
 
-@pytest.mark.parametrize(("kind", "api_ports"), [("", [7171, 7174, 7172]), ("LoadBalancer", [7171, 7172])])
-def test_a_load_balancer_for_connectors_publishes_only_their_port(kind: str, api_ports: list[int]) -> None:
+@pytest.mark.parametrize("kind", ["", "LoadBalancer"])
+def test_a_load_balancer_for_connectors_publishes_only_their_port(kind: str) -> None:
     values = f"api.connectors=true,connectorService.type={kind}"
     manifests = rendered("--values", _ROOT / "examples/helm/open-api.yaml", "--set", values)
     services = {each["metadata"]["name"]: each["spec"] for each in manifests if each["kind"] == "Service"}
     ports = {name: [port["port"] for port in spec["ports"]] for name, spec in services.items()}
-    assert (ports["clusterlink-connectors"], ports["clusterlink"]) == ([7174], api_ports)
+    assert (ports["clusterlink-connectors"], ports["clusterlink"]) == ([7174], [7171, 7172])
     assert services["clusterlink-connectors"]["type"] == (kind or "ClusterIP")
 
 

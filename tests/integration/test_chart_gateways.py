@@ -217,13 +217,12 @@ def test_wrong_values_are_refused_with_what_to_do(values: str, said: str) -> Non
     ("values", "has_http"),
     [
         ("replicaCount=1", True),
-        ("gatewayDefaults.image.tag=v1", False),
+        ("gatewayDefaults.image.tag=v1", True),
         ("gatewayDefaults.image.tag=v2,gateways.apps.http=enabled", True),
         ("gateways.apps.http=disabled", False),
     ],
 )
 def test_only_a_gateway_that_has_health_checks_is_asked_for_them(values: str, has_http: bool) -> None:
-    """An older version would refuse the setting."""
     manifests = _render(values)
     (container,) = _template(manifests)["spec"]["containers"]
     settings = tomllib.loads(_one(manifests, "ConfigMap")["data"]["gateway.toml"])

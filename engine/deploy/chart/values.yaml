@@ -89,7 +89,7 @@ service:
 
 # Service `RELEASE-connectors`, for `clusterlink connect` alone. It exists with `api.connectors`.
 connectorService:
-  # Type of the Service. Without one it is a ClusterIP, and the Service of the API has the port too.
+  # Type of the Service. Without one it is a ClusterIP.
   type: ""
   # Annotations, for example for a load balancer.
   annotations: {}
@@ -140,8 +140,7 @@ gatewayDefaults:
   # `settings.workers`.
   replicaCount: 2
   # Whether the pods serve metrics and health checks on port 7172. Without them, the probes only
-  # connect to the bootstrap port. `auto` disables them if the gateways have their own `image`,
-  # because older versions lack them.
+  # connect to the bootstrap port. `auto` means `enabled`.
   http: auto
   # Connection of the gateways to the API of the engine.
   engine:

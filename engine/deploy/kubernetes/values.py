@@ -173,7 +173,7 @@ class ConnectorService(Values):
     """Service `RELEASE-connectors`, for `clusterlink connect` alone. It exists with `api.connectors`."""
 
     type: Literal["", "ClusterIP", "NodePort", "LoadBalancer"] = ""
-    """Type of the Service. Without one it is a ClusterIP, and the Service of the API has the port too."""
+    """Type of the Service. Without one it is a ClusterIP."""
 
     annotations: dict[str, str] = Field(default_factory=dict)
     """Annotations, for example for a load balancer."""
@@ -366,7 +366,7 @@ class Gateway(Values):
 
     http: Literal["auto", "enabled", "disabled"] = "auto"
     """Whether the pods serve metrics and health checks on port 7172. Without them, the probes only connect to the
-    bootstrap port. `auto` disables them if the gateways have their own `image`, because older versions lack them."""
+    bootstrap port. `auto` means `enabled`."""
 
     engine: GatewayEngine = GatewayEngine()
     service: GatewayService = GatewayService()

@@ -16,9 +16,8 @@ Values of one entry of `gateways` with their defaults, as JSON. Arguments: the r
 {{- $protocol := (include "clusterlink.settings" $root | fromJson).local_cluster.security_protocol }}
 {{- $_ := set $local "tls" (dict "enabled" (hasSuffix "SSL" $protocol) "caSecret" $root.Values.localCluster.tls.caSecret) }}
 {{- end }}
-{{- $hasOwnImage := not (empty (or $gateway.image.tag $gateway.image.digest)) }}
-{{- $_ := set $gateway "hasHttp" (eq $gateway.http "auto" | ternary (not $hasOwnImage) (eq $gateway.http "enabled")) }}
-{{- if not $hasOwnImage }}
+{{- $_ := set $gateway "hasHttp" (ne $gateway.http "disabled") }}
+{{- if not (or $gateway.image.tag $gateway.image.digest) }}
 {{- $_ := set $gateway "image" $root.Values.image }}
 {{- end }}
 {{- toJson $gateway }}

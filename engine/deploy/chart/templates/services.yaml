@@ -41,11 +41,6 @@ spec:
     - name: api
       port: 7171
       targetPort: api
-    {{- /* Connectors of earlier versions of the chart dial this Service. */}}
-    {{- if and .Values.api.connectors (not .Values.connectorService.type) }}
-    - name: connectors
-      port: 7174
-    {{- end }}
     - name: http
       port: 7172
       targetPort: http
