@@ -164,7 +164,7 @@ def test_an_engine_waits_for_the_endpoint_of_its_tokens(
     try:
         settings = {"local_cluster": way.local()}
         engine = start_engine(secured.sasl_bootstrap_servers, settings=settings, wait=False)
-        message = r"waiting for the local cluster: Cannot get a token .*: cannot connect to .*: Connection refused"
+        message = r"waiting for the local cluster: Cannot get a token .* is unreachable \(Connection refused"
         wait_until(lambda: re.search(message, engine.log()) is not None, "the engine to wait")
     finally:
         server.start()
@@ -211,9 +211,9 @@ def test_wrong_tokens_are_named_with_their_side(
             good("too long"),
             (200, {}, b"x" * 300_000),
             300.0,
-            endpoint + "sent an invalid response: it is longer than",
+            endpoint + "sent a response of more than 262,144 bytes",
         ),
-        "away": (away, None, 300.0, missing + f"cannot connect to the token endpoint {_AWAY}: Connection refused"),
+        "away": (away, None, 300.0, missing + rf"the token endpoint {_AWAY} is unreachable \(Connection refused"),
     }
     try:
         for name, (sasl, response, lifetime, message) in cases.items():
@@ -254,7 +254,7 @@ def test_a_link_whose_tokens_end(
         assert_becomes_equal(secured, secured, topic_name, f"mirror.{topic_name}")
         wait_until(lambda: link().error == "AUTHENTICATION_ERROR", "the link to tell that there is no token")
         assert link().state == v1.LINK_STATE_UNAVAILABLE
-        assert "of the remote cluster: cannot connect to the token endpoint" in link().error_message
+        assert re.search(r"of the remote cluster: the token endpoint \S+ is unreachable", link().error_message)
     finally:
         server.stop()
         server.start()

@@ -10,9 +10,9 @@ from contextlib import asynccontextmanager
 import pytest
 
 from clusterlink_engine.model.schema_sync import Registry
-from clusterlink_engine.schemas import http, listing, modes
+from clusterlink_engine.schemas import listing, modes, registry
 from clusterlink_engine.schemas.versions import RESERVATIONS
-from clusterlink_engine.security import pem
+from clusterlink_engine.security import http, pem
 from tests.support import ways
 from tests.support.engine import _run
 from tests.support.fake_registry import FakeRegistry, refusal
@@ -319,8 +319,8 @@ async def test_a_paused_link_restores_the_modes_of_the_remote_registry(east, wes
 
 
 async def test_a_failover_unlocks_at_once_while_the_remote_registry_hangs(east, west, monkeypatch):
-    for limit in ("_SILENT_SECONDS", "_TOTAL_SECONDS"):
-        monkeypatch.setattr(http, limit, 600)
+    monkeypatch.setattr(http, "_SILENT_SECONDS", 600)
+    monkeypatch.setattr(registry, "_TOTAL_SECONDS", 600)
     Api(east).register(ORDERS, A)
     thaw = threading.Event()
     async with SchemaLink(east, west) as link:
@@ -414,7 +414,7 @@ def test_convert_makes_variables_of_the_secrets(tmp_path):
     ids=range(11),
 )
 async def test_a_bad_response_is_one_error_without_secrets(east, west, monkeypatch, response, words):
-    monkeypatch.setattr(http, "MAX_BYTES", 1000 if words == "more than" else http.MAX_BYTES)
+    monkeypatch.setattr(registry, "_MAX_BYTES", 1000 if words == "more than" else registry._MAX_BYTES)
     monkeypatch.setattr(http, "_SILENT_SECONDS", 0.5 if words == "in time" else 10)
     east.fault = lambda *_: response
     async with SchemaLink(east, west, remote=Registry(url=east.url, username="me", password=_SECRET)) as link:
@@ -425,7 +425,7 @@ async def test_a_bad_response_is_one_error_without_secrets(east, west, monkeypat
 
 
 async def test_large_schemas_come_in_smaller_pages_and_too_many_are_refused(east, west, monkeypatch):
-    monkeypatch.setattr(http, "MAX_BYTES", 3000)
+    monkeypatch.setattr(registry, "_MAX_BYTES", 3000)
     _fill(east, 30, 1)
     async with SchemaLink(east, west) as link:
         assert (await link.poll(), _versions(west)) == ({}, _versions(east))

@@ -186,7 +186,7 @@ def test_the_endpoint_is_asked_as_the_standard_says(server: TokenServer) -> None
 
 def test_the_endpoint_must_be_the_one_that_is_trusted(tmp_path: Path) -> None:
     with ways.token_server(certificate=AUTHORITY.issue("tokens", "127.0.0.1")) as server:
-        with pytest.raises(TokenError, match=r"certificate of the token endpoint https://127.* is not trusted"):
+        with pytest.raises(TokenError, match=r"token endpoint https://127.* has a certificate that is not trusted"):
             source_of(sasl(server)).token_now()
         ca_file = tmp_path / "ca.pem"
         ca_file.write_text(AUTHORITY.pem)

@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable, Collection
 from typing import TypeVar
 
 from clusterlink_engine.base.aio import all_of, run_all
-from clusterlink_engine.schemas.http import MAX_CONNECTIONS
+from clusterlink_engine.security.http import MAX_CONNECTIONS
 
 Item = TypeVar("Item")
 Result = TypeVar("Result")

@@ -9,9 +9,9 @@ from collections.abc import Callable, Collection, Iterable
 
 from clusterlink_engine.base.aio import both
 from clusterlink_engine.schemas.concurrency import for_each
-from clusterlink_engine.schemas.http import TooLargeError
 from clusterlink_engine.schemas.registry import RegistryClient, RegistryError
 from clusterlink_engine.schemas.versions import Catalog, Version, qualified, split, versions_of
+from clusterlink_engine.security.http import TooLargeError
 from clusterlink_engine.sync.task import TOO_MANY
 
 MAX_VERSIONS = 200_000

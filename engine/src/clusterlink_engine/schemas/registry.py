@@ -16,10 +16,11 @@ from clusterlink_engine.base.errors import ClusterlinkError, NotLeadingError, Si
 from clusterlink_engine.base.printable import duration, printable, without_secrets
 from clusterlink_engine.model.links import LinkSpec
 from clusterlink_engine.model.schema_sync import Registry
-from clusterlink_engine.schemas.http import MAX_CONNECTIONS, Http, HttpError, Response
 from clusterlink_engine.schemas.versions import Version, qualified, split
+from clusterlink_engine.security.http import MAX_CONNECTIONS, Http, HttpError, Response, TooLargeError
 from clusterlink_engine.security.proxy import Proxy
 from clusterlink_engine.sync.task import REGISTRY_REFUSED, REGISTRY_UNAVAILABLE, REGISTRY_UNSUITABLE
+from clusterlink_engine.wire.dialing import Dialer
 
 Result = TypeVar("Result")
 
@@ -27,6 +28,11 @@ IMPORT, READWRITE = "IMPORT", "READWRITE"
 
 _MEDIA_TYPE = "application/vnd.schemaregistry.v1+json"
 _MAX_QUOTED = 300
+
+# Limits for one response.
+_MAX_BYTES = 16 * 1024 * 1024
+_MAX_VALUES = 500_000
+_TOTAL_SECONDS = 30.0
 
 # A request waits this long for a registry that has asked for a pause. The pause itself may last longer.
 _MAX_WAIT_SECONDS, _MAX_PAUSE_SECONDS = 10.0, 600.0
@@ -102,7 +108,8 @@ class RegistryClient:
         self.sizes: dict[str, int] = {}
         self._settings = settings
         self._may_write = may_write
-        self._http = Http(settings.tls if settings.uses_tls else None, proxy)
+        tls = settings.tls.pems if settings.uses_tls else None
+        self._http = Http(Dialer(proxy).connect, tls, max_bytes=_MAX_BYTES, total_seconds=_TOTAL_SECONDS)
         self._in_flight = asyncio.Semaphore(MAX_CONNECTIONS)
         self._paused_until = 0.0
         self._ignores_ids = False
@@ -268,6 +275,7 @@ class RegistryClient:
                 self.requests += 1
                 try:
                     response = await self._http.request(method, url, self._headers, content)
+                    _check_values(response.body)
                 except HttpError as error:
                     raise self.error(str(error)) from error
                 pause = _pause_of(response)
@@ -314,13 +322,19 @@ class RegistryClient:
         )
 
 
+def _check_values(body: bytes) -> None:
+    """Limit the values of a JSON text, each of which takes a hundred bytes of memory when it is parsed."""
+    if sum(map(body.count, (b",", b"{", b"["))) > _MAX_VALUES:
+        raise TooLargeError(f"sent a response of more than {_MAX_VALUES:,} values")
+
+
 def _pause_of(response: Response) -> float | None:
     """Return the seconds after which the registry wants the request again, or None if it has not asked for that."""
-    wanted = response.headers.get(b"retry-after", b"")
+    wanted = response.headers.get("retry-after", "")
     is_asked = response.status == HTTPStatus.SERVICE_UNAVAILABLE and wanted
     if response.status != HTTPStatus.TOO_MANY_REQUESTS and not is_asked:
         return None
-    return min(max(float(wanted[:9]), 0.1), _MAX_PAUSE_SECONDS) if wanted.isdigit() else 1.0
+    return min(max(float(wanted[:9]), 0.1), _MAX_PAUSE_SECONDS) if wanted.isdecimal() else 1.0
 
 
 def _part(name: str) -> str:
