@@ -1,5 +1,6 @@
 """The plugin when Terraform starts it, and the command line tool when a user does."""
 
+import gc
 import os
 import signal
 import sys
@@ -25,6 +26,7 @@ def main() -> None:
     # interrupted.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
 
+    gc.disable()  # Until the server runs. All that the imports create stays, so looking for garbage only takes time.
     try:
         from clusterlink_provider.framework.server import Service
         from clusterlink_provider.plugin.parent import is_destroying

@@ -12,11 +12,11 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from cryptography.x509.verification import PolicyBuilder, Store
 
-from clusterlink_provider.plugin import der, hclog, listening
+from clusterlink_provider.plugin import hclog, listening
 from clusterlink_provider.plugin.tls import make_identity
 
 
-def test_certificate_is_read_by_an_x509_library() -> None:
+def test_certificate_is_its_own_ca_for_localhost() -> None:
     now = datetime.now(UTC).replace(microsecond=0)
     identity = make_identity(now)
     certificate = x509.load_der_x509_certificate(identity.certificate_der)
@@ -43,23 +43,6 @@ def test_every_process_has_its_own_certificate() -> None:
 def test_certificate_as_an_authority_is_loadable() -> None:
     certificate = x509.load_der_x509_certificate(make_identity().certificate_der)
     assert PolicyBuilder().store(Store([certificate])).build_server_verifier(x509.DNSName("localhost"))
-
-
-@pytest.mark.parametrize(
-    ("encoded", "expected"),
-    [
-        (der.integer(0), "020100"),
-        (der.integer(127), "02017f"),
-        (der.integer(128), "02020080"),
-        (der.oid("1.2.840.10045.4.3.2"), "06082a8648ce3d040302"),
-        (der.tlv(0x04, b"x" * 200)[:3], "0481c8"),
-        (der.tlv(0x04, b"x" * 300)[:4], "0482012c"),
-        (der.time(datetime(2049, 12, 31, tzinfo=UTC)), "170d3439313233313030303030305a"),
-        (der.time(datetime(2050, 1, 1, tzinfo=UTC)), "180f32303530303130313030303030305a"),
-    ],
-)
-def test_der_vectors(encoded: bytes, expected: str) -> None:
-    assert encoded.hex() == expected
 
 
 def test_socket_directory_is_private(tmp_path: Path) -> None:

@@ -1,6 +1,7 @@
 """The life of the plugin process: handshake, serving and a fast exit."""
 
 import base64
+import gc
 import logging
 import os
 import signal
@@ -41,6 +42,8 @@ def serve(service: "grpc.GenericRpcHandler[Any, Any]") -> None:
         os._exit(1)
     path = listening.make_socket_path()
     server, certificate = _start(service, path, done)
+    gc.freeze()  # Otherwise the first collection would look at all objects of the imports.
+    gc.enable()
     line = f"{_HANDSHAKE_VERSION}|{_PROTOCOL}|unix|{path}|grpc|{certificate}\n"
     os.write(handshake, line.encode())
     os.close(handshake)
