@@ -89,7 +89,7 @@ def converted(path: Path) -> object:
 
 def of_gateway(path: Path) -> object:
     try:
-        return gateway.GatewaySettings.model_validate(gateway.load(path))
+        return gateway.GatewaySettings.model_validate(gateway.load(path, {}))
     except ValidationError as error:
         return first_problem(error, gateway.GatewaySettings)
 

@@ -251,7 +251,8 @@ def test_a_wrong_file_is_refused_on_one_line_that_names_the_key(tmp_path: Path, 
             {"CLUSTERLINK_LOCAL_CLUSTER__TLS__CA_PEM": "x", **_LOCAL},
             "local_cluster.tls.ca_pem: it contains no PEM block",
         ),
-        ({"CLUSTERLINK_NONSENSE": "1", **_LOCAL}, "nonsense: unknown setting"),
+        ({"CLUSTERLINK_NONSENSE": "1", **_LOCAL}, "nonsense: unknown setting; unset the variable CLUSTERLINK_NONSENSE"),
+        ({"CLUSTERLINK_WORKERS__COUNT": "1", **_LOCAL}, "workers: expected a whole number"),
         ({"CLUSTERLINK_API__PORT": "1", **_LOCAL}, "api.port: unknown setting"),
     ],
 )
@@ -260,6 +261,26 @@ def test_a_wrong_variable_is_refused_on_one_line_that_names_the_key(environment:
         load(None, environment)
     assert str(caught.value).startswith(said)
     assert "\n" not in str(caught.value)
+
+
+@pytest.mark.parametrize("password", ["123", "true", "null", '["a"]', '{"a": 1}', "a__b", "MiXed"])
+def test_a_password_in_a_variable_stays_text(password: str) -> None:
+    login = {
+        "SECURITY_PROTOCOL": "SASL_SSL",
+        "SASL__MECHANISM": "PLAIN",
+        "SASL__USERNAME": "7",
+        "SASL__PASSWORD": password,
+    }
+    environment = {f"CLUSTERLINK_LOCAL_CLUSTER__{name}": value for name, value in login.items()}
+    sasl = load(None, _LOCAL | environment).local_cluster.sasl
+    assert sasl is not None
+    assert (sasl.username, sasl.password) == ("7", password)
+
+
+@pytest.mark.parametrize("key", ["_env_file", "_secrets_dir", "_cli_parse_args", "self", "model_config"])
+def test_a_key_in_the_file_is_no_option_of_the_library(tmp_path: Path, key: str) -> None:
+    with pytest.raises(SettingsError, match=f"{key}: unknown setting"):
+        load(write(tmp_path, f"{key} = 'x'"), _LOCAL)
 
 
 def test_a_section_with_a_value_of_its_own_is_refused() -> None:

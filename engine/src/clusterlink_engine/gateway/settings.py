@@ -3,20 +3,17 @@
 import platform
 import socket
 import ssl
-import tomllib
 from pathlib import Path
 from typing import Any, Self
 
 from pydantic import Field, field_validator, model_validator
 
 from clusterlink_engine.base.address import parse_address
-from clusterlink_engine.configs import text
-from clusterlink_engine.configs.errors import ConfigError, refuse_stray_secrets
+from clusterlink_engine.configs.errors import ConfigError
 from clusterlink_engine.security.connection import TlsFiles
 from clusterlink_engine.security.section import Section
 from clusterlink_engine.settings import SettingsError
 from clusterlink_engine.settings.api import ListenAddress
-from clusterlink_engine.settings.messages import not_toml
 from clusterlink_proto.link.addresses import bootstrap_addresses
 
 _MIB = 1024 * 1024
@@ -161,17 +158,15 @@ class GatewaySettings(Section):
         return value
 
 
-def load(path: Path) -> dict[str, Any]:
-    """Return the content of a file with settings.
+def load(path: Path | None, flags: dict[str, Any]) -> dict[str, Any]:
+    """Return the settings of a file, and over them the flags (nested by section). They are not validated yet.
 
     Raises:
         SettingsError: The file cannot be read.
     """
+    from clusterlink_engine.settings import sources  # Slow to import.
+
     try:
-        values = tomllib.loads(text.read(path))
-        refuse_stray_secrets(values)
+        return sources.gather(path, flags)
     except ConfigError as error:
         raise SettingsError(str(error)) from error
-    except (ValueError, RecursionError) as error:
-        raise SettingsError(f"{path}: {not_toml(error)}") from error
-    return values

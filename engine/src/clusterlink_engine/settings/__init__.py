@@ -4,41 +4,29 @@ Values come from the TOML file, then from `CLUSTERLINK_*` environment variables 
 the levels, then from command line flags. The last source wins. Unknown keys are rejected.
 """
 
-import json
 import logging
 import os
-import tomllib
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Literal, Self
 
 from pydantic import Field, ValidationError, ValidationInfo, field_validator, model_validator
 
 from clusterlink_engine.base.errors import ClusterlinkError
-from clusterlink_engine.configs import text
-from clusterlink_engine.configs.errors import ConfigError, refuse_stray_secrets
+from clusterlink_engine.configs.errors import ConfigError
 from clusterlink_engine.model.limits import Limits
 from clusterlink_engine.security.connection import Security, TlsFiles
 from clusterlink_engine.security.sasl import LocalSasl
 from clusterlink_engine.security.section import Section
+from clusterlink_engine.settings import variables
 from clusterlink_engine.settings.api import Api, ApiTls, Certificate, Http, ListenAddress, Role, Token
-from clusterlink_engine.settings.messages import first_problem, not_toml
+from clusterlink_engine.settings.messages import first_problem
 from clusterlink_proto.link.addresses import bootstrap_addresses
 
 # Other modules import all settings from here.
 __all__ = ["Api", "ApiTls", "Certificate", "Http", "Limits", "Role", "Token"]
 
 log = logging.getLogger(__name__)
-
-ENVIRONMENT_PREFIX = "CLUSTERLINK_"
-
-# Other programs of the project read these, so they are not settings of the engine.
-_FOREIGN_VARIABLES = (
-    *("CLUSTERLINK_CA_FILE", "CLUSTERLINK_PROXY", "CLUSTERLINK_SERVER_NAME"),
-    *("CLUSTERLINK_ENDPOINT", "CLUSTERLINK_TOKEN", "CLUSTERLINK_REMOTE_PASSWORD", "CLUSTERLINK_OUTPUT_VERSION"),
-    *("CLUSTERLINK_BUILD", "CLUSTERLINK_TERRAFORM_", "CLUSTERLINK_TEST_"),
-)
-
 
 _LONGEST_TOPIC = 249  # Kafka's limit.
 
@@ -352,92 +340,34 @@ def load(
         SettingsError: The file cannot be read, a key is unknown or a value is invalid. The message
             names the key.
     """
-    values: dict[str, Any] = {}
-    if path is not None:
-        try:
-            values = tomllib.loads(text.read(path))
-        except ConfigError as error:
-            raise SettingsError(str(error)) from error
-        except (ValueError, RecursionError) as error:  # Also for too many digits, or too deep nesting.
-            raise SettingsError(f"{path}: {not_toml(error)}") from error
-    _merge(values, _from_environment(environment))
-    _merge(values, dict(flags or {}))
+    from clusterlink_engine.settings import sources  # Slow to import, and most commands need only the models.
+
     try:
-        refuse_stray_secrets(values)
+        given = variables.of_engine(environment)
+        values = sources.gather(path, sources.from_variables(Settings, given), dict(flags or {}))
     except ConfigError as error:
         raise SettingsError(str(error)) from error
-    except RecursionError:
-        raise SettingsError("The settings are nested too deeply; remove the unknown sections.") from None
     if isinstance(section := values.get("local_cluster"), dict) and isinstance(section.get("properties_file"), str):
-        values["local_cluster"] = _with_properties(section)
+        values["local_cluster"] = sources.merged(_in_properties(Path(section["properties_file"])), section)
     try:
         return Settings.model_validate(values)
     except ValidationError as error:
-        raise SettingsError(first_problem(error, Settings)) from error
+        raise SettingsError(first_problem(error, Settings, given)) from error
 
 
-def _with_properties(section: dict[str, Any]) -> dict[str, Any]:
-    """Return the section `local_cluster` with the values of its properties file that it does not set itself."""
+def _in_properties(path: Path) -> dict[str, Any]:
+    """Return the values of a properties file for the section `local_cluster`."""
     from clusterlink_engine.configs.local_cluster import section_in  # Slow to import.
 
     try:
-        values, warnings = section_in(Path(section["properties_file"]))
+        values, warnings = section_in(path)
     except ConfigError as error:
         raise SettingsError(f"local_cluster.properties_file: {error}") from error
     for warning in warnings:
         log.warning("local_cluster.properties_file: %s", warning)
-    _merge(values, section)
     return values
 
 
 def has_local_cluster(environment: Mapping[str, str]) -> bool:
     """Return whether environment variables describe the local cluster, so that no file is needed."""
-    return any(name.startswith(f"{ENVIRONMENT_PREFIX}LOCAL_CLUSTER__") for name in environment)
-
-
-def _from_environment(environment: Mapping[str, str]) -> dict[str, Any]:
-    values: dict[str, Any] = {}
-    foreign = (*_FOREIGN_VARIABLES, *_of_services(environment))
-    for name, value in sorted(environment.items()):
-        if not name.startswith(ENVIRONMENT_PREFIX) or name.startswith(foreign):
-            continue
-        *levels, key = name.removeprefix(ENVIRONMENT_PREFIX).lower().split("__")
-        section = values
-        for level in levels:
-            section = section.setdefault(level, {})
-            if not isinstance(section, dict):
-                raise SettingsError(
-                    f"{name}: {level} is a section, but another variable sets it to a value; remove one of them"
-                )
-        section[key] = _from_text(value)
-    return values
-
-
-def _of_services(environment: Mapping[str, str]) -> Iterator[str]:
-    """Yield how the variables begin that Kubernetes adds for each Service.
-
-    Those of a Service with the name "clusterlink" look like settings: CLUSTERLINK_SERVICE_HOST,
-    CLUSTERLINK_PORT_7171_TCP and others.
-    """
-    for name in environment:
-        if name.endswith("_SERVICE_HOST"):
-            service = name.removesuffix("SERVICE_HOST")
-            yield from (f"{service}SERVICE_", f"{service}PORT")
-
-
-def _from_text(value: str) -> Any:
-    """Return the value of an environment variable. A list may be written as JSON."""
-    if value.startswith("["):
-        try:
-            return json.loads(value)
-        except (ValueError, RecursionError):
-            return value
-    return value
-
-
-def _merge(values: dict[str, Any], others: Mapping[str, Any]) -> None:
-    for key, other in others.items():
-        if isinstance(other, Mapping) and isinstance(values.get(key), dict):
-            _merge(values[key], other)
-        else:
-            values[key] = dict(other) if isinstance(other, Mapping) else other
+    return any(name.startswith(f"{variables.PREFIX}LOCAL_CLUSTER__") for name in environment)

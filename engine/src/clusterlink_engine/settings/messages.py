@@ -6,6 +6,8 @@ from typing import Any, get_args
 
 from pydantic import BaseModel, ValidationError
 
+from clusterlink_engine.settings.variables import place_of
+
 _UNKNOWN, _MISSING = "extra_forbidden", "missing"
 
 # By the type of the error in pydantic, whose own messages describe types of Python.
@@ -26,12 +28,13 @@ _EXPECTED: Mapping[str, str] = {
 }
 
 
-def first_problem(error: ValidationError, model: type[BaseModel]) -> str:
+def first_problem(error: ValidationError, model: type[BaseModel], variables: Iterable[str] = ()) -> str:
     """Return the message about the first problem. An unknown key comes first, because it can explain a missing one.
 
     Args:
         error: Error of the validation.
         model: Model that was validated.
+        variables: Names of the environment variables that were among the sources.
     """
     first = min(error.errors(include_url=False), key=lambda entry: entry["type"] != _UNKNOWN)
     place = first["loc"]
@@ -45,6 +48,9 @@ def first_problem(error: ValidationError, model: type[BaseModel]) -> str:
         )
         if close:
             return f"{key}: unknown setting; did you mean {'.'.join(map(str, (*place[:-1], close[0])))}?"
+        for variable in variables:
+            if place_of(variable)[: len(place)] == place:
+                return f"{key}: unknown setting; unset the variable {variable} or correct its name"
         return f"{key}: unknown setting; remove it or correct its name"
     if first["type"] == _MISSING:
         key = f"{key}.bootstrap_servers" if key == "local_cluster" else key  # The only section that must exist.

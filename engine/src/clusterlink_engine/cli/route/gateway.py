@@ -77,7 +77,7 @@ def _serve(channel: grpc.Channel, options: argparse.Namespace) -> int:
     if options.http_listen is not None:
         flags["http"] = {"listen": options.http_listen}
     try:
-        values = (settings.load(options.config) if options.config is not None else {}) | flags
+        values = settings.load(options.config, flags)
         if missing := [name for name in ("route", "listen") if name not in values]:
             options.parser.error(
                 f"add {' and '.join(f'--{name}' for name in missing)}, or set {' and '.join(missing)} in the file of --config"
