@@ -30,7 +30,7 @@ from clusterlink_engine.web.files import Files
 from clusterlink_engine.web.json_api import JsonApi, error_response
 from clusterlink_engine.web.monitoring import Monitoring, not_served
 from clusterlink_engine.web.protection import RequestGuard
-from clusterlink_engine.web.rest.app import RestApi
+from clusterlink_engine.web.rest.app import served_routes
 from clusterlink_engine.web.server import WebServer
 
 log = logging.getLogger(__name__)
@@ -75,7 +75,7 @@ class Site:
         self._obstacle = http.obstacle(api)
         for_operators = [
             Route("/api/{method:path}", JsonApi(self._backend)),
-            Route("/kafka/v3/{route:path}", RestApi(self._backend, http)),
+            *served_routes(self._backend, http),
             Route("/{file:path}", Files(_CONSOLE).get),
         ]
         routes = [

@@ -1,15 +1,14 @@
 """The routes below `/kafka/v3`, and the steps that all of them share."""
 
 import json
-import re
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from functools import partial
 from http import HTTPStatus
 
 from grpc import StatusCode
 from starlette.requests import Request
 from starlette.responses import Response
-from starlette.routing import compile_path
+from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
 from clusterlink_engine.api.access import Caller
@@ -25,6 +24,14 @@ from clusterlink_proto import v1
 
 Reply = Document | Listing | ErrorResponse | HTTPStatus
 Handler = Callable[[Call], Awaitable[Reply]]
+
+_ROOT = "/kafka/v3"
+
+# Not 404, which clients take for an object that was deleted.
+_NOT_SERVED = FailedCall(
+    StatusCode.UNIMPLEMENTED,
+    "The engine does not serve this route of Kafka REST v3, but only those for links and mirror topics.",
+)
 
 
 def routes(http: Http) -> Mapping[str, Handler]:
@@ -71,29 +78,38 @@ async def _list_topics(call: Call) -> Listing:
     return Listing("KafkaTopicList", map(call.documents.topic, found.names))
 
 
-class RestApi:
-    """ASGI application for the path parameter `route`."""
+def served_routes(backend: Backend, http: Http) -> Iterator[Route]:
+    """Yield the routes for the web application. Together they take every request below `/kafka/v3/`."""
+    for route, handler in routes(http).items():
+        method, path = route.split()
+        endpoint = _Endpoint(backend, handler)
+        for slash in ("", "/"):  # kcp adds a slash to some paths.
+            yield Route(f"{_ROOT}{path}{slash}", endpoint, methods=[method])
+    yield Route(f"{_ROOT}/{{other:path}}", _Endpoint(backend, None))
 
-    def __init__(self, backend: Backend, http: Http) -> None:
+
+class _Endpoint:
+    """ASGI application for one route. Without a handler, it tells an authenticated caller that a route is not served."""
+
+    def __init__(self, backend: Backend, handler: Handler | None) -> None:
         self._backend = backend
-        self._routes: list[tuple[str, re.Pattern[str], Handler]] = []
-        for route, handler in routes(http).items():
-            method, path = route.split()
-            self._routes.append((method, compile_path(path)[0], handler))
+        self._handler = handler
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Handle a request with the same limits as a call of the API as JSON."""
         request, backend = Request(scope, receive), self._backend
+        path = request.path_params
         try:
             caller = self._identify(request)
-            handler, path = self._route(request)
+            if self._handler is None or request.method == "HEAD":  # Starlette adds HEAD to each GET.
+                raise RefusedError(_NOT_SERVED)
             body = await backend.read(request, caller)
             if body:
                 require_json(request.headers)
             with backend.gate.slot(caller):
                 client = Client(backend, caller)
                 view = await client.view(path.get("cluster"), request.headers.get("user-agent", ""))
-                reply = await handler(Call(client, request, path, body, view))
+                reply = await self._handler(Call(client, request, path, body, view))
                 async with backend.turns:
                     response = _response(reply, request)
                 del reply  # It can be as large as the response.
@@ -116,16 +132,6 @@ class RestApi:
                 "api.tokens as the key, and that token as the secret."
             ) from error
 
-    def _route(self, request: Request) -> tuple[Handler, dict[str, str]]:
-        """Return the function for a request, and the parameters in its path. kcp adds a slash to some paths."""
-        path = f"/{request.path_params['route'].removesuffix('/')}"
-        for method, pattern, handler in self._routes:
-            if method == request.method and (found := pattern.fullmatch(path)):
-                return handler, found.groupdict()
-        # Not 404, which clients take for an object that was deleted.
-        text = "The engine does not serve this route of Kafka REST v3, but only those for links and mirror topics."
-        raise RefusedError(FailedCall(StatusCode.UNIMPLEMENTED, text))
-
 
 def _response(reply: Reply, request: Request) -> Response:
     match reply:
@@ -137,5 +143,6 @@ def _response(reply: Reply, request: Request) -> Response:
             content = json.dumps({"error_code": reply.error_code, "message": reply.message})
             return Response(content, reply.status, headers, JSON)
         case Listing():
-            return Response(reply.to_json(f"{root_of(request)}/{request.path_params['route']}"), media_type=JSON)
+            url = root_of(request) + request.scope["path"].removeprefix(_ROOT)
+            return Response(reply.to_json(url), media_type=JSON)
     return Response(json.dumps(reply), media_type=JSON)
