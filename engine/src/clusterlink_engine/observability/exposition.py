@@ -31,7 +31,11 @@ def render(families: Sequence[Metric], worker: int = 0) -> str:
 
 
 def merge(texts: Iterable[str]) -> str:
-    """Merge the metrics of several processes, so that all series of a metric are below one header."""
+    """Merge the metrics of several processes, so that all series of a metric are below one header.
+
+    The lines are only sorted. To parse them with prometheus_client takes 4 s for 10,000 partitions instead of 60 ms,
+    and a scrape must end within 5 s.
+    """
     headers: dict[str, list[str]] = {}
     series: dict[str, list[str]] = {}
     for text in texts:
