@@ -1,20 +1,12 @@
 """Files of users, in the encodings in which editors and Windows save them."""
 
-import codecs
+from collections.abc import Callable
 from pathlib import Path
 
+from clusterlink_engine.base import decoding
 from clusterlink_engine.configs.errors import ConfigError
 
 MAX_BYTES = 4 * 1024 * 1024
-
-# The marks of UTF-32 come first, because one of them begins with that of UTF-16.
-_MARKS = (
-    (codecs.BOM_UTF32_LE, "utf-32"),
-    (codecs.BOM_UTF32_BE, "utf-32"),
-    (codecs.BOM_UTF16_LE, "utf-16"),
-    (codecs.BOM_UTF16_BE, "utf-16"),
-    (codecs.BOM_UTF8, "utf-8-sig"),
-)
 
 
 def read_bytes(path: Path, name: str = "") -> bytes:
@@ -44,27 +36,20 @@ def read(path: Path, name: str = "") -> str:
     Raises:
         ConfigError: It cannot be read, is too large, or is not text.
     """
-    return decode(read_bytes(path, name), name or str(path))
+    return _decoded(decoding.decode, read_bytes(path, name), name or str(path))
 
 
-def decode(data: bytes, source: str, *, otherwise: str = "") -> str:
-    r"""Return a text without its byte order mark, and with `\n` as its line break.
-
-    Args:
-        data: Text in UTF-8 or UTF-16, or in the encoding that its byte order mark names.
-        source: Name of the file, for errors.
-        otherwise: Encoding to use if that fails.
+def of_properties(data: bytes, source: str) -> str:
+    """Return the text of a file that may be a properties file of Java. `source` is its name, for errors.
 
     Raises:
         ConfigError: It is not text.
     """
-    encoding = next((name for mark, name in _MARKS if data.startswith(mark)), "utf-8")
-    if encoding == "utf-8" and b"\0" in data[:2]:
-        encoding = "utf-16-le" if data[0] else "utf-16-be"
+    return _decoded(decoding.decode_properties, data, source)
+
+
+def _decoded(decode: Callable[[bytes], str], data: bytes, source: str) -> str:
     try:
-        text = data.decode(encoding)
-    except UnicodeDecodeError as error:
-        if not otherwise or b"\0" in data:
-            raise ConfigError(source, "cannot be read: it is not text in UTF-8") from error
-        text = data.removeprefix(codecs.BOM_UTF8).decode(otherwise)
-    return text.replace("\r\n", "\n").replace("\r", "\n")
+        return decode(data)
+    except ValueError as error:
+        raise ConfigError(source, f"cannot be read: {error}") from error

@@ -108,7 +108,7 @@ class _Found:
 
     def _read(self, file: str, data: bytes, config_map: str) -> bool:
         """Add what a file describes, and return whether there was something."""
-        content = text.decode(data, file, otherwise="iso-8859-1")
+        content = text.of_properties(data, file)
         before = self._count()
         if _JSON.match(content):
             self.warnings += filter(None, [repeated_keys(content, file)])

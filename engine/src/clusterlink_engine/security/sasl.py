@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 
 from pydantic import ConfigDict, Field, ValidationInfo, field_validator, model_validator
 
+from clusterlink_engine.base import decoding
 from clusterlink_engine.security import pem
 from clusterlink_engine.security.section import Section
 from clusterlink_proto import stray_secrets
@@ -381,11 +382,11 @@ def secret_in(name: str, path: Path) -> str:
         ValueError: The file is unreadable, empty, or has several lines.
     """
     try:
-        text = path.read_text(encoding="utf-8").rstrip("\r\n")
+        text = decoding.decode(path.read_bytes()).rstrip("\n")
     except OSError as error:
         raise ValueError(f"{name}: {path} cannot be read: {error.strerror}") from error
-    except UnicodeDecodeError as error:
-        raise ValueError(f"{name}: {path} is not a text file") from error
+    except ValueError as error:
+        raise ValueError(f"{name}: {path} cannot be read: {error}") from error
     if not text or not _PRINTABLE.fullmatch(text):
         raise ValueError(f"{name}: {path} must contain exactly one line of text")
     return text

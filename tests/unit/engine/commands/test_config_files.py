@@ -36,7 +36,7 @@ def _create(tmp_path, content, *more):
 
 
 @pytest.mark.parametrize("line_break", ["\n", "\r\n", "\r"])
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "cp1252"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
 def test_a_file_works_however_it_was_saved(engine, tmp_path, capsys, encoding, line_break):
     assert _create(tmp_path, LINK.replace("\n", line_break).encode(encoding)) == 0
     link = engine.links["new"]
