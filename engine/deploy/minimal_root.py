@@ -26,6 +26,9 @@ _UNUSED = shutil.ignore_patterns(
     *("lib2to3", "pydoc_data", "sqlite3", "tkinter", "turtle*", "curses"),
     *("unittest", "doctest.py", "pdb.py", "pydoc.py", "_pyrepl", "venv", "xmlrpc", "_pydecimal.py"),
     *("_test*", "_ctypes_test*", "_sqlite3*", "_tkinter*", "_curses*", "readline*", "_dbm*", "_gdbm*"),
+    # Code pages, because the image has no locales and files are in Unicode or Latin-1. zipfile needs cp437.
+    *("cp[0-35-9]*.py", "mac_*.py", "iso8859_*.py", "koi8_*.py", "_codecs_*", "_multibytecodec*"),
+    *("big5*.py", "euc_*.py", "gb*.py", "iso2022_*.py", "shift_jis*.py"),
 )
 # Loaded at run time, so no program names it: glibc needs it to end a thread.
 _LOADED_LATER = ("libgcc_s.so.1",)
@@ -37,6 +40,7 @@ _UNUSED_IN_LIBRARIES = (
     *("confluent_kafka/schema_registry", "confluent_kafka/avro", "confluent_kafka/aio"),
     *("kafka/cli", "kafka/benchmarks", "pydantic/v1", "pydantic/mypy.py", "cffi", "pycparser"),
     *("boto3/data", "google/api", "google/type", "google/**/*.proto", "yaml/_yaml.*.so", "**/*.pyi"),
+    *("httpx2/websockets", "httpx2/_main.py", "tzdata/zoneinfo"),
 )
 _CA_BUNDLE = "etc/ssl/certs/ca-certificates.crt"
 _USER = "65532"
