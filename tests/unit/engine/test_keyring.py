@@ -280,3 +280,10 @@ def test_no_error_of_a_model_shows_a_secret() -> None:
     with pytest.raises(StateError) as refused:
         records.decode("link/eu", json.dumps({"version": 4, "value": content, "x": 1}).encode()[:-1])
     assert "hidden" not in f"{refused.value} {refused.value.__cause__}"
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_a_key_file_may_come_from_windows(tmp_path, encoding):
+    key = new_key()
+    (tmp_path / "key").write_text(f"{key}\r\n", encoding=encoding)
+    assert load_keyring(State(key_file=tmp_path / "key")).current == load_keyring(State(key=key)).current

@@ -5,7 +5,6 @@ the address that receives it, are authenticated together with it. If one of them
 secret cannot be decrypted.
 """
 
-import binascii
 import secrets
 from base64 import b64decode, b64encode
 from collections.abc import Sequence
@@ -16,6 +15,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from pydantic import BaseModel, ConfigDict, ValidationError
 
+from clusterlink_engine.base.decoding import decode
 from clusterlink_engine.base.errors import StateError
 from clusterlink_engine.settings import SettingsError, State
 
@@ -102,11 +102,13 @@ def load_keyring(settings: State) -> Keyring:
     if settings.key_file is not None:
         name = "state.key_file"
         try:
-            text = settings.key_file.read_bytes()
+            text = decode(settings.key_file.read_bytes())
         except OSError as error:
             raise SettingsError(f"{name}: {settings.key_file} cannot be read: {error.strerror}") from error
+        except ValueError as error:
+            raise SettingsError(f"{name}: {settings.key_file} cannot be read: {error}") from error
     elif settings.key is not None:
-        name, text = "state.key", settings.key.encode()
+        name, text = "state.key", settings.key
     else:
         return Keyring()
     keys = [_key(name, number, line) for number, line in enumerate(text.split(), 1)]
@@ -115,10 +117,10 @@ def load_keyring(settings: State) -> Keyring:
     return Keyring(keys)
 
 
-def _key(name: str, number: int, line: bytes) -> bytes:
+def _key(name: str, number: int, line: str) -> bytes:
     try:
         key = b64decode(line, validate=True)
-    except binascii.Error:
+    except ValueError:
         key = b""
     if len(key) != _KEY_BYTES:
         raise SettingsError(
