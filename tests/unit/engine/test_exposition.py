@@ -6,7 +6,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from clusterlink_engine.observability.exposition import merge, render
 
 
-def _text(worker: int, lag: float) -> str:
+def _rendered(worker, lag):
     gauge = GaugeMetricFamily("lag", 'Behind # HELP "x"\nby so much.', labels=["topic"])
     gauge.add_metric(["a # HELP b"], lag)
     counter = CounterMetricFamily("done", "Done.")
@@ -15,7 +15,7 @@ def _text(worker: int, lag: float) -> str:
 
 
 def test_workers_are_told_apart_by_a_label_and_each_metric_has_one_header() -> None:
-    together = merge([_text(1, 5), _text(2, 6)])
+    together = merge([_rendered(1, 5), _rendered(2, 6)])
     assert together.count("# TYPE ") == 2
     found = [
         (sample.name, sample.labels, sample.value)
@@ -31,6 +31,5 @@ def test_workers_are_told_apart_by_a_label_and_each_metric_has_one_header() -> N
 
 
 def test_one_process_alone_has_no_number() -> None:
-    assert 'lag{topic="a # HELP b"} 5.0' in _text(0, 5)
-    assert merge([_text(0, 5)]) == _text(0, 5)
+    assert 'lag{topic="a # HELP b"} 5.0' in merge([_rendered(0, 5)])
     assert merge([]) == ""

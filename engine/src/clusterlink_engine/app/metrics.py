@@ -9,7 +9,7 @@ from clusterlink_engine.checks.facts.certificates import OfProcess
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.observability.certificates import certificate_metric
-from clusterlink_engine.observability.exposition import USAGE, render
+from clusterlink_engine.observability.exposition import USAGE, Rendered, render
 from clusterlink_engine.observability.former_sources import former_source_metrics
 from clusterlink_engine.observability.metrics import describe
 from clusterlink_engine.observability.problems import problem_metric
@@ -17,10 +17,10 @@ from clusterlink_engine.observability.routes import protection_metric, route_met
 from clusterlink_engine.runtime.link import Local
 
 
-async def metrics_text(
+async def rendered_metrics(
     leader: Leader | None, local_worker: LocalWorker, local: Local, turns: CallerTurns, worker: int, *, own: OfProcess
-) -> str:
-    """Return the metrics in the text format of Prometheus. `worker` is the number that the supervisor has assigned."""
+) -> Rendered:
+    """Return the metrics. `worker` is the number that the supervisor has assigned."""
     tracker, idle = (leader.status.state_tracker, leader.status.lags.idle()) if leader is not None else (None, {})
     families = [*await describe(local_worker, local, tracker, idle, turns), *USAGE.collect()]
     families.append(certificate_metric(leader.certificates.by_link() if leader is not None else {"": own.current()}))

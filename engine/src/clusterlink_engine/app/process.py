@@ -23,6 +23,7 @@ from clusterlink_engine.checks.facts.certificates import OfProcess
 from clusterlink_engine.coordination.coordinator import Coordinator
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.inbound.hub import Engine, Hub
+from clusterlink_engine.observability.exposition import Rendered, merge
 from clusterlink_engine.security import msk_iam
 from clusterlink_engine.security.proxy import use_no_hub
 from clusterlink_engine.settings import Settings
@@ -84,7 +85,7 @@ class Process:
         )
         self._lasting = Lasting(self._transport, journal, OfProcess(settings), self._server.lead)
         self._session: Session = Session(settings, self._lasting, is_first=True)
-        site = Site(settings, self._server.calls.execute, self._metrics, self._is_ready, journal.add)
+        site = Site(settings, self._server.calls.execute, self._metrics_text, self._is_ready, journal.add)
         self._web = web_server(settings, site.app)
         self._hub = self._make_hub()
 
@@ -207,7 +208,10 @@ class Process:
     def _why_no_lease(self) -> str:
         return self._session.why_no_lease()
 
-    async def _metrics(self) -> str:
+    async def _metrics_text(self) -> str:
+        return merge([await self._metrics()])
+
+    async def _metrics(self) -> Rendered:
         return await self._session.metrics(self._supervised.number if self._supervised is not None else 0)
 
     async def _is_ready(self) -> bool:

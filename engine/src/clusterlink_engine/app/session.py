@@ -22,7 +22,7 @@ from clusterlink_engine.api.audit import current_caller
 from clusterlink_engine.api.peers.service import Following
 from clusterlink_engine.api.peers.transport import PeerTransport
 from clusterlink_engine.app.follower import FollowerRole, remove_dead_members
-from clusterlink_engine.app.metrics import metrics_text
+from clusterlink_engine.app.metrics import rendered_metrics
 from clusterlink_engine.app.start_retries import StartRetries
 from clusterlink_engine.base.aio import CallerTurns, Tasks
 from clusterlink_engine.base.errors import Side, StateFencedError
@@ -43,6 +43,7 @@ from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import PartitionProgress
 from clusterlink_engine.model.shards import ShardAssignment
 from clusterlink_engine.observability.build_info import MODULES
+from clusterlink_engine.observability.exposition import Rendered
 from clusterlink_engine.replication.destination import Destination
 from clusterlink_engine.replication.gap_strategy import GapProducers, GapStrategy
 from clusterlink_engine.replication.lease import Lease
@@ -259,9 +260,9 @@ class Session:
 
     # What the process shows.
 
-    async def metrics(self, worker: int) -> str:
+    async def metrics(self, worker: int) -> Rendered:
         """Return the metrics. `worker` is the number that the supervisor has assigned."""
-        return await metrics_text(
+        return await rendered_metrics(
             self.leader, self._local_worker, self._local, self._turns, worker, own=self._lasting.certificates
         )
 

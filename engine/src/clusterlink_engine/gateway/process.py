@@ -24,7 +24,7 @@ from clusterlink_engine.gateway.server import Gateway
 from clusterlink_engine.gateway.settings import GatewaySettings
 from clusterlink_engine.gateway.standby_feed import StandbyFeed
 from clusterlink_engine.model.gateway_workers import of_worker
-from clusterlink_engine.observability.exposition import USAGE, render
+from clusterlink_engine.observability.exposition import USAGE, Rendered, merge, render
 from clusterlink_engine.settings import SettingsError
 from clusterlink_engine.supervisor.child import Supervised
 from clusterlink_proto import rpc, v1
@@ -116,7 +116,7 @@ class _Process:
             asyncio.get_running_loop().add_signal_handler(number, self._stopping.set)
         asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, self._gateway.release)
         if self._supervised is None:
-            async with endpoints(self._settings.http, self._metrics, self._is_ready):
+            async with endpoints(self._settings.http, self._metrics_text, self._is_ready):
                 await self._serve()
         else:
             self._supervised.end_with(self._stopping.set, stop_seconds(self._settings))
@@ -158,7 +158,10 @@ class _Process:
         """
         return self._is_listening and not self._stopping.is_set()
 
-    async def _metrics(self) -> str:
+    async def _metrics_text(self) -> str:
+        return merge([await self._metrics()])
+
+    async def _metrics(self) -> Rendered:
         families = describe(self._gateway, self._settings, hears_engine=self._hears_engine)
         return render([*families, *USAGE.collect()], self._supervised.number if self._supervised else 0)
 

@@ -1,5 +1,6 @@
 """Metrics in the Prometheus text format 0.0.4, for one process or for several workers together."""
 
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
 
 from prometheus_client import CONTENT_TYPE_LATEST, ProcessCollector, generate_latest
@@ -11,6 +12,9 @@ CONTENT_TYPE = CONTENT_TYPE_LATEST
 USAGE = ProcessCollector(registry=None)
 """CPU time, memory, files and start time of this process, with the names that all programs use for them."""
 
+Rendered = dict[str, str]
+"""Lines of each metric, by its header. Workers send this and not a text, whose parsing takes 4 s for 10,000 partitions."""
+
 
 class _Collected(Collector):
     def __init__(self, families: Sequence[Metric]) -> None:
@@ -20,34 +24,27 @@ class _Collected(Collector):
         return self._families
 
 
-def render(families: Sequence[Metric], worker: int = 0) -> str:
-    """Return metrics as text. With a worker number, each series gets the label `worker`."""
-    if worker:
-        for family in families:
+def render(families: Sequence[Metric], worker: int = 0) -> Rendered:
+    """Return the metrics of one process. With a worker number, each series gets the label `worker`."""
+    rendered = {}
+    for family in families:
+        if worker:
             family.samples = [
                 sample._replace(labels={**sample.labels, "worker": str(worker)}) for sample in family.samples
             ]
-    return generate_latest(_Collected(families)).decode()
+        header = _text(Metric(family.name, family.documentation, family.type, family.unit))
+        rendered[header] = _text(family).removeprefix(header)
+    return rendered
 
 
-def merge(texts: Iterable[str]) -> str:
-    """Merge the metrics of several processes, so that all series of a metric are below one header.
+def merge(processes: Iterable[Rendered]) -> str:
+    """Return the metrics of one or more processes as a text, with all series of a metric below one header."""
+    series: defaultdict[str, list[str]] = defaultdict(list)
+    for rendered in processes:
+        for header, lines in rendered.items():
+            series[header].append(lines)
+    return "".join(header + "".join(lines) for header, lines in series.items())
 
-    The lines are only sorted. To parse them with prometheus_client takes 4 s for 10,000 partitions instead of 60 ms,
-    and a scrape must end within 5 s.
-    """
-    headers: dict[str, list[str]] = {}
-    series: dict[str, list[str]] = {}
-    for text in texts:
-        name, known = "", False
-        for line in text.split("\n"):
-            if line.startswith("# HELP "):
-                name = line.split(" ", 3)[2]
-                known = name in headers
-                headers.setdefault(name, [])
-            if line.startswith("# "):
-                if not known:
-                    headers[name].append(line)
-            elif line:
-                series.setdefault(name, []).append(line)
-    return "".join(f"{line}\n" for name, header in headers.items() for line in (*header, *series.get(name, ())))
+
+def _text(family: Metric) -> str:
+    return generate_latest(_Collected([family])).decode()

@@ -162,7 +162,7 @@ class Workers:
 
     async def metrics(self) -> str:
         """Return the metrics of all workers."""
-        return merge(text for text in await self.ask("metrics") if text)
+        return merge(rendered for rendered in await self.ask("metrics") if rendered)
 
     def _end(self, code: int) -> None:
         if not self._ended.done():
