@@ -26,6 +26,12 @@ def page() -> tuple[str, list[str]]:
         continues what has started.
         """
     )
+    lines += paragraph(
+        """
+        Commands refuse an engine that is older than the command line, and change nothing then. The third number of a
+        version does not count. `health` works with every version.
+        """
+    )
     root = main.make_parser()
     lines += ["## Options of all commands that ask an engine", "", "They can stand anywhere in the command.", ""]
     lines += definitions(_explained(action) for action in _shown(root) if action.dest in GLOBAL)

@@ -7,6 +7,7 @@ import grpc
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message_factory import GetMessageClass
 
+from clusterlink_engine import __version__
 from clusterlink_proto import rpc, v1
 
 _SAMPLES = {
@@ -19,6 +20,7 @@ _SAMPLES = {
 _SUCCESS = {
     "Confirmation.cannot_set_aside": False,
     "Consequence.severe": False,
+    "Engine.version": __version__,
     "MirrorTopic.state": v1.MIRROR_TOPIC_STATE_ACTIVE,
     "MirrorTopic.error": "",
     "MirrorTopic.note": "",

@@ -357,7 +357,10 @@ class FakeEngine:
         return shown(link)
 
     def _get_status(self, _: v1.GetStatusRequest) -> v1.Status:
-        return v1.Status(causes=self.problems, cause_count=len(self.problems), record_sets=self.record_sets)
+        engine = v1.Engine(version=self.version)
+        return v1.Status(
+            engine=engine, causes=self.problems, cause_count=len(self.problems), record_sets=self.record_sets
+        )
 
     def _create_mirror_topic(self, request: v1.CreateMirrorTopicRequest) -> v1.MirrorTopic:
         wanted = request.mirror_topic

@@ -20,6 +20,7 @@ def add(parser: Parser) -> None:
         "`clusterlink status` shows more."
     )
     asks_engine(parser, _run)
+    parser.set_defaults(checks_version=False)  # That would need a token and a leader.
 
 
 def _run(channel: grpc.Channel, options: argparse.Namespace) -> int:

@@ -9,6 +9,7 @@ from typing import Final
 from clusterlink_proto.channel import PROXY_VARIABLE, SERVER_NAME_VARIABLE, CredentialsError, Tls, addresses
 from clusterlink_proto.link.addresses import quoted
 from clusterlink_proto.operations.table import OPERATIONS
+from clusterlink_proto.versions import why_too_old
 from clusterlink_provider import __version__
 from clusterlink_provider.engine_client import EngineClient
 from clusterlink_provider.framework import cty
@@ -183,13 +184,8 @@ class ClusterlinkProvider:
         engine = client.get_engine(
             durations.seconds(limit) if (limit := config.get("connect_timeout")) else _CONNECT_SECONDS
         )
-        if not _is_new_enough(engine.version):
-            diagnostics.error(
-                "Engine is too old",
-                f"The engine at {endpoint} has version {engine.version[:40] or '(unknown)'}, but version {__version__} of the "
-                f"provider needs an engine of version {'.'.join(__version__.split('.')[:2])} or newer. Upgrade the engine, or "
-                "use an older version of the provider.",
-            )
+        if reason := why_too_old(endpoint, engine.version, "provider", __version__):
+            diagnostics.error("Engine is too old", reason)
             return None
         has_operators = config.get("failover_managed_by") == "OPERATORS"
         return Session(
@@ -211,10 +207,3 @@ class ClusterlinkProvider:
     def stop(self, session: Session) -> None:
         """Stop retrying. Calls that are in progress continue."""
         session.client.stop()
-
-
-def _is_new_enough(engine_version: str) -> bool:
-    needed, found = (re.match(r"(\d+)\.(\d+)", version, re.ASCII) for version in (__version__, engine_version))
-    if needed is None or found is None:
-        return False
-    return tuple(map(int, found.groups())) >= tuple(map(int, needed.groups()))

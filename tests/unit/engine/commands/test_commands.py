@@ -37,7 +37,7 @@ def test_checking_a_link_prints_a_table_and_the_commands_that_mend_it(
     assert capsys.readouterr().out.endswith(
         "\n\nRun these commands to grant the missing permissions:\nkafka-acls.sh --add\n"
     )
-    assert engine.calls[-3:] == ["CheckLink", "CheckNewLink", "CreateLink(validate_only)"]
+    assert engine.calls[-4:] == ["CheckLink", "GetEngine", "CheckNewLink", "CreateLink(validate_only)"]
     assert run("link", "check", "dr", "-o", "json") == 1
     assert [row["required"] for row in json.loads(capsys.readouterr().out)["checks"]] == [True, False, False, False]
     away = v1.LinkCheck(

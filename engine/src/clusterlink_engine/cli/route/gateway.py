@@ -61,6 +61,7 @@ def add(parser: Parser) -> None:
     )
     add_global_options(serve)
     serve.set_defaults(run=_serve, asks_engine=True, channel_options=_CHANNEL_OPTIONS)
+    serve.set_defaults(checks_version=False)  # A gateway sends no commands, and outlives an upgrade of the engine.
 
 
 def _serve(channel: grpc.Channel, options: argparse.Namespace) -> int:

@@ -4,12 +4,14 @@ import argparse
 import os
 import re
 from pathlib import Path
+from typing import cast
 
 import grpc
 
 from clusterlink_engine import __version__
 from clusterlink_engine.base.errors import FailedPreconditionError
 from clusterlink_engine.cli.shared import confluent
+from clusterlink_engine.cli.shared.checked_channel import CheckedChannel
 from clusterlink_engine.cli.shared.common import UsageError, suggestion
 from clusterlink_engine.cli.shared.output import print_error
 from clusterlink_engine.cli.shared.parser import (
@@ -50,7 +52,8 @@ def run(options: argparse.Namespace) -> int:
     # Scripts must be able to tell "unhealthy" from "unknown".
     exit_failure: int = getattr(options, "exit_failure", EXIT_FAILURE)
     try:
-        with connect(options) as channel:
+        with connect(options) as opened:
+            channel = _with_version_check(opened, options)
             confluent.check_common_options(channel, options)
             try:
                 code: int = options.run(channel, options)
@@ -77,6 +80,12 @@ def run(options: argparse.Namespace) -> int:
     except KeyboardInterrupt:
         print_error("interrupted; the engine continues the operation.")
         return EXIT_FAILURE
+
+
+def _with_version_check(channel: grpc.Channel, options: argparse.Namespace) -> grpc.Channel:
+    if not getattr(options, "checks_version", True):
+        return channel
+    return cast("grpc.Channel", CheckedChannel(channel, endpoint(options)))
 
 
 def connect(options: argparse.Namespace) -> grpc.Channel:
