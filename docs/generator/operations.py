@@ -21,7 +21,7 @@ def page() -> tuple[str, list[str]]:
 
 def _row(row: OperationSpec) -> str:
     action = f"[`{row.action}`](../actions/{row.action.removeprefix('clusterlink_')}.md)" if row.action else ""
-    options = [option for option in row.options if option.clients and not option.short_for]
+    options = [option for option in row.options if option.clients]
     admin = [option.name for option in options if option.needs_admin] + [
         *(row.admin_differences if row.differences else ())
     ]

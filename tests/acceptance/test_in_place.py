@@ -62,7 +62,7 @@ resource "clusterlink_mirror_topic" "it" {{
     write(old, 7)
     terraform.expect_no_changes()
 
-    terraform.write(repairing + action("repair", trim=True) + action("failover") + action("undo_failover"))
+    terraform.write(repairing + action("repair", differences="trim") + action("failover") + action("undo_failover"))
     invoke(terraform, "repair")
     assert assert_differ_as_stored(engine, old, new, name) == []
     invoke(terraform, "failover")

@@ -46,7 +46,7 @@ class _CommandLine(_Entry):
         self._run("failover", "link", "--undo")
 
     def trim(self):
-        self._run("mirror", "repair", self.name, "--trim")
+        self._run("mirror", "repair", self.name, "--differences", "trim")
 
     def rebuild(self):
         self._run("mirror", "rebuild", self.name)
@@ -84,10 +84,10 @@ class _BulkCalls(_Entry):
         self._change(_RESTORE)
 
     def undo(self):
-        self._change(_UNDO, trim=True)  # Only an operation deletes the topic of a drill.
+        self._change(_UNDO, differences="trim")  # Only an operation deletes the topic of a drill.
 
     def trim(self):
-        self._change(_REPAIR, trim=True)
+        self._change(_REPAIR, differences="trim")
 
 
 class _KafkaRest(_Entry):
@@ -123,7 +123,7 @@ class _Terraform(_Entry):
         self._invoke("undo_failover")
 
     def trim(self):
-        self._invoke("repair", trim=True)
+        self._invoke("repair", differences="trim")
 
     def replay(self):
         for folder in (self.folder / "first", self.folder / "again"):

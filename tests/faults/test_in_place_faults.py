@@ -17,7 +17,7 @@ from tests.support.waiting import wait_until
 from tests.switchover.gateway import GatewayProcess
 
 _BOTH_WAYS = v1.LINK_MODE_BIDIRECTIONAL
-_KEEP = "--keep-diverged"
+_KEEP = "--differences=keep"
 _MAX_WRITES = 40
 
 # Offset at which the old cluster has failed over, with the records that it is going to lose.
@@ -143,7 +143,7 @@ def test_a_log_above_32_bits_continues_in_each_use(source_cluster, destination_c
     wait_for_state(engine, [name], "FAILED")
     engine.run("mirror", "repair", name, _KEEP, "--yes")
     assert check(8) == [(0, parted, parted + 9), (0, stray, stray + 1)]
-    engine.run("mirror", "repair", name, "--trim", "--yes")
+    engine.run("mirror", "repair", name, "--differences", "trim", "--yes")
     assert (check(9), topics.log_starts(new.bootstrap_servers, name)) == ([], {0: stray + 1})
     assert topics.log_starts(old.bootstrap_servers, name) == {0: shape.start}
     engine.verify("link")
@@ -172,7 +172,7 @@ def _before_trim(engine, old, new, name):
     wait_for_state(engine, [name], "FAILED")
     _write(old, name, 20, seed=2)
     _commit(old, name, name, RECORDS + 10)
-    return ["mirror", "repair", name, "--trim", "--yes"], [], RECORDS + 10
+    return ["mirror", "repair", name, "--differences", "trim", "--yes"], [], RECORDS + 10
 
 
 def _before_adoption(engine, old, _, name):
@@ -363,7 +363,7 @@ def test_no_group_skips_records_that_only_the_old_cluster_has_deleted(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("choice", [_KEEP, "--trim"])
+@pytest.mark.parametrize("choice", [_KEEP, "--differences=trim"])
 def test_a_mirror_that_is_ahead_of_its_source_is_reversed(
     source_cluster, destination_cluster, start_engine, topic_name, choice
 ):

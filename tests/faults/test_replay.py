@@ -214,7 +214,7 @@ def test_what_is_not_replayed(old, new, start_engine, topic_name):
     for name, cluster in zip(names, (old, old, new), strict=True):
         _write(cluster, name, 3, seed=1)
     engine.run("mirror", "truncate-and-restore", compacted, internal, "--yes")
-    engine.run("failover", "link", "--undo", "--keep-diverged", "--yes")
+    engine.run("failover", "link", "--undo", "--differences", "keep", "--yes")
     topics.alter(new.bootstrap_servers, compacted, {"cleanup.policy": "compact"})
     wait_for_state(engine, [internal], "ACTIVE")
 

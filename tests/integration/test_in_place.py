@@ -46,7 +46,7 @@ def test_a_failback_keeps_each_topic_without_a_tail(
     assert f"1 topic ({longer}) has 3 records that only the remote cluster has." in preview
     assert f"1 topic ({longer}) differs from the local cluster. It is deleted on the remote cluster" in preview
     assert "with only one copy" in preview
-    assert "--keep-diverged would delete nothing, and copy" in preview
+    assert "--differences keep would delete nothing, and copy" in preview
     assert "Then 3 offsets differ between the clusters for ever" in preview
     engine.run("failback", "link", "--yes", "--save-to", str(tmp_path))
 
@@ -69,7 +69,7 @@ def test_a_kept_tail_is_never_silent_and_no_group_enters_it(
     write(new, name, 5, seed=2)
     groups.commit(new.bootstrap_servers, group, name, {0: RECORDS})
 
-    waiting = engine.run("failback", "link", "--yes", "--keep-diverged", "--verbose", code=3).stdout
+    waiting = engine.run("failback", "link", "--yes", "--differences", "keep", "--verbose", code=3).stdout
     assert f'the group "{group}" has not passed offset {RECORDS + 30}' in waiting
     assert assert_differ_as_stored(engine, new, old, name) == [(0, RECORDS, RECORDS + 30)]
     assert topics.log_ends(new.bootstrap_servers, name) == {0: RECORDS + 30}, "the idle source was filled"
@@ -84,7 +84,7 @@ def test_a_kept_tail_is_never_silent_and_no_group_enters_it(
     wait_for_detail(engine, name, "has not passed")
 
     groups.commit(new.bootstrap_servers, group, name, {0: RECORDS + 5})
-    engine.run("failback", "link", "--yes", "--keep-diverged")
+    engine.run("failback", "link", "--yes", "--differences", "keep")
     assert offset_of(old, group, name) == RECORDS + 30
     engine.kill()
     engine.start()
@@ -96,7 +96,7 @@ def test_a_kept_tail_is_never_silent_and_no_group_enters_it(
     write(old, name, 2, seed=4)
     write(new, name, 9, seed=5)
     groups.delete(new.bootstrap_servers, group)
-    engine.run("failback", "link", "--yes", "--keep-diverged")
+    engine.run("failback", "link", "--yes", "--differences", "keep")
     end = topics.log_ends(old.bootstrap_servers, name)[0]
     assert assert_differ_as_stored(engine, old, new, name) == [
         (0, RECORDS, RECORDS + 30),
@@ -107,7 +107,7 @@ def test_a_kept_tail_is_never_silent_and_no_group_enters_it(
     wait_for_state(engine, [name], "ACTIVE")
 
 
-@pytest.mark.parametrize("choice", ["", "--keep-diverged", "--trim"])
+@pytest.mark.parametrize("choice", ["", "--differences=keep", "--differences=trim"])
 def test_an_undo_only_reads_the_primary(
     source_cluster, destination_cluster, start_engine, topic_name, tmp_path, choice
 ):
@@ -140,18 +140,20 @@ def test_an_undo_only_reads_the_primary(
     engine.run(*undo)
     assert topics.log_ends(old.bootstrap_servers, tested) == {0: RECORDS + 3}
     assert (ids(engine, quiet) == before[quiet], ids(engine, tested) == before[tested]) == (True, bool(choice))
-    assert sum(len(file.read_text().splitlines()) for file in tmp_path.iterdir()) == (choice != "--keep-diverged") * 8
+    assert (
+        sum(len(file.read_text().splitlines()) for file in tmp_path.iterdir()) == (choice != "--differences=keep") * 8
+    )
     write(old, tested, 2, seed=3)
     write(old, tested, 20, seed=4)  # One batch reaches across the end of the range.
     assert assert_differ_as_stored(engine, old, new, quiet) == []
     assert assert_differ_as_stored(engine, old, new, tested) == [(0, RECORDS, RECORDS + 8)] * (
-        choice == "--keep-diverged"
+        choice == "--differences=keep"
     )
     assert topics.log_starts(new.bootstrap_servers, tested)[0] == (
-        RECORDS + 8 if choice == "--trim" else topics.log_starts(old.bootstrap_servers, tested)[0]
+        RECORDS + 8 if choice == "--differences=trim" else topics.log_starts(old.bootstrap_servers, tested)[0]
     )
     wait_until(lambda: offset_of(new, group, quiet) == RECORDS - 20, "the lower offset of the source")
-    engine.verify("link", code=int(choice == "--keep-diverged"))
+    engine.verify("link", code=int(choice == "--differences=keep"))
     assert "no mirror topics that were failed over" in engine.run(*undo).stderr
 
 
@@ -165,19 +167,19 @@ def test_a_repair_continues_the_failed_partition_alone(source_cluster, destinati
     write(new, name, 1, seed=2)
     wait_for_state(engine, [name], "FAILED")
     write(old, name, 40, seed=3, partitions=2)
-    assert f"mirror repair --keep-diverged {name}" in engine.run("status", "--verbose", code=1).stdout
+    assert f"mirror repair --differences keep {name}" in engine.run("status", "--verbose", code=1).stdout
     assert "differs from its source from offset 100 on" in engine.run("mirror", "repair", name, "--yes", code=1).stderr
     wait_until(lambda: topics.log_ends(new.bootstrap_servers, name)[1] == 120, "the working partition")
 
-    asked = engine.run("mirror", "repair", name, "--keep-diverged", "--dry-run").stderr
+    asked = engine.run("mirror", "repair", name, "--differences", "keep", "--dry-run").stderr
     assert "Then 1 offset differs between the clusters until about" in asked
-    engine.run("mirror", "repair", name, "--keep-diverged", "--yes")
+    engine.run("mirror", "repair", name, "--differences", "keep", "--yes")
     assert assert_differ_as_stored(engine, old, new, name) == [(0, 100, 101)]
     engine.run("mirror", "delete", name, "--yes")
     engine.run("mirror", "create", name, "--link", "link")
     assert stored(engine, name) == [(0, 100, 101)], "a detach keeps the range"
 
-    engine.run("mirror", "repair", name, "--trim", "--yes")
+    engine.run("mirror", "repair", name, "--differences", "trim", "--yes")
     assert assert_differ_as_stored(engine, old, new, name) == []
     assert topics.log_starts(new.bootstrap_servers, name) == {0: 101, 1: 0}
     engine.verify("link")
@@ -242,7 +244,10 @@ def test_a_running_producer_or_an_open_transaction_changes_nothing(
 ):
     old, new, name = source_cluster, destination_cluster, topic_name
     engine = linked(old, start_engine(), name, [name], mode=BOTH_WAYS)
-    settings, keep = topics.settings(old.bootstrap_servers, name), ["failback", "link", "--yes", "--keep-diverged"]
+    settings, keep = (
+        topics.settings(old.bootstrap_servers, name),
+        ["failback", "link", "--yes", "--differences", "keep"],
+    )
     engine.run("failover", "link", "--yes")
     add_records(destination_cluster, name, 5)
     writer = produce.Writer(old.bootstrap_servers, name, 1, b"production %d")
@@ -298,5 +303,5 @@ def test_every_kind_of_log_continues_in_each_use(source_cluster, destination_clu
     assert (check(4), ids(engine, name)) == ([], before)
     write(new, name, 1, seed=5)
     wait_for_state(engine, [name], "FAILED")
-    repair = engine.run("mirror", "repair", name, "--keep-diverged", "--yes", code=int(kind.compacted))
+    repair = engine.run("mirror", "repair", name, "--differences", "keep", "--yes", code=int(kind.compacted))
     assert "it is compacted" in repair.stderr if kind.compacted else len(check(6)) == 1

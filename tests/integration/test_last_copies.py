@@ -101,8 +101,8 @@ def test_a_failback_sets_aside_what_a_slow_producer_has_written(old, new, engine
     assert not any(event["records_lost"] for event in as_json(engine, "events") if event["kind"] == "COMMAND")
 
 
-@pytest.mark.slow_except("--keep-diverged")
-@pytest.mark.parametrize("choice", ["", "--keep-diverged", "--trim", "--discard"])
+@pytest.mark.slow_except("--differences=keep")
+@pytest.mark.parametrize("choice", ["", "--differences=keep", "--differences=trim", "--discard"])
 def test_after_a_drill_every_record_has_a_second_copy(old, new, engine, topic_name, choice, tmp_path):
     """Production goes on, and its owner deletes records while the mirror does not follow."""
     name = topic_name
@@ -114,16 +114,16 @@ def test_after_a_drill_every_record_has_a_second_copy(old, new, engine, topic_na
     printed = engine.run("failover", "link", "--undo", "--yes", *filter(None, [choice]), "--verbose").stderr
     assert f"has {len(before)} records that only the local cluster has." in printed
     write(old, name, 20, seed=3)
-    engine.wait_until_caught_up(name, old) if choice != "--keep-diverged" else wait_for_state(
+    engine.wait_until_caught_up(name, old) if choice != "--differences=keep" else wait_for_state(
         engine, [name], "DEGRADED"
     )
     wait_until(lambda: topics.log_starts(new.bootstrap_servers, name)[0] >= 30, "the mirror to follow its source")
 
-    if choice == "--trim":
+    if choice == "--differences=trim":
         removed = RECORDS + 10 - min(record.offset for record in before)
         assert f"below offset {RECORDS + 10}: {removed} offsets" in printed
         assert printed.splitlines()[0].split()[-1] == "REMOVED"
-    if choice == "--keep-diverged":
+    if choice == "--differences=keep":
         wait_until(
             lambda: in_topic(old, name) <= in_topic(new, name) | set_aside.aside(engine, new, name),
             "each record of production to have a second copy",
@@ -334,7 +334,7 @@ def test_a_repair_keeps_what_the_source_has_deleted_since_the_failure(old, new, 
     wait_for_state(engine, [name], "FAILED")
     topics.delete_records(old.bootstrap_servers, name, {0: 60})
     before = in_topic(new, name) - in_topic(old, name)
-    assert f"has {len(before)} records" in engine.run("mirror", "repair", name, "--keep-diverged", "--yes").stderr
+    assert f"has {len(before)} records" in engine.run("mirror", "repair", name, "--differences", "keep", "--yes").stderr
     wait_until(lambda: topics.log_starts(new.bootstrap_servers, name)[0] == 60, "the mirror to follow its source")
     assert set_aside.aside(engine, new, name) == before
 
@@ -345,7 +345,7 @@ def test_a_range_is_set_aside_again_if_another_client_deletes_from_its_set(old, 
     engine.run("failover", "link", "--yes")
     write(new, name, 10, seed=1)
     before = in_topic(new, name) - in_topic(old, name)
-    engine.run("failover", "link", "--undo", "--keep-diverged", "--yes")
+    engine.run("failover", "link", "--undo", "--differences", "keep", "--yes")
     (first,) = sets_of(engine)
     topics.delete_records(new.bootstrap_servers, set_aside.topic_of(engine), {0: 4})
     saving = ["set-aside", "save", "link", str(tmp_path), "--set", first["id"]]

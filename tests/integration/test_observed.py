@@ -66,7 +66,7 @@ def test_records_that_a_drill_has_deleted_are_missing_until_a_rebuild(engine, so
     name, lacking = topic_name, RECORDS - topics.log_starts(there, topic_name)[0]
     engine.run("failover", "link", "--yes")
     topics.delete_records(here, name, {0: RECORDS})
-    undone = engine.run("failover", "link", "--undo", "--keep-diverged", "--yes", "--verbose")
+    undone = engine.run("failover", "link", "--undo", "--differences", "keep", "--yes", "--verbose")
     assert f"`clusterlink mirror rebuild {name}` copies them" in undone.stdout + undone.stderr
     assert _problems(engine) == {"STARTS_LATER"}
     assert (engine.mirror(name).lag.left_out, engine.mirror(name).lag.deleted) == (lacking, lacking)
@@ -124,7 +124,7 @@ def test_groups_that_have_not_passed_a_range_are_named(
     wait_until(lambda: all(groups.committed(here, group, name, 1) for group in (nightly, quiet)), "the offsets")
     engine.run("failover", "link", "--yes")
     add_records(destination_cluster, name, 10)
-    engine.run("failover", "link", "--undo", "--keep-diverged", "--yes")
+    engine.run("failover", "link", "--undo", "--differences", "keep", "--yes")
     wait_until(lambda: nightly in _not_ready(engine).get("GROUP_OFFSETS", ""), "the group that would read test records")
     assert quiet not in _not_ready(engine)["GROUP_OFFSETS"]
 

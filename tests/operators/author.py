@@ -18,7 +18,6 @@ _UNPREPARED = 0.05  # Chance of a move that does not care about the snapshot.
 
 # These change the state before any other move can be made in it.
 _LAST = ("link delete", "mirror delete", "mirror delete --delete-topic", "mirror failover", "mirror promote")
-_TAILS = ("--keep-diverged", "--trim")  # They exclude each other.
 _REQUIRED = ("--remote-bootstrap-server", "--link", "--advertise")
 
 
@@ -277,9 +276,6 @@ class Author:
             is_needed = goal == f"its flag {flag}" or (flag in _REQUIRED and command.endswith(("create", "adopt")))
             is_drawn = not is_plain and self._random.random() < (0.3 if is_missing else _FLAGS)
             conflicts = (flag == "--mode" and "link.mode" in given) or (flag == "--all-topics" and "--topic" in given)
-            conflicts |= flag in _TAILS and any(
-                other in _TAILS for other in [*found, goal.removeprefix("its flag ")] if other != flag
-            )
             if command == "link create" and flag.startswith("--exclude-"):  # It would be refused, and end the play.
                 conflicts |= flag.replace("exclude", "include") not in " ".join([given, *found])
             values = [value for value in repertoire.values_of(flag, action) if self._fits(f"{flag} {value}")]

@@ -243,21 +243,15 @@ def _undo(command, before, now, snapshot):
 def _repair(command, before, now, snapshot):
     if now.state == "FAILED" or now.message.topic_id != before.message.topic_id:
         yield "it does not continue"
-    if _has_chosen(command, "trim") and now.message.diverged_ranges:
+    if command.options.differences == "trim" and now.message.diverged_ranges:
         yield "it still has diverged ranges"
     yield from _continued(command, before.place, before.source, now, snapshot)
-
-
-def _has_chosen(command, choice):
-    """Return whether a command says what becomes of a topic that differs, by `--differences` or by its older flag."""
-    flags = {"keep": command.options.keep_diverged, "trim": command.options.trim}
-    return flags[choice] or command.options.differences == choice
 
 
 def _continued(command, own, other, now, snapshot):
     """Yield what is wrong after the topic `own` has become the mirror of `other`."""
     had_ranges = command.before.mirrors[now.name].message.diverged_ranges
-    if now.message.diverged_ranges and not (_has_chosen(command, "keep") or had_ranges):
+    if now.message.diverged_ranges and not (command.options.differences == "keep" or had_ranges):
         yield "it has diverged unasked"
     if command.options.save_to:
         files = (command.directory / command.options.save_to).glob(f"{now.name}*.jsonl")

@@ -2,6 +2,6 @@ action "clusterlink_repair" "example" {
   config {
     link          = "from-primary"
     mirror_topics = ["orders"]
-    keep_diverged = true # deletes nothing
+    differences   = "keep" # deletes nothing
   }
 }

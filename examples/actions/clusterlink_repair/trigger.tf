@@ -18,7 +18,7 @@ resource "terraform_data" "repair" {
 
 action "clusterlink_repair" "all" {
   config {
-    link          = "from-primary"
-    keep_diverged = true
+    link        = "from-primary"
+    differences = "keep"
   }
 }

@@ -1,6 +1,6 @@
 action "clusterlink_undo_failover" "example" {
   config {
-    link          = "from-primary"
-    keep_diverged = true # no topic is copied again
+    link        = "from-primary"
+    differences = "keep" # no topic is copied again
   }
 }

@@ -105,7 +105,7 @@ async def test_all_of_a_link_are_those_to_which_the_action_applies() -> None:
         ("PROMOTE", {"names": ["a"], "ignore_transactions": True}, "ignore_transactions"),
         ("PAUSE", {"names": ["a"], "topic_disposal": "TOPIC_DISPOSAL_KEEP_TOPIC"}, "topic_disposal"),
         ("PAUSE", {"names": ["a"], "differences": "DIFFERENCES_KEEP"}, "differences"),
-        ("REPAIR", {"names": ["a"], "differences": "DIFFERENCES_REFUSE", "trim": True}, "differences"),
+        ("REPAIR", {"names": ["a"], "differences": "shorten"}, "differences"),
     ],
 )
 async def test_a_contradictory_command_changes_nothing(action: str, fields: dict[str, Any], field: str) -> None:

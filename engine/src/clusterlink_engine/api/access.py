@@ -12,7 +12,7 @@ from clusterlink_engine.base.errors import PermissionDeniedError, TooManyCallsEr
 from clusterlink_engine.settings import Api, Role, Token
 from clusterlink_proto import v1
 from clusterlink_proto.operations import messages
-from clusterlink_proto.operations.options import OPTIONS
+from clusterlink_proto.operations.options import DIFFERENCES, OPTIONS
 from clusterlink_proto.operations.table import OPERATIONS
 
 _ROLES: Mapping[str, Mapping[str, Role]] = {
@@ -221,7 +221,8 @@ def why_admin(request: object) -> str:
     if verb is not None:
         row = OPERATIONS[verb]
         reasons += [f"The action {verb}"] if row.needs_admin else []
-        reasons += [f"The choice `{each}`" for each in messages.admin_choices(row, given)]
+        choice = given.get(DIFFERENCES.name)
+        reasons += [f"The choice `{choice}`"] if choice in row.admin_differences else []
     if isinstance(request, v1.StartOperationRequest) and request.confirmation.changes_mode:
         reasons.append("The change of the link's mode")
     return next(iter(reasons), "")

@@ -31,7 +31,7 @@ from clusterlink_engine.model.operations import Operation
 from clusterlink_proto import v1
 from clusterlink_proto.channel import COMMAND_LINE, PROVIDER
 from clusterlink_proto.operations import messages
-from clusterlink_proto.operations.options import OPTIONS
+from clusterlink_proto.operations.options import DIFFERENCES, OPTIONS
 from clusterlink_proto.operations.table import OPERATIONS
 from clusterlink_proto.rpc import method_for
 
@@ -93,6 +93,11 @@ _FURTHER_OPTIONS = {
     "detach_automatic_mirror_topics": "Its automatic mirror topics are detached.",
     "accepted_codes": "Risks that the checks have shown are accepted.",
     "adopt": "An existing topic is adopted.",
+}
+
+_DIFFERENCES = {
+    "keep": "Records that the source lacks are kept in diverged ranges.",
+    "trim": "Partitions that differ from their source lose their records up to there.",
 }
 
 _DISPOSALS = {
@@ -382,10 +387,9 @@ def _details(request: Any) -> Iterable[str]:
     if disposal in _DISPOSALS:
         yield _DISPOSALS[disposal]
     given = messages.options_in(request)
-    chosen = messages.choices_in(given)
-    yield from (
-        each.history for each in OPTIONS.values() if each.history and (each.name in given or each.short_for in chosen)
-    )
+    if (choice := given.get(DIFFERENCES.name)) in _DIFFERENCES:
+        yield _DIFFERENCES[choice]
+    yield from (each.history for each in OPTIONS.values() if each.history and each.name in given)
     yield from (text for name, text in _FURTHER_OPTIONS.items() if getattr(request, name, None))
 
 

@@ -7,7 +7,6 @@ from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import StopOptions, TopicDisposal
 from clusterlink_engine.model.operations import Accepted, Operation
 from clusterlink_engine.model.treatment import Differences
-from clusterlink_proto.operations import messages
 from clusterlink_proto.operations import options as o
 from clusterlink_proto.operations.table import OperationSpec
 
@@ -18,9 +17,9 @@ def operation_with(row: OperationSpec, given: Mapping[str, Any], *, is_dry_run: 
     def has(option: o.Option) -> bool:
         return bool(given.get(option.name))
 
-    chosen = messages.choices_in(given)
-    differences = Differences[(chosen[0] if chosen else row.differences or "recopy").upper()]
-    asks_for_deletion = bool(chosen) and differences is Differences.RECOPY
+    chosen = given.get(o.DIFFERENCES.name)
+    differences = Differences[(chosen or row.differences or "recopy").upper()]
+    asks_for_deletion = chosen == "recopy"
     return Operation(
         kind=row.verb,
         direction=Direction(given[o.DIRECTION.name]) if has(o.DIRECTION) else None,
@@ -65,17 +64,6 @@ def options_of(operation: Operation) -> dict[str, Any]:
         o.UNATTENDED.name: operation.is_unattended,
         o.DISCARD.name: operation.discards,
         o.TOPIC_DISPOSAL.name: operation.disposal,
-        **_choice(operation),
+        o.DIFFERENCES.name: operation.differences.name.lower(),
     }
     return {option.name: values[option.name] for option in operation.row.options if option.name in values}
-
-
-def _choice(operation: Operation) -> dict[str, Any]:
-    chosen = operation.differences.name.lower()
-    if chosen == operation.row.differences:
-        return {}
-    # Earlier clients pass the request on, and know only the short forms.
-    for option in operation.row.options:
-        if option.short_for == chosen:
-            return {option.name: True}
-    return {o.DIFFERENCES.name: chosen}

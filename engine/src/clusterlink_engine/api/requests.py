@@ -53,8 +53,6 @@ def _check(row: OperationSpec, given: Mapping[str, Any]) -> None:
     if row.verb is Verb.DELETE and TOPIC_DISPOSAL.name not in given:
         text = f"`topic_disposal` is required; use one of {', '.join(TOPIC_DISPOSAL.values)}."
         raise InvalidArgumentError(text, field="topic_disposal")
-    if names := messages.contradicting(given):
-        raise InvalidArgumentError(f"`{'` and `'.join(names)}` exclude each other; choose one.", field=names[-1])
     check_skip_offsets(given.get("skip_offsets", 0))
     if not 0 <= (quiet_ms := given.get("quiet_for", 0)) <= MAX_QUIET_MS:
         text = f"The source cannot be required to be quiet for {quiet_ms:,} ms; use a time from 0 to one day."

@@ -65,7 +65,7 @@ class Suggestion(NamedTuple):
     """Request that advice can suggest. Its command comes from the table of operations.
 
     Attributes:
-        flags: Names of its options on the command line.
+        flags: Its options on the command line, with their values.
         is_for_link: Whether it is for all mirror topics of a link, and not for one.
     """
 
@@ -118,8 +118,8 @@ SUGGESTIONS: Mapping[Remedy, Suggestion] = {
     Remedy.FAILOVER: Suggestion(Verb.FAILOVER),
     Remedy.REVERSE: Suggestion(Verb.REVERSE_AND_START),
     Remedy.CANCEL: Suggestion(Verb.CANCEL),
-    Remedy.REPAIR: Suggestion(Verb.REPAIR, ("--keep-diverged",)),
-    Remedy.TRIM: Suggestion(Verb.REPAIR, ("--trim",)),
+    Remedy.REPAIR: Suggestion(Verb.REPAIR, ("--differences", "keep")),
+    Remedy.TRIM: Suggestion(Verb.REPAIR, ("--differences", "trim")),
     Remedy.UNDO_FAILOVER: Suggestion(Verb.UNDO, ("--dry-run",), is_for_link=True),
     Remedy.REBUILD: Suggestion(Verb.REBUILD),
     Remedy.UNBLOCK_PRODUCERS: Suggestion(Verb.UNBLOCK),

@@ -187,7 +187,7 @@ PROPERTIES: Mapping[str, Property | TextProperty] = {
             0,
             0,
             1,
-            "1 repairs each partition that has parted from its source, as `mirror repair --keep-diverged` does",
+            "1 repairs each partition that has parted from its source, as `mirror repair --differences keep` does",
             is_live=True,
         ),
         Property(

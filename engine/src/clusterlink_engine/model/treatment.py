@@ -50,12 +50,12 @@ class Treatment:
 
     @classmethod
     def keeping(cls, logs: Continuation) -> "Treatment":
-        """Return the treatment of `--keep-diverged`."""
+        """Return the treatment of `--differences keep`."""
         return cls(logs, Differences.KEEP)
 
     @classmethod
     def trimming(cls, logs: Continuation) -> "Treatment":
-        """Return the treatment of `--trim`."""
+        """Return the treatment of `--differences trim`."""
         return cls(logs, Differences.TRIM)
 
     @property

@@ -181,7 +181,7 @@ class RecordSets:
             raise FailedPreconditionError(
                 f"Setting the records aside needs about {byte_size(size)}, but a local broker has only {byte_size(free)} "
                 "free. Free disk space, or delete them for good with --discard. A failback, restore or undo can also leave "
-                "them where they are with --keep-diverged.",
+                "them where they are with --differences keep.",
                 reason=NO_ROOM,
             )
 

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from clusterlink_proto import v1
-from clusterlink_proto.operations.options import DIFFERENCES, OPTIONS, OptionType
+from clusterlink_proto.operations.options import OPTIONS, OptionType
 from clusterlink_proto.operations.table import OPERATIONS, OperationSpec, Verb
 
 _BY_FIELD = {option.field: option for option in OPTIONS.values() if option.type is not OptionType.FOLDER}
@@ -53,26 +53,6 @@ def options_in(request: Any) -> dict[str, Any]:
             numbers = {_number(field.enum_type, choice): choice for choice in option.values}
             found[option.name] = numbers.get(value, value)
     return found
-
-
-def choices_in(options: Mapping[str, Any]) -> list[str]:
-    """Return the values of `differences` that options choose, also by its short forms."""
-    chosen = (
-        value if name == DIFFERENCES.name else OPTIONS[name].short_for for name, value in options.items() if value
-    )
-    return [*dict.fromkeys(filter(None, chosen))]
-
-
-def contradicting(options: Mapping[str, Any]) -> list[str]:
-    """Return the names of the options that exclude each other, or none."""
-    if len(choices_in(options)) < 2:
-        return []
-    return [name for name, value in options.items() if value and (name == DIFFERENCES.name or OPTIONS[name].short_for)]
-
-
-def admin_choices(row: OperationSpec, options: Mapping[str, Any]) -> list[str]:
-    """Return the choices among options that need the role admin."""
-    return [choice for choice in choices_in(options) if choice in row.admin_differences]
 
 
 def set_options(request: Any, options: Mapping[str, Any]) -> None:

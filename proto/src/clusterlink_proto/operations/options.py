@@ -37,7 +37,6 @@ class Option(NamedTuple):
         label: Its label in the console.
         history: Sentence of the history if it is set.
         choices: Values of a CHOICE, with their labels in the console.
-        short_for: Value of `differences` for which this flag stands.
         is_rare: Whether the console folds it away.
         api_name: Its field in the requests of the API, if that is not `name`.
     """
@@ -48,7 +47,6 @@ class Option(NamedTuple):
     history: str = ""
     type: OptionType = OptionType.FLAG
     choices: tuple[tuple[str, str], ...] = ()
-    short_for: str = ""
     clients: Clients = Clients.ALL
     needs_admin: bool = False
     is_rare: bool = True
@@ -178,22 +176,6 @@ DIFFERENCES = Option(
     ),
     is_rare=False,
 )
-KEEP_DIVERGED = Option(
-    "keep_diverged",
-    "Keep records that the source lacks, and continue behind them. This is the same as the choice `keep`.",
-    history="Records that the source lacks are kept in diverged ranges.",
-    short_for="keep",
-    clients=_SCRIPTS,
-)
-TRIM = Option(
-    "trim",
-    "Delete all records of a partition that differs from its source, so that it is exact at once. This is the same as "
-    "the choice `trim`.",
-    history="Partitions that differ from their source lose their records up to there.",
-    short_for="trim",
-    clients=_SCRIPTS,
-    needs_admin=True,
-)
 DISCARD = Option(
     "discard",
     "Delete the records that the other cluster lacks for good, instead of setting them aside.",
@@ -251,8 +233,6 @@ _ALL = (
     DEAD_GATEWAYS,
     START_OFFSET,
     DIFFERENCES,
-    KEEP_DIVERGED,
-    TRIM,
     DISCARD,
     SAVE_TO,
     UNATTENDED,

@@ -129,7 +129,7 @@ class OperationSpec(NamedTuple):
 
 
 _WAITS = (o.TOGETHER, o.QUIET_FOR, o.IGNORE_GROUPS, o.WAIT_FOR_COPY)
-_IN_PLACE = (o.DIFFERENCES, o.KEEP_DIVERGED, o.DISCARD, o.SAVE_TO)
+_IN_PLACE = (o.DIFFERENCES, o.DISCARD, o.SAVE_TO)
 
 _REVERSE = OperationSpec(
     Verb.REVERSE_AND_START,
@@ -195,7 +195,7 @@ _ROWS = (
         details="What was written to them is set aside. It is refused while applications or a route use them.",
         effect="The topics become mirrors again, and their sources are only read.",
         of_all="mirror topics that were failed over",
-        options=(*_IN_PLACE, o.TRIM),
+        options=_IN_PLACE,
         differences="recopy",
         destroys="topics that were failed over and differ",
         needs_preview=True,
@@ -365,7 +365,7 @@ _ROWS = (
         details="With the differences `recopy`, a topic that cannot continue is rebuilt. That needs the role admin.",
         effect="The failed partitions continue. Unless a topic is copied again, the others are left alone.",
         of_all="failed mirror topics",
-        options=(*_IN_PLACE, o.TRIM),
+        options=_IN_PLACE,
         differences="refuse",
         admin_differences=("trim", "recopy"),
         destroys="partitions or topics that differ, if the request says so",

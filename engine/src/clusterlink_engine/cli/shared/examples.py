@@ -42,7 +42,10 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
         "clusterlink mirror truncate-and-restore orders",
         "clusterlink mirror truncate-and-restore --link dr --all --save-to saved",
     ),
-    "mirror repair": ("clusterlink mirror repair orders --keep-diverged", "clusterlink mirror repair orders --trim"),
+    "mirror repair": (
+        "clusterlink mirror repair orders --differences keep",
+        "clusterlink mirror repair orders --differences trim",
+    ),
     "mirror adopt": ("clusterlink mirror adopt orders --link dr", "clusterlink mirror adopt --link dr --all"),
     "mirror update": ("clusterlink mirror update orders --retention 90d",),
     "mirror rebuild": ("clusterlink mirror rebuild orders",),
@@ -96,7 +99,7 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "failback": (
         "clusterlink failback dr --dry-run",
         "clusterlink failback dr --save-to saved",
-        "clusterlink failback dr --keep-diverged",
+        "clusterlink failback dr --differences keep",
     ),
     "replay": (
         "clusterlink replay dr",

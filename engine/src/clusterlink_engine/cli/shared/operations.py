@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from clusterlink_engine.base.errors import FailedPreconditionError
-from clusterlink_engine.cli.shared.common import Command, UsageError, milliseconds, verb
+from clusterlink_engine.cli.shared.common import Command, milliseconds, verb
 from clusterlink_engine.cli.shared.parser import Parser
 from clusterlink_proto import v1
 from clusterlink_proto.operations import messages
@@ -71,14 +71,6 @@ def require_copies(options: argparse.Namespace, preview: v1.Operation) -> None:
 
 
 def preview_request(options: argparse.Namespace, row: OperationSpec, **more: Any) -> v1.StartOperationRequest:
-    """Return the request for the preview of an operation. `more` has options without a flag of their own.
-
-    Raises:
-        UsageError: Flags contradict each other.
-    """
-    given = chosen(options, row)
-    values = {option.name: getattr(options, option.name) for option in given}
-    if names := messages.contradicting(values):
-        flags = flags_of(option for option in given if option.name in names)
-        raise UsageError(f"{flags} exclude each other; choose one")
+    """Return the request for the preview of an operation. `more` has options without a flag of their own."""
+    values = {option.name: getattr(options, option.name) for option in chosen(options, row)}
     return messages.preview_request(row, options.link, getattr(options, "names", ()), values | more)

@@ -57,7 +57,9 @@ _FIRST_PROBE_SECONDS = 5.0
 # Time for which create waits for the comparison of an adopted topic. Callers that want more repeat the request.
 _ADOPTION_SECONDS = 10.0
 
-_RANGES_STAY = "its only warning is about diverged ranges, which only retention or `mirror repair --trim` ends"
+_RANGES_STAY = (
+    "its only warning is about diverged ranges, which only retention or `mirror repair --differences trim` ends"
+)
 _PROTECTION = "deletion_protection"
 _CHANGEABLE = ("config", "retention_ms", "auto_repair", _PROTECTION)
 _SAME_SETTINGS = "it had these settings already"

@@ -182,10 +182,10 @@ def _require_possible(wanted: Operation, mirror: MirrorTopic, treatment: Treatme
     advice = f"`{command_line('mirror rebuild', [mirror.name])}` deletes the topic, and copies it again."
     if can_be_trimmed and wanted.needs_equal_logs:
         advice = (
-            f"With --keep-diverged, it continues, and {counted(found.tail, 'offset')} differ between the clusters. With "
-            f"--trim, the failed partitions lose all their present records, and are exact. {advice}"
+            f"With --differences keep, it continues, and {counted(found.tail, 'offset')} differ between the clusters. With "
+            f"--differences trim, the failed partitions lose all their present records, and are exact. {advice}"
         )
     elif can_be_trimmed:
-        advice = f"--trim deletes the partition's records up to the last range. {advice}"
+        advice = f"--differences trim deletes the partition's records up to the last range. {advice}"
     text = f'The mirror topic "{mirror.name}" was not repaired, because {treatment.obstacle}. {advice}'
     raise FailedPreconditionError(text, field="name", reason=TOPIC_DIFFERS)

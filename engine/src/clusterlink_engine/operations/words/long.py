@@ -288,7 +288,7 @@ def _copied_again(finding: findings.CopiedAgain) -> str:
 def _could_keep(finding: findings.CouldKeep) -> str:
     deleted = f"only the compacted {_topics(finding.compacted)}" if finding.compacted else "nothing"
     copied = f", and copy {byte_size(finding.cost.size)}" if finding.cost else ""
-    sentence = f"--keep-diverged would delete {deleted}{copied}."
+    sentence = f"--differences keep would delete {deleted}{copied}."
     return f"{sentence} {text(finding.diverging)}" if finding.diverging else sentence
 
 

@@ -6,11 +6,10 @@ from typing import Any
 
 from clusterlink_proto import v1
 from clusterlink_proto.operations import messages
-from clusterlink_proto.operations.options import DIFFERENCES, DIRECTION, QUIET_FOR, Clients, Option, OptionType
+from clusterlink_proto.operations.options import DIRECTION, QUIET_FOR, Clients, Option, OptionType
 from clusterlink_proto.operations.table import OperationSpec
 from clusterlink_provider.framework import cty
-from clusterlink_provider.framework.diagnostics import Diagnostics
-from clusterlink_provider.framework.planning import Object, is_known
+from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.schema import Attribute, Schema, optional, required
 from clusterlink_provider.resources import durations, stop_options, validators
 from clusterlink_provider.resources.actions.running import LINK, names_in, timeout_attribute, topics_attribute
@@ -46,15 +45,6 @@ def _attribute(row: OperationSpec, option: Option) -> Attribute:
     # An action must be safe to invoke again, and would otherwise reverse the direction each time.
     declare = required if option.name == DIRECTION.name else optional
     return declare(text, cty.STRING, validators.one_of(*option.values))
-
-
-def validate(row: OperationSpec, config: Object, diagnostics: Diagnostics) -> None:
-    """Refuse two choices for the same records."""
-    names = (option.name for option in row.options if option.short_for or option is DIFFERENCES)
-    given = {name: config[name] for name in names if is_known(config[name]) and config[name]}
-    if messages.contradicting(given):
-        text = f"Set either `{'` or `'.join(given)}`."
-        diagnostics.error("Invalid combination of attributes", text, ([*given][-1],))
 
 
 def preview_request(row: OperationSpec, config: Object) -> v1.StartOperationRequest:

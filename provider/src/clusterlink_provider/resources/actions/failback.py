@@ -7,12 +7,12 @@ from clusterlink_proto import v1
 from clusterlink_proto.operations.table import OPERATIONS, Verb
 from clusterlink_provider.engine_errors import EngineError
 from clusterlink_provider.framework import cty
-from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics, sentence
+from clusterlink_provider.framework.diagnostics import DiagnosticError, sentence
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ActionContext, Context
-from clusterlink_provider.resources.actions.attributes import preview_request, schema_of, validate
+from clusterlink_provider.resources.actions.attributes import preview_request, schema_of
 from clusterlink_provider.resources.actions.mirror_changes import later_records
-from clusterlink_provider.resources.actions.running import ActionRun
+from clusterlink_provider.resources.actions.running import ActionRun, WithoutRules
 from clusterlink_provider.resources.actions.saving import saving
 from clusterlink_provider.resources.session import Session
 
@@ -20,15 +20,11 @@ _ROW: Final = OPERATIONS[Verb.FAILBACK]
 _REPEAT: Final = "Invoke the action again to go on."
 
 
-class FailbackAction:
+class FailbackAction(WithoutRules):
     """Return of all routes and mirror topics of a link to the remote cluster."""
 
     type_name = _ROW.action
     schema = schema_of(_ROW, "The action then fails; invoke it again when they are stopped.")
-
-    def validate(self, config: Object, diagnostics: Diagnostics) -> None:
-        """Check the rules between attributes."""
-        validate(_ROW, config, diagnostics)
 
     def plan(self, context: Context[Session], config: Object) -> None:
         """Show what is left to do. A refusal is only a warning, because its cause may be gone at the apply."""

@@ -16,8 +16,8 @@ from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import ActionContext, Context
 from clusterlink_provider.framework.schema import Attribute
 from clusterlink_provider.resources import cutover_texts
-from clusterlink_provider.resources.actions.attributes import preview_request, schema_of, validate
-from clusterlink_provider.resources.actions.running import ActionRun
+from clusterlink_provider.resources.actions.attributes import preview_request, schema_of
+from clusterlink_provider.resources.actions.running import ActionRun, WithoutRules
 from clusterlink_provider.resources.actions.saving import saving
 from clusterlink_provider.resources.following import UNFINISHED
 from clusterlink_provider.resources.session import Session
@@ -38,12 +38,12 @@ def later_records(preview: v1.Operation, config: Object) -> str:
         fate = "only saved"
     if config.get("differences") == "refuse":
         return "If records arrive before the apply, it fails."
-    if config.get("keep_diverged") or config.get("trim") or config.get("differences") in ("keep", "trim"):
+    if config.get("differences") in ("keep", "trim"):
         return f"Records that arrive before the apply count too, and those that a topic loses are {fate}."
     return f"If records arrive before the apply, their topic is deleted and copied again, and they are {fate}."
 
 
-class MirrorTopicAction:
+class MirrorTopicAction(WithoutRules):
     """Action for a row of the table of operations that changes mirror topics of one link."""
 
     def __init__(self, row: OperationSpec, **attributes: Attribute) -> None:
@@ -56,10 +56,6 @@ class MirrorTopicAction:
             )
         self.row, self.type_name, self.schema = row, row.action, schema_of(row, note, **attributes)
         self.noun, self.done = row.noun, row.done
-
-    def validate(self, config: Object, diagnostics: Diagnostics) -> None:
-        """Check the rules between attributes."""
-        validate(self.row, config, diagnostics)
 
     def request(self, config: Object) -> v1.StartOperationRequest:
         """Return the request for the preview."""

@@ -24,7 +24,6 @@ class TruncateAndRestoreAction(MirrorTopicAction):
 
     def validate(self, config: Object, diagnostics: Diagnostics) -> None:
         """Require names or `all`, so that a variable that is null by mistake does not delete every topic."""
-        super().validate(config, diagnostics)
         names, is_for_all = config["mirror_topics"], config["all"]
         if (
             not isinstance(names, Unknown)

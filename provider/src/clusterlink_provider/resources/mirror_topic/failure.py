@@ -44,7 +44,7 @@ def repair(session: Session, name: str, link: str, seconds: float) -> v1.MirrorT
         DiagnosticError: The engine refuses that.
     """
     request = v1.ChangeMirrorTopicsRequest(
-        action=v1.MIRROR_TOPIC_ACTION_REPAIR, link=link, names=[name], keep_diverged=True
+        action=v1.MIRROR_TOPIC_ACTION_REPAIR, link=link, names=[name], differences="keep"
     )
     (result,) = session.client.change_mirror_topics(request, seconds=seconds).results
     if result.reason:

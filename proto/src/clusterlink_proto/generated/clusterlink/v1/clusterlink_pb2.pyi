@@ -2245,7 +2245,7 @@ class MirrorTopic(google.protobuf.message.Message):
     is_managed_by_terraform: builtins.bool
     """As in Link."""
     auto_repair: builtins.bool
-    """Whether the engine repairs partitions that have parted from their source, as REPAIR with `keep_diverged` does."""
+    """Whether the engine repairs partitions that have parted from their source, as REPAIR with the `differences` "keep" does."""
     size_bytes: builtins.int
     """Bytes of the topic on the disks of the local cluster, for one replica. It can be a minute old. Only with
     `include_usage`. Not set if it is unknown, for example without DESCRIBE on the cluster. Output only.
@@ -3200,7 +3200,6 @@ class TruncateAndRestoreMirrorTopicRequest(google.protobuf.message.Message):
     IGNORE_TRANSACTIONS_FIELD_NUMBER: builtins.int
     SAVED_FIELD_NUMBER: builtins.int
     ACCEPTED_FIELD_NUMBER: builtins.int
-    KEEP_DIVERGED_FIELD_NUMBER: builtins.int
     DISCARD_FIELD_NUMBER: builtins.int
     DIFFERENCES_FIELD_NUMBER: builtins.int
     name: builtins.str
@@ -3211,15 +3210,11 @@ class TruncateAndRestoreMirrorTopicRequest(google.protobuf.message.Message):
     """Only validates the request, and returns which records only the former source has."""
     ignore_transactions: builtins.bool
     """As in ReverseMirrorTopicRequest."""
-    keep_diverged: builtins.bool
-    """Whether a topic with records that its new source lacks continues with a diverged range, instead of being deleted.
-    A compacted one is still deleted.
-    """
     discard: builtins.bool
     """Whether records that the other cluster lacks are deleted without setting them aside. It needs the role admin."""
     differences: builtins.str
     """What happens to a topic with records that its source lacks: "refuse", "keep", "trim" or "recopy" (the default).
-    "keep" is the same as `keep_diverged`, and "trim" needs the role admin.
+    "trim" needs the role admin.
     """
     @property
     def saved(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___PartitionTruncation]:
@@ -3244,11 +3239,10 @@ class TruncateAndRestoreMirrorTopicRequest(google.protobuf.message.Message):
         ignore_transactions: builtins.bool = ...,
         saved: collections.abc.Iterable[global___PartitionTruncation] | None = ...,
         accepted: collections.abc.Iterable[global___PartitionTruncation] | None = ...,
-        keep_diverged: builtins.bool = ...,
         discard: builtins.bool = ...,
         differences: builtins.str = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["accepted", b"accepted", "differences", b"differences", "discard", b"discard", "ignore_transactions", b"ignore_transactions", "keep_diverged", b"keep_diverged", "link", b"link", "name", b"name", "saved", b"saved", "start_offset", b"start_offset", "validate_only", b"validate_only"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["accepted", b"accepted", "differences", b"differences", "discard", b"discard", "ignore_transactions", b"ignore_transactions", "link", b"link", "name", b"name", "saved", b"saved", "start_offset", b"start_offset", "validate_only", b"validate_only"]) -> None: ...
 
 global___TruncateAndRestoreMirrorTopicRequest = TruncateAndRestoreMirrorTopicRequest
 
@@ -3705,8 +3699,6 @@ class ChangeMirrorTopicsRequest(google.protobuf.message.Message):
     IGNORE_TRANSACTIONS_FIELD_NUMBER: builtins.int
     START_OFFSET_FIELD_NUMBER: builtins.int
     FORCE_FIELD_NUMBER: builtins.int
-    KEEP_DIVERGED_FIELD_NUMBER: builtins.int
-    TRIM_FIELD_NUMBER: builtins.int
     DISCARD_FIELD_NUMBER: builtins.int
     DIFFERENCES_FIELD_NUMBER: builtins.int
     INCLUDE_PARTITIONS_FIELD_NUMBER: builtins.int
@@ -3737,12 +3729,6 @@ class ChangeMirrorTopicsRequest(google.protobuf.message.Message):
     """As in TruncateAndRestoreMirrorTopicRequest. Not allowed for other actions."""
     force: builtins.bool
     """As in DeleteMirrorTopicRequest. Only allowed for DELETE and a promote."""
-    keep_diverged: builtins.bool
-    """As in TruncateAndRestoreMirrorTopicRequest. Only allowed for a restore, undo or repair."""
-    trim: builtins.bool
-    """Whether partitions with such records, or with a diverged range, lose all their records up to there, so that they are
-    exact at once. Only allowed for an undo or repair. It needs the role admin.
-    """
     discard: builtins.bool
     """As in TruncateAndRestoreMirrorTopicRequest. Only allowed for a restore, undo or repair."""
     differences: builtins.str
@@ -3774,14 +3760,12 @@ class ChangeMirrorTopicsRequest(google.protobuf.message.Message):
         ignore_transactions: builtins.bool = ...,
         start_offset: builtins.str = ...,
         force: builtins.bool = ...,
-        keep_diverged: builtins.bool = ...,
-        trim: builtins.bool = ...,
         discard: builtins.bool = ...,
         differences: builtins.str = ...,
         include_partitions: builtins.bool = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["options", b"options"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["action", b"action", "all", b"all", "differences", b"differences", "direction", b"direction", "discard", b"discard", "force", b"force", "ignore_transactions", b"ignore_transactions", "include_partitions", b"include_partitions", "keep_diverged", b"keep_diverged", "link", b"link", "names", b"names", "options", b"options", "start_offset", b"start_offset", "together", b"together", "topic_disposal", b"topic_disposal", "trim", b"trim", "validate_only", b"validate_only"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["action", b"action", "all", b"all", "differences", b"differences", "direction", b"direction", "discard", b"discard", "force", b"force", "ignore_transactions", b"ignore_transactions", "include_partitions", b"include_partitions", "link", b"link", "names", b"names", "options", b"options", "start_offset", b"start_offset", "together", b"together", "topic_disposal", b"topic_disposal", "validate_only", b"validate_only"]) -> None: ...
 
 global___ChangeMirrorTopicsRequest = ChangeMirrorTopicsRequest
 
@@ -6938,7 +6922,6 @@ class Failback(google.protobuf.message.Message):
     LINK_FIELD_NUMBER: builtins.int
     IGNORE_TRANSACTIONS_FIELD_NUMBER: builtins.int
     ACCEPT_RISKS_FIELD_NUMBER: builtins.int
-    KEEP_DIVERGED_FIELD_NUMBER: builtins.int
     DISCARD_FIELD_NUMBER: builtins.int
     DIFFERENCES_FIELD_NUMBER: builtins.int
     IGNORE_GROUPS_FIELD_NUMBER: builtins.int
@@ -6947,9 +6930,8 @@ class Failback(google.protobuf.message.Message):
     """As in ReverseMirrorTopicRequest."""
     accept_risks: builtins.bool
     """As in SwitchoverRequest. Otherwise only the risks in the preview are accepted."""
-    keep_diverged: builtins.bool
-    """As in TruncateAndRestoreMirrorTopicRequest."""
     discard: builtins.bool
+    """As in TruncateAndRestoreMirrorTopicRequest."""
     differences: builtins.str
     ignore_groups: builtins.bool
     """As in ReverseMirrorTopicRequest."""
@@ -6959,12 +6941,11 @@ class Failback(google.protobuf.message.Message):
         link: builtins.str = ...,
         ignore_transactions: builtins.bool = ...,
         accept_risks: builtins.bool = ...,
-        keep_diverged: builtins.bool = ...,
         discard: builtins.bool = ...,
         differences: builtins.str = ...,
         ignore_groups: builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["accept_risks", b"accept_risks", "differences", b"differences", "discard", b"discard", "ignore_groups", b"ignore_groups", "ignore_transactions", b"ignore_transactions", "keep_diverged", b"keep_diverged", "link", b"link"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["accept_risks", b"accept_risks", "differences", b"differences", "discard", b"discard", "ignore_groups", b"ignore_groups", "ignore_transactions", b"ignore_transactions", "link", b"link"]) -> None: ...
 
 global___Failback = Failback
 
