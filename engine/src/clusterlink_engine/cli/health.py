@@ -28,7 +28,7 @@ def _run(channel: grpc.Channel, options: argparse.Namespace) -> int:
     response = stub.Check(health_pb2.HealthCheckRequest(), timeout=_SECONDS)
     serving = response.status == health_pb2.HealthCheckResponse.SERVING
     status = "SERVING" if serving else "NOT_SERVING"
-    if is_for_scripts(options) and not options.is_output_v1:
+    if is_for_scripts(options):
         for_scripts(options, {"status": status})
     else:
         print(status)

@@ -136,7 +136,7 @@ def _list(channel: grpc.Channel, options: argparse.Namespace) -> int:
     for mirror in ask(channel, v1.ListMirrorTopicsRequest()).mirror_topics:
         topics.setdefault(mirror.link, []).append(mirror.name)
     if is_for_scripts(options):
-        content = content_of(options, response)
+        content = content_of(response)
         for_scripts(options, {"links": [{**link, "topic_names": topics[link["name"]]} for link in content["links"]]})
     else:
         each = [(row[0], topic, *row[1:]) for row in rows for topic in topics[row[0]] or [""]]
@@ -307,11 +307,12 @@ def _list_tasks(channel: grpc.Channel, options: argparse.Namespace) -> int:
 
 def _list_configuration(channel: grpc.Channel, options: argparse.Namespace) -> int:
     found = link_properties.read(_get(channel, options.name))
-    rows = [(entry.name, entry.value, "yes" if entry.is_read_only else "no") for entry in found]
     if is_for_scripts(options):
-        entries = rows if options.is_output_v1 else [(entry.name, entry.value, entry.is_read_only) for entry in found]
-        for_scripts(options, [dict(zip(("name", "value", "read_only"), entry, strict=True)) for entry in entries])
+        for_scripts(
+            options, [{"name": each.name, "value": each.value, "read_only": each.is_read_only} for each in found]
+        )
     else:
+        rows = [(each.name, each.value, "yes" if each.is_read_only else "no") for each in found]
         table([("NAME", "VALUE", "READ ONLY"), *rows])
     return 0
 

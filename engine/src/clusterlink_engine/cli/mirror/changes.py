@@ -76,7 +76,7 @@ def _change(channel: grpc.Channel, options: argparse.Namespace) -> int:
     if options.dry_run:
         if before:
             print(_preview(options, what, preview), file=sys.stderr)
-        return _finish(channel, options, preview, is_preview=True)
+        return _finish(options, preview, is_preview=True)
     unknown = [result for result in found if result.reason == change_report.NOT_FOUND]
     if unknown or (found and all(result.reason for result in found)):
         return _refuse(channel, options, unknown or found)
@@ -91,7 +91,7 @@ def _change(channel: grpc.Channel, options: argparse.Namespace) -> int:
         changed = _call(channel, options, request, list(before), validate_only=False).results
     results = {result.name: result for result in found}
     results.update((result.name, change_report.explained(what, result)) for result in changed if result.name in before)
-    code = _finish(channel, options, v1.ChangeMirrorTopicsResponse(results=results.values()))
+    code = _finish(options, v1.ChangeMirrorTopicsResponse(results=results.values()))
     if found:
         print(change_report.summary(what, list(results.values()), before), file=sys.stderr)
     if what.verb is Verb.DELETE and not _asks(options, what, preview) and not code:
@@ -146,7 +146,7 @@ def _may_begin(options: argparse.Namespace, what: OperationSpec, preview: v1.Cha
 
 
 def _ends_mirroring(options: argparse.Namespace, what: OperationSpec, preview: v1.ChangeMirrorTopicsResponse) -> bool:
-    """Return whether a user at a terminal deletes a live mirror topic. Scripts were never asked, and must keep working."""
+    """Return whether a user at a terminal deletes a live mirror topic. A script is not asked, because the topic stays."""
     states = {result.mirror_topic.state for result in preview.results if is_ready(result)}
     is_live = bool(states - {v1.MIRROR_TOPIC_STATE_STOPPED})
     return what.verb is Verb.DELETE and is_live and has_terminal() and not options.yes
@@ -172,31 +172,11 @@ def _asks(options: argparse.Namespace, what: OperationSpec, preview: v1.ChangeMi
     return bool(what.is_final and options.all)
 
 
-def _finish(
-    channel: grpc.Channel,
-    options: argparse.Namespace,
-    response: v1.ChangeMirrorTopicsResponse,
-    *,
-    is_preview: bool = False,
-) -> int:
+def _finish(options: argparse.Namespace, response: v1.ChangeMirrorTopicsResponse, *, is_preview: bool = False) -> int:
     """Print the results, and return the exit code."""
     results = response.results
-    if options.is_output_v1 and len(options.names) == 1:
-        _show_as_v1(channel, options, results[0])
-    else:
-        show(options, response, change_report.HEADER, change_report.rows(results, is_preview=is_preview))
+    show(options, response, change_report.HEADER, change_report.rows(results, is_preview=is_preview))
     sys.stdout.flush()  # The summary on standard error comes after it.
     if any(result.reason not in ("", UNFINISHED) for result in results):
         return EXIT_FAILURE
     return waiting.EXIT_WAITING if options.wait and any(result.reason for result in results) else 0
-
-
-def _show_as_v1(channel: grpc.Channel, options: argparse.Namespace, result: v1.MirrorTopicResult) -> None:
-    """Print the mirror topic itself, because commands took only one name in version 1 of the output."""
-    if result.reason not in ("", UNFINISHED):
-        print_error(result.message)
-    elif options.row.verb is Verb.DELETE:
-        show(options, v1.DeleteMirrorTopicResponse(), None, ())
-    else:
-        request = v1.GetMirrorTopicRequest(name=result.name, link=options.link)  # Only this call has the partitions.
-        show(options, ask(channel, request), None, ())

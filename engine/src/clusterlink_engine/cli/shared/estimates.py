@@ -34,8 +34,8 @@ def show_with_estimate(
 ) -> None:
     """Print a message or its table, with the estimate for all its topics."""
     if is_for_scripts(options):
-        more = {"copy_estimate": content_of(options, found)} if found else {}
-        for_scripts(options, content_of(options, message) | more)
+        more = {"copy_estimate": content_of(found)} if found else {}
+        for_scripts(options, content_of(message) | more)
     else:
         table(rows)
         print_estimate(options, found)

@@ -1,8 +1,4 @@
-"""Print responses of the engine: tables for people, JSON or YAML for scripts.
-
-Scripts can ask for version 1 of the output (`is_output_v1`), which is protobuf's own mapping to JSON: enum values have
-their full names, and numbers of 64 bits are strings. `status` and `events` have only one shape.
-"""
+"""Print responses of the engine: tables for people, JSON or YAML for scripts."""
 
 import argparse
 import json
@@ -35,18 +31,14 @@ _WORD = re.compile(
 def show(options: argparse.Namespace, message: Any, header: Sequence[str] | None, rows: Iterable[Sequence[str]]) -> int:
     """Print a message, or its rows as a table if the options ask for one, and return exit code 0."""
     if is_for_scripts(options):
-        for_scripts(options, content_of(options, message))
+        for_scripts(options, content_of(message))
     else:
         table([*([header] if header else []), *rows])
     return 0
 
 
-def content_of(options: argparse.Namespace, message: Any) -> Any:
-    """Return a message as dictionaries, lists and plain values, in the version of the output that the options select."""
-    if options.is_output_v1:
-        from google.protobuf.json_format import MessageToDict
-
-        return MessageToDict(message, preserving_proto_field_name=True, always_print_fields_with_no_presence=True)
+def content_of(message: Any) -> Any:
+    """Return a message as dictionaries, lists and plain values."""
     from clusterlink_engine.api.plain import to_plain
 
     return to_plain(message)

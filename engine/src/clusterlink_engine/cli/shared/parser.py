@@ -1,7 +1,6 @@
 """Argument parser: the options of all commands that ask an engine, help with examples, and suggestions for mistypes."""
 
 import argparse
-import os
 import sys
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
@@ -17,7 +16,6 @@ ENDPOINT_VARIABLE = "CLUSTERLINK_ENDPOINT"
 CA_VARIABLE = "CLUSTERLINK_CA_FILE"
 TOKEN_VARIABLE = "CLUSTERLINK_TOKEN"  # noqa: S105 - the name of the variable
 FORMS = ("table", "json", "yaml")
-OUTPUT_VERSION_VARIABLE = "CLUSTERLINK_OUTPUT_VERSION"
 
 EXIT_FAILURE, EXIT_BAD_ARGUMENTS = 1, 2
 
@@ -198,13 +196,7 @@ def add_global_options(parser: Parser, *, is_root: bool = False, is_shown: bool 
         default = None if is_root else argparse.SUPPRESS
         group.add_argument(*names, default=default, help=text if is_shown else argparse.SUPPRESS, **arguments)
 
-    add(
-        "-o",
-        "--output",
-        type=_form,
-        choices=FORMS,
-        text=f"output format; default table; ${OUTPUT_VERSION_VARIABLE}=1 selects the first shape of JSON and YAML",
-    )
+    add("-o", "--output", type=_form, choices=FORMS, text="output format; default table")
     add(
         "--engine",
         metavar="HOST[:PORT]",
@@ -249,12 +241,8 @@ GLOBAL = (
 
 
 def check_global_options(options: argparse.Namespace) -> None:
-    """End the program if a global option was given to a command that cannot use it, and set `is_output_v1`."""
+    """End the program if a global option was given to a command that cannot use it."""
     parser: Parser = options.parser
-    version = os.environ.get(OUTPUT_VERSION_VARIABLE) or "2"
-    if version not in ("1", "2"):
-        parser.error(f'${OUTPUT_VERSION_VARIABLE} is "{version}"; set it to 1 or 2, or remove it')
-    options.is_output_v1 = version == "1" and getattr(options, "output", None) in ("json", "yaml")
     for name in GLOBAL:
         if getattr(options, name, None) and name not in parser.accepted:
             parser.error(f"{parser.prog} has no option --{name.replace('_', '-')}")

@@ -158,7 +158,7 @@ def run(options: argparse.Namespace) -> int:
             link, mirrors, reports, seed, equal and _INTERRUPTED not in skipped.values(), time.monotonic() - began
         )
         if schemas is not None:
-            report["schemas"] = content_of(options, schemas)
+            report["schemas"] = content_of(schemas)
         for_scripts(options, {**report, "skipped": skipped})
     else:
         _print_table(mirrors, reports, seed if options.sample < 100 else None)
