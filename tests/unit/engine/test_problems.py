@@ -117,7 +117,7 @@ def test_the_worst_comes_first_with_the_command_that_helps() -> None:
             tasks={"AclSync": errors, "TopicConfigsSync": errors[:1]},
         )
     )
-    assert [(problem.state, problem.name, problem.command) for problem in found] == [
+    assert [(problem.state, problem.name, problem.actions[0].command) for problem in found] == [
         ("FAILED", "bad topic", "clusterlink mirror rebuild 'bad topic' --link a"),
         ("AUTHORIZATION_ERROR", "AclSync", "clusterlink link check a"),
         ("ACTIVE", "late", "clusterlink mirror describe late --link a"),

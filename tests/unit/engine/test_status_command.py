@@ -27,7 +27,7 @@ _PROBLEM = v1.Problem(
     state="FAILED",
     since=_TIME,
     reason="Another client\nwrote.",
-    command="clusterlink mirror rebuild t --link a",
+    actions=[v1.Advice(command="clusterlink mirror rebuild t --link a")],
 )
 
 

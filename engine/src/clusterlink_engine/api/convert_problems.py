@@ -50,7 +50,6 @@ def causes(groups: Iterable[Sequence[Problem]], describe: Describe) -> Iterator[
             message.title = f"{len(group):,} {message.plural_title}"
             for action in message.actions:
                 action.command = command_for_all(Remedy(action.code), message.link) or action.command
-            message.command = message.actions[0].command if message.actions else ""
         yield message
 
 
@@ -108,7 +107,6 @@ def add_advice(message: v1.Problem, allowed: Container[str] | None = None) -> No
     message.runbook = RUNBOOKS[message.code]
     for action in kind.possible(allowed):
         message.actions.add(code=action, **advice(action, message.link, message.name)._asdict())
-    message.command = message.actions[0].command if message.actions else ""
 
 
 def _severity(finding: Finding) -> v1.Severity.ValueType:

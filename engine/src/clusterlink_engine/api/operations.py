@@ -17,7 +17,7 @@ from clusterlink_engine.leader.wiring import Leader
 from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.record_sets import Cause
 from clusterlink_engine.operations import steps
-from clusterlink_engine.operations.findings import Found, SetAside
+from clusterlink_engine.operations.findings import Found
 from clusterlink_engine.operations.launch import Launched
 from clusterlink_engine.operations.plan import SAVE_RECORDS, OperationPlan, OperationState
 from clusterlink_engine.operations.planners.failback import FailbackPlanner
@@ -77,7 +77,7 @@ async def _described(leader: Leader, run: OperationRun, *, has_results: bool = T
         deleted = [each for each in set_aside.sets if each.cause is not Cause.DIVERGED]
         message.record_sets.extend(record_sets.messages(leader, deleted))
         message.record_sets_text = long.text(set_aside)
-    return await _with_details(leader, message, run.operation, plan, list(run.warnings), set_aside)
+    return await _with_details(leader, message, run.operation, plan, list(run.warnings))
 
 
 async def _with_details(
@@ -86,7 +86,6 @@ async def _with_details(
     wanted: Operation,
     plan: OperationPlan,
     warnings: Sequence[Found] = (),
-    set_aside: SetAside | None = None,
 ) -> v1.Operation:
     describe = partial(_named, leader)
     if plan.results:
@@ -101,7 +100,7 @@ async def _with_details(
         message.records_to_save.extend(convert.discards(*entry, describe) for entry in plan.discards.items())
     if wanted.row.is_for_link:
         message.plan.CopyFrom(await _recovery_plan(leader, plan, warnings))
-    if digest := digests.of_operation(leader, wanted, plan, warnings, set_aside):
+    if digest := digests.of_operation(leader, wanted, plan, warnings):
         message.digest.CopyFrom(digest)
     return message
 

@@ -286,9 +286,6 @@ def _summary(link: LinkNow, scope: LinkScope, now: int, local_servers: Sequence[
         summary.recovery.CopyFrom(
             v1.Recovery(stage=found.stage, text=found.text, next_step=step, terraform=found.terraform)
         )
-        if summary.HasField("failover"):
-            lines = [v1.NextStep(text="Change this in Terraform.", code=line) for line in found.terraform]
-            summary.failover.next_steps.extend([v1.NextStep(text=found.text), *lines, step])
     if link.lag is not None:
         summary.lag.CopyFrom(mirror_lag(link.lag, now))
     return summary
@@ -321,6 +318,3 @@ def _wait_for_operations(status: v1.Status) -> None:
         for link in (link for link in status.links if link.name == running.link and link.HasField("recovery")):
             link.recovery.CopyFrom(v1.Recovery(stage=link.recovery.stage, text=link.recovery.text, next_step=step))
             link.not_ready_reason = ""
-            if link.HasField("failover"):
-                del link.failover.next_steps[:]
-                link.failover.next_steps.append(step)

@@ -170,7 +170,7 @@ def disaster_message(disaster: Disaster) -> v1.Disaster:
     """Convert the facts of a disaster."""
     message = v1.Disaster(
         stage=disaster.stage,
-        records=record_total(disaster.records),
+        records=_record_total(disaster.records),
         cause=disaster.cause,
         is_source_up=disaster.is_source_up,
         is_source_written=bool(disaster.written),
@@ -182,7 +182,7 @@ def disaster_message(disaster: Disaster) -> v1.Disaster:
     return message
 
 
-def record_total(total: RecordTotal | None) -> v1.RecordTotal | None:
+def _record_total(total: RecordTotal | None) -> v1.RecordTotal | None:
     """Convert a number of records."""
     if total is None:
         return None

@@ -232,9 +232,6 @@ def _recovery_lines(links: Iterable[v1.LinkSummary]) -> Iterator[str]:
             yield from wrapped(printable(now.next_step.text), "  Next: ", "  ", sys.stdout)
             if now.next_step.code:
                 yield f"    {printable(now.next_step.code)}"
-            for other in now.other_steps:
-                yield from wrapped(printable(other.text), "  Or: ", "  ", sys.stdout)
-                yield f"    {printable(other.code)}"
             if now.terraform:
                 yield "  In Terraform:"
             yield from (f"    {printable(line)}" for line in now.terraform)

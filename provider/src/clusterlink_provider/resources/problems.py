@@ -22,9 +22,7 @@ def lasting(session: Session, status: v1.Status, link: str) -> list[str]:
     found = [
         cause for cause in status.causes if cause.link == link and not cause.ends_by_itself and _counts(session, cause)
     ]
-    lines = [
-        f"{each.title}: {sentence(each.reason)}{f' Try: {each.command}' if each.command else ''}" for each in found
-    ]
+    lines = [_line(each) for each in found]
     if not session.has_operators:  # No resource would show it.
         topics = (topic for topic in session.mirror_topics_of(link) if topic.automatic)
         if names := [topic.name for topic in topics if topic.direction == v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE]:
@@ -32,6 +30,11 @@ def lasting(session: Session, status: v1.Status, link: str) -> list[str]:
     if status.cause_count > len(status.causes) and not lines:
         lines.append(f"The engine has {status.cause_count:,} problems, and lists only the worst.")
     return lines
+
+
+def _line(problem: v1.Problem) -> str:
+    advice = f" Try: {problem.actions[0].command}" if problem.actions else ""
+    return f"{problem.title}: {sentence(problem.reason)}{advice}"
 
 
 def _counts(session: Session, problem: v1.Problem) -> bool:

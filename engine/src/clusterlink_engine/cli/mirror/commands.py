@@ -383,7 +383,6 @@ def _rebuild(channel: grpc.Channel, options: argparse.Namespace) -> int:
     if mirror.allowed_actions:  # An older engine would ignore `validate_only`, and rebuild at once.
         preview = ask(channel, request)
         request.accepted_log_ends.update(preview.idle_log_ends)
-        request.must_set_aside = not request.discard  # For earlier engines.
         lines = [*advice.texts(preview.consequences), *filter(None, [preview.copy_estimate.text])]
     else:
         is_wrong = mirror.state == v1.MIRROR_TOPIC_STATE_FAILED or mirror.warnings

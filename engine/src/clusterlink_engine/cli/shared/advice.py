@@ -12,8 +12,8 @@ def ways_out(problem: v1.Problem) -> str:
 
 
 def action_lines(problem: v1.Problem) -> Iterator[str]:
-    """Yield a line for each command that helps. An older engine has only one."""
-    for number, action in enumerate(problem.actions or [v1.Advice(command=problem.command)]):
+    """Yield a line for each command that helps."""
+    for number, action in enumerate(problem.actions):
         if action.command:
             yield f"{'Or: ' if number else 'Try:'} {printable(action.command)}"
         if action.terraform and problem.is_managed_by_terraform:

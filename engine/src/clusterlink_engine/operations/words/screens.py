@@ -40,7 +40,8 @@ from clusterlink_engine.operations.plan import (
     OperationStage,
     OperationState,
 )
-from clusterlink_engine.operations.words import long, short
+from clusterlink_engine.operations.words import long
+from clusterlink_engine.operations.words.remarks import remarks_of
 from clusterlink_proto.operations.table import Verb
 
 OPERATION = "OPERATION"
@@ -397,7 +398,7 @@ def _notes(scene: Scene) -> Iterator[Row]:
         return [each for each in found if not isinstance(each, _LAID_OUT) and each is not Notice.EFFECT_OF_REPLAY]
 
     plan = replace(scene.plan, notes=others(scene.plan.notes), warnings=others(scene.plan.warnings))
-    remarks = short.digest_of(plan, others(scene.earlier_warnings), None).remarks
+    remarks = remarks_of(plan, others(scene.earlier_warnings))
     if plan.estimate and plan.estimate.needs_attention and plan.estimate.text not in remarks:
         remarks.append(plan.estimate.text)
     return (Row("Note", remark) for remark in remarks)

@@ -87,7 +87,7 @@ export function rebuildTopic(topic, done) {
       };
     },
     run: async (values) => {
-      const request = { ...target, ...values, accepted_log_ends: accepted, must_set_aside: !values.discard };
+      const request = { ...target, ...values, accepted_log_ends: accepted };
       const found = await call(`${SERVICE}/RebuildMirrorTopic`, request);
       done();
       return noteOf(found) || `${topic.name} is being rebuilt.`;

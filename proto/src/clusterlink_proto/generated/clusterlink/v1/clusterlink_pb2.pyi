@@ -2957,7 +2957,6 @@ class RebuildMirrorTopicRequest(google.protobuf.message.Message):
     VALIDATE_ONLY_FIELD_NUMBER: builtins.int
     ACCEPTED_LOG_ENDS_FIELD_NUMBER: builtins.int
     DISCARD_FIELD_NUMBER: builtins.int
-    MUST_SET_ASIDE_FIELD_NUMBER: builtins.int
     name: builtins.str
     link: builtins.str
     """If it is set, the mirror topic must belong to this link."""
@@ -2965,8 +2964,6 @@ class RebuildMirrorTopicRequest(google.protobuf.message.Message):
     """Changes nothing, and returns the mirror topic with the consequences."""
     discard: builtins.bool
     """As in TruncateAndRestoreMirrorTopicRequest."""
-    must_set_aside: builtins.bool
-    """Has no effect, because only `discard` gives records up. Set it for engines of version 0.4.0."""
     @property
     def accepted_log_ends(self) -> google.protobuf.internal.containers.ScalarMap[builtins.int, builtins.int]:
         """`idle_log_ends` of the preview that a user has accepted. See TruncateAndRestoreMirrorTopicRequest.accepted."""
@@ -2979,9 +2976,8 @@ class RebuildMirrorTopicRequest(google.protobuf.message.Message):
         validate_only: builtins.bool = ...,
         accepted_log_ends: collections.abc.Mapping[builtins.int, builtins.int] | None = ...,
         discard: builtins.bool = ...,
-        must_set_aside: builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["accepted_log_ends", b"accepted_log_ends", "discard", b"discard", "link", b"link", "must_set_aside", b"must_set_aside", "name", b"name", "validate_only", b"validate_only"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["accepted_log_ends", b"accepted_log_ends", "discard", b"discard", "link", b"link", "name", b"name", "validate_only", b"validate_only"]) -> None: ...
 
 global___RebuildMirrorTopicRequest = RebuildMirrorTopicRequest
 
@@ -4044,7 +4040,6 @@ class Problem(google.protobuf.message.Message):
     STATE_FIELD_NUMBER: builtins.int
     SINCE_FIELD_NUMBER: builtins.int
     REASON_FIELD_NUMBER: builtins.int
-    COMMAND_FIELD_NUMBER: builtins.int
     CODE_FIELD_NUMBER: builtins.int
     TITLE_FIELD_NUMBER: builtins.int
     PLURAL_TITLE_FIELD_NUMBER: builtins.int
@@ -4073,8 +4068,6 @@ class Problem(google.protobuf.message.Message):
     """
     reason: builtins.str
     """What happened."""
-    command: builtins.str
-    """Command of the command line that helps. Empty if there is none."""
     code: builtins.str
     """Stable name of the kind of problem, such as SOURCE_DOWN."""
     title: builtins.str
@@ -4114,7 +4107,6 @@ class Problem(google.protobuf.message.Message):
         state: builtins.str = ...,
         since: google.protobuf.timestamp_pb2.Timestamp | None = ...,
         reason: builtins.str = ...,
-        command: builtins.str = ...,
         code: builtins.str = ...,
         title: builtins.str = ...,
         plural_title: builtins.str = ...,
@@ -4128,7 +4120,7 @@ class Problem(google.protobuf.message.Message):
         follows_failover: builtins.bool = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["since", b"since"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["actions", b"actions", "code", b"code", "command", b"command", "ends_by_itself", b"ends_by_itself", "follows_failover", b"follows_failover", "help", b"help", "is_managed_by_terraform", b"is_managed_by_terraform", "kind", b"kind", "link", b"link", "name", b"name", "name_count", b"name_count", "names", b"names", "plural_title", b"plural_title", "reason", b"reason", "runbook", b"runbook", "severity", b"severity", "since", b"since", "state", b"state", "title", b"title"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["actions", b"actions", "code", b"code", "ends_by_itself", b"ends_by_itself", "follows_failover", b"follows_failover", "help", b"help", "is_managed_by_terraform", b"is_managed_by_terraform", "kind", b"kind", "link", b"link", "name", b"name", "name_count", b"name_count", "names", b"names", "plural_title", b"plural_title", "reason", b"reason", "runbook", b"runbook", "severity", b"severity", "since", b"since", "state", b"state", "title", b"title"]) -> None: ...
 
 global___Problem = Problem
 
@@ -4475,7 +4467,6 @@ class Recovery(google.protobuf.message.Message):
     TEXT_FIELD_NUMBER: builtins.int
     NEXT_STEP_FIELD_NUMBER: builtins.int
     TERRAFORM_FIELD_NUMBER: builtins.int
-    OTHER_STEPS_FIELD_NUMBER: builtins.int
     stage: builtins.str
     """DRILL, FAILED_OVER, RESTORING or REVERSED."""
     text: builtins.str
@@ -4486,10 +4477,6 @@ class Recovery(google.protobuf.message.Message):
     def terraform(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
         """What to change in Terraform, so that its configuration matches this stage. Empty if it manages nothing of this."""
 
-    @property
-    def other_steps(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___NextStep]:
-        """Alternatives to `next_step`. Only earlier engines have any."""
-
     def __init__(
         self,
         *,
@@ -4497,10 +4484,9 @@ class Recovery(google.protobuf.message.Message):
         text: builtins.str = ...,
         next_step: global___NextStep | None = ...,
         terraform: collections.abc.Iterable[builtins.str] | None = ...,
-        other_steps: collections.abc.Iterable[global___NextStep] | None = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["next_step", b"next_step"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["next_step", b"next_step", "other_steps", b"other_steps", "stage", b"stage", "terraform", b"terraform", "text", b"text"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["next_step", b"next_step", "stage", b"stage", "terraform", b"terraform", "text", b"text"]) -> None: ...
 
 global___Recovery = Recovery
 
@@ -4692,7 +4678,6 @@ class FailoverSummary(google.protobuf.message.Message):
     MIRROR_TOPIC_COUNT_FIELD_NUMBER: builtins.int
     TIME_FIELD_NUMBER: builtins.int
     MISSING_RECORDS_FIELD_NUMBER: builtins.int
-    NEXT_STEPS_FIELD_NUMBER: builtins.int
     SOURCE_IS_MIRROR_FIELD_NUMBER: builtins.int
     mirror_topic_count: builtins.int
     missing_records: builtins.int
@@ -4703,21 +4688,16 @@ class FailoverSummary(google.protobuf.message.Message):
     def time(self) -> google.protobuf.timestamp_pb2.Timestamp:
         """Time of the last failover."""
 
-    @property
-    def next_steps(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___NextStep]:
-        """What to do next, in order."""
-
     def __init__(
         self,
         *,
         mirror_topic_count: builtins.int = ...,
         time: google.protobuf.timestamp_pb2.Timestamp | None = ...,
         missing_records: builtins.int = ...,
-        next_steps: collections.abc.Iterable[global___NextStep] | None = ...,
         source_is_mirror: builtins.bool = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["time", b"time"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["mirror_topic_count", b"mirror_topic_count", "missing_records", b"missing_records", "next_steps", b"next_steps", "source_is_mirror", b"source_is_mirror", "time", b"time"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["mirror_topic_count", b"mirror_topic_count", "missing_records", b"missing_records", "source_is_mirror", b"source_is_mirror", "time", b"time"]) -> None: ...
 
 global___FailoverSummary = FailoverSummary
 
@@ -7183,7 +7163,7 @@ class Operation(google.protobuf.message.Message):
 
     @property
     def digest(self) -> global___Digest:
-        """For the failover, failback, undo or replay of a link: the facts of its preview or its result."""
+        """For the failover, failback, undo or replay of a link: the short form of its preview or its result."""
 
     def __init__(
         self,
@@ -7225,71 +7205,12 @@ global___Operation = Operation
 
 @typing.final
 class Digest(google.protobuf.message.Message):
-    """What an operation does or has done, as facts that a client lays out. Its texts say the same at length."""
+    """What an operation does or has done, in short. Its texts say the same at length."""
 
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 
-    LOCAL_CLUSTER_NAME_FIELD_NUMBER: builtins.int
-    LOCAL_SERVERS_FIELD_NUMBER: builtins.int
-    REMOTE_SERVERS_FIELD_NUMBER: builtins.int
-    TOPIC_COUNT_FIELD_NUMBER: builtins.int
-    RECORDS_FIELD_NUMBER: builtins.int
-    SET_ASIDE_UNTIL_FIELD_NUMBER: builtins.int
-    COPIED_AGAIN_FIELD_NUMBER: builtins.int
-    COPIED_AGAIN_COUNT_FIELD_NUMBER: builtins.int
-    RETURNED_RECORDS_FIELD_NUMBER: builtins.int
-    RETURNED_GROUP_COUNT_FIELD_NUMBER: builtins.int
-    HAS_DIRECT_CLIENTS_FIELD_NUMBER: builtins.int
-    IS_GUARDED_FIELD_NUMBER: builtins.int
-    TO_REPLAY_FIELD_NUMBER: builtins.int
-    REMARKS_FIELD_NUMBER: builtins.int
-    NEXT_STEP_FIELD_NUMBER: builtins.int
-    HAS_ROUTES_FIELD_NUMBER: builtins.int
     SCREEN_FIELD_NUMBER: builtins.int
     FIRST_STEP_FIELD_NUMBER: builtins.int
-    local_cluster_name: builtins.str
-    """Name that the settings give the local cluster, if any, and the addresses of both clusters."""
-    topic_count: builtins.int
-    """Number of the mirror topics that move."""
-    copied_again_count: builtins.int
-    returned_group_count: builtins.int
-    has_direct_clients: builtins.bool
-    """Whether some of the topics have no route, and whether the local cluster refuses writes to its mirrors."""
-    is_guarded: builtins.bool
-    has_routes: builtins.bool
-    """For a failover: whether routes move too. `records` does not count their topics."""
-    @property
-    def local_servers(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]: ...
-    @property
-    def remote_servers(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]: ...
-    @property
-    def records(self) -> global___RecordTotal:
-        """Records that a failover loses. Otherwise those that only one cluster has, and that are set aside or discarded."""
-
-    @property
-    def set_aside_until(self) -> google.protobuf.timestamp_pb2.Timestamp:
-        """Time until which they are set aside. Not set if there is no limit."""
-
-    @property
-    def copied_again(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
-        """Topics that are deleted and copied again, because they differ: the first three, and the number of all."""
-
-    @property
-    def returned_records(self) -> global___RecordTotal:
-        """What a failback copies to the remote cluster: records from after the failover, and the offsets of groups."""
-
-    @property
-    def to_replay(self) -> global___RecordTotal:
-        """After a failback: records that the failover has lost, and that can be replayed."""
-
-    @property
-    def remarks(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
-        """Sentences about everything unusual, which no other field has."""
-
-    @property
-    def next_step(self) -> global___NextStep:
-        """After a failover: what to do later."""
-
     @property
     def screen(self) -> global___Screen:
         """The question of a preview, or where an operation stands that is done or waits for its user."""
@@ -7301,27 +7222,11 @@ class Digest(google.protobuf.message.Message):
     def __init__(
         self,
         *,
-        local_cluster_name: builtins.str = ...,
-        local_servers: collections.abc.Iterable[builtins.str] | None = ...,
-        remote_servers: collections.abc.Iterable[builtins.str] | None = ...,
-        topic_count: builtins.int = ...,
-        records: global___RecordTotal | None = ...,
-        set_aside_until: google.protobuf.timestamp_pb2.Timestamp | None = ...,
-        copied_again: collections.abc.Iterable[builtins.str] | None = ...,
-        copied_again_count: builtins.int = ...,
-        returned_records: global___RecordTotal | None = ...,
-        returned_group_count: builtins.int = ...,
-        has_direct_clients: builtins.bool = ...,
-        is_guarded: builtins.bool = ...,
-        to_replay: global___RecordTotal | None = ...,
-        remarks: collections.abc.Iterable[builtins.str] | None = ...,
-        next_step: global___NextStep | None = ...,
-        has_routes: builtins.bool = ...,
         screen: global___Screen | None = ...,
         first_step: global___Screen | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["first_step", b"first_step", "next_step", b"next_step", "records", b"records", "returned_records", b"returned_records", "screen", b"screen", "set_aside_until", b"set_aside_until", "to_replay", b"to_replay"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["copied_again", b"copied_again", "copied_again_count", b"copied_again_count", "first_step", b"first_step", "has_direct_clients", b"has_direct_clients", "has_routes", b"has_routes", "is_guarded", b"is_guarded", "local_cluster_name", b"local_cluster_name", "local_servers", b"local_servers", "next_step", b"next_step", "records", b"records", "remarks", b"remarks", "remote_servers", b"remote_servers", "returned_group_count", b"returned_group_count", "returned_records", b"returned_records", "screen", b"screen", "set_aside_until", b"set_aside_until", "to_replay", b"to_replay", "topic_count", b"topic_count"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["first_step", b"first_step", "screen", b"screen"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["first_step", b"first_step", "screen", b"screen"]) -> None: ...
 
 global___Digest = Digest
 
