@@ -561,7 +561,7 @@ def _(s: Scene) -> None:
     s.engine.create_source_topic("orders")
     name = "clusterlink_link.x.name"
     s.make(link() + mirror(link_name=name))
-    s.engine.topics["orders"].state = v1.MIRROR_TOPIC_STATE_SEEDING
+    s.engine.topics["orders"].MergeFrom(v1.MirrorTopic(state=v1.MIRROR_TOPIC_STATE_SEEDING, incomplete=True))
     s.write(link() + mirror('status = "PROMOTED"\n  timeouts = { update = "100ms" }', link_name=name))
     s.show("apply")
 
@@ -584,7 +584,7 @@ def _(s: Scene) -> None:
 def _(s: Scene) -> None:
     s.engine.create_source_topic("orders")
     s.make(link() + mirror(link_name="clusterlink_link.x.name"))
-    s.engine.topics["orders"].state = v1.MIRROR_TOPIC_STATE_SEEDING
+    s.engine.topics["orders"].MergeFrom(v1.MirrorTopic(state=v1.MIRROR_TOPIC_STATE_SEEDING, incomplete=True))
     s.write(link())
     s.show("plan")
 
@@ -676,6 +676,7 @@ def _(s: Scene) -> None:
     s.make(link())
     for name, state in (("orders", v1.MIRROR_TOPIC_STATE_ACTIVE), ("trades", v1.MIRROR_TOPIC_STATE_SEEDING)):
         s.engine.topics[name] = v1.MirrorTopic(name=name, link="from-primary", automatic=True, state=state)
+    s.engine.topics["trades"].incomplete = True
     s.write("")
     s.show("plan")
     s.make(link('on_destroy = "DETACH"'))
@@ -773,7 +774,6 @@ def _(s: Scene) -> None:
 def _(s: Scene) -> None:
     s.engine.links["from-primary"] = v1.Link(name="from-primary", mode=v1.LINK_MODE_BIDIRECTIONAL)
     s.write(route('active = "LOCAL"'))
-    s.show("plan")
     routes = FakeRoutes(s.engine)
     s.show("apply")
     assert (routes.routes, s.terraform.state) == ({}, {})

@@ -102,6 +102,7 @@ class FakeEngine:
     min_sync_interval_ms: int = 1000
     links: dict[str, v1.Link] = field(default_factory=dict)
     topics: dict[str, v1.MirrorTopic] = field(default_factory=dict)
+    routes: dict[str, v1.Route] = field(default_factory=dict)
     source_topics: dict[str, int] = field(default_factory=dict)
     plain_topics: set[str] = field(default_factory=set)
     source_reachable: bool = True
@@ -147,6 +148,7 @@ class FakeEngine:
         self.server.add_generic_rpc_handlers(
             (
                 rpc.handlers(services["EngineService"], self._methods("GetEngine", "GetStatus")),
+                rpc.handlers(services["RouteService"], self._methods("ListRoutes")),
                 rpc.handlers(
                     services["OperationService"], {name: self._wrap(name, run) for name, run in verbs.items()}
                 ),
@@ -362,6 +364,9 @@ class FakeEngine:
             engine=engine, causes=self.problems, cause_count=len(self.problems), record_sets=self.record_sets
         )
 
+    def _list_routes(self, _: v1.ListRoutesRequest) -> v1.ListRoutesResponse:
+        return v1.ListRoutesResponse(routes=self.routes.values())
+
     def _create_mirror_topic(self, request: v1.CreateMirrorTopicRequest) -> v1.MirrorTopic:
         wanted = request.mirror_topic
         link = self._link(wanted.link)
@@ -475,16 +480,17 @@ class FakeEngine:
     def _rebuild_mirror_topic(self, request: v1.RebuildMirrorTopicRequest) -> v1.MirrorTopic:
         topic = self._topic(request.name, request.link)
         _judge(topic, Verb.REBUILD)
+        if topic.state != v1.MIRROR_TOPIC_STATE_FAILED and not topic.warnings:
+            return _with_note(topic, "it is neither FAILED nor DEGRADED")
         if request.validate_only:
-            return v1.MirrorTopic(
-                name=topic.name, link=topic.link, consequences=consequences(Rebuild(fake_advice.described(topic)))
-            )
-        if topic.state == v1.MIRROR_TOPIC_STATE_FAILED or topic.warnings:
-            del topic.warnings[:]
-            topic.ClearField("problem")
-            topic.state = v1.MIRROR_TOPIC_STATE_PAUSED if topic.paused else v1.MIRROR_TOPIC_STATE_ACTIVE
-            topic.error = topic.error_message = ""
-            topic.topic_id = uuid.uuid4().hex
+            preview: v1.MirrorTopic = _copy(topic)
+            preview.consequences.extend(consequences(Rebuild(fake_advice.described(topic))))
+            return preview
+        del topic.warnings[:]
+        topic.ClearField("problem")
+        topic.state = v1.MIRROR_TOPIC_STATE_PAUSED if topic.paused else v1.MIRROR_TOPIC_STATE_ACTIVE
+        topic.error = topic.error_message = ""
+        topic.topic_id = uuid.uuid4().hex
         return topic
 
     def _clear_mirror_topic_warnings(self, request: v1.ClearMirrorTopicWarningsRequest) -> v1.MirrorTopic:

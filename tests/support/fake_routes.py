@@ -10,7 +10,7 @@ _RUNNING, _COMPLETED = v1.SWITCHOVER_RESULT_RUNNING, v1.SWITCHOVER_RESULT_COMPLE
 
 
 class FakeRoutes:
-    """RouteService of an engine in memory, with the faults of that engine. Without it, the engine is too old for routes.
+    """RouteService of an engine in memory, with the faults of that engine. Without it, the engine only lists routes.
 
     Attributes:
         routes: Routes by name.
@@ -19,12 +19,11 @@ class FakeRoutes:
     """
 
     def __init__(self, engine: FakeEngine) -> None:
-        self.routes: dict[str, v1.Route] = {}
+        self.routes = engine.routes
         self.findings: list[v1.SwitchoverFinding] = []
         self.outcome = v1.Switchover(result=_COMPLETED)
         self._engine = engine
         work = {
-            "ListRoutes": lambda _: v1.ListRoutesResponse(routes=self.routes.values()),
             "GetRoute": lambda request: self._route(request.name),
             "CreateRoute": self._create,
             "UpdateRoute": self._update,

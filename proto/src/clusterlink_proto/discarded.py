@@ -49,8 +49,7 @@ class Saver:
         side = f"~{record_set.cluster}" if record_set.cause == "DIVERGED" else ""
         before = self.records
         sentence = self._write(name, self._of_set(record_set), side)
-        if record_set.parts:  # An earlier engine has neither these nor the method.
-            self._to_mark.append(v1.MarkRecordSetSavedRequest(id=record_set.id, records=self.records - before))
+        self._to_mark.append(v1.MarkRecordSetSavedRequest(id=record_set.id, records=self.records - before))
         return sentence
 
     def mark_saved(self) -> None:

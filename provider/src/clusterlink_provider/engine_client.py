@@ -128,7 +128,7 @@ class EngineClient:
         return self._call(request, v1.CheckLinkResponse, action, seconds + response_seconds, retry=False).checks
 
     def estimate(self, request: v1.EstimateCopyRequest | v1.EstimateNewLinkRequest) -> v1.CopyEstimate | None:
-        """Return the cost of a copy, or None if the call fails, for example because the engine is older."""
+        """Return the cost of a copy, or None if the call fails."""
         try:
             return self._call(request, v1.CopyEstimate, "estimate a copy", _ESTIMATE_SECONDS, retry=False)
         except EngineError as error:
@@ -260,19 +260,10 @@ class EngineClient:
         _if_found(lambda: self._call(request, v1.DeleteMirrorTopicResponse, action, seconds))
 
     def list_routes(self) -> Sequence[v1.Route]:
-        """Return all routes, sorted by name. An engine that is too old for routes is an error."""
+        """Return all routes, sorted by name."""
         action = "list the routes"
-        routes = self._call_routes(v1.ListRoutesRequest(), v1.ListRoutesResponse, action, READ_SECONDS).routes
+        routes = self._call(v1.ListRoutesRequest(), v1.ListRoutesResponse, action, READ_SECONDS).routes
         return sorted((self._require_route(route, "", action) for route in routes), key=lambda route: route.name)
-
-    def routes_if_any(self) -> Sequence[v1.Route]:
-        """Return all routes, sorted by name. An engine that is too old for routes has none."""
-        try:
-            return self.list_routes()
-        except EngineError as error:
-            if error.code is grpc.StatusCode.UNIMPLEMENTED:
-                return []
-            raise
 
     def get_route(self, name: str) -> v1.Route | None:
         """Return a route, or None if it does not exist."""
@@ -305,7 +296,7 @@ class EngineClient:
         request.MergeFrom(wanted)
         action = f"switch the route {wanted.name} over"
         # A check during plan must be quick, so it is not retried.
-        response = self._call_routes(request, v1.SwitchoverResponse, action, seconds, retry=not validate_only)
+        response = self._call(request, v1.SwitchoverResponse, action, seconds, retry=not validate_only)
         self._require_route(response.route, wanted.name, action)
         return response
 
@@ -324,7 +315,7 @@ class EngineClient:
         request = v1.FailoverRouteRequest(validate_only=validate_only)
         request.MergeFrom(wanted)
         action = f"fail the route {wanted.name} over"
-        response = self._call_routes(request, v1.FailoverRouteResponse, action, seconds, retry=not validate_only)
+        response = self._call(request, v1.FailoverRouteResponse, action, seconds, retry=not validate_only)
         self._require_route(response.route, wanted.name, action)
         return response
 
@@ -382,22 +373,7 @@ class EngineClient:
     def _call_for_route(
         self, request: Message, name: str, action: str, seconds: float, *, retry: bool = True
     ) -> v1.Route:
-        return self._require_route(self._call_routes(request, v1.Route, action, seconds, retry=retry), name, action)
-
-    def _call_routes(
-        self, request: Message, response: type[M], action: str, seconds: float, *, retry: bool = True
-    ) -> M:
-        try:
-            return self._call(request, response, action, seconds, retry=retry)
-        except EngineError as error:
-            if error.code is not grpc.StatusCode.UNIMPLEMENTED:
-                raise
-            diagnostics = Diagnostics()
-            diagnostics.error(
-                "Engine is too old for routes",
-                f"The engine at {self.endpoint} cannot {action}, because its version has no routes. Upgrade the engine.",
-            )
-            raise EngineError(error.code, error.reason, error.message, diagnostics) from error
+        return self._require_route(self._call(request, v1.Route, action, seconds, retry=retry), name, action)
 
     def _call(self, request: Message, response: type[M], action: str, seconds: float, *, retry: bool = True) -> M:
         """Send a request, and repeat it after transient errors until `seconds` have passed."""

@@ -151,14 +151,14 @@ def test_after_a_restart_the_lag_of_a_dead_source_is_unknown(state: str, shown: 
 def test_partitions_that_cannot_be_read_are_not_the_whole_source() -> None:
     (found,) = seen(link(topic("t"), topic("u", silent_ms=62_000)))
     assert found.reason.startswith("Some partitions of the source have not been readable for 62 s.")
-    assert (found.state, found.command) == ("PARTLY_SILENT", "clusterlink mirror list --link a")
+    assert (found.state, found.actions[0].command) == ("PARTLY_SILENT", "clusterlink mirror list --link a")
     assert not without_source(found)
 
 
 def test_a_source_that_refuses_the_password_is_no_reason_to_fail_over() -> None:
     refused = AuthenticationFailedError("The user is rejected.", side=Side.REMOTE)
     (found,) = seen(link(topic("t", silent_ms=62_000, records=100), state="UNAVAILABLE", error=refused))
-    assert (found.severity, found.command) == (v1.SEVERITY_STOPPED, "clusterlink link check a")
+    assert (found.severity, found.actions[0].command) == (v1.SEVERITY_STOPPED, "clusterlink link check a")
     assert "100 records of 1 partition are missing" in found.reason
     assert not without_source(found)
 
@@ -277,7 +277,7 @@ def test_missing_permissions_are_one_problem_of_their_link() -> None:
     needs = [Requirement(f"READ on {name}", Side.REMOTE, "mirroring") for name in "abcd"]
     rows = {row: row.found("PERMISSION", Severity.ERROR) for row in needs}
     (found,) = seen(link(topic("t")), missing=rows)
-    assert (found.severity, found.state, found.command) == (
+    assert (found.severity, found.state, found.actions[0].command) == (
         v1.SEVERITY_PERMISSION,
         "PERMISSION_MISSING",
         "clusterlink link check a",

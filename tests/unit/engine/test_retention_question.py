@@ -11,10 +11,9 @@ from clusterlink_proto import v1
 @pytest.mark.parametrize(
     ("consequences", "retention", "is_changed"),
     [
-        pytest.param([], 1000, False, id="an older engine does not judge"),
         pytest.param([], -1, True, id="forever deletes nothing"),
         pytest.param([v1.Consequence(severe=True)], 1000, False, id="shorter"),
-        pytest.param([v1.Consequence(severe=False)], 1000, True, id="longer"),
+        pytest.param([], 1000, True, id="longer"),
     ],
 )
 def test_only_a_harmless_retention_is_set_without_consent(monkeypatch, consequences, retention, is_changed):

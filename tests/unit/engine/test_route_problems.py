@@ -95,7 +95,7 @@ def test_the_alert_and_the_status_agree_on_a_stuck_switchover():
 
 def test_the_command_shows_routes_and_their_problems(capsys):
     route = convert_routes.route(route_now("HOLDING", seconds=2, silent=["gateway-1"], message="a transaction is open"))
-    shown = v1.Status(problems=route.problems, problem_count=2, routes=[route])
+    shown = v1.Status(problems=route.problems, problem_count=2, causes=route.problems, cause_count=2, routes=[route])
     with patch.object(status, "ask", return_value=shown):
         assert main.main(["status", "-o", "json"]) == 1
         assert json.loads(capsys.readouterr().out)["routes"][0]["gateways"][1]["is_silent"]

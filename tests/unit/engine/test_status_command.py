@@ -35,12 +35,16 @@ def _status(count: int) -> v1.Status:
     summary = v1.LinkSummary(
         name="a",
         state=v1.LINK_STATE_ACTIVE,
+        shown_state="ACTIVE",
         mirror_topics={"ACTIVE": 2, "FAILED": 1},
         lag=v1.MirrorLag(records=3, partitions=1, as_of=_TIME, lag_ms=500),
         records_per_second=1234.5,
     )
     engine = v1.Engine(version="1", processes=[v1.EngineProcess(host="h", pid=7, shards=64)])
-    return v1.Status(engine=engine, problems=[_PROBLEM] * min(count, 100), problem_count=count, links=[summary])
+    problems = [_PROBLEM] * min(count, 100)
+    return v1.Status(
+        engine=engine, problems=problems, problem_count=count, causes=problems, cause_count=count, links=[summary]
+    )
 
 
 @pytest.mark.parametrize(("count", "code", "word"), [(0, 0, "HEALTHY"), (1, 1, "NEEDS_ATTENTION")])
@@ -62,7 +66,7 @@ def test_the_command_has_an_exit_code_for_scripts(
         "last_heard_seconds": 0.0,
         "records_per_second": 1234.5,
         "slowed_partitions": 0,
-        "shown_state": "",
+        "shown_state": "ACTIVE",
         "failover": None,
         "recovery": None,
         "disaster": None,
@@ -100,8 +104,8 @@ def test_each_problem_has_its_state_reason_and_command(capsys: pytest.CaptureFix
 
 def test_a_source_that_does_not_respond_to_needs_a_decision(capsys: pytest.CaptureFixture[str]) -> None:
     shown = _status(1)
-    shown.problems[0].MergeFrom(v1.Problem(code="SOURCE_DOWN", kind="link", name="a", state="UNAVAILABLE"))
-    add_advice(shown.problems[0])
+    shown.causes[0].CopyFrom(v1.Problem(code="SOURCE_DOWN", kind="link", name="a", link="a", state="UNAVAILABLE"))
+    add_advice(shown.causes[0])
     with patch.object(status, "ask", return_value=shown):
         main.main(["status"])
     text = capsys.readouterr().out

@@ -47,6 +47,7 @@ def operation_with(row: OperationSpec, given: Mapping[str, Any], *, is_dry_run: 
 
 def options_of(operation: Operation) -> dict[str, Any]:
     """Return the values of the options in the row of an operation, by their names."""
+    differences = operation.differences.name.lower()
     values = {
         o.DIRECTION.name: operation.direction,
         o.QUIET_FOR.name: operation.options.quiet_ms,
@@ -64,6 +65,6 @@ def options_of(operation: Operation) -> dict[str, Any]:
         o.UNATTENDED.name: operation.is_unattended,
         o.DISCARD.name: operation.discards,
         o.TOPIC_DISPOSAL.name: operation.disposal,
-        o.DIFFERENCES.name: operation.differences.name.lower(),
+        o.DIFFERENCES.name: "" if differences == operation.row.differences else differences,
     }
     return {option.name: values[option.name] for option in operation.row.options if option.name in values}

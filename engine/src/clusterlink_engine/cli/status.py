@@ -149,7 +149,7 @@ def _print_parts(status: v1.Status, *, is_complete: bool = True) -> None:
     rows = [
         (
             link.name,
-            link.shown_state or name_of(v1.LinkState, link.state),
+            link.shown_state,
             ", ".join(f"{count} {state}" for state, count in sorted(link.mirror_topics.items())),
             short_lag(link.lag) if link.HasField("lag") else "",
             f"{link.records_per_second:,.0f}",
@@ -193,9 +193,9 @@ def _problem_lines(status: v1.Status) -> Iterator[str]:
         if paused := _paused(link for link in status.links if not link.idle_reason):
             yield f"Paused, so they get no new records: {paused}."
         return
-    count = status.cause_count or status.problem_count  # An older engine does not group them.
+    count = status.cause_count
     yield f"{counted(count, 'problem')}, the worst first:"
-    for problem in (status.causes or status.problems)[:_MAX_PROBLEMS]:
+    for problem in status.causes[:_MAX_PROBLEMS]:
         yield ""
         yield from _lines_of(problem)
     if count > _MAX_PROBLEMS:

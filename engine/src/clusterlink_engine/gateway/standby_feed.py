@@ -111,7 +111,6 @@ class StandbyFeed:
         topics = {topic for topic, _ in wanted}
         if len(wanted) > MAX_ASKED_PARTITIONS:
             wanted = {(topic, ALL_PARTITIONS) for topic in topics}
-        # An engine of an earlier version ignores `partitions`, and reads the whole topics.
         partitions = [v1.SourcePartition(topic=topic, partition=index) for topic, index in wanted]
         request = v1.ReadRouteEndsRequest(route=self._name, generation=generation, topics=topics, partitions=partitions)
         try:

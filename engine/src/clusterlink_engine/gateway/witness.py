@@ -48,7 +48,7 @@ class Witness:
     @property
     def needs_ends(self) -> bool:
         """Whether `cover` is due."""
-        return bool(self.ends and self._processes) and self.scope != self._covered_scope
+        return bool(self.ends) and self.scope != self._covered_scope
 
     def cover(self, scope: int, found: v1.RouteEnds) -> None:
         """Count the log ends of the cluster as seen. They were asked for when `scope` had this value."""

@@ -1,6 +1,6 @@
 """Show what the engine says about a promote, reverse or failover. No I/O.
 
-The texts can have several lines. Terraform does not wrap the indented ones. An older engine sends fewer texts.
+The texts can have several lines. Terraform does not wrap the indented ones.
 """
 
 from collections.abc import Iterable

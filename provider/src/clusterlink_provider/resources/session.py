@@ -299,7 +299,7 @@ class Session:
         self._mirror_topics: _SharedFetch[dict[tuple[str, str], v1.MirrorTopic]] = _SharedFetch(
             lambda: {(topic.link, topic.name): topic for topic in client.list_mirror_topics()}
         )
-        self._routes = _SharedFetch(client.routes_if_any)
+        self._routes = _SharedFetch(client.list_routes)
         self._status = _SharedFetch(client.get_status)
 
     def status(self) -> v1.Status:

@@ -214,8 +214,8 @@ async def test_a_gateway_checks_each_address_against_its_own_name(
 ) -> None:
     other_name = engine.endpoint.replace("127.0.0.1", "localhost")
     with open_channel(f"{other_name},{engine.endpoint}", tls=Tls(_AUTHORITY.pem)) as channel:
-        with pytest.raises(grpc.RpcError, match="UNIMPLEMENTED"):  # The fake engine has no routes.
-            await EngineChannel(channel, CertificateFiles("engine", None), lambda: channel).call(v1.ListRoutesRequest())
+        await EngineChannel(channel, CertificateFiles("engine", None), lambda: channel).call(v1.ListRoutesRequest())
+        assert engine.calls == ["ListRoutes"]
         assert _who(channel)
     with (
         open_channel(f"{other_name},{closed()}", tls=Tls(_AUTHORITY.pem)) as channel,

@@ -19,7 +19,7 @@ _FAR = Commits(0.060, {"orders": 10.0, "payments": 50.0, "slow": 8.0, "not-asked
 def test_the_warning_names_the_topics_the_figures_and_the_page():
     found = readiness(commits=_FAR, topics=[*map(topic, ("orders", "payments", "slow", "idle"))])["FAILBACK_SPEED"]
     assert (found.severity, found.subject) == (Severity.WARNING, ("payments", "orders"))
-    for part in ("payments (50.0), orders (10.0).", "60 ms", "can copy 8.3.", "docs/how-to/run-on-several-hosts.md"):
+    for part in ("payments (50.0), orders (10.0).", "60 ms", "can copy 8.3.", "docs/operations/deploy.md"):
         assert part in found.text
 
 

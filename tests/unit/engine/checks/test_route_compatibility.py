@@ -51,12 +51,6 @@ def test_producers_and_clients_that_choose_their_versions_are_not_asked_about():
     assert _compared(_client(3, written_topics=("t",)), _client(1203, 1803, groups=("app",), read_topics=("t",))) == []
 
 
-@pytest.mark.parametrize("target", [_KAFKA_3, _KAFKA_4])
-def test_the_clients_of_an_older_gateway_are_asked_about(target):
-    found = _compared(_client(), target=target)
-    _is_one(found, "VERSIONS_NOT_COMPARED", False, '"g"', '"billing"', "login", "Upgrade the gateway")
-
-
 def test_a_group_of_the_consumer_protocol_needs_it_on_the_target():
     without, member = _KAFKA_3._replace(has_consumer_protocol=False), _client(6800, 1803, groups=("app",))
     described = {"app": Group((Member("m", "billing"),), uses_consumer_protocol=True)}

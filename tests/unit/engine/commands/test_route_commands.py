@@ -304,8 +304,8 @@ def test_a_gateway_names_all_options_that_it_lacks(capsys: Output) -> None:
     assert "add --route and --listen" in capsys.readouterr().err
 
 
-def test_an_engine_without_routes_is_named_as_the_reason(fake_engine: FakeEngine, capsys: Output) -> None:
-    for line in (TO_LOCAL, ("route", "list", "-o", "json")):
+def test_a_program_without_the_method_is_named_as_the_reason(fake_engine: FakeEngine, capsys: Output) -> None:
+    for line in (TO_LOCAL, ("route", "describe", "apps", "-o", "json")):
         assert run(*line, "--engine", fake_engine.endpoint) == 1
         printed = capsys.readouterr()
         assert (printed.out, "does not know this command" in printed.err) == ("", True)

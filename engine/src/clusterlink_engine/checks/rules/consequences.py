@@ -221,17 +221,11 @@ def registry_is_stopped(facts: UnseenRegistry) -> Iterator[Finding]:
     yield Finding("REGISTRY_UNKNOWN", Severity.WARNING, facts.text)
 
 
-@rule(Retention, "RETENTION_SHORTENED", "RETENTION_NOT_SHORTENED")
+@rule(Retention, "RETENTION_SHORTENED")
 def retention_is_not_shorter(facts: Retention) -> Iterator[Finding]:
-    """Check that another retention deletes no records.
-
-    There is always a finding, so that a caller can recognize an older engine.
-    """
-    name = facts.before.name
+    """Check that another retention deletes no records."""
     if facts.before.is_shortened_by(facts.retention_ms):
-        yield Finding("RETENTION_SHORTENED", Severity.ERROR, f"{name} may delete old records at once.")
-    else:
-        yield Finding("RETENTION_NOT_SHORTENED", Severity.OK, f"{name} keeps its records at least as long.")
+        yield Finding("RETENTION_SHORTENED", Severity.ERROR, f"{facts.before.name} may delete old records at once.")
 
 
 @rule(LinkChange, "RETENTION_SHORTENED", "EXCLUDED_TOPICS")

@@ -72,7 +72,7 @@ def failback_would_keep_up(facts: Failover) -> Iterator[Finding]:
         f"A failback could not keep up with these topics: {some_of([f'{name} ({rates[name]:,.1f})' for name in names])}. "
         "The numbers estimate the commits a second in one partition. With a round trip of "
         f"{commits.round_trip * 1000:,.0f} ms to the remote cluster, a partition can copy {commits.limit:,.1f}. "
-        "Run a process of the engine at the remote site: see docs/how-to/run-on-several-hosts.md."
+        "Run a process of the engine at the remote site: see docs/operations/deploy.md."
     )
     yield Finding("FAILBACK_SPEED", Severity.WARNING, text, subject=names)
 

@@ -42,10 +42,7 @@ def request_versions(facts: Compatibility) -> Iterator[Finding]:
 
 @rule(Compatibility, "VERSIONS_NOT_COMPARED")
 def unseen_versions(facts: Compatibility) -> Iterator[Finding]:
-    """Warn of a client with fixed versions that has not yet sent a request of which the other cluster lacks old versions.
-
-    Warn also of the clients of a gateway that reports no versions.
-    """
+    """Warn of a client with fixed versions that has not yet sent a request of which the other cluster lacks old versions."""
     offered = facts.target.versions
     removed = {key for key, (lowest, _) in facts.active.versions.items() if key in offered and offered[key][0] > lowest}
     for client in facts.clients:
@@ -54,21 +51,14 @@ def unseen_versions(facts: Compatibility) -> Iterator[Finding]:
         # No client that follows the offer of the gateway sends the first version of Heartbeat.
         is_fixed = _API_VERSIONS not in keys or (_HEARTBEAT, 0) in sent
         needed = (_OF_READERS if client.read_topics else frozenset()) | (_OF_MEMBERS if client.groups else frozenset())
-        if not sent and not client.unlisted_names:
-            text = (
-                f"The gateway {quoted_name(client.gateway)} reports neither the requests nor the login of the client {who}, "
-                f"so they cannot be compared with what the {facts.to} cluster accepts. Upgrade the gateway."
-            )
-        elif is_fixed and (unseen := sorted((needed & removed) - keys)):
+        if is_fixed and (unseen := sorted((needed & removed) - keys)):
             lowest = some_of([f"{api_name(key)} from version {offered[key][0]}" for key in unseen])
             text = (
                 f"The client {who} does not choose its versions by what brokers offer, and was not seen sending these "
                 f"requests, which the {facts.to} cluster accepts only in newer versions: {lowest}. Try its library and "
                 "settings at that cluster first."
             )
-        else:
-            continue
-        yield Finding("VERSIONS_NOT_COMPARED", Severity.WARNING, text, subject=(who,))
+            yield Finding("VERSIONS_NOT_COMPARED", Severity.WARNING, text, subject=(who,))
 
 
 @rule(Compatibility, "GROUP_PROTOCOL_MISSING")

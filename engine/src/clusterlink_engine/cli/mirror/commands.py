@@ -367,8 +367,6 @@ def _update(channel: grpc.Channel, options: argparse.Namespace) -> int:
     request.update_mask.paths.extend(fields)
     preview = ask(channel, request)
     effects = [consequence.text for consequence in preview.consequences if consequence.severe]
-    if not preview.consequences and options.retention not in (-1, None):  # An older engine does not judge the change.
-        effects = [f"{options.name} may delete old records at once."]
     if effects and not is_confirmed(options, " ".join(effects)):
         return EXIT_FAILURE
     request.validate_only = False
@@ -380,13 +378,9 @@ def _rebuild(channel: grpc.Channel, options: argparse.Namespace) -> int:
     request = v1.RebuildMirrorTopicRequest(
         name=options.name, link=options.link, discard=options.discard, validate_only=True
     )
-    if mirror.allowed_actions:  # An older engine would ignore `validate_only`, and rebuild at once.
-        preview = ask(channel, request)
-        request.accepted_log_ends.update(preview.idle_log_ends)
-        lines = [*advice.texts(preview.consequences), *filter(None, [preview.copy_estimate.text])]
-    else:
-        is_wrong = mirror.state == v1.MIRROR_TOPIC_STATE_FAILED or mirror.warnings
-        lines = [f"The topic of {mirror.name} will be deleted with its data."] if is_wrong else []
+    preview = ask(channel, request)
+    request.accepted_log_ends.update(preview.idle_log_ends)
+    lines = [*advice.texts(preview.consequences), *filter(None, [preview.copy_estimate.text])]
     if lines and not is_confirmed(options, " ".join(lines)):
         return EXIT_FAILURE
     if not lines and mirror.state != v1.MIRROR_TOPIC_STATE_CREATING:

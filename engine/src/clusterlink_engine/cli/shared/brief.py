@@ -29,7 +29,7 @@ def is_wanted(options: argparse.Namespace) -> bool:
 
 
 def applies(options: argparse.Namespace, preview: v1.Operation) -> bool:
-    """Return whether an operation is shown in its short form. An older engine has none."""
+    """Return whether an operation is shown in its short form. Some previews have no screen."""
     return is_wanted(options) and preview.digest.HasField("screen")
 
 

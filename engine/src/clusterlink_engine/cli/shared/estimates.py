@@ -14,7 +14,7 @@ from clusterlink_proto import v1
 
 
 def try_estimate(channel: grpc.Channel, request: v1.EstimateCopyRequest) -> v1.CopyEstimate | None:
-    """Return an estimate, or None if the engine has none, for example because it is older. No command fails for that."""
+    """Return an estimate, or None if the call fails. No command fails for that."""
     try:
         found: v1.CopyEstimate = ask(channel, request)
     except grpc.RpcError:

@@ -118,7 +118,7 @@ async function parse(method, response) {
     throw new ApiError(content?.message || "Sign in with a token of the engine.", { code: "UNAUTHENTICATED" });
   }
   if (response.status === 404 && !content?.reason && !content?.message) {
-    throw new ApiError(`This engine does not offer ${method}. It may be older than this page; reload the page.`, {
+    throw new ApiError(`This engine does not offer ${method}. Its version may have changed; reload the page.`, {
       code: "UNIMPLEMENTED",
     });
   }

@@ -175,9 +175,7 @@ def _warn_of_sets(context: PlanContext[Session], session: Session, link: str) ->
 def _warn_of_detach(
     context: PlanContext[Session], session: Session, link: str, topics: Sequence[v1.MirrorTopic]
 ) -> None:
-    unfinished = [
-        mirror_of(session, convert.from_message(topic, {})) for topic in topics if convert.is_incomplete(topic)
-    ]
+    unfinished = [mirror_of(session, convert.from_message(topic, {})) for topic in topics if topic.incomplete]
     deleted = (
         f" Topics whose first copy is incomplete are deleted instead: {', '.join(unfinished)}." if unfinished else ""
     )

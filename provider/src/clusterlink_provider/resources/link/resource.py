@@ -147,7 +147,7 @@ class LinkResource(identities.Importable):
         saved_plans.refuse_if(context, unplanned_topics(context, session.client.list_mirror_topics(name)))
         # The engine would refuse only after the failover, which cannot be undone.
         if prior.get("on_destroy") == "FAILOVER" and (
-            routes := [route.name for route in session.client.routes_if_any() if route.link == name]
+            routes := [route.name for route in session.client.list_routes() if route.link == name]
         ):
             raise DiagnosticError.of(
                 "Link with routes cannot be deleted",
@@ -187,7 +187,7 @@ def _wait_until_empty(session: Session, link: Object, deadline: float) -> None:
     name, disposal = link["name"], link.get("on_destroy") or "REFUSE"
 
     def is_empty() -> bool:
-        routes = [route for route in session.client.routes_if_any() if route.link == name]
+        routes = [route for route in session.client.list_routes() if route.link == name]
         if not (routes or destroy_plan.obstacles(session.client.list_mirror_topics(name), disposal)):
             return True
         return time.monotonic() > deadline or session.client.wait(_LOOK_SECONDS)

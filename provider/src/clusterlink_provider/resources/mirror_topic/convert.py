@@ -78,7 +78,7 @@ def from_message(topic: v1.MirrorTopic, base: Object) -> Object:
     if status(topic) in FINAL:
         # The engine no longer follows the settings of a normal topic.
         config = base.get("config", config)
-    is_deleted = base.get("on_destroy", "KEEP_TOPIC") != "KEEP_TOPIC" or (is_incomplete(topic) and not topic.stop)
+    is_deleted = base.get("on_destroy", "KEEP_TOPIC") != "KEEP_TOPIC" or (topic.incomplete and not topic.stop)
     mirror = f"the topic {topic.name} on the {'local' if found == FORWARD else 'remote'} cluster"
     on_failed = base.get("on_failed")
     if status(topic) not in FINAL and topic.auto_repair != (on_failed == REPAIR):
@@ -129,9 +129,3 @@ def status(topic: v1.MirrorTopic) -> str:
 def has_moved(topic: v1.MirrorTopic) -> bool:
     """Return whether a mirror topic was stopped, restored or reversed, or is about to be. A failback needs its record."""
     return bool(topic.stop) or topic.state in _REVERSING or direction(topic) == REVERSED
-
-
-def is_incomplete(topic: v1.MirrorTopic) -> bool:
-    """Return whether the first copy is incomplete, so that the topic is deleted with its mirror topic in any case."""
-    # Older engines do not say it, and then only the state is known.
-    return topic.incomplete if topic.HasField("incomplete") else topic.state in STARTING

@@ -93,7 +93,7 @@ def _check_kept_topic(context: PlanContext[Session], prior: Object, topic: str) 
     found = None if session is None else try_read(lambda: session.read_mirror_topic(prior["name"], prior["link"]))
     if found is None or found.state == v1.MIRROR_TOPIC_STATE_STOPPED:
         return
-    if convert.is_incomplete(found):
+    if found.incomplete:
         context.diagnostics.warning(
             "Unfinished topic will be deleted",
             f"{prior['id']} is {convert.state_of(found)}, and not yet a copy of its source. Destroy deletes {topic}, "

@@ -14,7 +14,7 @@ REBUILD_ONLY_COPY: Final = "REBUILD_EVEN_IF_ONLY_COPY"
 
 
 def problem_of(session: Session | None, prior: Object) -> v1.Problem:
-    """Return the problem of a mirror topic. It is empty if the engine cannot be asked, or is too old to tell."""
+    """Return the problem of a mirror topic. It is empty if the engine cannot be asked."""
     found = None if session is None else try_read(lambda: session.read_mirror_topic(prior["name"], prior["link"]))
     return found.problem if found is not None else v1.Problem()
 
@@ -28,10 +28,8 @@ def require_other_copy(session: Session, topic: v1.MirrorTopic, planned: Object,
     """Raise DiagnosticError unless the engine finds that the source still has the records, or the user does not care."""
     if planned.get("on_failed") == REBUILD_ONLY_COPY or topic.state != v1.MIRROR_TOPIC_STATE_FAILED:
         return
-    reasons = ["The engine is too old to tell whether the source still has the records."]
-    if topic.allowed_actions:  # An older engine would ignore `validate_only`.
-        preview = session.client.rebuild_mirror_topic(topic.name, topic.link, seconds=seconds, validate_only=True)
-        reasons = [effect.text for effect in preview.consequences if effect.code == "MAY_BE_ONLY_COPY"]
+    preview = session.client.rebuild_mirror_topic(topic.name, topic.link, seconds=seconds, validate_only=True)
+    reasons = [effect.text for effect in preview.consequences if effect.code == "MAY_BE_ONLY_COPY"]
     if reasons:
         text = f'{reasons[0]} Apply changed nothing. on_failed = "{REBUILD_ONLY_COPY}" rebuilds it all the same.'
         raise DiagnosticError.of("Mirror topic may be the only copy", f"{topic.link}/{topic.name}: {text}", ("status",))

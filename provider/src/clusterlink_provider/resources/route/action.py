@@ -39,10 +39,9 @@ class SwitchoverAction(WithoutRules):
     )
 
     def plan(self, context: Context[Session], config: Object) -> None:
-        """Report an engine without routes, and show the checks of the switchover."""
+        """Show the checks of the switchover."""
         if context.session is None:
             return
-        context.session.client.list_routes()  # An engine that is too old must fail the plan.
         if is_known(config["route"]) and is_known(config["to"]):
             wanted = switchover.request(config["route"], config["to"], config)
             switchover.preview(context.session.client, wanted, context.diagnostics)

@@ -83,7 +83,6 @@ def _check_destroy(context: PlanContext[Session], session: Session, prior: Objec
 
 
 def _check_create(context: PlanContext[Session], session: Session, planned: Object) -> None:
-    # An engine that is too old fails the plan here, before the apply has created the link.
     existing = {route.name: route for route in session.client.list_routes()}
     name = planned["name"]
     if is_known(name) and name in existing:
