@@ -16,6 +16,7 @@ from clusterlink_engine.devkit import guard, kafka, ports
 from clusterlink_engine.devkit.engine import EngineApi
 from clusterlink_engine.devkit.settings import Listener
 from clusterlink_proto import v1
+from clusterlink_proto.operations.table import Verb
 
 _LISTENER = "FAR"
 _ROUND_TRIP_SECONDS = 0.06
@@ -100,18 +101,18 @@ def _measure(
 
     writing.write_one_each(source.bootstrap_servers, topics, b"first")
     wait(lambda: clusters.ends(copy, topics) == clusters.ends(source, topics), "both mirrors copy")
-    api.mirror_topics.PauseMirrorTopic(v1.PauseMirrorTopicRequest(name=paused), timeout=TIMEOUT)
+    api.change(Verb.PAUSE, paused, timeout=TIMEOUT)
     commits = write(live, _RATE)
     rate = commits / options.seconds
     per_offset = commits / (end(source, live) - 1)
     behind = (end(source, live) - end(copy, live)) * per_offset
-    api.mirror_topics.PauseMirrorTopic(v1.PauseMirrorTopicRequest(name=live), timeout=TIMEOUT)
+    api.change(Verb.PAUSE, live, timeout=TIMEOUT)
 
     write(paused, _BACKLOG_RATE)
-    api.mirror_topics.ResumeMirrorTopic(v1.ResumeMirrorTopicRequest(name=paused), timeout=TIMEOUT)
+    api.change(Verb.RESUME, paused, timeout=TIMEOUT)
     wait(lambda: end(copy, paused) > 1, "the backlog begins", pause=0.005)
     began, first, last = time.monotonic(), end(copy, paused), end(source, paused)
     wait(lambda: end(copy, paused) >= last or time.monotonic() > began + _MEASURED_SECONDS, "the backlog is copied")
     speed = (end(copy, paused) - first) * per_offset / (time.monotonic() - began)
-    api.mirror_topics.PauseMirrorTopic(v1.PauseMirrorTopicRequest(name=paused), timeout=TIMEOUT)
+    api.change(Verb.PAUSE, paused, timeout=TIMEOUT)
     return rate, behind, speed

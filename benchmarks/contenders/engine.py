@@ -12,6 +12,7 @@ from clusterlink_engine.devkit.engine import EngineApi, EngineProcess
 from clusterlink_engine.state.keyring import new_key
 from clusterlink_proto import v1
 from clusterlink_proto.channel import Tls
+from clusterlink_proto.operations.table import Verb
 
 LINK = "benchmark"
 
@@ -101,8 +102,7 @@ def resident(endpoints: Endpoints, directory: Path) -> Iterator[Copier]:
             create_mirrors(api, topics)
             yield pid
             for topic in topics:
-                wanted = v1.DeleteMirrorTopicRequest(name=topic, link=LINK, topic_disposal=v1.TOPIC_DISPOSAL_KEEP_TOPIC)
-                api.mirror_topics.DeleteMirrorTopic(wanted, timeout=TIMEOUT)
+                api.change(Verb.DELETE, topic, timeout=TIMEOUT, topic_disposal=v1.TOPIC_DISPOSAL_KEEP_TOPIC)
 
         yield copier
 

@@ -4,6 +4,7 @@ import pytest
 
 from clusterlink_engine.devkit.engine import EngineApi
 from clusterlink_proto import v1
+from clusterlink_proto.operations.table import Verb
 from clusterlink_provider.engine_client import EngineClient
 from tests.acceptance.engine import RealEngine
 from tests.acceptance.terraform import Terraform, blamed
@@ -39,7 +40,7 @@ def reversed_topic(terraform: Terraform, engine: RealEngine, client: EngineClien
     terraform.step(config(engine), {LINK: "create", ORDERS: "create"})
     engine.wait_until_active()
     with EngineApi(engine.endpoint) as api:
-        api.mirror_topics.ReverseMirrorTopic(v1.ReverseMirrorTopicRequest(name="orders"), timeout=60)
+        api.change(Verb.REVERSE_AND_START, "orders")
 
     def is_reversed() -> bool:
         topic = client.get_mirror_topic("orders")

@@ -178,8 +178,9 @@ def test_the_source_fails_under_load_and_returns(
 
     # The history tells the story.
     events = json.loads(engine.run("events", "--link", "primary", "--limit", "1000", "-o", "json").stdout)
-    methods = {event["method"] for event in events if event["kind"] == "COMMAND"}
-    assert {"CreateLink", "PauseMirrorTopic", "ChangeMirrorTopics", "TruncateAndRestoreMirrorTopic"} <= methods
+    commands = " ".join(event["message"] for event in events if event["kind"] == "COMMAND")
+    for begin in ("Created the link", "Paused the mirror topic", "Started a failover", "Started to restore"):
+        assert begin in commands
     assert sum(event["records_lost"] for event in events if event["kind"] == "DATA_LOSS") >= _BACKLOG
     browser.open("about:blank")
     assert engine.stop() == 0

@@ -52,25 +52,6 @@ class _CommandLine(_Entry):
         self._run("mirror", "rebuild", self.name)
 
 
-class _SingleCalls(_Entry):
-    def restore(self):
-        self.engine.restore(self.name, validate_only=True)
-        self.meanwhile()
-        self.engine.restore(self.name)
-
-    def rebuild(self):
-        self.meanwhile()
-        self.engine.rebuild(self.name)
-
-    def failback(self):
-        """Take the first step of a failback, as a client of 0.2.0 does."""
-        preview = self.engine.links.PlanFailback(v1.PlanFailbackRequest(link="link"), timeout=MAX_WAIT)
-        self.meanwhile()
-        request = v1.PlanFailbackRequest(link="link", confirmed_at=preview.time)
-        (step,) = wait_until(lambda: self.engine.links.PlanFailback(request, timeout=MAX_WAIT).steps, "the first step")
-        self.engine.mirror_topics.TruncateAndRestoreMirrorTopic(step.truncate_and_restore, timeout=MAX_WAIT)
-
-
 class _BulkCalls(_Entry):
     def _change(self, code, **options):
         request = v1.ChangeMirrorTopicsRequest(action=code, names=[self.name], validate_only=True, **options)
@@ -88,6 +69,9 @@ class _BulkCalls(_Entry):
 
     def trim(self):
         self._change(_REPAIR, differences="trim")
+
+    def rebuild(self):
+        self._change(v1.MIRROR_TOPIC_ACTION_REBUILD)
 
 
 class _KafkaRest(_Entry):

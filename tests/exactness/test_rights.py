@@ -228,9 +228,8 @@ def test_least_rights_of_failback(
     link = v1.Link(name="link", mode=v1.LINK_MODE_BIDIRECTIONAL, remote_cluster=remote)
     engine.links.CreateLink(v1.CreateLinkRequest(link=link), timeout=30)
     engine.create_mirror("link", topic_name)
-    with pytest.raises(grpc.RpcError) as refused:
+    with pytest.raises(grpc.RpcError, match="Grant ALTER on the cluster"):
         engine.reverse(topic_name)
-    assert "Grant ALTER on the cluster" in (refused.value.details() or "")
     needed = rights.failback(topic_name, group)
     rights.grant(secured.bootstrap_servers, "turner", [right for right in needed if right[1] != "*"])
     reverse = ["mirror", "reverse-and-start", topic_name, "--dry-run"]

@@ -7,6 +7,7 @@ import pytest
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
+from clusterlink_proto.operations.table import Verb
 from tests.support import produce, topics
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
@@ -33,11 +34,10 @@ def test_callers_whose_deadline_passes(
         broker.resume()
     wait_until(lambda: engine.state(topic_name) == "ACTIVE", "the mirror to be set up")
     assert_becomes_equal(source_cluster, destination_cluster, topic_name)
-    request = v1.DeleteMirrorTopicRequest(name=topic_name, topic_disposal=v1.TOPIC_DISPOSAL_DELETE_TOPIC)
     broker.suspend()
     try:
-        with pytest.raises(grpc.RpcError, match="Deadline Exceeded"):
-            engine.mirror_topics.DeleteMirrorTopic(request, timeout=1)
+        with engine.api() as api, pytest.raises(grpc.RpcError, match="Deadline Exceeded"):
+            api.change(Verb.DELETE, topic_name, timeout=1, topic_disposal=v1.TOPIC_DISPOSAL_DELETE_TOPIC)
     finally:
         broker.resume()
     wait_until(lambda: not topics.exists(destination_cluster.bootstrap_servers, topic_name), "the topic to be deleted")

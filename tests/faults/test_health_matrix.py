@@ -17,6 +17,7 @@ import grpc
 import pytest
 
 import clusterlink_engine
+from clusterlink_engine.devkit.engine import ChangeRefusedError
 from clusterlink_engine.wire.protocol.api_names import API_NAMES
 from clusterlink_proto import v1
 from tests.support import aging, compare, cutover, groups, rights, topics
@@ -119,6 +120,11 @@ class _Scene:
         while not self._is_over.is_set():
             try:
                 command(name)
+            except ChangeRefusedError as error:
+                self.refusals[name] = error.result.message
+                if error.result.reason != "MIRROR_TOPIC_NOT_FOUND":
+                    self._is_over.wait(5)
+                    continue
             except grpc.RpcError as error:
                 self.refusals[name] = error.details()
                 if error.code() is not grpc.StatusCode.NOT_FOUND:

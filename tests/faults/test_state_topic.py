@@ -5,13 +5,13 @@ import struct
 import threading
 from collections.abc import Callable, Iterator
 
-import grpc
 import pytest
 from confluent_kafka import Producer
 from confluent_kafka.admin import AclOperation, ResourceType
 from google.protobuf.field_mask_pb2 import FieldMask
 
 from clusterlink_engine.base.errors import StateFencedError, StateUnavailableError
+from clusterlink_engine.devkit.engine import ChangeRefusedError
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.model.acls import Acl
 from clusterlink_engine.model.synced import SyncedAcls
@@ -152,10 +152,10 @@ def test_an_engine_that_may_not_make_it_waits_for_an_operator_who_does(
     )
     rights.take_away(creative.bootstrap_servers, _USER, create)
     topics.delete(creative.bootstrap_servers, state_topic)
-    with pytest.raises(grpc.RpcError) as refused:
+    with pytest.raises(ChangeRefusedError) as refused:
         engine.pause(topic_name)
-    assert refused.value.code() is grpc.StatusCode.UNAVAILABLE
-    assert "Cannot find or create the state topic: " in (refused.value.details() or "")
+    assert refused.value.result.reason == "STATE_UNAVAILABLE"
+    assert "Cannot find or create the state topic: " in refused.value.result.message
     sources.write_transactions(source_cluster.bootstrap_servers, topic_name, partitions=1, rounds=5, seed=1)
     assert_becomes_equal(source_cluster, creative, topic_name, raw=False)
     assert engine.state(topic_name) == "ACTIVE"

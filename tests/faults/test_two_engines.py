@@ -16,6 +16,7 @@ from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.settings import Role
 from clusterlink_proto import v1
 from clusterlink_proto.channel import Tls
+from clusterlink_proto.operations.table import Verb
 from tests.support import groups, produce, sources, topics
 from tests.support.certificates import Authority
 from tests.support.compare import assert_mirrors
@@ -116,26 +117,25 @@ def test_processes_that_ask_who_calls_share_the_work_and_the_calls(
     )
     _write(source_cluster, topic_name, 1)
     _assert_exact(source_cluster, destination_cluster, topic_name)
-    request = v1.PauseMirrorTopicRequest(name=topic_name)
     for engine in (first, second):
         for token, code in (("", "UNAUTHENTICATED"), ("wrong", "UNAUTHENTICATED"), (Role.VIEWER, "PERMISSION_DENIED")):
             with EngineApi(engine.endpoint, token=token, tls=Tls(authority.pem)) as api:
                 with pytest.raises(grpc.RpcError) as caught:
-                    api.mirror_topics.PauseMirrorTopic(request, timeout=60)
+                    api.change(Verb.PAUSE, topic_name)
                 status: Any = caught.value
                 assert status.code().name == code
         for token, status_code in (("", 401), ("wrong", 401), (Role.VIEWER, 403)):
-            pause = "/api/MirrorTopicService/PauseMirrorTopic"
-            assert engine.http(pause, {"name": topic_name}, token=token)[0] == status_code
+            pause = {"action": "PAUSE", "names": [topic_name]}
+            assert engine.http("/api/MirrorTopicService/ChangeMirrorTopics", pause, token=token)[0] == status_code
         found, text = engine.http("/api/MirrorTopicService/GetMirrorTopic", {"name": topic_name}, token=Role.VIEWER)
         assert (found, json.loads(text)["name"]) == (200, topic_name)
         with EngineApi(engine.endpoint, token=Role.VIEWER, tls=Tls(authority.pem)) as api:
             assert api.engine.GetStatus(v1.GetStatusRequest(), timeout=60).role == Role.VIEWER
         assert engine.state(topic_name) == "ACTIVE"
         with EngineApi(engine.endpoint, token=Role.OPERATOR, tls=Tls(authority.pem)) as api:
-            api.mirror_topics.PauseMirrorTopic(request, timeout=60)
+            api.change(Verb.PAUSE, topic_name)
         assert engine.state(topic_name) == "PAUSED"
-        assert 'PauseMirrorTopic by the token "the-operator"' in engine.log()
+        assert 'ChangeMirrorTopics by the token "the-operator"' in engine.log()
         engine.resume(topic_name)
         wait_until(lambda engine=engine: engine.state(topic_name) == "ACTIVE", "the mirror topic to go on")  # type: ignore[misc]
 

@@ -87,7 +87,7 @@ def test_the_story_of_a_failover(
     expected = [
         ("COMMAND", 'the token "terraform"', "CreateLink", "ACTIVE"),
         ("COMMAND", 'the token "terraform"', "CreateMirrorTopic", "ACTIVE"),
-        ("COMMAND", 'the token "oncall"', "PauseMirrorTopic", "PAUSED"),
+        ("COMMAND", 'the token "oncall"', "ChangeMirrorTopics", "PAUSED"),
         ("COMMAND", 'the token "guest"', "ChangeMirrorTopics", "PERMISSION_DENIED"),
         ("COMMAND", 'the token "oncall"', "ChangeMirrorTopics", "PENDING_STOPPED"),
         ("DATA_LOSS", "", "", "STOPPED"),

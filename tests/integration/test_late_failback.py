@@ -2,6 +2,7 @@
 
 import base64
 import json
+from contextlib import suppress
 
 import grpc
 import pytest
@@ -9,8 +10,17 @@ import pytest
 from clusterlink_proto import v1
 from tests.support import aging, cutover, produce, reading, set_aside, topics
 from tests.support.cutover import RECORDS, add_records, as_json, linked, wait_for_state
-from tests.support.mirrored import refused
 from tests.support.waiting import wait_until
+
+
+def _restore_after_saving(engine, name, meanwhile=lambda: None):
+    """Start a restore that waits until its client has saved the records. `meanwhile` is called after its preview."""
+    change = v1.ChangeMirrorTopicsRequest(action=v1.MIRROR_TOPIC_ACTION_TRUNCATE_AND_RESTORE, names=[name])
+    preview = engine.operations.StartOperation(v1.StartOperationRequest(change=change, validate_only=True), timeout=60)
+    meanwhile()
+    start = v1.StartOperationRequest(change=change, confirmation=preview.confirmation, save_records=True)
+    saved = v1.SavedRecords(mirror_topic=name, partitions=preview.changes.results[0].truncations)
+    return v1.WatchOperationRequest(id=engine.operations.StartOperation(start, timeout=60).id, saved=[saved])
 
 
 def _saved(path):
@@ -59,10 +69,11 @@ def test_a_link_becomes_bidirectional_after_a_failover_and_discarded_records_are
 
     (tmp_path / "file").touch()
     assert "none was lost" in engine.run(*restore, "--save-to", str(tmp_path / "file"), code=2).stderr
-    preview = engine.restore(diverged, validate_only=True)
-    add_records(source_cluster, diverged, 1)
-    with refused("RECORDS_NOT_SAVED"):
-        engine.restore(diverged, saved=preview.partitions)
+    watch = _restore_after_saving(engine, diverged, lambda: add_records(source_cluster, diverged, 1))
+    wait_until(
+        lambda: engine.operations.WatchOperation(watch, timeout=30).state == v1.OPERATION_STATE_FAILED, "a refusal"
+    )
+    assert engine.operations.WatchOperation(watch, timeout=30).changes.results[0].reason == "TOPIC_STILL_WRITTEN"
     with pytest.raises(grpc.RpcError, match="would not discard"):
         engine.mirror_topics.ReadDiscardedRecords(
             v1.ReadDiscardedRecordsRequest(name=diverged, end_offset=5), timeout=30
@@ -128,11 +139,10 @@ def test_records_that_arrive_after_a_client_has_saved_are_set_aside(
     engine = linked(source_cluster, start_engine(), topic_name, [topic_name], mode=v1.LINK_MODE_BIDIRECTIONAL)
     engine.run("mirror", "failover", topic_name)
     add_records(source_cluster, topic_name, 3)
-    restore, request = engine.mirror_topics.TruncateAndRestoreMirrorTopic, v1.TruncateAndRestoreMirrorTopicRequest
-    preview = restore(request(name=topic_name, validate_only=True), timeout=30)
+    watch = _restore_after_saving(engine, topic_name)
     engine.crash_at("write:2:after")
-    with pytest.raises(grpc.RpcError):
-        restore(request(name=topic_name, saved=preview.partitions), timeout=30)
+    with suppress(grpc.RpcError):
+        engine.operations.WatchOperation(watch, timeout=30)
     engine.wait()
     add_records(source_cluster, topic_name, 50)
     engine.start()

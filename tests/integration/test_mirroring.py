@@ -138,10 +138,10 @@ def test_pause_and_resume_of_a_mirror_topic_and_of_a_link(
     end = aging.LOG_END
 
     def pause_mirror() -> None:
-        engine.mirror_topics.PauseMirrorTopic(v1.PauseMirrorTopicRequest(name=topic_name))
+        engine.pause(topic_name)
 
     def resume_mirror() -> None:
-        engine.mirror_topics.ResumeMirrorTopic(v1.ResumeMirrorTopicRequest(name=topic_name))
+        engine.resume(topic_name)
 
     def pause_link() -> None:
         engine.links.PauseLink(v1.PauseLinkRequest(name="link"))

@@ -52,7 +52,7 @@ def test_a_failback_goes_on_without_its_client_and_moves_nothing_unattended(sour
     assert engine.mirror(name).direction == v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL
     assert not engine.status().operations
     events = json.loads(engine.run("events", "-o", "json").stdout)
-    restore = next(event for event in events if event["method"] == "TruncateAndRestoreMirrorTopic")
+    restore = next(event for event in events if event["message"].startswith("Started to restore"))
     failover.resume = True  # As a client that has slept since the failover.
     assert engine.operations.StartOperation(failover, timeout=60).state == v1.OPERATION_STATE_FAILED
     assert engine.state(name) == "ACTIVE"

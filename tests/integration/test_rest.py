@@ -183,5 +183,5 @@ def test_a_secured_source_and_a_failover_while_it_is_down(
     with engine.api() as api:
         events = api.engine.ListEvents(v1.ListEventsRequest(link="dr"), timeout=30).events
     commands = {one.method for one in events if one.caller == 'the token "terraform"'}
-    assert commands == {"CreateLink", "UpdateLink", "CreateMirrorTopic", "ChangeMirrorTopics", "DeleteMirrorTopic"}
+    assert commands == {"CreateLink", "UpdateLink", "CreateMirrorTopic", "ChangeMirrorTopics"}
     assert secret not in f"{said} {events} {engine.log()}"

@@ -5,8 +5,10 @@ from collections.abc import Callable
 import grpc
 import pytest
 
+from clusterlink_engine.devkit.engine import ChangeRefusedError
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
+from generator.errors import every_reason
 from tests.support import produce, topics
 from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
@@ -81,6 +83,7 @@ def test_what_a_state_refuses(
         topics.create(source_cluster.bootstrap_servers, name)
         produce.write(source_cluster.bootstrap_servers, name, produce.varied(20))
         engine.create_mirror("both", name)
+    reasons = set(every_reason())
     for state, refused in REFUSED.items():
         name = names[state]
         engine.wait_until_caught_up(name, source_cluster)
@@ -88,8 +91,10 @@ def test_what_a_state_refuses(
         for verb in sorted(refused):
             with pytest.raises(grpc.RpcError) as caught:
                 VERBS[verb](engine, name)
-            code = caught.value.code()
-            wanted = grpc.StatusCode.ALREADY_EXISTS if verb == "create" else grpc.StatusCode.FAILED_PRECONDITION
-            assert code is wanted, f"{verb} in {state}: {caught.value}"
+            error = caught.value
+            if isinstance(error, ChangeRefusedError):
+                assert (error.result.reason, "FAILED_PRECONDITION") in reasons, f"{verb} in {state}: {error}"
+            else:
+                assert (verb, error.code()) == ("create", grpc.StatusCode.ALREADY_EXISTS), f"{verb} in {state}: {error}"
             assert engine.state(name) == state, f"{verb} in {state}"
         engine.links.ResumeLink(v1.ResumeLinkRequest(name="both"), timeout=60)

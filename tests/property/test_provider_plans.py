@@ -16,6 +16,7 @@ from hypothesis import strategies as st
 
 from clusterlink_proto import follow, v1
 from clusterlink_proto.generated import tfplugin6_pb2 as pb
+from clusterlink_proto.operations.table import Verb
 from clusterlink_provider.framework.cty import UNKNOWN
 from clusterlink_provider.resources import activity, equal_warnings
 from clusterlink_provider.resources.actions import running
@@ -173,7 +174,7 @@ def test_mirror_topics(engine: FakeEngine, examples: int) -> None:
                     wish = {"on_failed": "REBUILD", "status": None}
                     config, seen = config | wish, seen | wish
             resource.change_to(config, seen)
-        counts["rebuilt"] += engine.calls.count("RebuildMirrorTopic")
+        counts["rebuilt"] += engine.count(Verb.REBUILD)
         resource.unprotect(engine.topics)
         value = resource.stored.value
         if (
@@ -238,6 +239,6 @@ def test_rebuild_may_depend_on_unknown_values(engine: FakeEngine, unknown: tuple
     wish = config | {"status": "ACTIVE", "on_failed": "REBUILD"}
     resource.change_to(wish, wish | dict.fromkeys(unknown, UNKNOWN))
     assert resource.counts["update"] == 1
-    assert "RebuildMirrorTopic" in engine.calls
+    assert engine.count(Verb.REBUILD)
     assert resource.stored.value is not None
     assert resource.stored.value["status"] == "ACTIVE"

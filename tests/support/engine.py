@@ -27,6 +27,7 @@ from clusterlink_engine.devkit.child import ChildProcess
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
 from clusterlink_proto.channel import Tls
+from clusterlink_proto.operations.table import Verb
 from tests.support import forks, offline, topics
 from tests.support.waiting import MAX_WAIT, wait_until
 
@@ -255,13 +256,17 @@ class EngineProcess(engine.EngineProcess):
         """Return the name of a mirror topic's state."""
         return v1.MirrorTopicState.Name(self.mirror(name).state).removeprefix("MIRROR_TOPIC_STATE_")
 
+    def change(self, verb: Verb, name: str, **fields: Any) -> v1.MirrorTopicResult:
+        """Change a mirror topic, or raise ChangeRefusedError."""
+        return self._api.change(verb, name, timeout=_CALL_SECONDS, include_partitions=verb.is_stop, **fields)
+
     def pause(self, name: str) -> None:
         """Pauses a mirror topic."""
-        self.mirror_topics.PauseMirrorTopic(v1.PauseMirrorTopicRequest(name=name), timeout=_CALL_SECONDS)
+        self.change(Verb.PAUSE, name)
 
     def resume(self, name: str) -> None:
         """Resume a paused mirror topic."""
-        self.mirror_topics.ResumeMirrorTopic(v1.ResumeMirrorTopicRequest(name=name), timeout=_CALL_SECONDS)
+        self.change(Verb.RESUME, name)
 
     def wait_until_caught_up(self, name: str, source: KafkaCluster) -> None:
         """Wait until a mirror topic is ACTIVE and ends where its source ends."""
@@ -276,50 +281,39 @@ class EngineProcess(engine.EngineProcess):
 
     def promote(self, name: str) -> v1.MirrorTopic:
         """Begins to promote a mirror topic."""
-        request = v1.PromoteMirrorTopicRequest(name=name)
-        response: v1.MirrorTopic = self.mirror_topics.PromoteMirrorTopic(request, timeout=_CALL_SECONDS)
-        return response
+        return self.change(Verb.PROMOTE, name).mirror_topic
 
     def cancel_promote(self, name: str) -> v1.MirrorTopic:
         """Cancel a promote that waits."""
-        request = v1.CancelPromoteMirrorTopicRequest(name=name)
-        response: v1.MirrorTopic = self.mirror_topics.CancelPromoteMirrorTopic(request, timeout=_CALL_SECONDS)
-        return response
+        return self.change(Verb.CANCEL, name).mirror_topic
 
     def failover(self, name: str, *, validate_only: bool = False) -> v1.MirrorTopic:
         """Begins to fail a mirror topic over."""
-        request = v1.FailoverMirrorTopicRequest(name=name, validate_only=validate_only)
-        response: v1.MirrorTopic = self.mirror_topics.FailoverMirrorTopic(request, timeout=_CALL_SECONDS)
-        return response
+        return self.change(Verb.FAILOVER, name, validate_only=validate_only).mirror_topic
 
     def reverse(self, name: str, *, paused: bool = False, validate_only: bool = False) -> v1.MirrorTopic:
         """Begins to reverse a mirror topic."""
-        request = v1.ReverseMirrorTopicRequest(name=name, paused=paused, validate_only=validate_only)
-        response: v1.MirrorTopic = self.mirror_topics.ReverseMirrorTopic(request, timeout=_CALL_SECONDS)
-        return response
+        verb = Verb.REVERSE_AND_PAUSE if paused else Verb.REVERSE_AND_START
+        return self.change(verb, name, validate_only=validate_only).mirror_topic
 
-    def restore(self, name: str, **fields: Any) -> v1.TruncateAndRestoreMirrorTopicResponse:
+    def restore(self, name: str, **fields: Any) -> v1.TopicTruncation:
         """Begins to make the former source of a stopped mirror topic its mirror."""
-        request = v1.TruncateAndRestoreMirrorTopicRequest(name=name, **fields)
-        response: v1.TruncateAndRestoreMirrorTopicResponse = self.mirror_topics.TruncateAndRestoreMirrorTopic(
-            request, timeout=_CALL_SECONDS
+        result = self.change(Verb.RESTORE, name, **fields)
+        count = sum(cut.messages_truncated for cut in result.truncations)
+        return v1.TopicTruncation(
+            mirror_topic=result.mirror_topic, messages_truncated=count, partitions=result.truncations
         )
-        return response
 
-    def rebuild(self, name: str) -> v1.MirrorTopic:
+    def rebuild(self, name: str, **fields: Any) -> v1.MirrorTopic:
         """Rebuild a failed mirror topic."""
-        request = v1.RebuildMirrorTopicRequest(name=name)
-        response: v1.MirrorTopic = self.mirror_topics.RebuildMirrorTopic(request, timeout=_CALL_SECONDS)
-        return response
+        return self.change(Verb.REBUILD, name, **fields).mirror_topic
 
     def delete_mirror(self, name: str, *, keep: bool = False, with_data: bool = False) -> None:
         """Detaches or deletes a mirror topic; `with_data` one that is STOPPED, too."""
         disposal = v1.TOPIC_DISPOSAL_KEEP_TOPIC if keep else v1.TOPIC_DISPOSAL_DELETE_TOPIC
         if with_data:
             disposal = v1.TOPIC_DISPOSAL_DELETE_TOPIC_WITH_DATA
-        self.mirror_topics.DeleteMirrorTopic(
-            v1.DeleteMirrorTopicRequest(name=name, topic_disposal=disposal), timeout=_CALL_SECONDS
-        )
+        self.change(Verb.DELETE, name, topic_disposal=disposal)
 
 
 def _run(*arguments: str, code: int) -> Printed:

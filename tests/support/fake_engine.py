@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from types import SimpleNamespace
 from typing import Any, NoReturn
 
 import grpc
@@ -28,6 +27,7 @@ from clusterlink_engine.model import transition_table, transitions
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import TopicDisposal
 from clusterlink_proto import rpc, v1
+from clusterlink_proto.operations import messages
 from clusterlink_proto.operations.table import Verb
 from tests.support import fake_advice
 from tests.support.certificates import Certificate
@@ -87,7 +87,7 @@ class FakeEngine:
         findings: Findings of the readiness check in every preview.
         warnings: Warnings that a mirror topic gets when it becomes STOPPED.
         sees_transactions: Whether a reverse or restore works without `ignore_transactions`.
-        changes: All requests for many mirror topics, except previews.
+        changes: All requests of ChangeMirrorTopics, except previews.
         truncations: Records that a restore discards.
         verifications: Comparisons by id. They end when they are read, unless `waits_for` is set.
         verified: Result of every comparison.
@@ -163,10 +163,7 @@ class FakeEngine:
                     services["MirrorTopicService"],
                     self._methods(
                         *("CreateMirrorTopic", "GetMirrorTopic", "ListMirrorTopics", "UpdateMirrorTopic"),
-                        *("DeleteMirrorTopic", "RebuildMirrorTopic", "PauseMirrorTopic", "ResumeMirrorTopic"),
-                        *("ClearMirrorTopicWarnings", "UnblockProducers", "ReadDiscardedRecords"),
-                        *("PromoteMirrorTopic", "CancelPromoteMirrorTopic", "FailoverMirrorTopic"),
-                        *("ReverseMirrorTopic", "TruncateAndRestoreMirrorTopic", "ChangeMirrorTopics"),
+                        *("ClearMirrorTopicWarnings", "ReadDiscardedRecords", "ChangeMirrorTopics"),
                         *("VerifyMirrorTopics", "GetVerification", "CancelVerification"),
                     ),
                 ),
@@ -197,6 +194,10 @@ class FakeEngine:
             topic.state = v1.MIRROR_TOPIC_STATE_FAILED
             topic.error, topic.error_message = error, "Partition 0: offset 7 was written by another client."
             fake_advice.add_failure(topic)
+
+    def count(self, verb: Verb) -> int:
+        """Return the number of the changes with an action, without previews."""
+        return sum(messages.ACTIONS[request.action] is verb for request in self.changes)
 
     def inject(self, method: str, *faults: Fault) -> None:
         self.faults.setdefault(method, []).extend(faults)
@@ -328,9 +329,7 @@ class FakeEngine:
             RemovalRequest([fake_advice.described(one) for one in self.topics.values() if one.link == request.name])
         )
         for name in detached:
-            self._delete_mirror_topic(
-                v1.DeleteMirrorTopicRequest(name=name, topic_disposal=v1.TOPIC_DISPOSAL_KEEP_TOPIC)
-            )
+            self._delete(self.topics[name], v1.ChangeMirrorTopicsRequest(topic_disposal=v1.TOPIC_DISPOSAL_KEEP_TOPIC))
         del self.links[request.name]
         return v1.DeleteLinkResponse(consequences=left)
 
@@ -468,17 +467,22 @@ class FakeEngine:
                 _copy_field(request.mirror_topic, topic, path)
         return topic
 
-    def _delete_mirror_topic(self, request: v1.DeleteMirrorTopicRequest) -> v1.DeleteMirrorTopicResponse:
+    def _clear_mirror_topic_warnings(self, request: v1.ClearMirrorTopicWarningsRequest) -> v1.MirrorTopic:
         topic = self._topic(request.name, request.link)
+        del topic.warnings[:]
+        if topic.state == v1.MIRROR_TOPIC_STATE_DEGRADED:
+            topic.state = v1.MIRROR_TOPIC_STATE_ACTIVE
+        return topic
+
+    def _delete(self, topic: v1.MirrorTopic, request: v1.ChangeMirrorTopicsRequest) -> v1.MirrorTopic:
         _judge(topic, TopicDisposal[v1.TopicDisposal.Name(request.topic_disposal).removeprefix("TOPIC_DISPOSAL_")])
-        self.disposals[request.name] = request.topic_disposal
+        self.disposals[topic.name] = request.topic_disposal
         if topic.stop and request.topic_disposal == v1.TOPIC_DISPOSAL_KEEP_TOPIC:
             self.plain_topics.add(topic.name)
-        del self.topics[request.name]
-        return v1.DeleteMirrorTopicResponse()
+        del self.topics[topic.name]
+        return topic
 
-    def _rebuild_mirror_topic(self, request: v1.RebuildMirrorTopicRequest) -> v1.MirrorTopic:
-        topic = self._topic(request.name, request.link)
+    def _rebuild(self, topic: v1.MirrorTopic, request: v1.ChangeMirrorTopicsRequest) -> v1.MirrorTopic:
         _judge(topic, Verb.REBUILD)
         if topic.state != v1.MIRROR_TOPIC_STATE_FAILED and not topic.warnings:
             return _with_note(topic, "it is neither FAILED nor DEGRADED")
@@ -493,35 +497,20 @@ class FakeEngine:
         topic.topic_id = uuid.uuid4().hex
         return topic
 
-    def _clear_mirror_topic_warnings(self, request: v1.ClearMirrorTopicWarningsRequest) -> v1.MirrorTopic:
-        topic = self._topic(request.name, request.link)
-        del topic.warnings[:]
-        if topic.state == v1.MIRROR_TOPIC_STATE_DEGRADED:
-            topic.state = v1.MIRROR_TOPIC_STATE_ACTIVE
-        return topic
-
-    def _pause_mirror_topic(self, request: v1.PauseMirrorTopicRequest) -> v1.MirrorTopic:
-        topic = self._topic(request.name, request.link)
+    def _pause(self, topic: v1.MirrorTopic, _: v1.ChangeMirrorTopicsRequest) -> v1.MirrorTopic:
         _judge(topic, Verb.PAUSE)
         topic.paused, topic.state = True, v1.MIRROR_TOPIC_STATE_PAUSED
         return topic
 
-    def _resume_mirror_topic(self, request: v1.ResumeMirrorTopicRequest) -> v1.MirrorTopic:
-        topic = self._topic(request.name, request.link)
+    def _resume(self, topic: v1.MirrorTopic, _: v1.ChangeMirrorTopicsRequest) -> v1.MirrorTopic:
         _judge(topic, Verb.RESUME)
         if topic.state != v1.MIRROR_TOPIC_STATE_FAILED:  # Resuming does not repair anything.
             topic.paused, topic.state = False, v1.MIRROR_TOPIC_STATE_ACTIVE
         return topic
 
-    def _promote_mirror_topic(self, request: v1.PromoteMirrorTopicRequest) -> v1.MirrorTopic:
-        return self._stop(request, v1.MIRROR_TOPIC_STOP_PROMOTE)
-
-    def _failover_mirror_topic(self, request: v1.FailoverMirrorTopicRequest) -> v1.MirrorTopic:
-        return self._stop(request, v1.MIRROR_TOPIC_STOP_FAILOVER)
-
-    def _stop(self, request: Any, stop: v1.MirrorTopicStop.ValueType) -> v1.MirrorTopic:
-        topic = self._topic(request.name, request.link)
-        is_promote = stop == v1.MIRROR_TOPIC_STOP_PROMOTE
+    def _stop(self, topic: v1.MirrorTopic, request: v1.ChangeMirrorTopicsRequest) -> v1.MirrorTopic:
+        is_promote = request.action == v1.MIRROR_TOPIC_ACTION_PROMOTE
+        stop = v1.MIRROR_TOPIC_STOP_PROMOTE if is_promote else v1.MIRROR_TOPIC_STOP_FAILOVER
         if note := _judge(topic, Verb.PROMOTE if is_promote else Verb.FAILOVER):
             return _with_note(topic, note)
         if topic.state == v1.MIRROR_TOPIC_STATE_FAILED and is_promote:
@@ -529,12 +518,11 @@ class FakeEngine:
                 raise transition_table.error_of(fake_advice.stored(topic), transition_table.HAS_FAILED)
         if not request.validate_only:
             topic.stop, topic.paused = stop, False
-            topic.stop_options.MergeFrom(getattr(request, "options", v1.StopOptions()))
+            topic.stop_options.MergeFrom(request.options)
             self._begin(topic, v1.MIRROR_TOPIC_STATE_PENDING_STOPPED, v1.MIRROR_TOPIC_STATE_STOPPED)
         return topic
 
-    def _cancel_promote_mirror_topic(self, request: v1.CancelPromoteMirrorTopicRequest) -> v1.MirrorTopic:
-        topic = self._topic(request.name, request.link)
+    def _cancel(self, topic: v1.MirrorTopic, _: v1.ChangeMirrorTopicsRequest) -> v1.MirrorTopic:
         if note := _judge(topic, Verb.CANCEL):
             return _with_note(topic, note)
         self._steps.pop(topic.name, None)
@@ -542,52 +530,47 @@ class FakeEngine:
         topic.ClearField("stop_options")
         return topic
 
-    def _acknowledge_former_source(self, request: v1.AcknowledgeFormerSourceRequest) -> v1.MirrorTopic:
-        topic = self._topic(request.name, request.link)
+    def _acknowledge(self, topic: v1.MirrorTopic, _: v1.ChangeMirrorTopicsRequest) -> v1.MirrorTopic:
         _judge(topic, Verb.ACKNOWLEDGE)
         topic.former_source.unacknowledged_records = 0
         return topic
 
-    def _unblock_producers(self, request: v1.UnblockProducersRequest) -> v1.MirrorTopic:
-        topic = self._topic(request.name, request.link)
+    def _unblock(self, topic: v1.MirrorTopic, _: v1.ChangeMirrorTopicsRequest) -> v1.MirrorTopic:
         if note := _judge(topic, Verb.UNBLOCK):
             return _with_note(topic, note)
         topic.producers_blocked = topic.stop_options.block_producers = False
         return topic
 
-    def _reverse_mirror_topic(self, request: v1.ReverseMirrorTopicRequest) -> v1.MirrorTopic:
-        topic = self._topic(request.name, request.link)
-        if getattr(request, "direction", 0) == topic.direction:
+    def _reverse(self, topic: v1.MirrorTopic, request: v1.ChangeMirrorTopicsRequest) -> v1.MirrorTopic:
+        if request.direction == topic.direction:
             return topic
-        if note := _judge(topic, Verb.REVERSE_AND_PAUSE if request.paused else Verb.REVERSE_AND_START):
+        is_paused = request.action == v1.MIRROR_TOPIC_ACTION_REVERSE_AND_PAUSE
+        if note := _judge(topic, Verb.REVERSE_AND_PAUSE if is_paused else Verb.REVERSE_AND_START):
             return _with_note(topic, note)
         self._check_failback(topic, request)
         if not request.validate_only:
             topic.stop_options.MergeFrom(request.options)
-            topic.stop, topic.paused = v1.MIRROR_TOPIC_STOP_REVERSE, request.paused
+            topic.stop, topic.paused = v1.MIRROR_TOPIC_STOP_REVERSE, is_paused
             self._begin(
                 topic,
                 v1.MIRROR_TOPIC_STATE_PENDING_SYNCHRONIZE,
                 v1.MIRROR_TOPIC_STATE_PENDING_MIRROR,
-                v1.MIRROR_TOPIC_STATE_PAUSED if request.paused else v1.MIRROR_TOPIC_STATE_ACTIVE,
+                v1.MIRROR_TOPIC_STATE_PAUSED if is_paused else v1.MIRROR_TOPIC_STATE_ACTIVE,
             )
         return topic
 
-    def _repair_mirror_topic(self, request: Any) -> None:
-        text = f'The mirror topic "{request.name}" was not repaired, because it is compacted.'
+    def _repair(self, topic: v1.MirrorTopic, _: v1.ChangeMirrorTopicsRequest) -> v1.MirrorTopic:
+        text = f'The mirror topic "{topic.name}" was not repaired, because it is compacted.'
         raise RefusedError(grpc.StatusCode.FAILED_PRECONDITION, "TOPIC_DIFFERS", text)
 
-    def _truncate_and_restore_mirror_topic(self, request: Any) -> v1.TruncateAndRestoreMirrorTopicResponse:
-        topic = self._topic(request.name, request.link)
+    def _restore(self, topic: v1.MirrorTopic, request: v1.ChangeMirrorTopicsRequest) -> v1.MirrorTopic:
         if note := _judge(topic, Verb.RESTORE):
-            return v1.TruncateAndRestoreMirrorTopicResponse(mirror_topic=_with_note(topic, note))
+            return _with_note(topic, note)
         self._check_failback(topic, request)
-        if direction := getattr(request, "direction", None):
+        if direction := request.direction:
             with _as_refusal():
                 wanted = Direction[v1.MirrorDirection.Name(direction).removeprefix("MIRROR_DIRECTION_")]
                 transitions.require_turn_to(fake_advice.stored(topic), wanted)
-        if request.saved and list(request.saved) != self.truncations:
-            raise RefusedError(grpc.StatusCode.FAILED_PRECONDITION, "RECORDS_NOT_SAVED", "There are more records.")
         if not request.validate_only:
             topic.stop = v1.MIRROR_TOPIC_STOP_UNSPECIFIED
             self._begin(
@@ -596,11 +579,7 @@ class FakeEngine:
                 v1.MIRROR_TOPIC_STATE_PENDING_RESTORE,
                 v1.MIRROR_TOPIC_STATE_ACTIVE,
             )
-        return v1.TruncateAndRestoreMirrorTopicResponse(
-            mirror_topic=topic,
-            messages_truncated=sum(partition.messages_truncated for partition in self.truncations),
-            partitions=self.truncations,
-        )
+        return topic
 
     def _read_discarded_records(self, request: v1.ReadDiscardedRecordsRequest) -> v1.ReadDiscardedRecordsResponse:
         """Return one record at a time."""
@@ -631,7 +610,7 @@ class FakeEngine:
         return found
 
     def _change_mirror_topics(self, request: v1.ChangeMirrorTopicsRequest) -> v1.ChangeMirrorTopicsResponse:
-        """Apply the method for single mirror topics to each of them."""
+        """Apply an action to each mirror topic."""
         names = self.operations.names(operation_of(request)) if request.all else request.names
         if not request.validate_only:
             self.changes.append(request)
@@ -642,33 +621,22 @@ class FakeEngine:
         return fake_advice.with_texts(response, request, self.links)
 
     def _change_one(self, request: v1.ChangeMirrorTopicsRequest, name: str) -> v1.MirrorTopicResult:
-        action = v1.MirrorTopicAction.Name(request.action).removeprefix("MIRROR_TOPIC_ACTION_").lower()
-        verb = "reverse" if action.startswith("reverse") else "cancel_promote" if action == "cancel" else action
-        single = SimpleNamespace(
-            name=name,
-            link=request.link,
-            validate_only=request.validate_only,
-            paused=action == "reverse_and_pause",
-            direction=request.direction,
-            options=request.options,
-            ignore_transactions=request.ignore_transactions,
-            topic_disposal=request.topic_disposal,
-            saved=(),
-        )
-        result, note = v1.MirrorTopicResult(name=name), ""
+        verb = messages.ACTIONS[request.action]
+        handler = "reverse" if verb.is_reverse else "stop" if verb.is_stop else verb.name.lower()
+        has_preview = verb.is_stop or verb in (Verb.RESTORE, Verb.REBUILD)
+        result, changed = v1.MirrorTopicResult(name=name), v1.MirrorTopic()
         try:
-            self._topic(name, request.link)
-            if verb == "truncate_and_restore":
-                restored = self._truncate_and_restore_mirror_topic(single)
-                result.truncations.extend(restored.partitions)
-                note = restored.mirror_topic.note
-            elif not request.validate_only or verb in ("promote", "failover", "reverse"):
-                getattr(self, f"_{verb}" if verb == "unblock_producers" else f"_{verb}_mirror_topic")(single)
+            topic = self._topic(name, request.link)
+            if has_preview or not request.validate_only:
+                changed = getattr(self, f"_{handler}")(topic, request)
+            if verb is Verb.RESTORE and not changed.note:
+                result.truncations.extend(self.truncations)
         except RefusedError as refusal:
             result.reason, result.message = refusal.reason, refusal.message
         if name in self.topics:
             result.mirror_topic.CopyFrom(self.shown_topic(name))
-            result.mirror_topic.note = note
+            if verb in (Verb.RESTORE, Verb.REBUILD):
+                result.mirror_topic.MergeFrom(v1.MirrorTopic(note=changed.note, consequences=changed.consequences))
         return result
 
     def shown_topic(self, name: str) -> v1.MirrorTopic:

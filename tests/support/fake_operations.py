@@ -24,7 +24,6 @@ from clusterlink_engine.operations.decisions.failover import live
 from clusterlink_engine.operations.facts import ComparedTopic, LastCopyFacts, RestoreFacts
 from clusterlink_engine.operations.plan import SAVE_RECORDS, OperationPlan, OperationState, TopicResult
 from clusterlink_proto import v1
-from clusterlink_proto.operations import messages
 from clusterlink_proto.operations.table import Verb
 from tests.support.fake_advice import described, stored
 from tests.support.fake_links import RefusedError
@@ -138,10 +137,7 @@ class FakeOperations:
         return response, {name: found.get(name, TopicResult()) for name in names}
 
     def _send(self, wanted, names, direction, *, validate_only=False):
-        request = messages.preview_request(wanted.row, wanted.link, names, {}).change
-        messages.set_options(
-            request, messages.options_in(request_for(wanted.step(wanted.kind, names or [""], direction=direction)))
-        )
+        request = request_for(wanted.step(wanted.kind, names, direction=direction))
         request.all = False
         request.validate_only = validate_only
         return self._engine._change_mirror_topics(request)

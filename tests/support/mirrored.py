@@ -7,6 +7,7 @@ from typing import Any
 import grpc
 import pytest
 
+from clusterlink_engine.devkit.engine import ChangeRefusedError
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
 from tests.support import produce, sources, topics
@@ -51,5 +52,8 @@ def refused(reason: str) -> Iterator[None]:
     with pytest.raises(grpc.RpcError) as caught:
         yield
     error: Any = caught.value
+    if isinstance(error, ChangeRefusedError):
+        assert error.result.reason == reason, error
+        return
     assert error.code() is grpc.StatusCode.FAILED_PRECONDITION, error
     assert any(reason.encode() in value for _, value in error.trailing_metadata())

@@ -20,7 +20,6 @@ from types import SimpleNamespace
 from unittest.mock import patch
 
 import grpc
-from google.protobuf import json_format
 
 from clusterlink_engine import __version__
 from clusterlink_engine.api.errors import code_of, details_of
@@ -35,7 +34,6 @@ from clusterlink_engine.model.properties import MAX_FAILOVER_MS
 from clusterlink_engine.model.routes import Route, TopicIds
 from clusterlink_engine.model.states import MirrorError, MirrorWarning
 from clusterlink_engine.state import records
-from clusterlink_proto import v1
 from tests.support.stored import LINK, mirror_topic
 from tests.transcript import recovery_clusters, recovery_engine, virtual_time
 from tests.transcript.recovery_clusters import Cluster, append
@@ -344,14 +342,6 @@ class World:
         for each in sorted(state.sets.values(), key=lambda each: (each.mirror_topic, each.side, each.cause)):
             self.tell(f"= set of {each.mirror_topic}: {each.tally.records} of the {each.side} cluster, {each.cause}")
         self.tell(f"= link: {state.links['shop'].mode}")
-
-    def do_call(self, method, *words):
-        """Call a method of the API with a request in JSON."""
-        request = json_format.Parse(" ".join(words), getattr(v1, f"{method}Request")())
-        try:
-            self.tell(_compact(json_format.MessageToDict(self._call(method, request))))
-        except _Refusal as refusal:
-            self.tell(f"error: {refusal.details()}")
 
     def command_line(self, arguments):
         if self._form != "verbose" or arguments[0] in _WITH_SHORT_FORM:

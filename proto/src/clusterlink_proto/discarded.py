@@ -57,7 +57,7 @@ class Saver:
         while self._to_mark:
             self._call(self._to_mark.pop())
 
-    def save_first(self, discards: v1.TruncateAndRestoreMirrorTopicResponse) -> str:
+    def save_first(self, discards: v1.TopicTruncation) -> str:
         """Save records from the topic that is going to lose them, and return a sentence about that."""
         return self._write(discards.mirror_topic.name, self._of_topic(discards.mirror_topic, discards.partitions))
 

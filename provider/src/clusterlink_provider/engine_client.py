@@ -12,7 +12,7 @@ from google.protobuf.message import Message
 
 from clusterlink_proto import v1
 from clusterlink_proto.channel import PROVIDER, Tls, open_channel
-from clusterlink_provider.engine_errors import EngineError, explain
+from clusterlink_provider.engine_errors import EngineError, error_of_result, explain
 from clusterlink_provider.framework.diagnostics import Diagnostics
 
 M = TypeVar("M", bound=Message)
@@ -189,21 +189,19 @@ class EngineClient:
 
     def set_mirror_topic_paused(self, name: str, link: str, paused: bool, *, seconds: float) -> v1.MirrorTopic:
         """Pause or resume a mirror topic."""
-        if paused:
-            pause = v1.PauseMirrorTopicRequest(name=name, link=link)
-            return self._call_for_topic(pause, f"pause the mirror topic {name}", seconds)
-        resume = v1.ResumeMirrorTopicRequest(name=name, link=link)
-        return self._call_for_topic(resume, f"resume the mirror topic {name}", seconds)
+        action = v1.MIRROR_TOPIC_ACTION_PAUSE if paused else v1.MIRROR_TOPIC_ACTION_RESUME
+        request = v1.ChangeMirrorTopicsRequest(action=action, link=link, names=[name])
+        return self._change_topic(request, f"{'pause' if paused else 'resume'} the mirror topic {name}", seconds)
 
     def cancel_promote(self, name: str, link: str, *, seconds: float) -> v1.MirrorTopic:
         """Cancel a promote that still waits. It is safe to repeat the call."""
-        request = v1.CancelPromoteMirrorTopicRequest(name=name, link=link)
-        return self._call_for_topic(request, f"cancel the promote of the mirror topic {name}", seconds)
+        request = v1.ChangeMirrorTopicsRequest(action=v1.MIRROR_TOPIC_ACTION_CANCEL, link=link, names=[name])
+        return self._change_topic(request, f"cancel the promote of the mirror topic {name}", seconds)
 
     def unblock_producers(self, name: str, link: str, *, seconds: float) -> v1.MirrorTopic:
         """Let producers write to the former source of a mirror topic again. It is safe to repeat the call."""
-        request = v1.UnblockProducersRequest(name=name, link=link)
-        return self._call_for_topic(request, f"unblock the producers at the source of {name}", seconds)
+        request = v1.ChangeMirrorTopicsRequest(action=v1.MIRROR_TOPIC_ACTION_UNBLOCK_PRODUCERS, link=link, names=[name])
+        return self._change_topic(request, f"unblock the producers at the source of {name}", seconds)
 
     def change_mirror_topics(
         self, request: v1.ChangeMirrorTopicsRequest, *, seconds: float, retry: bool = True
@@ -245,8 +243,10 @@ class EngineClient:
         self, name: str, link: str, *, seconds: float, validate_only: bool = False
     ) -> v1.MirrorTopic:
         """Delete a failed mirror topic and mirror it again. It is safe to repeat the call."""
-        request = v1.RebuildMirrorTopicRequest(name=name, link=link, validate_only=validate_only)
-        return self._call_for_topic(request, f"rebuild the mirror topic {name}", seconds)
+        request = v1.ChangeMirrorTopicsRequest(
+            action=v1.MIRROR_TOPIC_ACTION_REBUILD, link=link, names=[name], validate_only=validate_only
+        )
+        return self._change_topic(request, f"rebuild the mirror topic {name}", seconds)
 
     def delete_mirror_topic(
         self, name: str, link: str, disposal: v1.TopicDisposal.ValueType, *, seconds: float
@@ -255,9 +255,10 @@ class EngineClient:
 
         A mirror topic that does not exist is not an error.
         """
-        request = v1.DeleteMirrorTopicRequest(name=name, link=link, topic_disposal=disposal)
-        action = f"delete the mirror topic {name}"
-        _if_found(lambda: self._call(request, v1.DeleteMirrorTopicResponse, action, seconds))
+        request = v1.ChangeMirrorTopicsRequest(
+            action=v1.MIRROR_TOPIC_ACTION_DELETE, link=link, names=[name], topic_disposal=disposal
+        )
+        _if_found(lambda: self._change_one(request, f"delete the mirror topic {name}", seconds))
 
     def list_routes(self) -> Sequence[v1.Route]:
         """Return all routes, sorted by name."""
@@ -370,12 +371,35 @@ class EngineClient:
         wanted = getattr(request, "mirror_topic", request)
         return self.require_mirror_topic(topic, wanted.name, wanted.link, action)
 
+    def _change_topic(self, request: v1.ChangeMirrorTopicsRequest, action: str, seconds: float) -> v1.MirrorTopic:
+        topic = self._change_one(request, action, seconds).mirror_topic
+        return self.require_mirror_topic(topic, request.names[0], request.link, action)
+
+    def _change_one(self, request: v1.ChangeMirrorTopicsRequest, action: str, seconds: float) -> v1.MirrorTopicResult:
+        """Change one mirror topic. An error in its result is raised or retried like the error of a call."""
+
+        def error_in(response: v1.ChangeMirrorTopicsResponse) -> EngineError | None:
+            if [result.name for result in response.results] != list(request.names):
+                return self._unexpected(action, "a list without exactly this mirror topic")
+            return error_of_result(response.results[0], action)
+
+        return self._call(request, v1.ChangeMirrorTopicsResponse, action, seconds, error_in=error_in).results[0]
+
     def _call_for_route(
         self, request: Message, name: str, action: str, seconds: float, *, retry: bool = True
     ) -> v1.Route:
         return self._require_route(self._call(request, v1.Route, action, seconds, retry=retry), name, action)
 
-    def _call(self, request: Message, response: type[M], action: str, seconds: float, *, retry: bool = True) -> M:
+    def _call(
+        self,
+        request: Message,
+        response: type[M],
+        action: str,
+        seconds: float,
+        *,
+        retry: bool = True,
+        error_in: Callable[[M], EngineError | None] = lambda _: None,
+    ) -> M:
         """Send a request, and repeat it after transient errors until `seconds` have passed."""
         method: Callable[..., M] = self._channel.unary_unary(
             _METHODS[request.DESCRIPTOR.full_name], type(request).SerializeToString, response.FromString
@@ -384,7 +408,9 @@ class EngineClient:
         delay = _FIRST_DELAY_SECONDS
         while True:
             try:
-                return method(request, timeout=max(end - time.monotonic(), 0.05))
+                received = method(request, timeout=max(end - time.monotonic(), 0.05))
+                if (error := error_in(received)) is None:
+                    return received
             except grpc.RpcError as failure:
                 error = explain(
                     failure,
@@ -395,11 +421,11 @@ class EngineClient:
                     has_token=self._has_token,
                     proxy=self._proxy,
                 )
-                pause = delay * random.uniform(0.8, 1.2)
-                if not (retry and error.is_transient) or time.monotonic() + pause >= end or self._stopping.wait(pause):
-                    raise error from failure
-                _log.info("retrying to %s: %s", action, error.message)
-                delay = min(delay * 2, _LONGEST_DELAY_SECONDS)
+            pause = delay * random.uniform(0.8, 1.2)
+            if not (retry and error.is_transient) or time.monotonic() + pause >= end or self._stopping.wait(pause):
+                raise error
+            _log.info("retrying to %s: %s", action, error.message)
+            delay = min(delay * 2, _LONGEST_DELAY_SECONDS)
 
 
 def _if_found(call: Callable[[], M]) -> M | None:

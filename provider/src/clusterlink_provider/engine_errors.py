@@ -7,7 +7,7 @@ from typing import Any, Final, TypeVar
 
 import grpc
 
-from clusterlink_proto import rpc
+from clusterlink_proto import rpc, v1
 from clusterlink_proto.channel import NoAddressError, Tls, is_tls_failure, proxy_advice, why_refused, why_unreachable
 from clusterlink_provider.framework import paths
 from clusterlink_provider.framework.diagnostics import DiagnosticError, Diagnostics, sentence
@@ -19,7 +19,8 @@ _log = logging.getLogger(__name__)
 # Reasons that disappear without help: the engine did not respond at all, has no leader yet, or
 # cannot write its state at the moment.
 _PASSING_REASONS: Final = frozenset({"", "NO_LEADER", "STATE_UNAVAILABLE"})
-_TOO_MANY_CALLS: Final = "TOO_MANY_CALLS"
+# Reasons after which the same request is sent again. That of an unfinished change then waits for its end.
+_REPEATED_REASONS: Final = frozenset({"TOO_MANY_CALLS", "UNFINISHED"})
 # Longer messages are cut, because they are not meant for people.
 _MESSAGE_LIMIT: Final = 2000
 # With these codes, the engine has certainly not made the change.
@@ -101,7 +102,7 @@ class EngineError(DiagnosticError):
         # If the engine sent another reason, it is running, and the cluster behind it will not be
         # back within a second.
         is_passing = self.code is grpc.StatusCode.UNAVAILABLE and self.reason in _PASSING_REASONS
-        return (is_passing and not is_tls_failure(self.message)) or self.reason == _TOO_MANY_CALLS
+        return (is_passing and not is_tls_failure(self.message)) or self.reason in _REPEATED_REASONS
 
 
 def explain(
@@ -164,6 +165,21 @@ def explain(
             detail = with_command(_detail(message, description), command)
             diagnostics.error(title, f"{detail}{_CODE}{reason or code.name}.", path)
     return EngineError(code, reason, message, diagnostics, command, about.get("kafka_error", ""))
+
+
+def error_of_result(result: v1.MirrorTopicResult, action: str) -> EngineError | None:
+    """Return the error in the result for one mirror topic, or None. A result has no status code, so its reason decides."""
+    if not result.reason:
+        return None
+    if result.reason == "MIRROR_TOPIC_NOT_FOUND":
+        code = grpc.StatusCode.NOT_FOUND
+    elif result.is_pending or result.reason in _PASSING_REASONS:
+        code = grpc.StatusCode.UNAVAILABLE
+    else:
+        code = grpc.StatusCode.FAILED_PRECONDITION
+    diagnostics = Diagnostics()
+    diagnostics.error(f"Cannot {action}", f"{_detail(result.message, '')}{_CODE}{result.reason:.100}.")
+    return EngineError(code, result.reason, result.message, diagnostics)
 
 
 def try_read(read: Callable[[], T | None], otherwise: T | None = None) -> T | None:

@@ -9,6 +9,7 @@ import pytest
 
 from clusterlink_engine.devkit.engine import EngineApi
 from clusterlink_proto import v1
+from clusterlink_proto.operations.table import Verb
 from tests.acceptance.terraform import Run, Terraform, blamed
 from tests.support.fake_engine import FakeEngine
 
@@ -39,15 +40,15 @@ class Operator:
         self._api = api
 
     def fail_over(self) -> None:
-        self._api.mirror_topics.FailoverMirrorTopic(v1.FailoverMirrorTopicRequest(name="orders"))
+        self._api.change(Verb.FAILOVER, "orders")
         self._wait_until(lambda topic: topic.state == v1.MIRROR_TOPIC_STATE_STOPPED)
 
     def restore(self) -> None:
-        self._api.mirror_topics.TruncateAndRestoreMirrorTopic(v1.TruncateAndRestoreMirrorTopicRequest(name="orders"))
+        self._api.change(Verb.RESTORE, "orders")
         self._wait_until(lambda topic: topic.state == v1.MIRROR_TOPIC_STATE_ACTIVE)
 
     def reverse(self, *, paused: bool = False) -> None:
-        self._api.mirror_topics.ReverseMirrorTopic(v1.ReverseMirrorTopicRequest(name="orders", paused=paused))
+        self._api.change(Verb.REVERSE_AND_PAUSE if paused else Verb.REVERSE_AND_START, "orders")
         self._wait_until(lambda topic: not topic.stop)
 
     def _wait_until(self, is_done: Callable[[v1.MirrorTopic], bool]) -> None:
@@ -76,7 +77,7 @@ def applied(terraform: Terraform, fake_engine: FakeEngine) -> Terraform:
 
 def refuses_to_stop(terraform: Terraform, engine: FakeEngine) -> None:
     """Check that plan and apply fail with the line to write, and that the engine gets no request."""
-    calls = engine.calls.count("FailoverMirrorTopic")
+    calls = engine.count(Verb.FAILOVER)
     planned = terraform.plan()
     assert planned.code == 1
     error = planned.error("Mirror topic was reversed", '\n    status = "ACTIVE"\n')
@@ -84,7 +85,7 @@ def refuses_to_stop(terraform: Terraform, engine: FakeEngine) -> None:
     refused = terraform.apply(check=False)
     assert refused.code == 1
     assert refused.error("Mirror topic was reversed")["detail"] == error["detail"]
-    assert engine.calls.count("FailoverMirrorTopic") == calls
+    assert engine.count(Verb.FAILOVER) == calls
 
 
 def warning_of(run: Run) -> str:
@@ -151,7 +152,7 @@ def test_status_that_was_never_applied_does_not_stop_a_restored_mirror_topic(
         operator.reverse()
     refuses_to_stop(applied, fake_engine)
     applied.run("apply", "-json", "early.tfplan", check=False).error("Mirror topic was reversed")
-    assert fake_engine.calls.count("FailoverMirrorTopic") == 1
+    assert fake_engine.count(Verb.FAILOVER) == 1
 
 
 def test_a_cancelled_promote_is_asked_for_again(applied: Terraform, fake_engine: FakeEngine) -> None:
@@ -160,7 +161,7 @@ def test_a_cancelled_promote_is_asked_for_again(applied: Terraform, fake_engine:
     assert fake_engine.waits_for in applied.apply(check=False).error("not stopped yet")["detail"]
     applied.run("apply", "-refresh-only", "-auto-approve")
     with EngineApi(fake_engine.endpoint) as api:
-        api.mirror_topics.CancelPromoteMirrorTopic(v1.CancelPromoteMirrorTopicRequest(name="orders"))
+        api.change(Verb.CANCEL, "orders")
     fake_engine.waits_for = ""
     applied.step(config("PROMOTED"), {ORDERS: "update"})
     assert fake_engine.topics["orders"].stop == v1.MIRROR_TOPIC_STOP_PROMOTE
@@ -208,7 +209,7 @@ def test_plan_from_before_a_reverse_stops_nothing(
     refused = applied.run("apply", "-json", "-input=false", "early.tfplan", check=False)
     assert refused.code == 1
     assert "Plan again" in refused.error("Mirror topic was reversed")["detail"]
-    assert "FailoverMirrorTopic" not in fake_engine.calls
+    assert not fake_engine.count(Verb.FAILOVER)
     assert applied.state[ORDERS]["direction"] == "LOCAL_TO_REMOTE"
 
 

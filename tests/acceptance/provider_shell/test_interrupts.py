@@ -8,6 +8,7 @@ import psutil
 import pytest
 
 from clusterlink_proto import v1
+from clusterlink_proto.operations.table import Verb
 from tests.acceptance.terraform import Terraform
 from tests.support.fake_engine import FakeEngine, Fault
 from tests.support.waiting import wait_until
@@ -142,7 +143,8 @@ def test_an_interrupt_ends_the_waiting_for_a_promote(shell_terraform: Terraform,
     shell_terraform.apply()
     shell_terraform.expect_no_changes()
     assert fake_engine.topics["orders"].stop == v1.MIRROR_TOPIC_STOP_PROMOTE
-    assert not {"CancelOperation", "CancelPromoteMirrorTopic"} & set(fake_engine.calls)
+    assert "CancelOperation" not in fake_engine.calls
+    assert not fake_engine.count(Verb.CANCEL)
 
 
 @pytest.mark.slow
@@ -157,7 +159,7 @@ def test_an_interrupt_while_a_link_is_failed_over_keeps_the_link(
     fake_engine.waits_for = "the last offset"
     shell_terraform.write("")
     process = shell_terraform.start(*APPLY)
-    _is_called(fake_engine, "FailoverMirrorTopic")
+    wait_until(lambda: fake_engine.count(Verb.FAILOVER), "the failover")
     os.killpg(process.pid, signal.SIGINT)
     output = " ".join(shell_terraform.finish(process).output.replace("\u2502", "").split())
     assert (
@@ -169,4 +171,4 @@ def test_an_interrupt_while_a_link_is_failed_over_keeps_the_link(
     shell_terraform.apply()
     assert shell_terraform.state == {}
     assert fake_engine.links == {}
-    assert fake_engine.calls.count("FailoverMirrorTopic") == 1
+    assert fake_engine.count(Verb.FAILOVER) == 1

@@ -6,6 +6,7 @@ import grpc
 import pytest
 
 from clusterlink_proto import follow, v1
+from clusterlink_proto.operations.table import Verb
 from clusterlink_provider.engine_client import EngineClient
 from tests.acceptance.terraform import Run, Terraform
 from tests.support.fake_engine import FakeEngine, Fault
@@ -89,7 +90,7 @@ def test_a_promote_that_waits_follows_the_configuration(applied: Terraform, fake
     ):
         applied.write(config(options, timeout="500ms"))
         applied.apply(check=False).error("not stopped yet", "billing")
-        assert (topic.stop_options, fake_engine.calls.count("CancelPromoteMirrorTopic")) == (expected, cancels)
+        assert (topic.stop_options, fake_engine.count(Verb.CANCEL)) == (expected, cancels)
     assert [change.action for change in fake_engine.changes].count(
         v1.MIRROR_TOPIC_ACTION_PROMOTE
     ) == 4  # A repeated one changes nothing.
@@ -122,7 +123,7 @@ def test_a_block_that_an_operator_lifts_stays_lifted(applied: Terraform, fake_en
     assert not titles(applied.step(config("block_producers = true", timeout="1m"), {}))
     assert not applied.state[ORDERS]["producers_blocked"]
     assert not titles(applied.step(config(timeout="1m"), {ORDERS: "update"}))
-    assert fake_engine.calls.count("UnblockProducers") == 1
+    assert fake_engine.count(Verb.UNBLOCK) == 1
 
 
 @pytest.mark.slow
@@ -135,13 +136,13 @@ def test_the_block_of_an_operator_is_kept_also_after_an_import(applied: Terrafor
     applied.run("import", ORDERS, "a/orders")
     applied.expect_no_changes()
     assert applied.state[ORDERS]["producers_blocked"]
-    assert not {"UnblockProducers", "CancelPromoteMirrorTopic"} & set(fake_engine.calls)
+    assert fake_engine.count(Verb.UNBLOCK) == fake_engine.count(Verb.CANCEL) == 0
 
 
 @pytest.mark.slow
 def test_an_unblock_that_fails_is_planned_again(applied: Terraform, fake_engine: FakeEngine) -> None:
     applied.step(config("block_producers = true", timeout="1m"), {ORDERS: "update"})
-    fake_engine.inject("UnblockProducers", Fault(grpc.StatusCode.UNAVAILABLE, reason="SOURCE_UNAVAILABLE"))
+    fake_engine.inject("ChangeMirrorTopics", Fault(grpc.StatusCode.UNAVAILABLE, reason="SOURCE_UNAVAILABLE"))
     applied.write(config(timeout="1m"))
     applied.apply(check=False).error("Cannot unblock the producers")
     applied.step(config(timeout="1m"), {ORDERS: "update"})

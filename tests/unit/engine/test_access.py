@@ -29,23 +29,11 @@ _READ = {
     *("GetRoute", "ListRoutes", "ListRouteClients"),
     *("GetLink", "ListLinks", "CheckLink", "GetMirrorTopic", "ListMirrorTopics", "GetVerification"),
     "EstimateCopy",
-    *("PlanFailover", "PlanFailback"),
 }
 _OF_GATEWAYS = {"SyncGateway", "ReadRouteEnds", "WatchMirrorEnds"}
 _OPERATE = {
     *("StartOperation", "WatchOperation", "CancelOperation"),
-    *(
-        "PauseLink",
-        "ResumeLink",
-        "PauseMirrorTopic",
-        "ResumeMirrorTopic",
-        "PromoteMirrorTopic",
-        "CancelPromoteMirrorTopic",
-        "UnblockProducers",
-        "AcknowledgeFormerSource",
-        "ClearMirrorTopicWarnings",
-    ),
-    *("FailoverMirrorTopic", "ReverseMirrorTopic", "TruncateAndRestoreMirrorTopic", "ChangeMirrorTopics"),
+    *("PauseLink", "ResumeLink", "ClearMirrorTopicWarnings", "ChangeMirrorTopics"),
     *("VerifyMirrorTopics", "CancelVerification"),
     *("Switchover", "CancelSwitchover", "FailoverRoute"),
 }
@@ -86,7 +74,7 @@ def test_a_method_in_no_table_is_for_admins() -> None:
 
 @pytest.mark.parametrize("method", [*METHODS, "/clusterlink.v1.LinkService/BurnLink"])
 def test_who_only_checks_needs_to_be_a_viewer(method: str) -> None:
-    assert role_for(method, v1.FailoverMirrorTopicRequest(validate_only=True)) is Role.VIEWER
+    assert role_for(method, v1.ChangeMirrorTopicsRequest(validate_only=True)) is Role.VIEWER
 
 
 def test_a_failback_that_changes_the_mode_needs_the_role_that_an_update_needs() -> None:
@@ -101,7 +89,6 @@ def test_a_failback_that_changes_the_mode_needs_the_role_that_an_update_needs() 
         v1.StartOperationRequest(failback={"discard": True}),
         v1.StartOperationRequest(change={"discard": True}),
         v1.ChangeMirrorTopicsRequest(discard=True),
-        v1.TruncateAndRestoreMirrorTopicRequest(discard=True),
     ],
 )
 def test_discarding_needs_the_role_that_saving_needs(request_) -> None:
@@ -110,12 +97,10 @@ def test_discarding_needs_the_role_that_saving_needs(request_) -> None:
     assert role_for(f"/{method.containing_service.full_name}/{method.name}", request_) is saving is Role.ADMIN
 
 
-def test_deleting_many_mirror_topics_needs_the_role_that_deleting_one_needs() -> None:
+def test_only_an_admin_deletes_rebuilds_or_adopts() -> None:
     method = "/clusterlink.v1.MirrorTopicService/ChangeMirrorTopics"
     for name, action in v1.MirrorTopicAction.items():
-        needed = (
-            Role.ADMIN if action in (v1.MIRROR_TOPIC_ACTION_DELETE, v1.MIRROR_TOPIC_ACTION_ADOPT) else Role.OPERATOR
-        )
+        needed = Role.ADMIN if name.endswith(("DELETE", "REBUILD", "ADOPT")) else Role.OPERATOR
         assert role_for(method, v1.ChangeMirrorTopicsRequest(action=action)) is needed, name
         assert role_for(method, v1.ChangeMirrorTopicsRequest(action=action, validate_only=True)) is Role.VIEWER
 

@@ -156,15 +156,38 @@ async def test_secrets_of_a_link_are_not_in_its_events() -> None:
 
 
 async def test_the_result_of_a_command_is_part_of_its_event() -> None:
-    request = v1.DeleteMirrorTopicRequest(name="orders", topic_disposal=v1.TOPIC_DISPOSAL_KEEP_TOPIC)
-    (done,) = await reported("MirrorTopicService", "DeleteMirrorTopic", request, v1.DeleteMirrorTopicResponse())
+    request = v1.ChangeMirrorTopicsRequest(
+        action=v1.MIRROR_TOPIC_ACTION_DELETE, names=["orders"], topic_disposal=v1.TOPIC_DISPOSAL_KEEP_TOPIC
+    )
+    response = v1.ChangeMirrorTopicsResponse(results=[{"name": "orders"}])
+    (done,) = await reported("MirrorTopicService", "ChangeMirrorTopics", request, response)
     assert (done.kind, done.link, done.mirror_topics) == (EventKind.COMMAND, "dr", ("orders",))
     assert done.message == "Deleted the mirror topic. The topic remains."
     missing = NotFoundError("There is none.", reason="MIRROR_TOPIC_NOT_FOUND")
-    (refused,) = await reported("MirrorTopicService", "DeleteMirrorTopic", request, missing)
+    (refused,) = await reported("MirrorTopicService", "ChangeMirrorTopics", request, missing)
     assert (refused.state, refused.message) == ("MIRROR_TOPIC_NOT_FOUND", "Refused: There is none.")
-    (interrupted,) = await reported("MirrorTopicService", "DeleteMirrorTopic", request, asyncio.CancelledError())
+    (interrupted,) = await reported("MirrorTopicService", "ChangeMirrorTopics", request, asyncio.CancelledError())
     assert interrupted.state == "INTERNAL"
+
+
+@pytest.mark.parametrize(
+    ("result", "state", "message"),
+    [
+        ({"mirror_topic": {"state": v1.MIRROR_TOPIC_STATE_ACTIVE}}, "ACTIVE", "Rebuilt the mirror topic."),
+        ({"mirror_topic": {"note": "it is healthy"}}, "", "Rebuild had no effect: it is healthy."),
+        ({"reason": "TOPIC_REPLACED", "message": "It is new."}, "TOPIC_REPLACED", "Rebuild had no effect: It is new."),
+        (
+            {"reason": "INVALID_ARGUMENT", "message": "secret"},
+            "INVALID_ARGUMENT",
+            "Rebuild had no effect: INVALID_ARGUMENT.",
+        ),
+    ],
+)
+async def test_the_event_for_one_mirror_topic_says_why_nothing_happened(result, state, message) -> None:
+    request = v1.ChangeMirrorTopicsRequest(action=v1.MIRROR_TOPIC_ACTION_REBUILD, names=["orders"])
+    response = v1.ChangeMirrorTopicsResponse(results=[{"name": "orders", **result}])
+    (event,) = await reported("MirrorTopicService", "ChangeMirrorTopics", request, response)
+    assert (event.link, event.mirror_topics, event.state, event.message) == ("dr", ("orders",), state, message)
 
 
 async def test_every_command_is_an_event() -> None:
@@ -251,8 +274,6 @@ def test_a_viewer_cannot_fill_the_history() -> None:
 
 async def test_calls_that_change_nothing_are_not_events() -> None:
     assert await reported("MirrorTopicService", "GetMirrorTopic", v1.GetMirrorTopicRequest(), v1.MirrorTopic()) == []
-    check = v1.FailoverMirrorTopicRequest(name="orders", validate_only=True)
-    assert await reported("MirrorTopicService", "FailoverMirrorTopic", check, v1.MirrorTopic()) == []
     many = v1.ChangeMirrorTopicsRequest(action=v1.MIRROR_TOPIC_ACTION_FAILOVER, validate_only=True)
     assert await reported("MirrorTopicService", "ChangeMirrorTopics", many, v1.ChangeMirrorTopicsResponse()) == []
 

@@ -2,7 +2,9 @@
 
 import asyncio
 import itertools
+from dataclasses import replace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -79,6 +81,20 @@ async def test_each_mirror_topic_has_its_own_result(monkeypatch: pytest.MonkeyPa
     assert single.paused == ["a", "b"]
 
 
+async def test_a_rebuild_responds_when_it_has_ended_and_gets_the_accepted_ends(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(bulk_changes, "_RESPONSE_SECONDS", 0.01)
+
+    async def rebuild(wanted: Operation, _name: str, **_: bool) -> Outcome:
+        await asyncio.sleep(0.1)
+        raise FailedPreconditionError(str(wanted.accepted.ends), reason="TOPIC_STILL_WRITTEN")
+
+    bulk = replace(commands("a")[0], rebuilds=Mock(run=rebuild))
+    request = v1.ChangeMirrorTopicsRequest(action=v1.MIRROR_TOPIC_ACTION_REBUILD, names=["a"], accepted_log_ends={0: 5})
+    (outcome,) = await bulk.run(operation_of(request))
+    assert outcome.error is not None
+    assert (outcome.error.reason, str(outcome.error)) == ("TOPIC_STILL_WRITTEN", "{0: 5}")
+
+
 async def test_all_of_a_link_are_those_to_which_the_action_applies() -> None:
     bulk, single = commands("b", "a", "stopped")
     assert [outcome.name for outcome in await bulk.run(Operation(kind=Verb.PAUSE, link="eu", is_for_all=True))] == [
@@ -106,6 +122,9 @@ async def test_all_of_a_link_are_those_to_which_the_action_applies() -> None:
         ("PAUSE", {"names": ["a"], "topic_disposal": "TOPIC_DISPOSAL_KEEP_TOPIC"}, "topic_disposal"),
         ("PAUSE", {"names": ["a"], "differences": "DIFFERENCES_KEEP"}, "differences"),
         ("REPAIR", {"names": ["a"], "differences": "shorten"}, "differences"),
+        ("REBUILD", {"link": "eu", "all": True}, "names"),
+        ("REBUILD", {"names": ["a", "b"]}, "names"),
+        ("PAUSE", {"names": ["a"], "accepted_log_ends": {0: 5}}, "accepted_log_ends"),
     ],
 )
 async def test_a_contradictory_command_changes_nothing(action: str, fields: dict[str, Any], field: str) -> None:

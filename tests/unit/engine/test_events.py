@@ -26,14 +26,16 @@ def event(*topics: str, kind: EventKind = EventKind.STATE, **fields: Any) -> Eve
 
 
 def test_a_record_is_plain_json_with_a_version() -> None:
-    found = event("orders", kind=EventKind.COMMAND, caller='the token "ci"', method="PauseMirrorTopic", message="Done.")
+    found = event(
+        "orders", kind=EventKind.COMMAND, caller='the token "ci"', method="ChangeMirrorTopics", message="Done."
+    )
     assert json.loads(encode(found)) == {
         "version": 1,
         "time": "2026-01-31T12:00:00Z",
         "kind": "COMMAND",
         "mirror_topics": ["orders"],
         "caller": 'the token "ci"',
-        "method": "PauseMirrorTopic",
+        "method": "ChangeMirrorTopics",
         "message": "Done.",
     }
     assert decode(encode(found)) == found

@@ -90,10 +90,10 @@ async def test_a_refused_command_is_in_the_history() -> None:
 
 async def test_a_viewer_may_check_changes() -> None:
     async with serving(tokens=KNOWN) as process:
-        request = {"name": "t", "link": "l", "validate_only": True}
+        request = {"action": "FAILOVER", "names": ["t"], "link": "l", "validate_only": True}
         viewer = bearer(Role.VIEWER)
         assert (
-            await process.post("MirrorTopicService/FailoverMirrorTopic", request, Authorization=viewer)
+            await process.post("MirrorTopicService/ChangeMirrorTopics", request, Authorization=viewer)
         ).status == 200
 
 

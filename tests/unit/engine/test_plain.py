@@ -80,7 +80,7 @@ def test_a_value_that_may_be_a_secret_is_not_repeated() -> None:
 
 
 def test_a_map_with_numbers_as_keys_can_be_sent_back():
-    request = v1.RebuildMirrorTopicRequest(accepted_log_ends={0: 1011, 12: 5})
-    assert from_plain(to_plain(request), v1.RebuildMirrorTopicRequest) == request
+    request = v1.ChangeMirrorTopicsRequest(accepted_log_ends={0: 1011, 12: 5})
+    assert from_plain(to_plain(request), v1.ChangeMirrorTopicsRequest) == request
     with pytest.raises(InvalidArgumentError, match="accepted_log_ends"):
-        from_plain({"accepted_log_ends": {"first": 1}}, v1.RebuildMirrorTopicRequest)
+        from_plain({"accepted_log_ends": {"first": 1}}, v1.ChangeMirrorTopicsRequest)

@@ -6,6 +6,7 @@ import pytest
 
 from clusterlink_engine.base.errors import FailedPreconditionError, Side
 from clusterlink_engine.checks.actions import FAILBACK, UNDO
+from clusterlink_engine.lifecycle.commands.restore import require_saved
 from clusterlink_engine.model import replays
 from clusterlink_engine.model.common_end import Common
 from clusterlink_engine.model.continuation import Continuation, LogPair, Truncation
@@ -123,6 +124,9 @@ def test_no_restore_starts_before_the_client_has_saved_all_that_it_deletes():
     assert (waiting.reason, waiting.steps, waiting.discards) == (SAVE_RECORDS, (), {"t": lost})
     (step,) = restores.plan(request, commands, [Validation("t", None, lost)], {"t": lost}).steps
     assert step.accepted.saved == lost
+    require_saved(step, "orders", lost)
+    with pytest.raises(FailedPreconditionError, match="more records since they were saved"):
+        require_saved(step, "orders", [cut._replace(size=cut.size + 1) for cut in lost])
 
 
 def test_a_route_without_mirror_topics_does_not_prevent_a_failover():

@@ -213,6 +213,19 @@ async def test_a_deletion_never_reaches_the_other_cluster_or_records_of_applicat
             assert [one.topic_disposal for one in server.commands] == [disposal] * bool(disposal)
 
 
+@pytest.mark.parametrize(
+    ("reason", "is_pending", "status"),
+    [("DELETION_PROTECTED", False, 400), ("MIRROR_TOPIC_NOT_FOUND", False, 404), ("UNFINISHED", True, 503)],
+)
+async def test_a_deletion_that_is_not_done_is_an_error(reason: str, is_pending: bool, status: int) -> None:
+    async with served() as rest:
+        rest.has(mirror())
+        result = v1.MirrorTopicResult(name="orders", reason=reason, message="Why.", is_pending=is_pending)
+        rest.process.responses["ChangeMirrorTopics"] = v1.ChangeMirrorTopicsResponse(results=[result])
+        response = await rest("DELETE /topics/orders")
+        assert (response.status, response.json["message"]) == (status, f"Why. ({reason})")
+
+
 async def test_a_topic_that_the_link_would_re_create_is_not_deleted() -> None:
     async with served() as rest:
         for name, status in (("orders", 400), ("others", 204)):

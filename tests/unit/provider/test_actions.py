@@ -332,7 +332,7 @@ def test_an_operation_that_another_client_cancels_is_not_started_again(client: C
     stream = client.begin("reverse", direction="LOCAL_TO_REMOTE", mirror_topics=["orders"])
     next(stream)
     with engine.lock:
-        engine._cancel_promote_mirror_topic(v1.CancelPromoteMirrorTopicRequest(name="orders"))
+        engine._cancel(engine.topics["orders"], v1.ChangeMirrorTopicsRequest())
     assert "the operation was cancelled; it is a mirror topic as before" in _end(stream)[1]
 
 

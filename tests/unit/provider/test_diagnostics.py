@@ -128,3 +128,29 @@ def test_missing_objects(engine: FakeEngine) -> None:
     assert client.get_mirror_topic("x") is None
     client.delete_link("x", seconds=5)
     client.delete_mirror_topic("x", "y", v1.TOPIC_DISPOSAL_KEEP_TOPIC, seconds=5)
+
+
+def _result_with(reason: str) -> Fault:
+    result = v1.MirrorTopicResult(name="x", reason=reason, message="This is why.")
+    return Fault(change=lambda _: v1.ChangeMirrorTopicsResponse(results=[result]))
+
+
+@pytest.mark.parametrize("reason", ["UNFINISHED", "STATE_UNAVAILABLE"])
+def test_a_change_of_one_mirror_topic_is_repeated_until_it_has_ended(engine: FakeEngine, reason: str) -> None:
+    engine.inject("ChangeMirrorTopics", _result_with(reason))
+    EngineClient(engine.endpoint).delete_mirror_topic("x", "y", v1.TOPIC_DISPOSAL_KEEP_TOPIC, seconds=30)
+    assert engine.calls == ["ChangeMirrorTopics"] * 2
+
+
+@pytest.mark.parametrize(
+    ("fault", "reason"),
+    [
+        (_result_with("DELETION_PROTECTED"), "DELETION_PROTECTED"),
+        (Fault(change=lambda _: v1.ChangeMirrorTopicsResponse()), "UNEXPECTED_RESPONSE"),
+    ],
+)
+def test_a_deletion_counts_only_if_its_result_says_so(engine: FakeEngine, fault: Fault, reason: str) -> None:
+    engine.inject("ChangeMirrorTopics", fault)
+    with pytest.raises(EngineError) as caught:
+        EngineClient(engine.endpoint).delete_mirror_topic("x", "y", v1.TOPIC_DISPOSAL_KEEP_TOPIC, seconds=30)
+    assert (caught.value.reason, engine.calls) == (reason, ["ChangeMirrorTopics"])

@@ -127,9 +127,7 @@ _SOME_FAULTS = {
 }
 _METHODS = (
     *("CreateLink", "GetLink", "ListLinks", "UpdateLink", "DeleteLink", "PauseLink", "ResumeLink"),
-    *("CreateMirrorTopic", "GetMirrorTopic", "ListMirrorTopics", "UpdateMirrorTopic", "DeleteMirrorTopic"),
-    *("PauseMirrorTopic", "ResumeMirrorTopic", "PromoteMirrorTopic", "FailoverMirrorTopic"),
-    "RebuildMirrorTopic",
+    *("CreateMirrorTopic", "GetMirrorTopic", "ListMirrorTopics", "UpdateMirrorTopic", "ChangeMirrorTopics"),
     *("CreateRoute", "GetRoute", "ListRoutes", "UpdateRoute", "DeleteRoute", "Switchover"),
 )
 _KINDS = [*_METHODS, *(f"{name}(validate_only)" for name in _METHODS)]
@@ -276,7 +274,6 @@ def test_a_link_is_destroyed_although_a_mirror_topic_cannot_be_created(engine: F
     stored = _stored(engine)
     topic = engine.topics["orders"]
     topic.state, topic.state_detail = v1.MIRROR_TOPIC_STATE_CREATING, "The remote cluster cannot be reached."
-    engine.always["FailoverMirrorTopic"] = Fault(grpc.StatusCode.FAILED_PRECONDITION, reason="MIRROR_TOPIC_NOT_READY")
     failing_over = _quickly(LINKS | {"on_destroy": "FAILOVER"})
     link, diagnostics = LINK.apply(LINK.plan(stored[LINK], failing_over), failing_over)
     assert not _judge(diagnostics)

@@ -38,8 +38,6 @@ _ROLES: Mapping[str, Mapping[str, Role]] = {
         "ListConsumerGroups": Role.VIEWER,
         "ListSourceTopics": Role.VIEWER,
         "GetLinkReadiness": Role.VIEWER,
-        "PlanFailover": Role.VIEWER,
-        "PlanFailback": Role.VIEWER,
     },
     "MirrorTopicService": {
         "CreateMirrorTopic": Role.ADMIN,
@@ -53,7 +51,6 @@ _ROLES: Mapping[str, Mapping[str, Role]] = {
         "MarkRecordSetSaved": Role.ADMIN,
         "DropRecordSets": Role.ADMIN,
         "ChangeMirrorTopics": Role.OPERATOR,
-        **{row.method: Role.ADMIN if row.needs_admin else Role.OPERATOR for row in OPERATIONS.values() if row.method},
         "VerifyMirrorTopics": Role.OPERATOR,  # It reads all records of both clusters.
         "GetVerification": Role.VIEWER,
         "CancelVerification": Role.OPERATOR,

@@ -82,7 +82,6 @@ _DONE: Mapping[str, str] = {
     "FailoverRoute": "Started the failover of the route.",
     "StartOperation": "Started the operation.",
     "CancelOperation": "Cancelled the operation.",
-    **{row.method: row.history for row in OPERATIONS.values() if row.method},
 }
 
 # Time within which the next request for a set counts as the same reading.
@@ -290,10 +289,7 @@ def _event(method: str, request: Any, response: Any, error: BaseException | None
         results = sorted(response.results, key=lambda result: bool(result.reason))
         missing = [result.name for result in results if result.reason in _MISSING]
         topics = [result.name for result in results if result.reason not in _MISSING] + missing[:_MAX_REFUSED_NAMES]
-        text = " ".join(
-            [OPERATIONS[messages.ACTIONS[request.action]].history, *_details(request), *_refusals(response)]
-        )
-        state = _state_of(response.results[0]) if len(results) == 1 else ""
+        text, state = _of_change(request, response)
     elif error is None and getattr(request, "validate_only", False):
         text = DRY_RUN
     elif isinstance(response, v1.SwitchoverResponse) and not response.is_started:
@@ -305,7 +301,7 @@ def _event(method: str, request: Any, response: Any, error: BaseException | None
         found_link, state = response.link, short_name(v1.OperationState.DESCRIPTOR, response.state)
         text = f"{response.title} ({response.id}): {' '.join([_DONE[method], *_details(request)])}"
     elif error is None:
-        note = getattr(getattr(response, "mirror_topic", response), "note", "")
+        note = getattr(response, "note", "")
         text = (
             f"Changed nothing: {note}."
             if note
@@ -336,6 +332,24 @@ def _event(method: str, request: Any, response: Any, error: BaseException | None
     )
 
 
+def _of_change(request: v1.ChangeMirrorTopicsRequest, response: v1.ChangeMirrorTopicsResponse) -> tuple[str, str]:
+    """Return the text and the state of the event for a change of mirror topics. With only one, it says why nothing happened."""
+    row = OPERATIONS[messages.ACTIONS[request.action]]
+    text = " ".join([row.history, *_details(request), *_refusals(response)])
+    if len(response.results) != 1:
+        return text, ""
+    (result,) = response.results
+    if result.reason and not result.is_pending:
+        may_quote_request = result.reason == InvalidArgumentError.reason or not is_topic_name(result.name)
+        return (
+            f"{row.noun} had no effect: {f'{result.reason}.' if may_quote_request else result.message}",
+            result.reason,
+        )
+    if note := result.mirror_topic.note:
+        return f"{row.noun} had no effect: {note}.", _state_of(result)
+    return text, _state_of(result)
+
+
 def _cause(request: Any, error: ClusterlinkError) -> str:
     """Return why a command has failed. If the error may quote a setting, only its reason and field are returned."""
     if not isinstance(error, InvalidArgumentError) and not isinstance(getattr(request, "link", None), v1.Link):
@@ -353,9 +367,7 @@ def _cause(request: Any, error: ClusterlinkError) -> str:
 def _discarded(response: Any) -> int:
     """Return the number of offsets that a restore discards."""
     results: Iterable[v1.MirrorTopicResult] = getattr(response, "results", ())
-    return int(getattr(response, "messages_truncated", 0)) + sum(
-        truncation.messages_truncated for result in results for truncation in result.truncations
-    )
+    return sum(truncation.messages_truncated for result in results for truncation in result.truncations)
 
 
 def _objects(method: str, request: Any) -> tuple[str, Sequence[str]]:

@@ -210,9 +210,9 @@ def listing(mirrors: Sequence[v1.MirrorTopic]) -> v1.ListMirrorTopicsResponse:
     return v1.ListMirrorTopicsResponse(mirror_topics=mirrors, failover_text=missing_records_of(lost) if lost else None)
 
 
-def truncations(mirror: v1.MirrorTopic, found: Sequence[Truncation]) -> v1.TruncateAndRestoreMirrorTopicResponse:
+def truncations(mirror: v1.MirrorTopic, found: Sequence[Truncation]) -> v1.TopicTruncation:
     """Describe the discarded records of each partition."""
-    return v1.TruncateAndRestoreMirrorTopicResponse(
+    return v1.TopicTruncation(
         mirror_topic=mirror,
         messages_truncated=sum(truncation.size for truncation in found),
         partitions=partition_truncations(found),

@@ -1,6 +1,6 @@
 """Conversions between the messages about operations and the engine's model."""
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -23,9 +23,6 @@ from clusterlink_proto import v1
 
 Describe = Callable[[str], v1.MirrorTopic | None]
 """Return the mirror topic with a name, if there is one."""
-
-# Names in one step of a RecoveryPlan, so that it fits into a request.
-_AT_ONCE = 500
 
 
 def summary(run: OperationRun) -> v1.Operation:
@@ -100,13 +97,13 @@ def result(name: str, found: TopicResult, describe: Describe) -> v1.MirrorTopicR
     return message
 
 
-def discards(name: str, cuts: Sequence[Truncation], describe: Describe) -> v1.TruncateAndRestoreMirrorTopicResponse:
+def discards(name: str, cuts: Sequence[Truncation], describe: Describe) -> v1.TopicTruncation:
     """Describe the records that the restore of a mirror topic discards."""
     return convert_mirrors.truncations(describe(name) or v1.MirrorTopic(name=name), cuts)
 
 
 def recovery_plan(plan: OperationPlan, warnings: Iterable[Found], now: int) -> v1.RecoveryPlan:
-    """Describe the plan of the failover or failback of a link, without its steps and discards."""
+    """Describe the plan of the failover or failback of a link, without its discards."""
     message = v1.RecoveryPlan(
         is_done=plan.state is OperationState.DONE,
         needs_user=plan.state is OperationState.WAITING or plan.reason == NOT_FAILED_OVER,
@@ -118,21 +115,6 @@ def recovery_plan(plan: OperationPlan, warnings: Iterable[Found], now: int) -> v
     )
     message.time.FromMilliseconds(plan.confirmation.at if plan.confirmation else now)
     return message
-
-
-def recovery_steps(step: steps.Step, describe: Describe) -> Iterator[v1.RecoveryStep]:
-    """Yield the requests with which a client takes a step itself."""
-    parts: list[steps.Step] = [step]
-    if isinstance(step, Operation) and not step.is_together:
-        parts = [step.step(step.kind, step.names[at : at + _AT_ONCE]) for at in range(0, len(step.names), _AT_ONCE)]
-    for request in map(request_of, parts):
-        field = next(
-            candidate for candidate in v1.RecoveryStep.DESCRIPTOR.fields if candidate.message_type is request.DESCRIPTOR
-        )
-        lost = None
-        if isinstance(step, Operation) and step.row.makes_mirrors:
-            lost = discards(step.names[0], step.accepted.last_copies, describe)
-        yield v1.RecoveryStep(**{field.name: request}, discards=lost)
 
 
 def request_of(step: steps.Step) -> Any:

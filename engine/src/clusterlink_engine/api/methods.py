@@ -12,7 +12,7 @@ from clusterlink_engine.api.calls import Method
 from clusterlink_engine.api.copies import add_estimate, estimate_copy, estimate_new_link, filter_warnings
 from clusterlink_engine.api.events import list_events
 from clusterlink_engine.api.mirror_messages import add_usage, in_turns, mirror_message
-from clusterlink_engine.api.operations import operation_methods, plan_failback, plan_failover
+from clusterlink_engine.api.operations import operation_methods
 from clusterlink_engine.api.overview import OverviewMethods
 from clusterlink_engine.api.previews import consequences, preview_response
 from clusterlink_engine.api.readiness import get_link_readiness
@@ -49,7 +49,7 @@ from clusterlink_engine.operations.findings import Fate
 from clusterlink_engine.operations.gathering import Gatherer, compared_in
 from clusterlink_engine.operations.words import long
 from clusterlink_proto import v1
-from clusterlink_proto.operations.table import OPERATIONS, Verb
+from clusterlink_proto.operations.table import Verb
 
 
 def methods_of(leader: Leader) -> Mapping[str, Mapping[str, Method]]:
@@ -67,13 +67,10 @@ def methods_of(leader: Leader) -> Mapping[str, Mapping[str, Method]]:
             **_link_methods(leader),
             "ListConsumerGroups": overview.consumer_groups,
             "ListSourceTopics": overview.source_topics,
-            "PlanFailover": partial(plan_failover, leader),
-            "PlanFailback": partial(plan_failback, leader),
         },
         "MirrorTopicService": {
             **_mirror_methods(leader),
-            **{row.method: partial(_change_one, leader) for row in OPERATIONS.values() if row.method},
-            "ChangeMirrorTopics": partial(_change_many, leader),
+            "ChangeMirrorTopics": partial(_change, leader),
             "ReadDiscardedRecords": partial(_read_discarded, leader),
             **record_set_methods(leader),
             **verification_methods(leader.commands.verifications),
@@ -261,21 +258,7 @@ async def _list_mirrors(leader: Leader, request: v1.ListMirrorTopicsRequest) -> 
     return convert_mirrors.listing(described)
 
 
-async def _change_one(leader: Leader, request: Any) -> Any:
-    """Run one of the methods for a single mirror topic. They differ only in their responses."""
-    wanted, validate_only = operation_of(request), getattr(request, "validate_only", False)
-    outcome = await leader.commands.bulk_changes.run_one(wanted, validate_only=validate_only)
-    if wanted.kind is Verb.DELETE:
-        return v1.DeleteMirrorTopicResponse()
-    message = _done(leader, outcome, partitions=wanted.kind.is_stop)
-    if wanted.kind is Verb.RESTORE:
-        return convert_mirrors.truncations(message, outcome.truncations or ())
-    if wanted.kind is Verb.REBUILD and validate_only and not message.note:
-        await _describe_rebuild(leader, wanted, outcome, message)
-    return message
-
-
-async def _change_many(leader: Leader, request: v1.ChangeMirrorTopicsRequest) -> v1.ChangeMirrorTopicsResponse:
+async def _change(leader: Leader, request: v1.ChangeMirrorTopicsRequest) -> v1.ChangeMirrorTopicsResponse:
     wanted = operation_of(request)
     outcomes = await leader.commands.bulk_changes.run(wanted, validate_only=request.validate_only)
     describe = partial(mirror_message, leader, partitions=request.include_partitions)
@@ -283,11 +266,15 @@ async def _change_many(leader: Leader, request: v1.ChangeMirrorTopicsRequest) ->
     preview = await leader.services.previews.of_change(wanted, outcomes) if request.validate_only else Preview()
     response = preview_response(preview)
     response.results.extend(results)
+    if wanted.kind is Verb.REBUILD and request.validate_only:
+        await _describe_rebuild(leader, wanted, outcomes[0], response.results[0].mirror_topic)
     return response
 
 
 async def _describe_rebuild(leader: Leader, wanted: Operation, outcome: Outcome, message: v1.MirrorTopic) -> None:
     """Add the consequences and the cost to the preview of a rebuild."""
+    if outcome.error is not None or outcome.note:
+        return
     message.idle_log_ends.update(outcome.idle_ends)
     # The source may have been re-created after the mirror topic had failed for another reason.
     mirror = leader.state.mirror(message.name)
@@ -314,9 +301,9 @@ async def _read_discarded(leader: Leader, request: v1.ReadDiscardedRecordsReques
     return await asyncio.to_thread(convert_mirrors.discarded_records, *page)
 
 
-def _done(leader: Leader, outcome: Outcome, *, partitions: bool = False) -> v1.MirrorTopic:
+def _done(leader: Leader, outcome: Outcome) -> v1.MirrorTopic:
     """Describe the mirror topic after a command for it alone, or raise the error of the command."""
-    message = mirror_message(leader, outcome.record(), partitions=partitions)
+    message = mirror_message(leader, outcome.record())
     message.note = outcome.note
     return message
 

@@ -1,4 +1,4 @@
-"""Methods of OperationService, and PlanFailover and PlanFailback for clients that take the steps themselves."""
+"""Methods of OperationService."""
 
 from collections.abc import Collection, Sequence
 from dataclasses import replace
@@ -10,7 +10,7 @@ from clusterlink_engine.api import convert_operations as convert
 from clusterlink_engine.api.calls import Method
 from clusterlink_engine.api.lag_messages import missing_records_of
 from clusterlink_engine.api.mirror_messages import in_turns, mirror_message
-from clusterlink_engine.api.requests import operation_of, planned_operation_of
+from clusterlink_engine.api.requests import planned_operation_of
 from clusterlink_engine.base.aio import now_ms
 from clusterlink_engine.base.errors import ClusterlinkError
 from clusterlink_engine.leader.wiring import Leader
@@ -20,7 +20,6 @@ from clusterlink_engine.operations import steps
 from clusterlink_engine.operations.findings import Found
 from clusterlink_engine.operations.launch import Launched
 from clusterlink_engine.operations.plan import SAVE_RECORDS, OperationPlan, OperationState
-from clusterlink_engine.operations.planners.failback import FailbackPlanner
 from clusterlink_engine.operations.runs import OperationRun
 from clusterlink_engine.operations.taking import Taken
 from clusterlink_engine.operations.words import long
@@ -56,22 +55,9 @@ def operation_methods(leader: Leader) -> dict[str, Method]:
     return {"StartOperation": start, "WatchOperation": watch, "GetOperation": get, "CancelOperation": cancel}
 
 
-async def plan_failover(leader: Leader, request: v1.PlanFailoverRequest) -> v1.RecoveryPlan:
-    """Return what is left of the failover of a link."""
-    wanted = operation_of(request)
-    return await _recovery_plan(leader, await leader.operations.planner(wanted).preview())
-
-
-async def plan_failback(leader: Leader, request: v1.PlanFailbackRequest) -> v1.RecoveryPlan:
-    """Return what is left of the failback of a link."""
-    planner = FailbackPlanner(leader.services, operation_of(request))
-    plan = await (planner.next_for_client() if request.HasField("confirmed_at") else planner.preview())
-    return await _recovery_plan(leader, plan)
-
-
 async def _described(leader: Leader, run: OperationRun, *, has_results: bool = True) -> v1.Operation:
     message = convert.summary(run)
-    plan = replace(run.plan, steps=(), results=run.plan.results if has_results else {})
+    plan = replace(run.plan, results=run.plan.results if has_results else {})
     set_aside = leader.operations.set_aside_by(run.operation) if has_results else None
     if set_aside is not None:
         deleted = [each for each in set_aside.sets if each.cause is not Cause.DIVERGED]
@@ -111,7 +97,6 @@ def _is_lost(wanted: Operation, result: v1.MirrorTopicResult) -> bool:
 
 async def _recovery_plan(leader: Leader, plan: OperationPlan, warnings: Collection[Found] = ()) -> v1.RecoveryPlan:
     message, describe = convert.recovery_plan(plan, warnings, now_ms()), partial(_named, leader)
-    message.steps.extend(part for step in plan.steps for part in convert.recovery_steps(step, describe))
     if plan.discards:
         message.discards.extend(
             await in_turns(leader.turns, plan.discards.items(), lambda entry: convert.discards(*entry, describe))
@@ -139,8 +124,4 @@ def _report(leader: Leader, operation: Operation, step: steps.Step, taken: Taken
         response = v1.ChangeMirrorTopicsResponse(
             results=[convert_mirrors.result(outcome, describe) for outcome in taken]
         )
-        if isinstance(step, Operation) and step.kind is Verb.RESTORE:
-            response = taken[0].error or convert_mirrors.truncations(
-                response.results[0].mirror_topic, taken[0].truncations or ()
-            )
     audit.report_step(leader, operation, convert.request_of(step), response)

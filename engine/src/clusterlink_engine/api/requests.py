@@ -6,10 +6,8 @@ from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from clusterlink_engine.api.convert_mirrors import given_truncations
 from clusterlink_engine.api.request_options import operation_with, options_of
 from clusterlink_engine.base.errors import FailedPreconditionError, InvalidArgumentError
-from clusterlink_engine.lifecycle.commands.outcomes import ends_of
 from clusterlink_engine.lifecycle.last_copies import HOW_TO_GO_ON
 from clusterlink_engine.model.failovers import check_skip_offsets
 from clusterlink_engine.model.operations import Accepted, Confirmation, Operation
@@ -20,8 +18,8 @@ from clusterlink_proto.operations.options import MAX_QUIET_MS, OPTIONS, STOP_OPT
 from clusterlink_proto.operations.table import OPERATIONS, OperationSpec, Planning, Verb
 
 
-def operation_of(request: Any) -> Operation:
-    """Convert a request for one mirror topic, for many, or for a link. The result has no id yet.
+def operation_of(request: v1.ChangeMirrorTopicsRequest | v1.StartOperationRequest) -> Operation:
+    """Convert a request for mirror topics or for a link. The result has no id yet.
 
     Raises:
         InvalidArgumentError: It names no operation, or an option is invalid or belongs to another one.
@@ -33,8 +31,10 @@ def operation_of(request: Any) -> Operation:
         )
     row = OPERATIONS[verb]
     _check(row, messages.options_in(subject))
-    operation = operation_with(row, messages.options_in(request), is_dry_run=getattr(request, "validate_only", False))
-    names = [subject.name] if hasattr(subject, "name") else getattr(subject, "names", ())
+    if isinstance(subject, v1.ChangeMirrorTopicsRequest):
+        _check_rebuild(verb, subject)
+    operation = operation_with(row, messages.options_in(request), is_dry_run=request.validate_only)
+    names = getattr(subject, "names", ())
     topics = {"link": subject.link, "names": tuple(names), "is_for_all": getattr(subject, "all", False)}
     topics["skips_transactions"] = verb is Verb.REPLAY and not names
     return operation.model_copy(update=topics | _consent(request))
@@ -59,26 +59,25 @@ def _check(row: OperationSpec, given: Mapping[str, Any]) -> None:
         raise InvalidArgumentError(text, field="options.quiet_for_ms")
 
 
+def _check_rebuild(verb: Verb, request: v1.ChangeMirrorTopicsRequest) -> None:
+    """Allow a rebuild only for one mirror topic, because its preview and the accepted log ends are those of one."""
+    if verb is Verb.REBUILD and (request.all or len(request.names) != 1):
+        raise InvalidArgumentError(
+            "REBUILD needs exactly one name in `names`, and does not allow `all`.", field="names"
+        )
+    if verb is not Verb.REBUILD and request.accepted_log_ends:
+        raise InvalidArgumentError("`accepted_log_ends` is only allowed for REBUILD.", field="accepted_log_ends")
+
+
 def _has(row: OperationSpec, option: Option) -> bool:
     return any(each.name == option.name for each in row.options)
 
 
-def _consent(request: Any) -> dict[str, Any]:
+def _consent(request: v1.ChangeMirrorTopicsRequest | v1.StartOperationRequest) -> dict[str, Any]:
     """Return the fields for what a request says about the caller's own preview."""
-    match request:
-        case v1.StartOperationRequest():
-            return _of_start(request)
-        case v1.PlanFailbackRequest():
-            confirmed = Confirmation(at=_milliseconds(request.confirmed_at), risk_codes=tuple(request.accepted_codes))
-            return {"confirmation": confirmed, "resumes": True}
-        case v1.TruncateAndRestoreMirrorTopicRequest():
-            accepted = Accepted(
-                ends_of(given_truncations(request.accepted)), saved=tuple(given_truncations(request.saved))
-            )
-            return {"accepted": accepted}
-        case v1.RebuildMirrorTopicRequest():
-            return {"accepted": Accepted(dict(request.accepted_log_ends))}
-    return {}
+    if isinstance(request, v1.StartOperationRequest):
+        return _of_start(request)
+    return {"accepted": Accepted(dict(request.accepted_log_ends))} if request.accepted_log_ends else {}
 
 
 def _of_start(request: v1.StartOperationRequest) -> dict[str, Any]:
@@ -121,14 +120,9 @@ def planned_operation_of(request: v1.StartOperationRequest) -> Operation:
     return operation
 
 
-def request_for(step: Operation) -> v1.ChangeMirrorTopicsRequest | v1.TruncateAndRestoreMirrorTopicRequest:
+def request_for(step: Operation) -> v1.ChangeMirrorTopicsRequest:
     """Return the call that does the same as a step of an operation."""
-    values = options_of(step)
-    if step.kind is not Verb.RESTORE:
-        return messages.preview_request(step.row, step.link, step.names, values).change
-    request = v1.TruncateAndRestoreMirrorTopicRequest(name=step.names[0], link=step.link)
-    messages.set_options(request, values)
-    return request
+    return messages.preview_request(step.row, step.link, step.names, options_of(step)).change
 
 
 def _losses(numbers: Sequence[int]) -> Iterator[tuple[int, tuple[int, ...]]]:

@@ -14,6 +14,7 @@ from clusterlink_engine.devkit import ports
 from clusterlink_engine.devkit.child import ChildProcess
 from clusterlink_proto import v1
 from clusterlink_proto.channel import Tls, open_channel
+from clusterlink_proto.operations.table import Verb
 from clusterlink_proto.rpc import Stub
 
 _START_SECONDS = 60.0
@@ -118,6 +119,14 @@ class EngineProcess(ChildProcess):
         self.stop()
 
 
+class ChangeRefusedError(grpc.RpcError):
+    """The result for a mirror topic has an error. Callers can handle it together with the errors of calls."""
+
+    def __init__(self, result: v1.MirrorTopicResult) -> None:
+        super().__init__(f"{result.message} ({result.reason})")
+        self.result = result
+
+
 class EngineApi:
     """Client for the services of an engine, on one channel. Use it as a context manager."""
 
@@ -128,6 +137,19 @@ class EngineApi:
         self.links: Any = Stub(self._channel, v1.DESCRIPTOR, "LinkService")
         self.mirror_topics: Any = Stub(self._channel, v1.DESCRIPTOR, "MirrorTopicService")
         self.operations: Any = Stub(self._channel, v1.DESCRIPTOR, "OperationService")
+
+    def change(self, verb: Verb, name: str, *, timeout: float = 60.0, **fields: Any) -> v1.MirrorTopicResult:
+        """Change one mirror topic. `fields` are those of the request.
+
+        Raises:
+            ChangeRefusedError: Its result has an error.
+        """
+        action = v1.MirrorTopicAction.Value(f"MIRROR_TOPIC_ACTION_{verb}")
+        request = v1.ChangeMirrorTopicsRequest(action=action, names=[name], **fields)
+        result: v1.MirrorTopicResult = self.mirror_topics.ChangeMirrorTopics(request, timeout=timeout).results[0]
+        if result.reason:
+            raise ChangeRefusedError(result)
+        return result
 
     def close(self) -> None:
         """Close the channel."""

@@ -14,6 +14,7 @@ from clusterlink_engine.devkit.terraform import Terraform, TerraformResult
 from clusterlink_engine.verify.comparing import Options, compare
 from clusterlink_engine.verify.reading import Clients, Topic
 from clusterlink_proto import v1
+from clusterlink_proto.operations.table import Verb
 
 _RECORDS = 100_000
 _SECOND_TOPIC = "payments"  # For the quickstarts.
@@ -120,7 +121,7 @@ class MirrorDemo:
         self._console.say("offset, key, value, headers and timestamp of each record are equal")
 
     def _drift(self, api: EngineApi) -> None:
-        api.mirror_topics.PauseMirrorTopic(v1.PauseMirrorTopicRequest(name=TOPIC), timeout=30)
+        api.change(Verb.PAUSE, TOPIC, timeout=30)
         plan = self._run("plan", "-detailed-exitcode", expected=2)
         self._console.say("\n".join(plan.changes()))
         self._console.say("exit code 2 means drift. Terraform corrects it:")

@@ -62,13 +62,11 @@ class Accepted(NamedTuple):
         ends: Its log ends in the caller's own preview. The command is refused if it has received records since.
         may_delete: Whether it may be deleted and copied again.
         saved: Records of which the caller has a copy. If it is given, the topic may lose no others.
-        last_copies: What it would lose now, if that was looked up.
     """
 
     ends: dict[int, int] | None = None
     may_delete: bool = True
     saved: tuple[Truncation, ...] = ()
-    last_copies: tuple[Truncation, ...] = ()
 
 
 class Operation(Named):

@@ -162,7 +162,7 @@ class Gatherer:
         runs = await all_of(self._services.changes.run(command, validate_only=True) for command in commands.values())
         return [Validation(outcome.name, outcome.error, tuple(outcome.truncations or ())) for (outcome,) in runs]
 
-    async def require_unused(self, mirrors: Iterable[MirrorTopic], *, is_confirmed: bool = True) -> None:
+    async def require_unused(self, mirrors: Iterable[MirrorTopic]) -> None:
         """Check all topics before the first becomes a mirror. If applications use one, their quiet topics stay too.
 
         Raises:
@@ -171,7 +171,7 @@ class Gatherer:
         request = self._request
 
         async def require_stopped(mirror: MirrorTopic) -> None:
-            ends = request.confirmation.accepted_ends(mirror) if is_confirmed else {}
+            ends = request.confirmation.accepted_ends(mirror)
             await self._services.changes.restores.require_stopped(mirror, request.topic_verb, ends)
 
         with suppress(KafkaError):  # Each restore checks its own topic again.

@@ -5,10 +5,9 @@ from typing import Any
 
 from clusterlink_proto import v1
 from clusterlink_proto.operations.options import OPTIONS, OptionType
-from clusterlink_proto.operations.table import OPERATIONS, OperationSpec, Verb
+from clusterlink_proto.operations.table import OperationSpec, Verb
 
 _BY_FIELD = {option.field: option for option in OPTIONS.values() if option.type is not OptionType.FOLDER}
-_BY_REQUEST = {f"{row.method}Request": row.verb for row in reversed([*OPERATIONS.values()]) if row.method}
 _ACTION = "MIRROR_TOPIC_ACTION_"
 
 ACTIONS = {number: Verb(name.removeprefix(_ACTION)) for name, number in v1.MirrorTopicAction.items() if number}
@@ -27,11 +26,9 @@ def verb_of(request: Any) -> Verb | None:
             return ACTIONS.get(request.action)
         case v1.PlanFailoverRequest():
             return Verb.LINK_FAILOVER
-        case v1.Failback() | v1.PlanFailbackRequest():
+        case v1.Failback():
             return Verb.FAILBACK
-        case v1.ReverseMirrorTopicRequest(paused=True):
-            return Verb.REVERSE_AND_PAUSE
-    return _BY_REQUEST.get(type(request).__name__)
+    return None
 
 
 def subject_of(request: Any) -> Any:

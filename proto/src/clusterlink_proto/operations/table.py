@@ -64,7 +64,6 @@ class OperationSpec(NamedTuple):
         history: Sentence of the history.
         label: Its button in the console, if that is not `noun`.
         action: Its action in Terraform, if it has one.
-        method: Method of the API that does it for one mirror topic, if there is one.
         details: Further sentences for the help, the reference and Terraform's documentation.
         effect: Sentences of its preview.
         of_all: Mirror topics of a link to which it applies if none is named. Empty if they must be named.
@@ -86,7 +85,6 @@ class OperationSpec(NamedTuple):
     history: str
     label: str = ""
     action: str = ""
-    method: str = ""
     details: str = ""
     effect: str = ""
     of_all: str = "mirror topics"
@@ -139,7 +137,6 @@ _REVERSE = OperationSpec(
     "Swap source and mirror as soon as both are equal.",
     "Started to reverse the direction.",
     action="clusterlink_reverse",
-    method="ReverseMirrorTopic",
     details="It interrupts the producers of the source topics, which must write to the other cluster afterwards. Nothing is "
     "copied again. The link must be `BIDIRECTIONAL`.",
     effect="The engine blocks the producers of the source topics, waits until both topics are equal, and swaps source and "
@@ -223,7 +220,6 @@ _ROWS = (
         "paused",
         "Pause mirror topics.",
         "Paused the mirror topic.",
-        method="PauseMirrorTopic",
         effect="Copying stops until you resume it.",
         planning=Planning.NONE,
     ),
@@ -234,7 +230,6 @@ _ROWS = (
         "resumed",
         "Resume paused mirror topics.",
         "Resumed the mirror topic.",
-        method="ResumeMirrorTopic",
         effect="Copying continues where it stopped.",
         planning=Planning.NONE,
     ),
@@ -246,7 +241,6 @@ _ROWS = (
         "End mirroring without a loss.",
         "Started a promote.",
         action="clusterlink_promote",
-        method="PromoteMirrorTopic",
         details="Mirror topics become normal topics as soon as they have all records of their sources, and the consumer "
         "groups there have processed them. Later records of the sources stay behind.",
         effect="The topics become normal topics as soon as they have all records of their sources, and the consumer groups "
@@ -264,7 +258,6 @@ _ROWS = (
         "Started a failover.",
         label="Fail over",
         action="clusterlink_failover",
-        method="FailoverMirrorTopic",
         details="Mirror topics become normal topics, whatever the state of their sources.",
         effect="The topics become normal topics now, with the records that they have.",
         options=(o.DRILL, o.SKIP_OFFSETS),
@@ -285,7 +278,6 @@ _ROWS = (
         "mirrored as before",
         "Cancel promotes or reverses that are still waiting.",
         "Cancelled the promote or reverse.",
-        method="CancelPromoteMirrorTopic",
         of_all="mirror topics that wait",
         planning=Planning.NONE,
     ),
@@ -298,7 +290,6 @@ _ROWS = (
         "Let producers write to the former source again.",
         label="Unblock producers",
         action="clusterlink_unblock_producers",
-        method="UnblockProducers",
         details="It lifts the block that a promote has left. What they write there is not mirrored.",
         effect="Producers can write to the former sources again. These records are not mirrored.",
         of_all="stopped mirror topics with blocked producers",
@@ -312,7 +303,6 @@ _ROWS = (
         "Accept that former sources have records that are not here.",
         "Acknowledged the records that only the former source has.",
         label="Acknowledge",
-        method="AcknowledgeFormerSource",
         effect="You accept that these records stay at the former source. No topic changes.",
         of_all="stopped mirror topics",
         planning=Planning.NONE,
@@ -325,7 +315,6 @@ _ROWS = (
         "Stop managing mirror topics.",
         "Deleted the mirror topic.",
         label="Delete",
-        method="DeleteMirrorTopic",
         details="By default, the topics keep the records that have arrived, unless they are still being created or seeded.",
         effect="The engine does not copy these topics any more and forgets them.",
         options=(o.TOPIC_DISPOSAL, o.FORCE._replace(clients=Clients.COMMAND_LINE)),
@@ -342,7 +331,6 @@ _ROWS = (
         "Turn the former sources of stopped mirror topics into their mirrors.",
         "Started to restore the former source as a mirror.",
         action="clusterlink_truncate_and_restore",
-        method="TruncateAndRestoreMirrorTopic",
         details="Records that only a former source has are set aside. No consumer group may be active on it. The link must "
         "be `BIDIRECTIONAL`.",
         effect="The former source topics become mirrors of the current topics. Stop all clients of the former source topics "
@@ -378,7 +366,6 @@ _ROWS = (
         "rebuilt",
         "Copy a mirror topic again that is FAILED or DEGRADED, or lacks older records.",
         "Rebuilt the mirror topic.",
-        method="RebuildMirrorTopic",
         details="Its topic is deleted. Records that its source lacks are set aside.",
         of_all="",
         options=(o.DISCARD,),

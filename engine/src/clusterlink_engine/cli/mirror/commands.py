@@ -8,6 +8,7 @@ from typing import Any, NoReturn
 import grpc
 
 from clusterlink_engine.api.lag_messages import missing_records_of
+from clusterlink_engine.base.errors import FailedPreconditionError
 from clusterlink_engine.base.printable import command_line, counted, duration
 from clusterlink_engine.cli.shared import advice
 from clusterlink_engine.cli.shared.call import explain, reason_of
@@ -375,10 +376,14 @@ def _update(channel: grpc.Channel, options: argparse.Namespace) -> int:
 
 def _rebuild(channel: grpc.Channel, options: argparse.Namespace) -> int:
     mirror = _get(channel, options)
-    request = v1.RebuildMirrorTopicRequest(
-        name=options.name, link=options.link, discard=options.discard, validate_only=True
+    request = v1.ChangeMirrorTopicsRequest(
+        action=v1.MIRROR_TOPIC_ACTION_REBUILD,
+        link=options.link,
+        names=[options.name],
+        discard=options.discard,
+        validate_only=True,
     )
-    preview = ask(channel, request)
+    preview = _only_result(ask(channel, request))
     request.accepted_log_ends.update(preview.idle_log_ends)
     lines = [*advice.texts(preview.consequences), *filter(None, [preview.copy_estimate.text])]
     if lines and not is_confirmed(options, " ".join(lines)):
@@ -390,7 +395,15 @@ def _rebuild(channel: grpc.Channel, options: argparse.Namespace) -> int:
         mirror.ClearField("partitions")
         return show_mirror(options, mirror)
     request.validate_only = False
-    return show_mirror(options, ask(channel, request))
+    return show_mirror(options, _only_result(ask(channel, request)))
+
+
+def _only_result(response: v1.ChangeMirrorTopicsResponse) -> v1.MirrorTopic:
+    """Return the mirror topic of a change for one, or raise FailedPreconditionError with the reason why it has failed."""
+    (result,) = response.results
+    if result.reason:
+        raise FailedPreconditionError(result.message, reason=result.reason)
+    return result.mirror_topic
 
 
 def _clear_warnings(channel: grpc.Channel, options: argparse.Namespace) -> int:

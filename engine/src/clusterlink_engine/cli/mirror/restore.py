@@ -32,8 +32,6 @@ from clusterlink_engine.cli.shared.parser import EXIT_FAILURE
 from clusterlink_proto import v1
 from clusterlink_proto.operations.table import OPERATIONS, Verb
 
-_Restore = v1.TruncateAndRestoreMirrorTopicResponse
-
 
 def add(mirror: Any) -> None:
     """Add the commands."""
@@ -180,10 +178,10 @@ def _has_failures(channel: grpc.Channel, options: argparse.Namespace, results: I
     return bool(failed)
 
 
-def _restore_of(result: v1.MirrorTopicResult) -> _Restore:
+def _restore_of(result: v1.MirrorTopicResult) -> v1.TopicTruncation:
     count = sum(partition.messages_truncated for partition in result.truncations)
     mirror = result.mirror_topic if result.mirror_topic.name else v1.MirrorTopic(name=result.name)
-    return _Restore(mirror_topic=mirror, messages_truncated=count, partitions=result.truncations)
+    return v1.TopicTruncation(mirror_topic=mirror, messages_truncated=count, partitions=result.truncations)
 
 
 def _is_confirmed(options: argparse.Namespace, results: Sequence[v1.MirrorTopicResult], preview: v1.Operation) -> bool:
@@ -195,7 +193,7 @@ def _is_confirmed(options: argparse.Namespace, results: Sequence[v1.MirrorTopicR
     return is_confirmed(options, "\n".join([*lines, *preview.warnings]))
 
 
-def save_all(channel: grpc.Channel, restores: Iterable[_Restore], folder: Path | None) -> None:
+def save_all(channel: grpc.Channel, restores: Iterable[v1.TopicTruncation], folder: Path | None) -> None:
     """Save the records that the restores of a preview would delete, if there is a folder for them.
 
     Raises:
@@ -239,7 +237,7 @@ def _header(options: argparse.Namespace) -> tuple[str, ...]:
     return ("PARTITION", "TRUNCATED TO", "DISCARDED") if _by_partition(options) else ("NAME", "STATE", "DISCARDED")
 
 
-def _rows(options: argparse.Namespace, restores: Sequence[_Restore]) -> list[tuple[str, str, str]]:
+def _rows(options: argparse.Namespace, restores: Sequence[v1.TopicTruncation]) -> list[tuple[str, str, str]]:
     if _by_partition(options):
         return [
             (str(partition.partition), _where(partition), str(partition.messages_truncated))

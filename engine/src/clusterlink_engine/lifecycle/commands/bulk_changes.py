@@ -83,20 +83,14 @@ class BulkChanges:
                 if len(some) > 1 or len(running) % _AT_ONCE == 0:
                     await asyncio.sleep(0)
         if running:
-            await asyncio.wait(running, timeout=_RESPONSE_SECONDS)
+            # A rebuild is for one mirror topic, so no other result waits for it, and its caller must learn of a refusal.
+            await asyncio.wait(running, timeout=None if change.kind is Verb.REBUILD else _RESPONSE_SECONDS)
         late.update(name for name in names if name not in outcomes)
         unfinished = UnfinishedError(
             f"This takes longer than {_RESPONSE_SECONDS:g} s. The engine continues; look at the state of the mirror topic."
         )
         found = (outcomes.get(name) or Outcome(name, None, unfinished) for name in names)
         return [outcome._replace(mirror=self.state.mirrors.get(outcome.name)) for outcome in found]
-
-    async def run_one(self, change: Operation, *, validate_only: bool) -> Outcome:
-        """Run a command for its only mirror topic, and wait for as long as it takes. It raises the error of the command."""
-        (outcome,) = await self._command(change, change.names, validate_only=validate_only)
-        if outcome.error is not None:
-            raise outcome.error
-        return outcome
 
     def _absence(self, name: str, link: str) -> NotFoundError | None:
         try:

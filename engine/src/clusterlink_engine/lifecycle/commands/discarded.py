@@ -46,7 +46,7 @@ async def read_discarded(
     if partition not in topic.partitions or not 0 <= start <= end or not pair.found.lacks(partition, start, end):
         raise InvalidArgumentError(
             f"A restore would not discard the offsets from {start} to {end} of partition {partition}; use the values of "
-            "TruncateAndRestoreMirrorTopic with `validate_only`.",
+            "its preview.",
             field="offset",
         )
     if (await read_offsets(source.cluster, topic, logs.last_stable_offsets))[partition] < end:

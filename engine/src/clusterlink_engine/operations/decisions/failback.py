@@ -95,8 +95,6 @@ class Consent(Enum):
     """Nothing yet. No step of the plan is taken."""
     CONFIRMED = auto()
     """What the preview has shown: its topics, routes and deletions."""
-    CLIENT_DRIVEN = auto()
-    """A failback at some time. The client takes the steps itself, and shows its user what each one deletes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,7 +131,7 @@ def admitted(request: Operation, link: LinkScope, consent: Consent, now: int) ->
         raise failback.refusal(
             f"a failover of {listed(later)} came after it was confirmed. Repeat it to see what it does now"
         )
-    if consent is Consent.CONFIRMED and (new := next(_unconfirmed(failback), "")):
+    if new := next(_unconfirmed(failback), ""):
         raise failback.refusal(f"its preview did not have {new}. Repeat it to see what it does now", NOT_CONFIRMED)
     return failback
 

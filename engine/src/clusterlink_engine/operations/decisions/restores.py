@@ -66,6 +66,6 @@ def plan(
     steps = []
     for name, records in last_copies.items():
         command = commands[name]
-        accepted = command.accepted._replace(last_copies=records, saved=records if request.saves_records else ())
+        accepted = command.accepted._replace(saved=records if request.saves_records else ())
         steps.append(command.step(command.kind, [name], accepted=accepted))
     return OperationPlan(stage=OperationStage.RESTORING, steps=steps)

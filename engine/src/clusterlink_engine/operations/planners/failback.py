@@ -58,10 +58,6 @@ class FailbackPlanner:
             await self._end_resuming()
         return replace(plan, is_shown_before_steps=True)  # Its restores can take half a minute.
 
-    async def next_for_client(self) -> OperationPlan:
-        """Return the plan for a client that takes the steps itself, and knows only when its user has confirmed."""
-        return await self._current_stage(self._look(Consent.CLIENT_DRIVEN), {}, is_attended=True)
-
     def took(self, outcomes: Sequence[Outcome]) -> None:
         """Raise the error of a mirror topic, unless it passes. That of a cluster is retried."""
         self._restored.update(outcome.name for outcome in outcomes if outcome.truncations is not None)
@@ -116,13 +112,13 @@ class FailbackPlanner:
         scope = failback.scope
         if not scope.stopped:
             return None
-        is_confirmed = failback.consent is Consent.CONFIRMED
+        is_confirmed = not failback.is_preview
         commands = restores.candidates(request, scope.stopped, scope.whole.mirrors, is_confirmed=is_confirmed)
         validations = await self._gather.validations(commands)
         copying = await self._gather.at_work([mirror for mirror in scope.away if mirror.is_restoring])
         plan = decide.restore(failback, restores.plan(request, commands, validations, saved), validations, copying)
         if decide.begins_to_restore(failback, plan):
-            await self._gather.require_unused(scope.stopped, is_confirmed=is_confirmed)
+            await self._gather.require_unused(scope.stopped)
         if is_confirmed and not (plan.steps or request.discards or self._only_reports):
             await self._secure_expiring(scope.stopped)
         return plan

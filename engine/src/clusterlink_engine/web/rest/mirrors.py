@@ -12,7 +12,7 @@ from clusterlink_engine.model.names import is_internal
 from clusterlink_engine.web.rest import bodies
 from clusterlink_engine.web.rest.call import Call
 from clusterlink_engine.web.rest.documents import Document, Listing, failure_in
-from clusterlink_engine.web.rest.errors import UNKNOWN_TOPIC, ErrorResponse
+from clusterlink_engine.web.rest.errors import UNKNOWN_TOPIC, ErrorResponse, failure_of_result
 from clusterlink_engine.web.rest.view import ClusterView
 from clusterlink_proto import v1
 
@@ -133,7 +133,7 @@ def _obstacle(action: Action, view: ClusterView, link: v1.Link, mirror: v1.Mirro
     )
 
 
-async def delete(call: Call, *, deletes_stopped: bool) -> HTTPStatus:
+async def delete(call: Call, *, deletes_stopped: bool) -> HTTPStatus | ErrorResponse:
     """Delete a topic of the cluster in the path, if it is a mirror. See `Http.rest_deletes_stopped_topics`."""
     view, name = call.view, call.path["topic"]
     found = await _list(call, v1.ListMirrorTopicsRequest(names=[name]))
@@ -146,8 +146,14 @@ async def delete(call: Call, *, deletes_stopped: bool) -> HTTPStatus:
     async with call.client.turns:
         _check_deletion(view, link, mirror, deletes_stopped=deletes_stopped)
     disposal = v1.TOPIC_DISPOSAL_DELETE_TOPIC_WITH_DATA if _is_stopped(mirror) else v1.TOPIC_DISPOSAL_DELETE_TOPIC
-    if not call.validate_only:
-        await call.client.send(v1.DeleteMirrorTopicRequest(name=name, link=link.name, topic_disposal=disposal))
+    if call.validate_only:
+        return HTTPStatus.NO_CONTENT
+    request = v1.ChangeMirrorTopicsRequest(
+        action=v1.MIRROR_TOPIC_ACTION_DELETE, link=link.name, names=[name], topic_disposal=disposal
+    )
+    (result,) = (await call.client.send(request)).results
+    if result.reason:
+        return failure_of_result(result.reason, result.message, may_pass=result.is_pending)
     return HTTPStatus.NO_CONTENT
 
 

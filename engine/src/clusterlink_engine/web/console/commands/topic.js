@@ -1,6 +1,6 @@
 /** Commands for a single mirror topic: change, rebuild, cancel and clear warnings. */
 
-import { call } from "../api.js";
+import { ApiError, call } from "../api.js";
 import { openDialog } from "../dialog.js";
 import { h } from "../dom.js";
 import { consequences, copyEstimate } from "../findings.js";
@@ -14,6 +14,14 @@ const SERVICE = "MirrorTopicService";
 /** Return why a command has changed nothing, or an empty text if it has changed the mirror topic. */
 function noteOf({ name, note }) {
   return note && `Nothing to do for ${name}: ${note}.`;
+}
+
+/** Apply an action to a mirror topic, and return the mirror topic. Throws an ApiError if that is refused. */
+async function changeOne(action, { name, link }, fields = {}, signal = undefined) {
+  const { results } = await call(`${SERVICE}/ChangeMirrorTopics`, { action, link, names: [name], ...fields }, signal);
+  const [{ mirror_topic: changed, reason, message }] = results;
+  if (reason) throw new ApiError(message, { reason });
+  return changed;
 }
 
 /** Field for the settings that a link does not copy. */
@@ -61,17 +69,15 @@ export function configureTopic(topic, done) {
 
 /** Ask whether to copy a failed mirror topic again. */
 export function rebuildTopic(topic, done) {
-  const target = { name: topic.name, link: topic.link };
   let accepted = {};
   openDialog({
     title: `Rebuild ${topic.name}`,
     fields: OPERATIONS.REBUILD.fields,
     preview: async (values, signal) => {
-      const request = { ...target, ...values, validate_only: true };
-      const planned = await call(`${SERVICE}/RebuildMirrorTopic`, request, signal);
+      const planned = await changeOne("REBUILD", topic, { ...values, validate_only: true }, signal);
       if (planned.note) return { body: h("p", null, noteOf(planned)) };
       accepted = planned.idle_log_ends;
-      const found = await call(`${SERVICE}/GetMirrorTopic`, target, signal);
+      const found = await call(`${SERVICE}/GetMirrorTopic`, { name: topic.name, link: topic.link }, signal);
       const offsets = found.partitions.reduce(
         (sum, { log_end_offset: end, log_start_offset: start }) => sum + (end > start && start >= 0 ? end - start : 0),
         0,
@@ -87,8 +93,7 @@ export function rebuildTopic(topic, done) {
       };
     },
     run: async (values) => {
-      const request = { ...target, ...values, accepted_log_ends: accepted };
-      const found = await call(`${SERVICE}/RebuildMirrorTopic`, request);
+      const found = await changeOne("REBUILD", topic, { ...values, accepted_log_ends: accepted });
       done();
       return noteOf(found) || `${topic.name} is being rebuilt.`;
     },
@@ -104,7 +109,7 @@ export function cancelTopic(topic, done) {
       confirm: "Cancel the operation",
     }),
     run: async () => {
-      const found = await call(`${SERVICE}/CancelPromoteMirrorTopic`, { name: topic.name, link: topic.link });
+      const found = await changeOne("CANCEL", topic);
       done();
       return noteOf(found) || `${topic.name} is a mirror topic as before.`;
     },

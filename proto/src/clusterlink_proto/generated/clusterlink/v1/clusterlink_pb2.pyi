@@ -3,9 +3,9 @@
 isort:skip_file
 The API of the clusterlink engine.
 
-Links and mirror topics are resources with the usual methods: create, get, list, update and
-delete. Changes of their state, such as a promote, have their own methods. The names of states,
-properties and errors are those of Cluster Linking.
+Links and mirror topics are resources with the usual methods: create, get, list and update.
+ChangeMirrorTopics deletes mirror topics, and changes their state. StartOperation also sees such a change, for example a
+promote, through to its end. The names of states, properties and errors are those of Cluster Linking.
 
 A method whose comment begins with "Internal" serves our own programs, and can change in any version.
 
@@ -388,16 +388,35 @@ class _MirrorTopicActionEnumTypeWrapper(google.protobuf.internal.enum_type_wrapp
     MIRROR_TOPIC_ACTION_PAUSE: _MirrorTopicAction.ValueType  # 1
     MIRROR_TOPIC_ACTION_RESUME: _MirrorTopicAction.ValueType  # 2
     MIRROR_TOPIC_ACTION_PROMOTE: _MirrorTopicAction.ValueType  # 3
+    """Turns the mirror topic into a normal topic as soon as it has all records of its source, and the
+    synchronized consumer groups have processed them there. Then it is STOPPED.
+    """
     MIRROR_TOPIC_ACTION_FAILOVER: _MirrorTopicAction.ValueType  # 4
+    """Turns the mirror topic into a normal topic with the records that it has, whatever the state of the source."""
     MIRROR_TOPIC_ACTION_REVERSE_AND_START: _MirrorTopicAction.ValueType  # 5
+    """Reverses the direction: the source topic becomes a mirror of its former mirror topic. Nothing
+    is copied and no acknowledged record is lost, because the engine blocks producers of the source and
+    waits until both topics are equal. The link must be BIDIRECTIONAL.
+    """
     MIRROR_TOPIC_ACTION_REVERSE_AND_PAUSE: _MirrorTopicAction.ValueType  # 6
+    """The same, but the new mirror topic starts as PAUSED."""
     MIRROR_TOPIC_ACTION_DELETE: _MirrorTopicAction.ValueType  # 7
+    """It needs `topic_disposal`, and the role admin."""
     MIRROR_TOPIC_ACTION_CANCEL: _MirrorTopicAction.ValueType  # 8
     """Cancels a promote or a reverse that is still waiting."""
     MIRROR_TOPIC_ACTION_UNBLOCK_PRODUCERS: _MirrorTopicAction.ValueType  # 9
+    """Lets producers write again to the former source of a STOPPED mirror topic, after a promote with `block_producers`."""
     MIRROR_TOPIC_ACTION_TRUNCATE_AND_RESTORE: _MirrorTopicAction.ValueType  # 10
+    """Makes the former source topic of a STOPPED mirror topic a mirror of it. That topic continues at its
+    end. If it has records there that its new source lacks, `differences` applies, because no client can truncate the
+    end of a log. The link must be BIDIRECTIONAL, and no consumer group may be active on the topic. In the end the mirror
+    topic is ACTIVE, or DEGRADED if it has a diverged range.
+    """
     MIRROR_TOPIC_ACTION_ACKNOWLEDGE: _MirrorTopicAction.ValueType  # 11
-    """As AcknowledgeFormerSource. With `all`, it includes the mirror topics that are STOPPED."""
+    """Acknowledges the records that the engine has seen at the former source of a STOPPED mirror topic, so that they are no
+    longer a problem. Changes no topic. Further records are a problem again. With `all`, it includes the mirror topics that
+    are STOPPED.
+    """
     MIRROR_TOPIC_ACTION_UNDO_FAILOVER: _MirrorTopicAction.ValueType  # 12
     """Makes a STOPPED mirror topic a mirror of its source again, which is only read. With `all`, it includes those that were
     failed over to the local cluster.
@@ -412,6 +431,13 @@ class _MirrorTopicActionEnumTypeWrapper(google.protobuf.internal.enum_type_wrapp
     """Appends the records that a failover has lost, and that are set aside, to the topic that applications use now. It is
     only for StartOperation, and needs `names`.
     """
+    MIRROR_TOPIC_ACTION_REBUILD: _MirrorTopicAction.ValueType  # 16
+    """Deletes the topic of a mirror topic that is FAILED or DEGRADED, or whose lag has `deleted` records, and mirrors
+    the current source topic of that name from the start. Fails without a change if there is no source topic.
+    Does nothing for any other mirror topic. Returns after the engine has begun to copy, however long that takes. With
+    `validate_only`, the mirror topic of the result has `consequences`, `copy_estimate` and `idle_log_ends`. It is only for
+    ChangeMirrorTopics, and needs exactly one name and the role admin.
+    """
 
 class MirrorTopicAction(_MirrorTopicAction, metaclass=_MirrorTopicActionEnumTypeWrapper): ...
 
@@ -419,16 +445,35 @@ MIRROR_TOPIC_ACTION_UNSPECIFIED: MirrorTopicAction.ValueType  # 0
 MIRROR_TOPIC_ACTION_PAUSE: MirrorTopicAction.ValueType  # 1
 MIRROR_TOPIC_ACTION_RESUME: MirrorTopicAction.ValueType  # 2
 MIRROR_TOPIC_ACTION_PROMOTE: MirrorTopicAction.ValueType  # 3
+"""Turns the mirror topic into a normal topic as soon as it has all records of its source, and the
+synchronized consumer groups have processed them there. Then it is STOPPED.
+"""
 MIRROR_TOPIC_ACTION_FAILOVER: MirrorTopicAction.ValueType  # 4
+"""Turns the mirror topic into a normal topic with the records that it has, whatever the state of the source."""
 MIRROR_TOPIC_ACTION_REVERSE_AND_START: MirrorTopicAction.ValueType  # 5
+"""Reverses the direction: the source topic becomes a mirror of its former mirror topic. Nothing
+is copied and no acknowledged record is lost, because the engine blocks producers of the source and
+waits until both topics are equal. The link must be BIDIRECTIONAL.
+"""
 MIRROR_TOPIC_ACTION_REVERSE_AND_PAUSE: MirrorTopicAction.ValueType  # 6
+"""The same, but the new mirror topic starts as PAUSED."""
 MIRROR_TOPIC_ACTION_DELETE: MirrorTopicAction.ValueType  # 7
+"""It needs `topic_disposal`, and the role admin."""
 MIRROR_TOPIC_ACTION_CANCEL: MirrorTopicAction.ValueType  # 8
 """Cancels a promote or a reverse that is still waiting."""
 MIRROR_TOPIC_ACTION_UNBLOCK_PRODUCERS: MirrorTopicAction.ValueType  # 9
+"""Lets producers write again to the former source of a STOPPED mirror topic, after a promote with `block_producers`."""
 MIRROR_TOPIC_ACTION_TRUNCATE_AND_RESTORE: MirrorTopicAction.ValueType  # 10
+"""Makes the former source topic of a STOPPED mirror topic a mirror of it. That topic continues at its
+end. If it has records there that its new source lacks, `differences` applies, because no client can truncate the
+end of a log. The link must be BIDIRECTIONAL, and no consumer group may be active on the topic. In the end the mirror
+topic is ACTIVE, or DEGRADED if it has a diverged range.
+"""
 MIRROR_TOPIC_ACTION_ACKNOWLEDGE: MirrorTopicAction.ValueType  # 11
-"""As AcknowledgeFormerSource. With `all`, it includes the mirror topics that are STOPPED."""
+"""Acknowledges the records that the engine has seen at the former source of a STOPPED mirror topic, so that they are no
+longer a problem. Changes no topic. Further records are a problem again. With `all`, it includes the mirror topics that
+are STOPPED.
+"""
 MIRROR_TOPIC_ACTION_UNDO_FAILOVER: MirrorTopicAction.ValueType  # 12
 """Makes a STOPPED mirror topic a mirror of its source again, which is only read. With `all`, it includes those that were
 failed over to the local cluster.
@@ -442,6 +487,13 @@ MIRROR_TOPIC_ACTION_ADOPT: MirrorTopicAction.ValueType  # 14
 MIRROR_TOPIC_ACTION_REPLAY: MirrorTopicAction.ValueType  # 15
 """Appends the records that a failover has lost, and that are set aside, to the topic that applications use now. It is
 only for StartOperation, and needs `names`.
+"""
+MIRROR_TOPIC_ACTION_REBUILD: MirrorTopicAction.ValueType  # 16
+"""Deletes the topic of a mirror topic that is FAILED or DEGRADED, or whose lag has `deleted` records, and mirrors
+the current source topic of that name from the start. Fails without a change if there is no source topic.
+Does nothing for any other mirror topic. Returns after the engine has begun to copy, however long that takes. With
+`validate_only`, the mirror topic of the result has `consequences`, `copy_estimate` and `idle_log_ends`. It is only for
+ChangeMirrorTopics, and needs exactly one name and the role admin.
 """
 global___MirrorTopicAction = MirrorTopicAction
 
@@ -2215,9 +2267,7 @@ class MirrorTopic(google.protobuf.message.Message):
     """
     error_message: builtins.str
     paused: builtins.bool
-    """Whether a user has paused the mirror topic: true between PauseMirrorTopic and
-    ResumeMirrorTopic.
-    """
+    """Whether a user has paused the mirror topic: true between the actions PAUSE and RESUME."""
     state_detail: builtins.str
     """Explanation of what the mirror topic waits for; empty if it does not wait."""
     stop: global___MirrorTopicStop.ValueType
@@ -2480,7 +2530,7 @@ class StopOptions(google.protobuf.message.Message):
     """
     block_producers: builtins.bool
     """Whether to block the producers of the source topic, as a reverse does, and to leave them blocked
-    until UnblockProducers. Needs ALTER_CONFIGS and WRITE on the source topic.
+    until UNBLOCK_PRODUCERS. Needs ALTER_CONFIGS and WRITE on the source topic.
     """
     ignore_groups: builtins.bool
     """Whether to go on while synchronized consumer groups still work at the source. They process records
@@ -2838,80 +2888,6 @@ class UpdateMirrorTopicRequest(google.protobuf.message.Message):
 global___UpdateMirrorTopicRequest = UpdateMirrorTopicRequest
 
 @typing.final
-class DeleteMirrorTopicRequest(google.protobuf.message.Message):
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
-
-    NAME_FIELD_NUMBER: builtins.int
-    LINK_FIELD_NUMBER: builtins.int
-    TOPIC_DISPOSAL_FIELD_NUMBER: builtins.int
-    FORCE_FIELD_NUMBER: builtins.int
-    name: builtins.str
-    link: builtins.str
-    topic_disposal: global___TopicDisposal.ValueType
-    """Required."""
-    force: builtins.bool
-    """Whether to end the mirroring although gateways of a route use the topic. Otherwise that is refused
-    (ROUTE_HAS_CLIENTS).
-    """
-    def __init__(
-        self,
-        *,
-        name: builtins.str = ...,
-        link: builtins.str = ...,
-        topic_disposal: global___TopicDisposal.ValueType = ...,
-        force: builtins.bool = ...,
-    ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["force", b"force", "link", b"link", "name", b"name", "topic_disposal", b"topic_disposal"]) -> None: ...
-
-global___DeleteMirrorTopicRequest = DeleteMirrorTopicRequest
-
-@typing.final
-class DeleteMirrorTopicResponse(google.protobuf.message.Message):
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
-
-    def __init__(
-        self,
-    ) -> None: ...
-
-global___DeleteMirrorTopicResponse = DeleteMirrorTopicResponse
-
-@typing.final
-class PauseMirrorTopicRequest(google.protobuf.message.Message):
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
-
-    NAME_FIELD_NUMBER: builtins.int
-    LINK_FIELD_NUMBER: builtins.int
-    name: builtins.str
-    link: builtins.str
-    def __init__(
-        self,
-        *,
-        name: builtins.str = ...,
-        link: builtins.str = ...,
-    ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["link", b"link", "name", b"name"]) -> None: ...
-
-global___PauseMirrorTopicRequest = PauseMirrorTopicRequest
-
-@typing.final
-class ResumeMirrorTopicRequest(google.protobuf.message.Message):
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
-
-    NAME_FIELD_NUMBER: builtins.int
-    LINK_FIELD_NUMBER: builtins.int
-    name: builtins.str
-    link: builtins.str
-    def __init__(
-        self,
-        *,
-        name: builtins.str = ...,
-        link: builtins.str = ...,
-    ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["link", b"link", "name", b"name"]) -> None: ...
-
-global___ResumeMirrorTopicRequest = ResumeMirrorTopicRequest
-
-@typing.final
 class ClearMirrorTopicWarningsRequest(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 
@@ -2929,178 +2905,6 @@ class ClearMirrorTopicWarningsRequest(google.protobuf.message.Message):
     def ClearField(self, field_name: typing.Literal["link", b"link", "name", b"name"]) -> None: ...
 
 global___ClearMirrorTopicWarningsRequest = ClearMirrorTopicWarningsRequest
-
-@typing.final
-class RebuildMirrorTopicRequest(google.protobuf.message.Message):
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
-
-    @typing.final
-    class AcceptedLogEndsEntry(google.protobuf.message.Message):
-        DESCRIPTOR: google.protobuf.descriptor.Descriptor
-
-        KEY_FIELD_NUMBER: builtins.int
-        VALUE_FIELD_NUMBER: builtins.int
-        key: builtins.int
-        value: builtins.int
-        def __init__(
-            self,
-            *,
-            key: builtins.int = ...,
-            value: builtins.int = ...,
-        ) -> None: ...
-        def ClearField(self, field_name: typing.Literal["key", b"key", "value", b"value"]) -> None: ...
-
-    NAME_FIELD_NUMBER: builtins.int
-    LINK_FIELD_NUMBER: builtins.int
-    VALIDATE_ONLY_FIELD_NUMBER: builtins.int
-    ACCEPTED_LOG_ENDS_FIELD_NUMBER: builtins.int
-    DISCARD_FIELD_NUMBER: builtins.int
-    name: builtins.str
-    link: builtins.str
-    """If it is set, the mirror topic must belong to this link."""
-    validate_only: builtins.bool
-    """Changes nothing, and returns the mirror topic with the consequences."""
-    discard: builtins.bool
-    """As in TruncateAndRestoreMirrorTopicRequest."""
-    @property
-    def accepted_log_ends(self) -> google.protobuf.internal.containers.ScalarMap[builtins.int, builtins.int]:
-        """`idle_log_ends` of the preview that a user has accepted. See TruncateAndRestoreMirrorTopicRequest.accepted."""
-
-    def __init__(
-        self,
-        *,
-        name: builtins.str = ...,
-        link: builtins.str = ...,
-        validate_only: builtins.bool = ...,
-        accepted_log_ends: collections.abc.Mapping[builtins.int, builtins.int] | None = ...,
-        discard: builtins.bool = ...,
-    ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["accepted_log_ends", b"accepted_log_ends", "discard", b"discard", "link", b"link", "name", b"name", "validate_only", b"validate_only"]) -> None: ...
-
-global___RebuildMirrorTopicRequest = RebuildMirrorTopicRequest
-
-@typing.final
-class PromoteMirrorTopicRequest(google.protobuf.message.Message):
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
-
-    NAME_FIELD_NUMBER: builtins.int
-    LINK_FIELD_NUMBER: builtins.int
-    VALIDATE_ONLY_FIELD_NUMBER: builtins.int
-    OPTIONS_FIELD_NUMBER: builtins.int
-    FORCE_FIELD_NUMBER: builtins.int
-    name: builtins.str
-    link: builtins.str
-    """If it is set, the mirror topic must belong to this link."""
-    validate_only: builtins.bool
-    """Only validates the request, and returns the mirror topic with the lag of its partitions."""
-    force: builtins.bool
-    """As in DeleteMirrorTopicRequest."""
-    @property
-    def options(self) -> global___StopOptions: ...
-    def __init__(
-        self,
-        *,
-        name: builtins.str = ...,
-        link: builtins.str = ...,
-        validate_only: builtins.bool = ...,
-        options: global___StopOptions | None = ...,
-        force: builtins.bool = ...,
-    ) -> None: ...
-    def HasField(self, field_name: typing.Literal["options", b"options"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["force", b"force", "link", b"link", "name", b"name", "options", b"options", "validate_only", b"validate_only"]) -> None: ...
-
-global___PromoteMirrorTopicRequest = PromoteMirrorTopicRequest
-
-@typing.final
-class CancelPromoteMirrorTopicRequest(google.protobuf.message.Message):
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
-
-    NAME_FIELD_NUMBER: builtins.int
-    LINK_FIELD_NUMBER: builtins.int
-    name: builtins.str
-    link: builtins.str
-    def __init__(
-        self,
-        *,
-        name: builtins.str = ...,
-        link: builtins.str = ...,
-    ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["link", b"link", "name", b"name"]) -> None: ...
-
-global___CancelPromoteMirrorTopicRequest = CancelPromoteMirrorTopicRequest
-
-@typing.final
-class FailoverMirrorTopicRequest(google.protobuf.message.Message):
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
-
-    NAME_FIELD_NUMBER: builtins.int
-    LINK_FIELD_NUMBER: builtins.int
-    VALIDATE_ONLY_FIELD_NUMBER: builtins.int
-    OPTIONS_FIELD_NUMBER: builtins.int
-    name: builtins.str
-    link: builtins.str
-    validate_only: builtins.bool
-    """Only validates the request, and returns the mirror topic with the lag of its partitions, which
-    shows the missing records.
-    """
-    @property
-    def options(self) -> global___StopOptions: ...
-    def __init__(
-        self,
-        *,
-        name: builtins.str = ...,
-        link: builtins.str = ...,
-        validate_only: builtins.bool = ...,
-        options: global___StopOptions | None = ...,
-    ) -> None: ...
-    def HasField(self, field_name: typing.Literal["options", b"options"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["link", b"link", "name", b"name", "options", b"options", "validate_only", b"validate_only"]) -> None: ...
-
-global___FailoverMirrorTopicRequest = FailoverMirrorTopicRequest
-
-@typing.final
-class ReverseMirrorTopicRequest(google.protobuf.message.Message):
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
-
-    NAME_FIELD_NUMBER: builtins.int
-    LINK_FIELD_NUMBER: builtins.int
-    PAUSED_FIELD_NUMBER: builtins.int
-    VALIDATE_ONLY_FIELD_NUMBER: builtins.int
-    DIRECTION_FIELD_NUMBER: builtins.int
-    OPTIONS_FIELD_NUMBER: builtins.int
-    IGNORE_TRANSACTIONS_FIELD_NUMBER: builtins.int
-    name: builtins.str
-    link: builtins.str
-    paused: builtins.bool
-    """Whether the new mirror topic starts as PAUSED (reverse-and-pause instead of reverse-and-start)."""
-    validate_only: builtins.bool
-    """Only validates the request, and returns the mirror topic with the lag of its partitions."""
-    direction: global___MirrorDirection.ValueType
-    """Direction after the reverse. If the mirror topic already has it, or is being reversed to it,
-    nothing is changed, so a repeated call does not reverse it back. If it is not set, every call
-    reverses the direction.
-    """
-    ignore_transactions: builtins.bool
-    """Whether to go on although the engine may not describe all transactional ids on the source cluster,
-    so that it cannot wait for open transactions.
-    """
-    @property
-    def options(self) -> global___StopOptions: ...
-    def __init__(
-        self,
-        *,
-        name: builtins.str = ...,
-        link: builtins.str = ...,
-        paused: builtins.bool = ...,
-        validate_only: builtins.bool = ...,
-        direction: global___MirrorDirection.ValueType = ...,
-        options: global___StopOptions | None = ...,
-        ignore_transactions: builtins.bool = ...,
-    ) -> None: ...
-    def HasField(self, field_name: typing.Literal["options", b"options"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["direction", b"direction", "ignore_transactions", b"ignore_transactions", "link", b"link", "name", b"name", "options", b"options", "paused", b"paused", "validate_only", b"validate_only"]) -> None: ...
-
-global___ReverseMirrorTopicRequest = ReverseMirrorTopicRequest
 
 @typing.final
 class FormerSource(google.protobuf.message.Message):
@@ -3146,99 +2950,6 @@ class FormerSource(google.protobuf.message.Message):
     def ClearField(self, field_name: typing.Literal["as_of", b"as_of", "error", b"error", "growing", b"growing", "records", b"records", "since", b"since", "unacknowledged_records", b"unacknowledged_records"]) -> None: ...
 
 global___FormerSource = FormerSource
-
-@typing.final
-class AcknowledgeFormerSourceRequest(google.protobuf.message.Message):
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
-
-    NAME_FIELD_NUMBER: builtins.int
-    LINK_FIELD_NUMBER: builtins.int
-    name: builtins.str
-    link: builtins.str
-    def __init__(
-        self,
-        *,
-        name: builtins.str = ...,
-        link: builtins.str = ...,
-    ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["link", b"link", "name", b"name"]) -> None: ...
-
-global___AcknowledgeFormerSourceRequest = AcknowledgeFormerSourceRequest
-
-@typing.final
-class UnblockProducersRequest(google.protobuf.message.Message):
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
-
-    NAME_FIELD_NUMBER: builtins.int
-    LINK_FIELD_NUMBER: builtins.int
-    name: builtins.str
-    link: builtins.str
-    def __init__(
-        self,
-        *,
-        name: builtins.str = ...,
-        link: builtins.str = ...,
-    ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["link", b"link", "name", b"name"]) -> None: ...
-
-global___UnblockProducersRequest = UnblockProducersRequest
-
-@typing.final
-class TruncateAndRestoreMirrorTopicRequest(google.protobuf.message.Message):
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
-
-    NAME_FIELD_NUMBER: builtins.int
-    LINK_FIELD_NUMBER: builtins.int
-    START_OFFSET_FIELD_NUMBER: builtins.int
-    VALIDATE_ONLY_FIELD_NUMBER: builtins.int
-    IGNORE_TRANSACTIONS_FIELD_NUMBER: builtins.int
-    SAVED_FIELD_NUMBER: builtins.int
-    ACCEPTED_FIELD_NUMBER: builtins.int
-    DISCARD_FIELD_NUMBER: builtins.int
-    DIFFERENCES_FIELD_NUMBER: builtins.int
-    name: builtins.str
-    link: builtins.str
-    start_offset: builtins.str
-    """Start of the mirror: "earliest" (the default), "latest" or an RFC 3339 time. The last two re-create the topic."""
-    validate_only: builtins.bool
-    """Only validates the request, and returns which records only the former source has."""
-    ignore_transactions: builtins.bool
-    """As in ReverseMirrorTopicRequest."""
-    discard: builtins.bool
-    """Whether records that the other cluster lacks are deleted without setting them aside. It needs the role admin."""
-    differences: builtins.str
-    """What happens to a topic with records that its source lacks: "refuse", "keep", "trim" or "recopy" (the default).
-    "trim" needs the role admin.
-    """
-    @property
-    def saved(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___PartitionTruncation]:
-        """`partitions` of an earlier response, whose records the caller has saved. If any are given, the call
-        fails with RECORDS_NOT_SAVED if the former source has others.
-        """
-
-    @property
-    def accepted(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___PartitionTruncation]:
-        """`partitions` of the caller's own preview. The call fails with TOPIC_STILL_WRITTEN if the topic has received records
-        since. If records cannot be set aside, the call fails with CANNOT_SET_ASIDE, unless it has `discard`, or `saved`
-        with records that were read with ReadDiscardedRecords.
-        """
-
-    def __init__(
-        self,
-        *,
-        name: builtins.str = ...,
-        link: builtins.str = ...,
-        start_offset: builtins.str = ...,
-        validate_only: builtins.bool = ...,
-        ignore_transactions: builtins.bool = ...,
-        saved: collections.abc.Iterable[global___PartitionTruncation] | None = ...,
-        accepted: collections.abc.Iterable[global___PartitionTruncation] | None = ...,
-        discard: builtins.bool = ...,
-        differences: builtins.str = ...,
-    ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["accepted", b"accepted", "differences", b"differences", "discard", b"discard", "ignore_transactions", b"ignore_transactions", "link", b"link", "name", b"name", "saved", b"saved", "start_offset", b"start_offset", "validate_only", b"validate_only"]) -> None: ...
-
-global___TruncateAndRestoreMirrorTopicRequest = TruncateAndRestoreMirrorTopicRequest
 
 @typing.final
 class ReadDiscardedRecordsRequest(google.protobuf.message.Message):
@@ -3621,7 +3332,9 @@ class RecordHeader(google.protobuf.message.Message):
 global___RecordHeader = RecordHeader
 
 @typing.final
-class TruncateAndRestoreMirrorTopicResponse(google.protobuf.message.Message):
+class TopicTruncation(google.protobuf.message.Message):
+    """Records that the topic of a mirror topic loses, and that the other topic lacks."""
+
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 
     MIRROR_TOPIC_FIELD_NUMBER: builtins.int
@@ -3643,7 +3356,7 @@ class TruncateAndRestoreMirrorTopicResponse(google.protobuf.message.Message):
     def HasField(self, field_name: typing.Literal["mirror_topic", b"mirror_topic"]) -> builtins.bool: ...
     def ClearField(self, field_name: typing.Literal["messages_truncated", b"messages_truncated", "mirror_topic", b"mirror_topic", "partitions", b"partitions"]) -> None: ...
 
-global___TruncateAndRestoreMirrorTopicResponse = TruncateAndRestoreMirrorTopicResponse
+global___TopicTruncation = TopicTruncation
 
 @typing.final
 class PartitionTruncation(google.protobuf.message.Message):
@@ -3681,6 +3394,22 @@ global___PartitionTruncation = PartitionTruncation
 class ChangeMirrorTopicsRequest(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 
+    @typing.final
+    class AcceptedLogEndsEntry(google.protobuf.message.Message):
+        DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: builtins.int
+        VALUE_FIELD_NUMBER: builtins.int
+        key: builtins.int
+        value: builtins.int
+        def __init__(
+            self,
+            *,
+            key: builtins.int = ...,
+            value: builtins.int = ...,
+        ) -> None: ...
+        def ClearField(self, field_name: typing.Literal["key", b"key", "value", b"value"]) -> None: ...
+
     ACTION_FIELD_NUMBER: builtins.int
     LINK_FIELD_NUMBER: builtins.int
     NAMES_FIELD_NUMBER: builtins.int
@@ -3695,6 +3424,7 @@ class ChangeMirrorTopicsRequest(google.protobuf.message.Message):
     FORCE_FIELD_NUMBER: builtins.int
     DISCARD_FIELD_NUMBER: builtins.int
     DIFFERENCES_FIELD_NUMBER: builtins.int
+    ACCEPTED_LOG_ENDS_FIELD_NUMBER: builtins.int
     INCLUDE_PARTITIONS_FIELD_NUMBER: builtins.int
     action: global___MirrorTopicAction.ValueType
     link: builtins.str
@@ -3711,23 +3441,35 @@ class ChangeMirrorTopicsRequest(google.protobuf.message.Message):
     that a failover would lose.
     """
     direction: global___MirrorDirection.ValueType
-    """As in ReverseMirrorTopicRequest. A restore is refused if it would not lead to it. Not allowed for other actions."""
+    """Direction after a reverse. If the mirror topic already has it, or is being reversed to it, nothing is changed, so a
+    repeated call does not reverse it back. If it is not set, every call reverses the direction. A restore is refused if it
+    would not lead to it. Not allowed for other actions.
+    """
     together: builtins.bool
     """Whether all mirror topics are promoted or reversed, or none. They must have the same link and
     direction, and pass their point of no return in one step. If one is refused, the others get the
     reason NOT_TOGETHER. If one fails or is cancelled while they wait, all are cancelled.
     """
     ignore_transactions: builtins.bool
-    """As in ReverseMirrorTopicRequest. Only allowed for a reverse or restore."""
+    """Whether to go on although the engine may not describe all transactional ids on the source cluster,
+    so that it cannot wait for open transactions. Only allowed for a reverse or restore.
+    """
     start_offset: builtins.str
-    """As in TruncateAndRestoreMirrorTopicRequest. Not allowed for other actions."""
+    """Start of the mirror of a restore: "earliest" (the default), "latest" or an RFC 3339 time. The last two re-create the
+    topic. Not allowed for other actions.
+    """
     force: builtins.bool
-    """As in DeleteMirrorTopicRequest. Only allowed for DELETE and a promote."""
+    """Whether to end the mirroring although gateways of a route use the topic. Otherwise that is refused
+    (ROUTE_HAS_CLIENTS). Only allowed for DELETE and a promote.
+    """
     discard: builtins.bool
-    """As in TruncateAndRestoreMirrorTopicRequest. Only allowed for a restore, undo or repair."""
+    """Whether records that the other cluster lacks are deleted without setting them aside. It needs the role admin. Only
+    allowed for a restore, undo, repair or rebuild.
+    """
     differences: builtins.str
-    """As in TruncateAndRestoreMirrorTopicRequest. Only allowed for a restore, undo or repair. The default of a repair is
-    "refuse", and its "recopy" needs the role admin. Outside an operation, an undo deletes a topic only if this says so.
+    """What happens to a topic with records that its source lacks: "refuse", "keep", "trim" or "recopy" (the default). "trim"
+    needs the role admin. Only allowed for a restore, undo or repair. The default of a repair is "refuse", and its "recopy"
+    needs the role admin. Outside an operation, an undo deletes a topic only if this says so.
     """
     include_partitions: builtins.bool
     """As in ListMirrorTopicsRequest."""
@@ -3738,6 +3480,12 @@ class ChangeMirrorTopicsRequest(google.protobuf.message.Message):
     @property
     def options(self) -> global___StopOptions:
         """Only allowed for a promote, reverse or failover."""
+
+    @property
+    def accepted_log_ends(self) -> google.protobuf.internal.containers.ScalarMap[builtins.int, builtins.int]:
+        """`idle_log_ends` of the preview that a user has accepted. The rebuild fails with TOPIC_STILL_WRITTEN if the topic has
+        received records since. Only allowed for REBUILD.
+        """
 
     def __init__(
         self,
@@ -3756,10 +3504,11 @@ class ChangeMirrorTopicsRequest(google.protobuf.message.Message):
         force: builtins.bool = ...,
         discard: builtins.bool = ...,
         differences: builtins.str = ...,
+        accepted_log_ends: collections.abc.Mapping[builtins.int, builtins.int] | None = ...,
         include_partitions: builtins.bool = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["options", b"options"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["action", b"action", "all", b"all", "differences", b"differences", "direction", b"direction", "discard", b"discard", "force", b"force", "ignore_transactions", b"ignore_transactions", "include_partitions", b"include_partitions", "link", b"link", "names", b"names", "options", b"options", "start_offset", b"start_offset", "together", b"together", "topic_disposal", b"topic_disposal", "validate_only", b"validate_only"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["accepted_log_ends", b"accepted_log_ends", "action", b"action", "all", b"all", "differences", b"differences", "direction", b"direction", "discard", b"discard", "force", b"force", "ignore_transactions", b"ignore_transactions", "include_partitions", b"include_partitions", "link", b"link", "names", b"names", "options", b"options", "start_offset", b"start_offset", "together", b"together", "topic_disposal", b"topic_disposal", "validate_only", b"validate_only"]) -> None: ...
 
 global___ChangeMirrorTopicsRequest = ChangeMirrorTopicsRequest
 
@@ -4490,6 +4239,8 @@ global___Recovery = Recovery
 
 @typing.final
 class PlanFailoverRequest(google.protobuf.message.Message):
+    """Failover of a link, as StartOperation takes it."""
+
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 
     LINK_FIELD_NUMBER: builtins.int
@@ -4518,46 +4269,8 @@ class PlanFailoverRequest(google.protobuf.message.Message):
 global___PlanFailoverRequest = PlanFailoverRequest
 
 @typing.final
-class PlanFailbackRequest(google.protobuf.message.Message):
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
-
-    LINK_FIELD_NUMBER: builtins.int
-    IGNORE_TRANSACTIONS_FIELD_NUMBER: builtins.int
-    ACCEPT_RISKS_FIELD_NUMBER: builtins.int
-    ACCEPTED_CODES_FIELD_NUMBER: builtins.int
-    CONFIRMED_AT_FIELD_NUMBER: builtins.int
-    link: builtins.str
-    ignore_transactions: builtins.bool
-    """As in ReverseMirrorTopicRequest."""
-    accept_risks: builtins.bool
-    """As in SwitchoverRequest."""
-    @property
-    def accepted_codes(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
-        """`risk_codes` of the plan that the user has confirmed."""
-
-    @property
-    def confirmed_at(self) -> google.protobuf.timestamp_pb2.Timestamp:
-        """`time` of that plan. If it is not set, the plan has a preview, and the remote cluster must respond."""
-
-    def __init__(
-        self,
-        *,
-        link: builtins.str = ...,
-        ignore_transactions: builtins.bool = ...,
-        accept_risks: builtins.bool = ...,
-        accepted_codes: collections.abc.Iterable[builtins.str] | None = ...,
-        confirmed_at: google.protobuf.timestamp_pb2.Timestamp | None = ...,
-    ) -> None: ...
-    def HasField(self, field_name: typing.Literal["confirmed_at", b"confirmed_at"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["accept_risks", b"accept_risks", "accepted_codes", b"accepted_codes", "confirmed_at", b"confirmed_at", "ignore_transactions", b"ignore_transactions", "link", b"link"]) -> None: ...
-
-global___PlanFailbackRequest = PlanFailbackRequest
-
-@typing.final
 class RecoveryPlan(google.protobuf.message.Message):
-    """What is left of the failover or the failback of a link. The caller sends the steps, and asks again until it is done. The
-    engine stores nothing about this, so any caller can take over at any time.
-    """
+    """What is left of the failover or the failback of a link."""
 
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 
@@ -4566,7 +4279,6 @@ class RecoveryPlan(google.protobuf.message.Message):
     TEXT_FIELD_NUMBER: builtins.int
     PREVIEW_FIELD_NUMBER: builtins.int
     WARNINGS_FIELD_NUMBER: builtins.int
-    STEPS_FIELD_NUMBER: builtins.int
     DISCARDS_FIELD_NUMBER: builtins.int
     RISK_CODES_FIELD_NUMBER: builtins.int
     TIME_FIELD_NUMBER: builtins.int
@@ -4585,11 +4297,7 @@ class RecoveryPlan(google.protobuf.message.Message):
         """What the user should know besides."""
 
     @property
-    def steps(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___RecoveryStep]:
-        """Requests to send now, in this order. Empty while it waits."""
-
-    @property
-    def discards(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___TruncateAndRestoreMirrorTopicResponse]:
+    def discards(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___TopicTruncation]:
         """With the preview of a failback: the last copies that it deletes from their topics."""
 
     @property
@@ -4610,62 +4318,15 @@ class RecoveryPlan(google.protobuf.message.Message):
         text: builtins.str = ...,
         preview: collections.abc.Iterable[builtins.str] | None = ...,
         warnings: collections.abc.Iterable[builtins.str] | None = ...,
-        steps: collections.abc.Iterable[global___RecoveryStep] | None = ...,
-        discards: collections.abc.Iterable[global___TruncateAndRestoreMirrorTopicResponse] | None = ...,
+        discards: collections.abc.Iterable[global___TopicTruncation] | None = ...,
         risk_codes: collections.abc.Iterable[builtins.str] | None = ...,
         time: google.protobuf.timestamp_pb2.Timestamp | None = ...,
         copy_estimate: global___CopyEstimate | None = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["copy_estimate", b"copy_estimate", "time", b"time"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["copy_estimate", b"copy_estimate", "discards", b"discards", "is_done", b"is_done", "needs_user", b"needs_user", "preview", b"preview", "risk_codes", b"risk_codes", "steps", b"steps", "text", b"text", "time", b"time", "warnings", b"warnings"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["copy_estimate", b"copy_estimate", "discards", b"discards", "is_done", b"is_done", "needs_user", b"needs_user", "preview", b"preview", "risk_codes", b"risk_codes", "text", b"text", "time", b"time", "warnings", b"warnings"]) -> None: ...
 
 global___RecoveryPlan = RecoveryPlan
-
-@typing.final
-class RecoveryStep(google.protobuf.message.Message):
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
-
-    FAILOVER_ROUTE_FIELD_NUMBER: builtins.int
-    CHANGE_MIRROR_TOPICS_FIELD_NUMBER: builtins.int
-    RESUME_LINK_FIELD_NUMBER: builtins.int
-    UPDATE_LINK_FIELD_NUMBER: builtins.int
-    TRUNCATE_AND_RESTORE_FIELD_NUMBER: builtins.int
-    SWITCHOVER_FIELD_NUMBER: builtins.int
-    DISCARDS_FIELD_NUMBER: builtins.int
-    @property
-    def failover_route(self) -> global___FailoverRouteRequest: ...
-    @property
-    def change_mirror_topics(self) -> global___ChangeMirrorTopicsRequest: ...
-    @property
-    def resume_link(self) -> global___ResumeLinkRequest: ...
-    @property
-    def update_link(self) -> global___UpdateLinkRequest: ...
-    @property
-    def truncate_and_restore(self) -> global___TruncateAndRestoreMirrorTopicRequest: ...
-    @property
-    def switchover(self) -> global___SwitchoverRequest: ...
-    @property
-    def discards(self) -> global___TruncateAndRestoreMirrorTopicResponse:
-        """With `truncate_and_restore`: the last copies that it deletes. A caller that saves these records puts `partitions` into `saved`.
-        Every caller puts those of the confirmed plan into `accepted`.
-        """
-
-    def __init__(
-        self,
-        *,
-        failover_route: global___FailoverRouteRequest | None = ...,
-        change_mirror_topics: global___ChangeMirrorTopicsRequest | None = ...,
-        resume_link: global___ResumeLinkRequest | None = ...,
-        update_link: global___UpdateLinkRequest | None = ...,
-        truncate_and_restore: global___TruncateAndRestoreMirrorTopicRequest | None = ...,
-        switchover: global___SwitchoverRequest | None = ...,
-        discards: global___TruncateAndRestoreMirrorTopicResponse | None = ...,
-    ) -> None: ...
-    def HasField(self, field_name: typing.Literal["change_mirror_topics", b"change_mirror_topics", "discards", b"discards", "failover_route", b"failover_route", "request", b"request", "resume_link", b"resume_link", "switchover", b"switchover", "truncate_and_restore", b"truncate_and_restore", "update_link", b"update_link"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["change_mirror_topics", b"change_mirror_topics", "discards", b"discards", "failover_route", b"failover_route", "request", b"request", "resume_link", b"resume_link", "switchover", b"switchover", "truncate_and_restore", b"truncate_and_restore", "update_link", b"update_link"]) -> None: ...
-    def WhichOneof(self, oneof_group: typing.Literal["request", b"request"]) -> typing.Literal["failover_route", "change_mirror_topics", "resume_link", "update_link", "truncate_and_restore", "switchover"] | None: ...
-
-global___RecoveryStep = RecoveryStep
 
 @typing.final
 class FailoverSummary(google.protobuf.message.Message):
@@ -5056,7 +4717,7 @@ class Event(google.protobuf.message.Message):
     caller: builtins.str
     """Who sent the command, such as `the token "ci"`. Empty for other kinds."""
     method: builtins.str
-    """Name of the method, such as FailoverMirrorTopic. Empty for other kinds."""
+    """Name of the method, such as ChangeMirrorTopics. Empty for other kinds."""
     state: builtins.str
     """Short name of the state after the event, or error code."""
     message: builtins.str
@@ -6905,14 +6566,14 @@ class Failback(google.protobuf.message.Message):
     IGNORE_GROUPS_FIELD_NUMBER: builtins.int
     link: builtins.str
     ignore_transactions: builtins.bool
-    """As in ReverseMirrorTopicRequest."""
+    """As in ChangeMirrorTopicsRequest."""
     accept_risks: builtins.bool
     """As in SwitchoverRequest. Otherwise only the risks in the preview are accepted."""
     discard: builtins.bool
-    """As in TruncateAndRestoreMirrorTopicRequest."""
+    """As in ChangeMirrorTopicsRequest."""
     differences: builtins.str
     ignore_groups: builtins.bool
-    """As in ReverseMirrorTopicRequest."""
+    """As in StopOptions."""
     def __init__(
         self,
         *,
@@ -7137,10 +6798,10 @@ class Operation(google.protobuf.message.Message):
 
     @property
     def plan(self) -> global___RecoveryPlan:
-        """For the failover or failback of a link: the same, as PlanFailover or PlanFailback would return it."""
+        """Only for the failover or failback of a link."""
 
     @property
-    def records_to_save(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___TruncateAndRestoreMirrorTopicResponse]:
+    def records_to_save(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___TopicTruncation]:
         """With the reason SAVE_RECORDS: what to read with ReadDiscardedRecords."""
 
     @property
@@ -7184,7 +6845,7 @@ class Operation(google.protobuf.message.Message):
         started_at: google.protobuf.timestamp_pb2.Timestamp | None = ...,
         changes: global___ChangeMirrorTopicsResponse | None = ...,
         plan: global___RecoveryPlan | None = ...,
-        records_to_save: collections.abc.Iterable[global___TruncateAndRestoreMirrorTopicResponse] | None = ...,
+        records_to_save: collections.abc.Iterable[global___TopicTruncation] | None = ...,
         preview: collections.abc.Iterable[builtins.str] | None = ...,
         copy_estimate: global___CopyEstimate | None = ...,
         confirmation: global___Confirmation | None = ...,
