@@ -171,4 +171,4 @@ def test_an_interrupt_while_a_link_is_failed_over_keeps_the_link(
     shell_terraform.apply()
     assert shell_terraform.state == {}
     assert fake_engine.links == {}
-    assert fake_engine.count(Verb.FAILOVER) == 1
+    assert fake_engine.count(Verb.FAILOVER) == 2  # One for each apply. A repeated one changes nothing.
