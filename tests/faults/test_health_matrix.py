@@ -122,7 +122,7 @@ class _Scene:
                 command(name)
             except ChangeRefusedError as error:
                 self.refusals[name] = error.result.message
-                if error.result.reason != "MIRROR_TOPIC_NOT_FOUND":
+                if error.result.reason not in ("MIRROR_TOPIC_NOT_FOUND", "LINK_NOT_FOUND"):
                     self._is_over.wait(5)
                     continue
             except grpc.RpcError as error:

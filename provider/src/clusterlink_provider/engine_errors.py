@@ -171,7 +171,7 @@ def error_of_result(result: v1.MirrorTopicResult, action: str) -> EngineError | 
     """Return the error in the result for one mirror topic, or None. A result has no status code, so its reason decides."""
     if not result.reason:
         return None
-    if result.reason == "MIRROR_TOPIC_NOT_FOUND":
+    if result.reason in ("MIRROR_TOPIC_NOT_FOUND", "LINK_NOT_FOUND"):
         code = grpc.StatusCode.NOT_FOUND
     elif result.is_pending or result.reason in _PASSING_REASONS:
         code = grpc.StatusCode.UNAVAILABLE
