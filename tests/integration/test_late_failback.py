@@ -141,6 +141,9 @@ def test_records_that_arrive_after_a_client_has_saved_are_set_aside(
     add_records(source_cluster, topic_name, 3)
     watch = _restore_after_saving(engine, topic_name)
     engine.crash_at("write:2:after")
+    wait_until(
+        lambda: [each.reason for each in engine.status().operations] == ["SAVE_RECORDS"], "the wait for the client"
+    )
     with suppress(grpc.RpcError):
         engine.operations.WatchOperation(watch, timeout=30)
     engine.wait()

@@ -341,10 +341,8 @@ def _of_change(request: v1.ChangeMirrorTopicsRequest, response: v1.ChangeMirrorT
     (result,) = response.results
     if result.reason and not result.is_pending:
         may_quote_request = result.reason == InvalidArgumentError.reason or not is_topic_name(result.name)
-        return (
-            f"{row.noun} had no effect: {f'{result.reason}.' if may_quote_request else result.message}",
-            result.reason,
-        )
+        why = f"{result.reason}." if may_quote_request else result.message
+        return f"{row.noun} had no effect: {why}", result.reason
     if note := result.mirror_topic.note:
         return f"{row.noun} had no effect: {note}.", _state_of(result)
     return text, _state_of(result)
