@@ -135,6 +135,15 @@ async def test_a_contradictory_command_changes_nothing(action: str, fields: dict
     assert (refused.value.field, single.paused) == (field, [])
 
 
+def test_an_unknown_option_is_not_ignored() -> None:
+    change = v1.ChangeMirrorTopicsRequest(action=v1.MIRROR_TOPIC_ACTION_TRUNCATE_AND_RESTORE, names=["a"])
+    change.MergeFromString(bytes([13 << 3, 1]))
+    failback = v1.StartOperationRequest(failback=v1.Failback.FromString(bytes([4 << 3, 1])), validate_only=True)
+    for request, number in ((change, 13), (failback, 4)):
+        with pytest.raises(InvalidArgumentError, match=f"does not know the field {number} "):
+            operation_of(request)
+
+
 async def test_names_without_a_mirror_topic_cost_no_tasks() -> None:
     """A viewer can check 10,000 names with one call, and send hundreds of such calls per second."""
     bulk, _ = commands("a")

@@ -5,6 +5,7 @@ from itertools import islice
 from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
+from google.protobuf.unknown_fields import UnknownFieldSet
 
 from clusterlink_engine.api.request_options import operation_with, options_of
 from clusterlink_engine.base.errors import FailedPreconditionError, InvalidArgumentError
@@ -30,6 +31,7 @@ def operation_of(request: v1.ChangeMirrorTopicsRequest | v1.StartOperationReques
             f"`action` is required; use one of {', '.join(messages.ACTIONS.values())}.", field="action"
         )
     row = OPERATIONS[verb]
+    _check_known(subject)
     _check(row, messages.options_in(subject))
     if isinstance(subject, v1.ChangeMirrorTopicsRequest):
         _check_rebuild(verb, subject)
@@ -38,6 +40,14 @@ def operation_of(request: v1.ChangeMirrorTopicsRequest | v1.StartOperationReques
     topics = {"link": subject.link, "names": tuple(names), "is_for_all": getattr(subject, "all", False)}
     topics["skips_transactions"] = verb is Verb.REPLAY and not names
     return operation.model_copy(update=topics | _consent(request))
+
+
+def _check_known(request: Any) -> None:
+    """Refuse an unknown option. Protobuf would ignore it, and the default may delete a topic that the caller wants to keep."""
+    if unknown := UnknownFieldSet(request):
+        number = unknown[0].field_number
+        text = f"The engine does not know the field {number} of this request; use a client of the engine's version."
+        raise InvalidArgumentError(text)
 
 
 def _check(row: OperationSpec, given: Mapping[str, Any]) -> None:
