@@ -193,6 +193,8 @@ def _stored_names(kind, seen):
     seen.add(kind)
     if issubclass(kind, BaseModel):
         for name, field in kind.model_fields.items():
+            if field.exclude:  # It is never stored.
+                continue
             yield f"{name} {field.default if isinstance(field.default, int | str) else ''}"
             yield from _stored_names(field.annotation, seen)
     elif issubclass(kind, Enum):
@@ -207,4 +209,4 @@ def test_a_change_of_the_stored_models_has_its_own_format():
     """If this fails, raise `STATE_FORMAT`, give `migrations` the steps that old records need, and note both values here."""
     seen = set()
     names = sorted(name for kind in records.KINDS.values() for name in _stored_names(kind, seen))
-    assert (STATE_FORMAT, sha256("\n".join(names).encode()).hexdigest()[:8]) == (16, "c321b48c")
+    assert (STATE_FORMAT, sha256("\n".join(names).encode()).hexdigest()[:8]) == (16, "d5d78726")
