@@ -163,7 +163,7 @@ def test_mirror_topics(engine: FakeEngine, examples: int) -> None:
         engine.source_topics.update(orders=3, payments=1)
         for name, prefix in (("plain", ""), ("prefixed", "p.")):
             engine.links[name] = v1.Link(name=name, topic_prefix=prefix, mode=v1.LINK_MODE_DESTINATION)
-        engine.calls.clear()
+        engine.changes.clear()
         resource = _Run(_MIRROR_TOPIC, engine, counts)
         for number, (config, seen) in enumerate(configs):
             live = [topic for topic in engine.topics.values() if topic.state != v1.MIRROR_TOPIC_STATE_STOPPED]
