@@ -25,7 +25,12 @@ def main(arguments: Sequence[str] | None = None) -> int:
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
     gc.disable()  # Everything that the imports create stays, so looking for garbage would only take time.
     try:
-        options = make_parser().parse_args(arguments)
+        parser = make_parser()
+        if "_ARGCOMPLETE" in os.environ:  # The script of `clusterlink completion` asks.
+            from clusterlink_engine.cli.completion import complete
+
+            complete(parser)
+        options = parser.parse_args(arguments)
         check_global_options(options)
         gc.enable()
         if options.asks_engine:
@@ -138,13 +143,6 @@ def _demo(parser: Parser) -> None:
     parser.set_defaults(run=_run_demo)
 
 
-def _completion(parser: Parser) -> None:
-    from clusterlink_engine.cli import completion
-
-    completion.add(parser)
-    parser.set_defaults(run=lambda options: completion.run(options, make_parser()))
-
-
 def _help(parser: Parser) -> None:
     parser.add_argument(
         "words", nargs="*", metavar="COMMAND", help="words of the command, for example: mirror failover"
@@ -174,7 +172,7 @@ _COMMANDS = (
     ("state-key", "create keys that encrypt the secrets in the state topic", _state_key),
     ("convert", "print Terraform for the files of MirrorMaker 2 or Cluster Linking", _of("convert")),
     ("demo", "run two Kafka clusters and the engine on this machine, and mirror a topic", _demo),
-    ("completion", "complete commands, options and names in bash, zsh or fish", _completion),
+    ("completion", "complete commands, options and names in bash, zsh or fish", _of("completion")),
     ("help", "show the arguments of a command, and examples", _help),
 )
 

@@ -11,6 +11,7 @@ import pytest
 from clusterlink_engine.cli.shared import waiting
 from clusterlink_proto import rpc, v1
 from tests.support.commands import no_terminal, on_sleep, run, terminal
+from tests.support.completion import completions
 from tests.support.fake_engine import FakeEngine, Fault
 
 Output = pytest.CaptureFixture[str]
@@ -205,9 +206,8 @@ def test_clients_that_bypass_the_gateways_come_first(engine: ScriptedEngine, cap
 
 @pytest.mark.usefixtures("engine")
 @pytest.mark.parametrize(("line", "found"), [("switchover a", "apps"), ("switchover apps --to l", "local")])
-def test_routes_and_sides_are_completed(capsys: Output, line: str, found: str) -> None:
-    assert run("completion", "bash", f"--line=clusterlink {line}") == 0
-    assert capsys.readouterr().out.split() == [found]
+def test_routes_and_sides_are_completed(line: str, found: str) -> None:
+    assert completions(line) == [found]
 
 
 def test_the_result_names_the_pause_and_the_warnings(engine: ScriptedEngine, capsys: Output) -> None:
