@@ -63,29 +63,6 @@ class Parser(argparse.ArgumentParser):
         self.fill()
         return self._option_string_actions.get(name)
 
-    def argument(self, position: int) -> argparse.Action | None:
-        """Return an argument that is not an option. The last one may take several values."""
-        self.fill()
-        found = [action for action in self._actions if not action.option_strings]
-        if position >= len(found) and found and found[-1].nargs not in ("+", "*"):
-            return None
-        return found[min(position, len(found) - 1)] if found else None
-
-    def described_options(self) -> list[tuple[str, str]]:
-        """Return the long options with their help."""
-        self.fill()
-        return [
-            (name, action.help or "")
-            for action in self._actions
-            if action.help != argparse.SUPPRESS
-            for name in action.option_strings
-            if name.startswith("--")
-        ]
-
-    def described_commands(self) -> list[tuple[str, str]]:
-        """Return the commands below this one with their help."""
-        return [(name, parser.description or "") for name, parser in self.commands.items()]
-
     def add_names(self, dest: str, metavar: str) -> None:
         """Add an argument for any number of names, which may also stand between and after options."""
         self.add_argument(dest, nargs="*", metavar=metavar)
