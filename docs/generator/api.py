@@ -31,6 +31,7 @@ def page() -> tuple[str, list[str]]:
     lines += [""]
     lines += paragraph(
         """
+        In JSON, a field whose name ends with `_ms` also takes a duration with its unit, such as `"1h30m"`.
         Ignore the fields that you do not know, because versions add some. Decide by states and
         [error reasons](errors.md), because sentences and the fields that only lay them out can change.
         """

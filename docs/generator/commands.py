@@ -5,6 +5,7 @@ from collections.abc import Iterator
 
 from clusterlink_engine.cli import main
 from clusterlink_engine.cli.shared.parser import GLOBAL, Parser
+from clusterlink_proto import durations
 from generator.markdown import Entry, codes, definitions, paragraph
 
 # A longer list of arguments is not repeated for a second command.
@@ -33,6 +34,9 @@ def page() -> tuple[str, list[str]]:
         """
     )
     root = main.make_parser()
+    lines += paragraph(
+        f"Write a duration like {durations.EXAMPLES}, as in Terraform. A number alone means seconds, except for `--retention`."
+    )
     lines += ["## Options of all commands that ask an engine", "", "They can stand anywhere in the command.", ""]
     lines += definitions(_explained(action) for action in _shown(root) if action.dest in GLOBAL)
     first: dict[tuple[str, ...], str] = {}

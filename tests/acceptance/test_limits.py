@@ -80,7 +80,7 @@ def test_validate_points_to_each_line(terraform: Terraform, engine: Engine) -> N
         'mode = "NONE"': "Expected",
         'topic_prefix = "a/b"': "not a valid name",
         'on_destroy = "FORGET"': "FAILOVER",
-        'timeouts = { create = "soon" }': "not a valid duration",
+        'timeouts = { create = "soon" }': "not a duration",
         "topic_config_sync = { include = [] }": "set it to null",
         "consumer_offset_sync = { enable = true }": "no filter includes",
         "consumer_offset_sync = { group_prefix = true }": "topic_prefix",

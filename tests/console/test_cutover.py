@@ -50,7 +50,7 @@ def test_a_promote_names_the_groups_and_blocks_the_producers(
         _tick(browser, "Block the producers")
         browser.click("More options")
         browser.fill("Wait until the source is quiet for", "soon")
-        browser.wait_for('"soon" is not a duration.')
+        browser.wait_for('a duration like 500ms, 30s, 1h30m or 7d, but found "soon"')
         assert not browser.offers("Promote 1 mirror topic")
         browser.fill("Wait until the source is quiet for", "500ms")
         _tick(browser, "Do not wait for consumer groups")

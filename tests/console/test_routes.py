@@ -166,7 +166,7 @@ async def test_a_switchover_starts_only_after_its_checks(browser):
         browser.wait_for("The checks refuse the switchover\nThe gateway does not report.")
         assert _texts(browser, "dialog button") == ["Close"]
         browser.fill("Limit of the write stall", "soon")
-        browser.wait_for('"soon" is not a duration.')
+        browser.wait_for('a duration like 500ms, 30s, 1h30m or 7d, but found "soon"')
         web.responses["Switchover"] = finding("A producer lacks idempotence.", refuses=False, is_started=True)
         browser.fill("Limit of the write stall", "8s")
         browser.driver.find_element(By.ID, "field-dead-0").click()

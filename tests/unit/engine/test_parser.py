@@ -80,7 +80,7 @@ def test_global_options_stand_anywhere(line: str) -> None:
         ("mirror list -o xml", '"xml" is not valid for -o/--output; use table, json, yaml'),
         ("mirror list x", 'unexpected argument "x"'),
         ("--engine e:1 token new x", "clusterlink token new has no option --engine"),
-        ("link check x --seconds soon", "not a whole number: 'soon'"),
+        ("events --limit soon", "not a whole number: 'soon'"),
     ],
 )
 def test_a_mistype_gets_a_suggestion(capsys: pytest.CaptureFixture[str], line: str, words: str) -> None:

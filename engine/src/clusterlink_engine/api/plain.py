@@ -17,7 +17,7 @@ from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
 from clusterlink_engine.base.errors import InvalidArgumentError
-from clusterlink_proto import stray_secrets
+from clusterlink_proto import durations, stray_secrets
 
 _M = TypeVar("_M", bound=Message)
 
@@ -71,7 +71,8 @@ def to_json(message: Message) -> str:
 def from_plain(data: object, message_type: type[_M], admit: Admit = lambda *_: True) -> _M:
     """Convert plain data to a message of the given type.
 
-    Enum values may have their short or their full names. A field that is null is not set.
+    Enum values may have their short or their full names, and milliseconds may be a duration such as "30s".
+    A field that is null is not set.
 
     Args:
         data: Plain data.
@@ -218,11 +219,20 @@ def _set_time(target: Any, value: object, path: str) -> None:
 def _scalar(field: Any, value: object, path: str) -> Any:
     if field.enum_type is not None:
         return _enum_number(field.enum_type, value, path)
+    if field.name.endswith("_ms") and isinstance(value, str):
+        return _duration(value, path)
     types, expected = _KINDS.get(field.cpp_type, _WHOLE_NUMBER)
     # In Python, True is an integer too.
     if not isinstance(value, types) or (isinstance(value, bool) and bool not in types):
         raise _unexpected(path, value, expected)
     return value
+
+
+def _duration(text: str, path: str) -> int:
+    try:
+        return durations.milliseconds(text)
+    except ValueError:
+        raise _unexpected(path, text, f"a whole number or a duration like {durations.EXAMPLES}", show=True) from None
 
 
 def _enum_number(enum: Any, value: object, path: str) -> int:

@@ -60,7 +60,7 @@ def _add_common(parser: Parser, row: OperationSpec, dry_run: str) -> None:
     parser.description = f"{row.description} {_REPEAT}"
     parser.add_argument("link", metavar="LINK")
     parser.add_argument("--dry-run", action="store_true", help=dry_run)
-    parser.add_argument("--timeout", type=int, metavar="SECONDS", help="longest time to wait; the engine continues")
+    waiting.add_timeout(parser)
     parser.set_defaults(wait=True)
     add_question(parser)
     brief.add_option(parser)

@@ -37,7 +37,7 @@ def add(parser: Parser) -> None:
         help="only this mirror topic, also with the records of transactions; repeatable",
     )
     parser.add_argument("--dry-run", action="store_true", help="only show what would be appended, change nothing")
-    parser.add_argument("--timeout", type=int, metavar="SECONDS", help="longest time to wait; the engine continues")
+    waiting.add_timeout(parser)
     parser.set_defaults(wait=True)
     add_question(parser)
     brief.add_option(parser)

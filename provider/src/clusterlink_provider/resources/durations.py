@@ -1,38 +1,32 @@
-"""Durations in Terraform's notation: `30s`, `2m`, `1h30m`."""
+"""Attributes that are durations, and the time limits of resources."""
 
-import re
 from collections.abc import Callable, Mapping
 from typing import Final
 
+from clusterlink_proto import durations
 from clusterlink_provider.framework import cty
 from clusterlink_provider.framework.cty import Value
 from clusterlink_provider.framework.diagnostics import Diagnostics
 from clusterlink_provider.framework.paths import Path
 from clusterlink_provider.framework.schema import Attribute, optional
 
-_UNITS: Final = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
-_PART = re.compile(r"(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|ms|s|m|h)")
-# It fits into a field of the API, and the engine refuses it.
-_MAX_MILLISECONDS: Final = 2**62
 DEFAULTS: Final = {"create": "2m", "update": "2m", "delete": "5m"}
 
 
-def seconds(text: str) -> float:
+def milliseconds(text: str) -> int:
     """Parse a duration.
 
     Raises:
-        ValueError: This is not a duration above zero.
+        ValueError: This is not a duration above zero. In the API, 0 would stand for a default.
     """
-    parts = _PART.findall(text)
-    total = sum(float(number) * _UNITS[unit] for number, unit in parts)
-    if "".join(number + unit for number, unit in parts) != text or total <= 0:
-        raise ValueError(f'"{text}" is not a valid duration: use a value above zero, such as 30s, 2m or 1h30m')
-    return total
+    if value := durations.milliseconds(text):
+        return value
+    raise ValueError(f'"{text}" is too short; write a duration above zero, like {durations.EXAMPLES}')
 
 
-def milliseconds(text: str) -> int:
-    """Return a valid duration for the API, where 0 would stand for a default."""
-    return max(round(min(seconds(text) * 1000, _MAX_MILLISECONDS)), 1)
+def seconds(text: str) -> float:
+    """Parse a duration like `milliseconds`."""
+    return milliseconds(text) / 1000
 
 
 def valid_duration(value: Value, path: Path, diagnostics: Diagnostics) -> None:

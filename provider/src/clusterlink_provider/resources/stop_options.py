@@ -1,6 +1,5 @@
 """The options of a promote or reverse, as the resource has them in `promote`."""
 
-import math
 from typing import Final
 
 from clusterlink_proto import v1
@@ -17,7 +16,7 @@ from clusterlink_provider.resources import durations
 def valid_quiet_time(value: Value, path: Path, diagnostics: Diagnostics) -> None:
     """Refuse a time that the engine does not wait for."""
     try:
-        is_too_long = durations.seconds(value) * 1000 > MAX_QUIET_MS
+        is_too_long = durations.milliseconds(value) > MAX_QUIET_MS
     except ValueError:
         return  # `valid_duration` reports it.
     if is_too_long:
@@ -45,7 +44,7 @@ def to_message(values: Value) -> v1.StopOptions:
     """Return the options in an object. Values that are null or unknown count as not set."""
     known = {name: value for name, value in values.items() if is_known(value)} if isinstance(values, dict) else {}
     return v1.StopOptions(
-        quiet_for_ms=math.ceil(durations.seconds(known["quiet_for"]) * 1000) if "quiet_for" in known else 0,
+        quiet_for_ms=durations.milliseconds(known["quiet_for"]) if "quiet_for" in known else 0,
         block_producers=known.get("block_producers", False),
         ignore_groups=known.get("ignore_groups", False),
     )

@@ -18,6 +18,7 @@ from clusterlink_engine.cli.shared.common import (
     add_question,
     ask,
     is_confirmed,
+    seconds,
     verb,
     verbs_of,
 )
@@ -79,7 +80,9 @@ def add(link: Any) -> None:
                 metavar="TOPIC",
                 help="source topic to check, and to estimate the copy of; may be repeated",
             )
-            parser.add_argument("--seconds", type=int, default=10, help="time limit of the check; default 10")
+            parser.add_argument(
+                "--seconds", type=seconds, default=10, metavar="DURATION", help="time limit of the check; default 10s"
+            )
         if name == "delete":
             parser.add_names("others", "LINK")
             parser.add_argument("--yes", action="store_true", help="has no effect, because it asks no question")
@@ -197,7 +200,7 @@ def _say_if_refused(channel: grpc.Channel, link: v1.Link) -> None:
 
 def _check(channel: grpc.Channel, options: argparse.Namespace) -> int:
     """Check the existing link of that name, or a new link if the arguments describe one."""
-    known = {"source_topics": options.topic, "timeout_ms": options.seconds * 1000}
+    known = {"source_topics": options.topic, "timeout_ms": round(options.seconds * 1000)}
     timeout = options.seconds + CALL_SECONDS
     response: v1.CheckLinkResponse
     link = link_arguments.new_link(options) if link_arguments.says_more(options) else None

@@ -2,6 +2,7 @@
 
 import argparse
 import sys
+from contextlib import suppress
 from functools import partial
 from typing import Any, NoReturn
 
@@ -19,7 +20,6 @@ from clusterlink_engine.cli.shared.common import (
     add_question,
     ask,
     is_confirmed,
-    milliseconds,
     properties,
     require_link,
     verb,
@@ -41,7 +41,7 @@ from clusterlink_engine.cli.shared.output import (
 )
 from clusterlink_engine.cli.shared.parser import EXIT_FAILURE
 from clusterlink_engine.cli.shared.waiting import Wait
-from clusterlink_proto import v1
+from clusterlink_proto import durations, v1
 from clusterlink_proto.operations.table import OPERATIONS, Verb
 from clusterlink_proto.suggestions import similar
 
@@ -112,9 +112,10 @@ def _retention_text(retention_ms: int) -> str:
 def _retention(text: str) -> int:
     if text in _RETENTIONS:
         return _RETENTIONS[text]
-    if text.strip().isdigit() or not (found := milliseconds(text)):
-        raise argparse.ArgumentTypeError(f'"{text}" is not a retention; write it like 12h, 90d, forever or source')
-    return found
+    with suppress(ValueError):  # It needs its unit, because Kafka counts a retention in milliseconds.
+        if found := durations.milliseconds(text):
+            return found
+    raise argparse.ArgumentTypeError(f'"{text}" is not a retention; write it like 12h, 90d, forever or source')
 
 
 def _add_name(parser: argparse.ArgumentParser) -> None:

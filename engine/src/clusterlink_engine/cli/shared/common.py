@@ -13,7 +13,7 @@ import grpc
 from clusterlink_engine.cli.shared.output import print_error, print_prose
 from clusterlink_engine.cli.shared.parser import Parser, add_global_options
 from clusterlink_engine.configs.properties import Properties
-from clusterlink_proto import v1
+from clusterlink_proto import durations, v1
 from clusterlink_proto.rpc import Stub, method_for
 from clusterlink_proto.suggestions import similar
 
@@ -27,9 +27,6 @@ _NEXT_PROPERTY = re.compile(r",(?=[a-z][a-z0-9._-]*=)")
 
 # Anything else before an equals sign may be a part of a secret, so errors must not repeat it.
 _PROPERTY_NAME = re.compile(r"[\w.-]+")
-
-_UNITS = {"ms": 1, "s": 1000, "m": 60_000, "min": 60_000, "h": 3_600_000, "d": 86_400_000}
-_DURATION = re.compile(rf"([0-9]{{1,9}}(?:\.[0-9]+)?) ?({'|'.join(_UNITS)})?")
 
 
 class UsageError(Exception):
@@ -81,11 +78,16 @@ def require_names_or_all(options: argparse.Namespace) -> None:
 
 
 def milliseconds(text: str) -> int:
-    """Parse a duration such as 500ms, 30s, 2m or 1h, for argparse. A number without a unit means seconds."""
-    found = _DURATION.fullmatch(text.strip())
-    if found is None:
-        raise argparse.ArgumentTypeError(f'"{text}" is not a duration; write it like 500ms, 30s, 2m or 1h')
-    return round(float(found[1]) * _UNITS[found[2] or "s"])
+    """Parse a duration for argparse. A number without a unit means seconds."""
+    try:
+        return durations.milliseconds(f"{text}s" if text.replace(".", "", 1).isdecimal() else text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from error
+
+
+def seconds(text: str) -> float:
+    """Parse a duration like `milliseconds`."""
+    return milliseconds(text) / 1000
 
 
 def add_direction_option(parser: argparse.ArgumentParser, text: str) -> None:

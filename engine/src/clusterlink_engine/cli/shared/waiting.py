@@ -15,7 +15,7 @@ import grpc
 
 from clusterlink_engine.base.printable import command_line, printable
 from clusterlink_engine.cli.shared import brief
-from clusterlink_engine.cli.shared.common import UsageError, ask
+from clusterlink_engine.cli.shared.common import UsageError, ask, seconds
 from clusterlink_engine.cli.shared.output import print_prose
 from clusterlink_proto import v1
 from clusterlink_proto.discarded import Saver
@@ -31,11 +31,16 @@ _Response = TypeVar("_Response")
 def add_options(parser: argparse.ArgumentParser, *, started: str) -> None:
     """Add the options that say how long a command waits. `started` completes "return as soon as"."""
     parser.add_argument("--no-wait", dest="wait", action="store_false", help=f"return as soon as {started}")
+    add_timeout(parser)
+
+
+def add_timeout(parser: argparse.ArgumentParser) -> None:
+    """Add the option that limits the wait of a command."""
     parser.add_argument(
         "--timeout",
-        type=int,
-        metavar="SECONDS",
-        help=f"longest time to wait; then the exit code is {EXIT_WAITING}, and the engine continues",
+        type=seconds,
+        metavar="DURATION",
+        help=f"longest time to wait, such as 90s or 1h30m; then the exit code is {EXIT_WAITING}, and the engine continues",
     )
 
 

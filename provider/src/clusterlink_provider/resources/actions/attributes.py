@@ -1,6 +1,5 @@
 """Attributes of actions from the table of operations, and the request that their values make."""
 
-import math
 from collections.abc import Mapping
 from typing import Any
 
@@ -55,7 +54,7 @@ def preview_request(row: OperationSpec, config: Object) -> v1.StartOperationRequ
         if value is None:
             continue
         if option.type is OptionType.DURATION:
-            value = math.ceil(durations.seconds(value) * 1000)
+            value = durations.milliseconds(value)
         elif option.type is OptionType.COUNT:
             value = int(value)
         values[option.name] = sorted(value) if option.type is OptionType.NAMES else value

@@ -3,7 +3,7 @@
 import { call } from "../api.js";
 import { openDialog } from "../dialog.js";
 import { h } from "../dom.js";
-import { milliseconds } from "./options.js";
+import { typedDuration } from "./options.js";
 
 const isSync = (values) => values.acknowledge === "SYNC";
 
@@ -33,7 +33,7 @@ export function changeAcknowledge(route, done) {
     route: {
       name: route.name,
       acknowledge: values.acknowledge,
-      sync_timeout_ms: isSync(values) ? milliseconds(values.timeout, "route.sync_timeout_ms") : 0,
+      sync_timeout_ms: isSync(values) ? typedDuration(values.timeout) : 0,
       allow_release: isSync(values) && values.allow_release,
     },
     update_mask: "acknowledge,sync_timeout_ms,allow_release",

@@ -2,9 +2,7 @@
 
 import { ApiError } from "../api.js";
 
-const UNITS = { ms: 1, s: 1000, m: 60_000, h: 3_600_000 };
-
-const READERS = { duration: milliseconds, count, names: (text = "") => text.split(/[\s,]+/).filter(Boolean) };
+const READERS = { duration: typedDuration, count, names: (text = "") => text.split(/[\s,]+/).filter(Boolean) };
 
 /** Return the fields of a request for the values of some fields of `OPERATIONS`. */
 export function requestFields(fields, values) {
@@ -17,11 +15,10 @@ export function requestFields(fields, values) {
   return request;
 }
 
-/** Return a duration that the user has typed, or 0 for none. `path` names its field in an error. */
-export function milliseconds(text = "", path = "") {
-  const found = /^(\d+(?:\.\d+)?)\s*(ms|s|m|h)?$/.exec(text.trim() || "0");
-  if (found) return Math.round(found[1] * UNITS[found[2] ?? "s"]);
-  throw new ApiError(`"${text}" is not a duration. Write it like 500ms, 30s, 2m or 1h.`, { field: path });
+/** Return a duration that the user has typed, for a field of milliseconds. The engine parses it, and needs its unit. */
+export function typedDuration(text = "") {
+  const typed = text.trim() || "0";
+  return Number.isNaN(Number(typed)) ? typed : `${typed}s`;
 }
 
 function count(text = "", path = "") {

@@ -7,7 +7,7 @@ import { h } from "../dom.js";
 import { consequences } from "../findings.js";
 import { shortDuration } from "../format.js";
 import { caution, state } from "../parts.js";
-import { milliseconds } from "./options.js";
+import { typedDuration } from "./options.js";
 
 const SERVICE = "RouteService";
 
@@ -26,7 +26,7 @@ export function switchOver(route, done) {
   const request = (values) => ({
     name,
     to,
-    max_pause_ms: milliseconds(values.max_pause, MAX_PAUSE.path),
+    max_pause_ms: typedDuration(values.max_pause),
     dead_gateways: deadGateways(silent, values),
   });
   let previewed = [];
@@ -131,7 +131,7 @@ function preview(response, { to, max_pause_ms: limit }) {
       h(
         "p",
         null,
-        `Producers wait meanwhile. If the write stall reaches ${shortDuration(limit || route.max_pause_ms)} `,
+        `Producers wait meanwhile. If the write stall reaches ${limit === typedDuration() ? shortDuration(route.max_pause_ms) : limit} `,
         "before the point of no return, the switchover is aborted.",
       ),
       h("h3", null, isRisky ? "The checks found risks" : state("All checks passed", "good")),
