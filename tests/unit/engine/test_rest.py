@@ -9,20 +9,24 @@ from typing import Any
 import pytest
 from grpc import StatusCode
 
-from clusterlink_engine.api import convert
+from clusterlink_engine.api import convert, convert_mirrors
 from clusterlink_engine.api.access import hash_of, is_command
 from clusterlink_engine.api.errors import FailedCall, refusal_of
 from clusterlink_engine.base.errors import (
     AlreadyExistsError,
     ClusterlinkError,
+    ClusterTimeoutError,
     FailedPreconditionError,
     InvalidArgumentError,
     LimitExceededError,
     NotFoundError,
     NotLeadingError,
+    Side,
     StateUnavailableError,
     TooManyCallsError,
+    UnfinishedError,
 )
+from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.settings import Http, Role
 from clusterlink_engine.state import records
@@ -214,16 +218,21 @@ async def test_a_deletion_never_reaches_the_other_cluster_or_records_of_applicat
 
 
 @pytest.mark.parametrize(
-    ("reason", "is_pending", "status"),
-    [("DELETION_PROTECTED", False, 400), ("MIRROR_TOPIC_NOT_FOUND", False, 404), ("UNFINISHED", True, 503)],
+    ("error", "status"),
+    [
+        (FailedPreconditionError("Why.", reason="DELETION_PROTECTED"), 400),
+        (NotFoundError("Why.", reason="MIRROR_TOPIC_NOT_FOUND"), 404),
+        (UnfinishedError("Why."), 503),
+        (ClusterTimeoutError("Why.", side=Side.LOCAL), 503),
+    ],
 )
-async def test_a_deletion_that_is_not_done_is_an_error(reason: str, is_pending: bool, status: int) -> None:
+async def test_a_deletion_that_is_not_done_is_an_error(error, status) -> None:
     async with served() as rest:
         rest.has(mirror())
-        result = v1.MirrorTopicResult(name="orders", reason=reason, message="Why.", is_pending=is_pending)
+        result = convert_mirrors.result(Outcome("orders", None, error), describe=None)
         rest.process.responses["ChangeMirrorTopics"] = v1.ChangeMirrorTopicsResponse(results=[result])
         response = await rest("DELETE /topics/orders")
-        assert (response.status, response.json["message"]) == (status, f"Why. ({reason})")
+        assert (response.status, response.json["message"]) == (status, f"Why. ({error.reason})")
 
 
 async def test_a_topic_that_the_link_would_re_create_is_not_deleted() -> None:

@@ -2,7 +2,10 @@
 
 from collections.abc import Callable, Iterable, Sequence
 
+from grpc import StatusCode
+
 from clusterlink_engine.api import convert_problems
+from clusterlink_engine.api.errors import code_of
 from clusterlink_engine.api.lag_messages import missing_records_of
 from clusterlink_engine.base.aio import now_ms
 from clusterlink_engine.base.errors import InvalidArgumentError
@@ -89,6 +92,7 @@ def result(outcome: Outcome, describe: Callable[[MirrorTopic], v1.MirrorTopic]) 
     if outcome.error is not None:
         message.reason, message.message = outcome.error.reason, str(outcome.error)
         message.is_pending = outcome.error.is_pending
+        message.may_pass = message.is_pending or code_of(outcome.error) is StatusCode.UNAVAILABLE
     return message
 
 

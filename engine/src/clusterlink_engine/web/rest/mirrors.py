@@ -153,7 +153,7 @@ async def delete(call: Call, *, deletes_stopped: bool) -> HTTPStatus | ErrorResp
     )
     (result,) = (await call.client.send(request)).results
     if result.reason:
-        return failure_of_result(result.reason, result.message, may_pass=result.is_pending)
+        return failure_of_result(result.reason, result.message, may_pass=result.may_pass)
     return HTTPStatus.NO_CONTENT
 
 
