@@ -114,7 +114,7 @@ bench: setup compile ## Measures the engine beside MirrorMaker 2 and the machine
 	$(BIN)/python -m benchmarks $(CASE) $(ARGS)
 
 test-bench: terraform $(ENGINE) ## Runs the benchmarks with tiny sizes, to test their code.
-	$(PYTEST) -m benchmark $(OPTIONS) tests/integration/test_benchmarks.py $(ARGS)
+	$(PYTEST) -m benchmark $(OPTIONS) tests/integration/harness/test_benchmarks.py $(ARGS)
 
 docs: setup ## Writes the generated pages of docs/ and builds the site; every link is checked.
 	$(BIN)/python -m engine.deploy.monitoring.generate

@@ -87,7 +87,7 @@ def test_a_user_practises_a_disaster(tmp_path: Path) -> None:
 
 @pytest.mark.terraform
 def test_the_quickstart_works_against_the_demo_as_it_is_written(tmp_path: Path) -> None:
-    page = (Path(__file__).parents[2] / "docs/getting-started/quickstart.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/getting-started/quickstart.md").read_text()
     resource = re.search(r"(?s)## With the demo.*?```hcl\n(.*?)```", page)[1]
     commands = re.findall(r"(?m)^\$ (.*)", re.search(r"(?s)## 3\. Apply.*?```console\n(.*?)```", page)[1])
     output, command = tmp_path / "output", [sys.executable, "-P", "-m", "clusterlink_engine", "demo", "--keep"]

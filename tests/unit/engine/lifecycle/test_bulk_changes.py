@@ -21,7 +21,7 @@ from clusterlink_engine.state.store import StateStore
 from clusterlink_engine.state.view import View
 from clusterlink_proto import v1
 from clusterlink_proto.operations.table import Verb
-from tests.unit.engine.test_convert import MIRROR
+from tests.unit.engine.api.test_conversion import MIRROR
 
 
 class State(View):

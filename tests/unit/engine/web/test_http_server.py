@@ -220,7 +220,7 @@ async def test_a_certificate_is_read_again_when_it_changes(pki: Pki, caplog: pyt
 @pytest.mark.lengthy
 @needs_prometheus
 async def test_prometheus_scrapes_with_the_configuration_of_the_documentation(pki: Pki, tmp_path: Path) -> None:
-    page = (Path(__file__).parents[3] / "docs/operations/monitoring.md").read_text()
+    page = (Path(__file__).parents[4] / "docs/operations/monitoring.md").read_text()
     documented = re.findall(r"```yaml\n(.*?)```", page, re.DOTALL)[0]
     (tmp_path / "token").write_text(TOKEN)
     documented = documented.replace("/etc/prometheus/clusterlink.token", str(tmp_path / "token"))

@@ -32,7 +32,7 @@ from tests.switchover.gateway import status_of
 
 pytestmark = [pytest.mark.slow, needs_helm]
 
-_EXAMPLE = ("--values", Path(__file__).parents[2] / "examples/helm/gateways.yaml")
+_EXAMPLE = ("--values", Path(__file__).parents[3] / "examples/helm/gateways.yaml")
 _NAME = "clusterlink-gateway-apps"
 _TOKEN, _ADMIN_TOKEN = "token-of-the-gateways", "token-of-the-operator"
 

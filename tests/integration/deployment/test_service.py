@@ -13,7 +13,7 @@ from tests.support import namespace, produce, topics
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 
-_ROOT = Path(__file__).parents[2]
+_ROOT = Path(__file__).parents[3]
 # Hidden by an empty one for this process alone; the names of sockets have little room.
 _RUNTIME = Path("/media")
 _UNIT = _ROOT / "engine/deploy/clusterlink@.service"

@@ -14,7 +14,7 @@ from clusterlink_engine.model.links import Direction, Link, RemoteCluster
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.metadata import Metadata, PartitionInfo, TopicInfo
-from tests.unit.engine.test_convert import MIRROR
+from tests.unit.engine.api.test_conversion import MIRROR
 
 _MIRROR = MIRROR.model_copy(
     update={"name": "m", "phase": Phase.ACTIVE, "paused": False, "partition_count": 2, "replication_factor": 1}

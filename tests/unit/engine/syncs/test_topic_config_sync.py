@@ -21,7 +21,7 @@ from clusterlink_engine.sync.mirror_access import MirrorAccess, Writing
 from clusterlink_engine.sync.task import TaskError
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from tests.support.stored import parts_of
-from tests.unit.engine.test_convert import MIRROR
+from tests.unit.engine.api.test_conversion import MIRROR
 
 _LINK = Link(
     name="eu",

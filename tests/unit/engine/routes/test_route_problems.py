@@ -20,7 +20,7 @@ from clusterlink_proto import v1
 from clusterlink_proto.operations.table import Verb
 from engine.deploy.monitoring.alerts import ALERTS
 from tests.support.routes import route_now
-from tests.unit.engine.test_problems import NOW_MS, link, topic
+from tests.unit.engine.checks.test_problems import NOW_MS, link, topic
 
 _WARNED = {"result": "COMPLETED", "warnings": ["A member has not arrived."]}
 

@@ -15,7 +15,7 @@ from clusterlink_engine.sync.acls import AclSyncTask, plan
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_provider.framework.diagnostics import Diagnostics
 from clusterlink_provider.resources.link import sync_rules
-from tests.unit.engine.test_convert import LINK
+from tests.unit.engine.api.test_conversion import LINK
 
 
 def _acl(name: str, principal: str = "User:app", operation: str = "READ") -> Acl:

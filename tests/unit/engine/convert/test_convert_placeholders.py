@@ -14,7 +14,7 @@ from clusterlink_engine.convert import files, flow, hcl, placeholders, terraform
 from clusterlink_engine.convert.draft import ConvertError, Setting
 from clusterlink_proto.link.table import FIELDS
 
-_SAMPLES = Path(__file__).parents[2] / "support" / "conversions"
+_SAMPLES = Path(__file__).parents[3] / "support" / "conversions"
 _MARK = "UNKNOWN"
 _PLACEHOLDER = "${env:UNKNOWN}"
 _FORMS = (

@@ -9,7 +9,7 @@ import pytest
 from clusterlink_engine.base.address import parse_address
 from clusterlink_engine.settings import Settings, SettingsError, load
 
-_ROOT = Path(__file__).parents[3]
+_ROOT = Path(__file__).parents[4]
 _TOKEN = f"{{ name = 'ci', role = 'admin', sha256 = '{'0' * 64}' }}"
 _TLS = "tls = { certificate_file = 'a', key_file = 'b' }"
 _LOCAL = {"CLUSTERLINK_LOCAL_CLUSTER__BOOTSTRAP_SERVERS": '["a:1"]'}

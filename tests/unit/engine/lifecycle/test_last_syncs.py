@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.sync.task import LEFT_ALONE, MirrorSyncTask, TaskError
-from tests.unit.engine.test_convert import LINK, MIRROR
+from tests.unit.engine.api.test_conversion import LINK, MIRROR
 
 
 class Task(MirrorSyncTask):

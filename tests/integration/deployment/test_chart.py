@@ -27,7 +27,7 @@ from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, needs_helm]
 
-_ROOT = Path(__file__).parents[2]
+_ROOT = Path(__file__).parents[3]
 _EXAMPLES = sorted((_ROOT / "examples/helm").glob("*.yaml"))
 
 

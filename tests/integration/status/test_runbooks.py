@@ -58,7 +58,7 @@ def names(source_cluster: KafkaCluster, destination_cluster: KafkaCluster, topic
 
 
 def test_every_runbook_is_carried_out() -> None:
-    files = Path(__file__), Path(__file__).parents[1] / "switchover/test_operations.py"
+    files = Path(__file__), Path(__file__).parents[2] / "switchover/test_operations.py"
     tests = "".join(file.read_text(encoding="utf-8") for file in files)
     assert [page.stem for page in FOLDER.glob("*.md") if page.stem != "README" and f'"{page.stem}"' not in tests] == []
 

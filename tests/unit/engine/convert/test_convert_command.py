@@ -18,7 +18,7 @@ from clusterlink_engine.model.filters import Filter, select
 from clusterlink_proto import v1
 from tests.support import commands
 
-_SAMPLES = Path(__file__).parents[2] / "support" / "conversions"
+_SAMPLES = Path(__file__).parents[3] / "support" / "conversions"
 _NAMES = sorted(path.stem for path in _SAMPLES.glob("*.tf"))
 _SECRET = "hunter2"  # noqa: S105
 _FLOW = "clusters=a,b\na.bootstrap.servers=a.example:9092\na->b.enabled=true\n"

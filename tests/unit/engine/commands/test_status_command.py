@@ -175,7 +175,7 @@ def test_watching_continues_while_the_engine_is_away(
 
 def test_each_kind_of_problem_names_a_runbook_that_exists():
     assert RUNBOOKS.keys() == KINDS.keys()
-    assert [page for page in RUNBOOKS.values() if not (Path(__file__).parents[3] / page).exists()] == []
+    assert [page for page in RUNBOOKS.values() if not (Path(__file__).parents[4] / page).exists()] == []
 
 
 def test_the_advice_for_saving_records_deletes_nothing():

@@ -11,7 +11,7 @@ from clusterlink_engine.observability import metrics
 from clusterlink_engine.replication.status import Blocker
 from clusterlink_engine.state.view import View
 from tests.support.event_loop import longest_step
-from tests.unit.engine.test_convert import MIRROR
+from tests.unit.engine.api.test_conversion import MIRROR
 
 
 async def test_metrics_of_thousands_of_partitions_do_not_delay_the_mirroring(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -13,7 +13,7 @@ from clusterlink_engine.cli.shared.parser import EXIT_BAD_ARGUMENTS
 from clusterlink_engine.replication.replicator import DRAIN_SECONDS
 from clusterlink_engine.settings import load
 
-_ROOT = Path(__file__).parents[3]
+_ROOT = Path(__file__).parents[4]
 _UNIT = _ROOT / "engine/deploy/clusterlink@.service"
 _GATEWAY_UNIT = _ROOT / "engine/deploy/clusterlink-gateway@.service"
 _CONTAINERFILE = _ROOT / "engine/deploy/Containerfile"

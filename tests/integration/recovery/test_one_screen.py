@@ -17,7 +17,7 @@ from tests.support import groups, topics
 from tests.support.terminal import Terminal
 from tests.support.waiting import wait_until
 
-PAGE = Path(__file__).parents[2] / "docs/how-to/survive-a-disaster.md"
+PAGE = Path(__file__).parents[3] / "docs/how-to/survive-a-disaster.md"
 
 _BLOCK = re.compile(r"(?<=```console\n).*?(?=```)", re.DOTALL)
 _CHANGING = r"\d\d:\d\d(:\d\d)? UTC( on \d+ \w+ \d+)?|\d+ (s|min)\b|\d+ \w+ \d{4}|[\d.]+ (kB|MB|bytes)|\d+ topics"

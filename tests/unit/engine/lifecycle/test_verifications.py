@@ -34,7 +34,7 @@ from clusterlink_engine.verify.job import Job
 from clusterlink_engine.verify.reading import Bounds, Content
 from clusterlink_proto import v1
 from tests.support.waiting import until
-from tests.unit.engine.test_convert import MIRROR
+from tests.unit.engine.api.test_conversion import MIRROR
 
 _DIFFERENCE = {"kind": "value", "offset": 7, "isolation": "read_committed", "source": "a", "mirror": "b"}
 

@@ -22,7 +22,7 @@ from tests.fake_broker.mirroring import PRODUCER_ID, batch, cursor, encode
 from tests.support.fetches import response
 from tests.support.logs import Record, encoded
 from tests.support.stored import with_fields
-from tests.unit.engine.test_convert import LINK, MIRROR
+from tests.unit.engine.api.test_conversion import LINK, MIRROR
 
 _END = 3_000_000
 _FIRST = 250_000
