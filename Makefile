@@ -14,7 +14,6 @@ OPTIONS = $(if $(filter 1,$(REQUIRE_PROGRAMS)),--require-programs) $(if $(SHARD)
 ifdef EFFORT
 export CLUSTERLINK_TEST_EFFORT = $(EFFORT)
 endif
-FAST = tests/unit tests/transcript tests/compatibility tests/upgrade/test_migrations.py
 export PYTHONDONTWRITEBYTECODE :=
 # Compiled when the engine is installed, if there is a C compiler.
 RECORD_CODE = engine/hatch_build.py $(wildcard engine/src/clusterlink_engine/wire/records/_*.[ch])
@@ -34,7 +33,7 @@ $(error MODULES is "$(MODULES)"; set it to compiled or python)
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help setup terraform compile check fix test-tools test-fast test test-extended test-gateway test-promises test-all demo bench test-bench docs proto lock release clean
+.PHONY: help setup terraform compile check fix test-tools test test-change test-all demo bench docs proto lock release clean
 
 help: ## Shows this list.
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/' | expand -t 22
@@ -80,31 +79,14 @@ fix: setup ## Formats, and corrects what the linter can correct.
 test-tools: setup ## Installs the programs that tests need, from Debian and conda-forge; needs micromamba.
 	$(BIN)/python -m tests.support.install_programs
 
-test-fast: setup ## Runs the tests that need neither Java, Terraform nor a compiler, in a minute.
-	$(BIN)/pytest -q -m "not (slow or lengthy or kafka or terraform)" -n $(WORKERS) $(OPTIONS) $(FAST) $(ARGS)
+test: terraform $(ENGINE) ## Runs the fast tests, with real Kafka and real Terraform.
+	$(PYTEST) --tier fast $(SIDE_BY_SIDE) $(OPTIONS) $(ARGS)
 
-test: terraform $(ENGINE) ## Runs the main tests (real Kafka, real terraform).
-	$(PYTEST) -m "not slow and (chosen or not extended)" $(SIDE_BY_SIDE) $(OPTIONS) $(ARGS)
+test-change: terraform $(ENGINE) ## Runs the further tests that CI runs with each change.
+	$(PYTEST) --tier change $(SIDE_BY_SIDE) $(OPTIONS) $(ARGS)
 
-test-extended: terraform $(ENGINE) ## Runs the other tests that a change needs: tests/extended.py, and the slow promises.
-	$(PYTEST) --promises --collect-only -qq
-	$(PYTEST) -m "(extended and not slow) or (promised and slow)" $(SIDE_BY_SIDE) $(OPTIONS) $(ARGS)
-
-# Its environment has only the dependencies. To install the engine again would rebuild the C extension of .venv.
-GATEWAY_VENV = build/venv-$(shell $(PYTHON) -c 'import platform; print(platform.python_version())')
-test-gateway: ## Runs the gateway's tests with another Python, for example PYTHON=python3.14.
-	$(PYTHON) -m venv $(GATEWAY_VENV)
-	$(GATEWAY_VENV)/bin/python -m pip install --quiet --require-hashes --no-deps --only-binary :all: -r requirements/dev.txt
-	PYTHONPATH="$(CURDIR)/proto/src:$(CURDIR)/engine/src:$(CURDIR)/provider/src" $(GATEWAY_VENV)/bin/pytest -q -m "not slow" \
-		$(OPTIONS) tests/unit/gateway tests/switchover $(ARGS)
-
-# Collect first, because xdist does not report a missing test id.
-test-promises: terraform $(ENGINE) ## Runs one test for each main promise of the README (tests/promises.py).
-	$(PYTEST) --promises --collect-only -qq
-	$(PYTEST) --promises $(SIDE_BY_SIDE) $(OPTIONS) $(ARGS)
-
-test-all: terraform $(ENGINE) ## Runs all tests of the EFFORT, the slow ones too; SHARD=2/16 runs the second of 16 parts.
-	$(PYTEST) -m "not benchmark" $(SIDE_BY_SIDE) $(OPTIONS) $(ARGS)
+test-all: terraform $(ENGINE) ## Runs all tiers, the nightly tests too; SHARD=2/16 runs the second of 16 parts.
+	$(PYTEST) $(SIDE_BY_SIDE) $(OPTIONS) $(ARGS)
 
 # Without Terraform, the demo uses the command line.
 demo: setup ## Two Kafka clusters, the engine, terraform apply: a verified mirror in about a minute; ARGS=--switchover moves running clients.
@@ -112,9 +94,6 @@ demo: setup ## Two Kafka clusters, the engine, terraform apply: a verified mirro
 
 bench: setup compile ## Measures the engine beside MirrorMaker 2 and the machine's limits; CASE=w1 for one case (docs/explanation/benchmarks.md).
 	$(BIN)/python -m benchmarks $(CASE) $(ARGS)
-
-test-bench: terraform $(ENGINE) ## Runs the benchmarks with tiny sizes, to test their code.
-	$(PYTEST) -m benchmark $(OPTIONS) tests/integration/harness/test_benchmarks.py $(ARGS)
 
 docs: setup ## Writes the generated pages of docs/ and builds the site; every link is checked.
 	$(BIN)/python -m engine.deploy.monitoring.generate

@@ -16,7 +16,6 @@ from hypothesis import settings as hypothesis
 
 from clusterlink_engine.devkit import guard, kafka, ports
 from clusterlink_engine.observability.build_info import MODULES
-from tests.extended import is_extended
 from tests.support import clusters, durations, offline, registries, rights, seed, topics
 from tests.support import tried as tried_versions
 from tests.support.engine import EngineProcess
@@ -39,9 +38,6 @@ _SOURCE_SETTINGS: dict[str, str | int | bool] = {"log.cleaner.backoff.ms": 200}
 hypothesis.register_profile("unhurried", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 hypothesis.load_profile("unhurried")
 
-# A test that asks for one of these starts brokers and gets the mark `kafka`.
-_KAFKA_FIXTURES = {"source_cluster", "destination_cluster", "secured_clusters", "start_cluster"}
-
 
 def pytest_configure(config: pytest.Config) -> None:
     """Keep the tests on loopback, and give each worker ports of its own."""
@@ -56,31 +52,16 @@ def pytest_configure(config: pytest.Config) -> None:
 
 def pytest_report_header() -> str:
     """Say whether the tests run with the compiled engine, and what the random tests play."""
-    return (
-        f"engine modules: {MODULES}, CLUSTERLINK_TEST_SEED={seed.SEED}, CLUSTERLINK_TEST_EFFORT={seed.EFFORT} "
-        "(tests with a higher `effort` are left out)"
-    )
+    return f"engine modules: {MODULES}, CLUSTERLINK_TEST_SEED={seed.SEED}, CLUSTERLINK_TEST_EFFORT={seed.EFFORT}"
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Iterator[None]:
-    """Mark the tests that start brokers by the fixtures they ask for, and order the files for parallel workers.
+    """Order the files for parallel workers.
 
     A worker runs whole files. The longest come first, so that the short ones keep all workers busy until the end.
     """
-    for item in items:
-        if _KAFKA_FIXTURES.intersection(getattr(item, "fixturenames", ())):
-            item.add_marker(pytest.mark.kafka)
-        if config.getoption("file_or_dir") or config.getoption("keyword"):
-            item.add_marker(pytest.mark.chosen)
-        if is_extended(item):
-            item.add_marker(pytest.mark.extended)
-        wanted = item.get_closest_marker("slow_except")
-        if wanted and not re.search(wanted.args[0], item.callspec.id):
-            item.add_marker(pytest.mark.slow)
-    config.hook.pytest_deselected(items=[item for item in items if _needs_more_effort(item)])
-    items[:] = [item for item in items if not _needs_more_effort(item)]
-    yield  # other files set marks, and tests that are not wanted are left out
+    yield  # Other hooks leave tests out.
     seconds = durations.of_files(config, items)
     items.sort(key=lambda item: -seconds[item.path])
 
@@ -95,10 +76,6 @@ def pytest_collection() -> Iterator[None]:
         gc.freeze()
         gc.set_threshold(20_000)
         gc.enable()
-
-
-def _needs_more_effort(item: pytest.Item) -> bool:
-    return any(marker.args[0] > seed.EFFORT for marker in item.iter_markers("effort"))
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -1,11 +1,7 @@
-"""One test on real clusters for each main promise of the README. `make test-promises` runs them.
+"""One test on real clusters for each main promise of the README. None of them waits for the night.
 
-Each entry has the words of the README and the id of the test. Tests start in this order, so the long ones come first.
+Each entry has the words of the README and the id of the test. `tests/unit/test_test_runs.py` checks both.
 """
-
-from collections.abc import Iterator
-
-import pytest
 
 PROMISES = {
     "the demo in any folder": (
@@ -74,29 +70,3 @@ PROMISES = {
         "tests/integration/copying/test_verify.py::test_a_broken_mirror_is_found[a changed byte]"
     ),
 }
-
-
-def pytest_addoption(parser: pytest.Parser) -> None:
-    """Add the option."""
-    parser.addoption("--promises", action="store_true", help="run the tests of tests/promises.py")
-
-
-def pytest_configure(config: pytest.Config) -> None:
-    """Select the tests by their ids, so that pytest fails if one no longer exists."""
-    config.addinivalue_line("markers", "promised: is named in tests/promises.py")
-    if config.getoption("promises"):
-        if config.getoption("file_or_dir"):
-            raise pytest.UsageError("--promises chooses the tests itself; to run some of them, use -k instead of paths")
-        config.args[:] = [str(config.rootpath / test) for test in PROMISES.values()]
-
-
-@pytest.hookimpl(wrapper=True, tryfirst=True)
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Iterator[None]:
-    """Mark the tests of the list. If only they run, restore their order after all other hooks."""
-    for item in items:
-        if item.nodeid in PROMISES.values():
-            item.add_marker("promised")
-    yield
-    if config.getoption("promises"):
-        order = list(PROMISES.values())
-        items.sort(key=lambda item: order.index(item.nodeid))

@@ -51,4 +51,4 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/set-up
       - run: make test-tools PYTHON=python${{ matrix.python }}
-      - run: make test-gateway PYTHON=python${{ matrix.python }} REQUIRE_PROGRAMS=1
+      - run: .ci/gateway python${{ matrix.python }} tests/unit/gateway tests/switchover

@@ -1,4 +1,4 @@
-# Runs all tests, the slow ones too: every night, on request, and before a release is published.
+# Runs the tests of all tiers: every night, on request, and before a release is published.
 name: nightly
 on:
   schedule:
@@ -32,8 +32,6 @@ jobs:
         env:
           CLUSTERLINK_TEST_SEED: ${{ github.run_number }}000
           CLUSTERLINK_TEST_EFFORT: 10
-      - if: matrix.part == 1
-        run: make test-bench REQUIRE_PROGRAMS=1
       - if: failure() || cancelled()
         uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:

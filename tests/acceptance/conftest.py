@@ -14,15 +14,6 @@ from tests.support.engine import EngineProcess
 from tests.support.fake_engine import FakeEngine
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark tests that run terraform."""
-    for item in items:
-        if {"terraform", "terraform_of_fake", "shell_terraform", "own_terraform", "example"}.intersection(
-            getattr(item, "fixturenames", ())
-        ):
-            item.add_marker(pytest.mark.terraform)
-
-
 @pytest.fixture(scope="session")
 def plugins(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Provide a filesystem mirror with the provider."""

@@ -12,7 +12,10 @@ LINK, MIRROR = "clusterlink_link.it", "clusterlink_mirror_topic.it"
 OPERATORS = 'failover_managed_by = "OPERATORS"\n'
 
 # The Terraform on the path has no identities, because it is older than 1.12.
-PROGRAMS = ["terraform", *(pytest.param(name, marks=pytest.mark.slow) for name in ("terraform-with-actions", "tofu"))]
+PROGRAMS = [
+    "terraform",
+    *(pytest.param(name, marks=pytest.mark.nightly) for name in ("terraform-with-actions", "tofu")),
+]
 
 
 class Repository(Terraform):

@@ -31,8 +31,6 @@ from tests.support.gate import Gate
 from tests.support.stops import stop_mirror_topic
 from tests.support.waiting import MAX_WAIT, wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.terraform]
-
 _EXAMPLES = Path(__file__).resolve().parents[2] / "examples"
 _TOPICS = ("orders", "trades")
 
@@ -89,6 +87,7 @@ def open_transaction(bootstrap: str, topic: str) -> Iterator[None]:
     producer.abort_transaction(60)
 
 
+@pytest.mark.change
 def test_a_drill(terraform: Terraform, client: EngineClient, engine: RealEngine) -> None:
     """Check, compare, reverse there and back, fail over and restore, each one twice."""
     terraform.write(
@@ -123,6 +122,7 @@ def test_a_drill(terraform: Terraform, client: EngineClient, engine: RealEngine)
     terraform.expect_no_changes()
 
 
+@pytest.mark.nightly
 def test_a_declared_drill_and_a_replay(terraform: Terraform, client: EngineClient, engine: RealEngine) -> None:
     others = ("failback", "undo_failover", "replay", "verify")
     terraform.write(action("failover", "drill", drill=True) + action("failover") + "".join(map(action, others)))
@@ -142,6 +142,7 @@ def test_a_declared_drill_and_a_replay(terraform: Terraform, client: EngineClien
     assert "1 of 1 mirror topic replayed" in replayed
 
 
+@pytest.mark.nightly
 def test_a_promote_with_a_block_and_a_restore_that_saves(
     terraform: Terraform, client: EngineClient, engine: RealEngine
 ) -> None:
@@ -163,6 +164,7 @@ def test_a_promote_with_a_block_and_a_restore_that_saves(
     assert "Restore has nothing to do" in invoke(terraform, "truncate_and_restore").output
 
 
+@pytest.mark.nightly
 def test_a_promote_waits_for_a_mirror_topic_that_is_seeded(
     terraform: Terraform, client: EngineClient, engine: RealEngine
 ) -> None:
@@ -172,6 +174,7 @@ def test_a_promote_waits_for_a_mirror_topic_that_is_seeded(
     assert "3 of 3 mirror topics promoted" in invoke(terraform, "promote").output
 
 
+@pytest.mark.nightly
 def test_the_loss_is_shown_before_the_question(terraform: Terraform, client: EngineClient) -> None:
     terraform.write(action("failover"))
     command = [terraform.binary, "apply", "-no-color", "-invoke=action.clusterlink_failover.it"]
@@ -189,6 +192,7 @@ def test_the_loss_is_shown_before_the_question(terraform: Terraform, client: Eng
     assert states(client) == {"ACTIVE"}
 
 
+@pytest.mark.nightly
 def test_triggers(terraform: Terraform, client: EngineClient, engine: RealEngine) -> None:
     """An action runs with a change of a resource, and a difference prevents that change."""
     trigger = (
@@ -206,6 +210,7 @@ def test_triggers(terraform: Terraform, client: EngineClient, engine: RealEngine
     assert terraform.state["terraform_data.release"]["input"] == {"type": "string", "value": "1"}
 
 
+@pytest.mark.nightly
 def test_interrupt(terraform: Terraform, client: EngineClient, engine: RealEngine) -> None:
     """The first interrupt ends the action. The engine continues the reverse, and so does the next run."""
     terraform.write(action("reverse", direction="LOCAL_TO_REMOTE", timeout="5m"))
@@ -245,6 +250,7 @@ _ACTIONS: dict[str, tuple[str, dict[str, Any]]] = {
 }
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize("fault", ["interrupted", "engine killed"])
 @pytest.mark.parametrize("kind", _ACTIONS)
 def test_each_action_in_the_middle(
@@ -311,6 +317,7 @@ def test_each_action_in_the_middle(
         assert_becomes_equal(source, mirror, name, raw=False, own_until=own_until)
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize("file", sorted((_EXAMPLES / "actions").glob("*/*.tf")), ids=lambda path: f"{path.parent.name}")
 def test_examples_are_valid(tmp_path: Path, resident: ResidentProvider, binary: str, file: Path) -> None:
     terraform = Terraform(tmp_path / "work", tmp_path / "no-plugins", "127.0.0.1:1", resident.reattach, binary)

@@ -20,6 +20,7 @@ resource "clusterlink_link" "x" {
 """
 
 
+@pytest.mark.change
 def test_unreachable_advertised_brokers(terraform: Terraform, start_cluster: Callable[..., KafkaCluster]) -> None:
     nowhere = f"127.0.0.1:{ports.free_port()}"
     cluster = start_cluster(listeners={"FAR": Listener("PLAINTEXT", advertised=nowhere)})
@@ -52,7 +53,7 @@ def test_local_cluster_as_remote_cluster_and_unreachable_source(
     assert [warning["summary"] for warning in planned.diagnostics("warning")] == ["Link cannot be created yet"]
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_new_connection_of_a_link_is_checked(
     terraform: Terraform, source_cluster: KafkaCluster, destination_cluster: KafkaCluster
 ) -> None:

@@ -17,7 +17,7 @@ from tests.support import aging, commands, groups, produce, topics
 from tests.support.equality import assert_becomes_equal
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 _SAMPLES = Path(__file__).parents[1] / "support" / "conversions"
 
@@ -44,7 +44,6 @@ def test_terraform_reads_every_text_as_it_was_given(terraform_of_fake: Terraform
     assert json.loads(terraform_of_fake.run("output", "-json", "texts").output) == value
 
 
-@pytest.mark.kafka
 def test_the_result_replaces_a_running_mirror_maker(
     terraform: Terraform,
     engine: Engine,

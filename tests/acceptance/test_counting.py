@@ -33,7 +33,7 @@ def _names(client: EngineClient) -> set[str]:
     return {link.name for link in client.list_links()}
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_at_the_limit(terraform: Terraform, engine: Engine, client: EngineClient) -> None:
     """With ten links of ten, every plan with an eleventh fails, and all other plans work."""
     nine = links(engine, NAMES[:9])
@@ -126,7 +126,7 @@ def test_count_counts_as_for_each_does(terraform: Terraform, engine: Engine, cli
     assert _names(client) == set()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_two_provider_configurations_for_one_engine(
     shell_terraform: Terraform, engine: Engine, client: EngineClient
 ) -> None:

@@ -77,7 +77,7 @@ def _accepts(engine: RealEngine, topic: str) -> bool:
     return True
 
 
-@pytest.mark.slow_except("^at once$")
+@pytest.mark.nightly(but="^at once$")
 @pytest.mark.parametrize("order", ["at once", "outputs first", "outputs first, with a block"])
 def test_several_resources_are_promoted_while_a_group_works_off_a_backlog(
     terraform: Terraform, engine: RealEngine, client: EngineClient, topic_name: str, order: str
@@ -126,7 +126,7 @@ def test_several_resources_are_promoted_while_a_group_works_off_a_backlog(
     wait_until(lambda: _accepts(engine, inbox), "the source to accept records")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_group_that_never_finishes(terraform: Terraform, engine: RealEngine, topic_name: str) -> None:
     """One promote gives up after a while. The other one times out, and goes on with other options."""
     first, second = names = [f"{topic_name}-a", f"{topic_name}-b"]

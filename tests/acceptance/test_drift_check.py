@@ -36,8 +36,8 @@ def _snippets():
 @pytest.fixture(
     params=[
         "on the path",
-        pytest.param("terraform-with-actions", marks=pytest.mark.slow),
-        pytest.param("tofu", marks=pytest.mark.slow),
+        pytest.param("terraform-with-actions", marks=pytest.mark.nightly),
+        pytest.param("tofu", marks=pytest.mark.nightly),
     ]
 )
 def each(request, tmp_path, plugins, engine):
@@ -46,7 +46,6 @@ def each(request, tmp_path, plugins, engine):
     return Terraform(tmp_path / "work", plugins, engine.endpoint, binary=binary)
 
 
-@pytest.mark.terraform
 def test_a_refresh_after_an_apply_finds_nothing(each, engine):
     engine.create_source_topic("orders", is_empty=True)
     for config in (link(engine), link(engine) + mirror(), link(engine) + mirror('status = "FAILED_OVER"')):
@@ -55,7 +54,6 @@ def test_a_refresh_after_an_apply_finds_nothing(each, engine):
         each.expect_no_drift()
 
 
-@pytest.mark.terraform
 def test_the_recipes_work_together(tmp_path, engine, resident, binary, request):
     terraform = Terraform(tmp_path / "work", tmp_path / "no-plugins", engine.endpoint, resident.reattach, binary)
     engine.create_source_topic("orders", is_empty=True)
@@ -115,7 +113,6 @@ resource "clusterlink_link" "primary" {{
     terraform.plan().error("Empty value", "set it to null")
 
 
-@pytest.mark.terraform
 def test_a_computed_element_of_a_map_may_turn_out_to_be_null(terraform, engine):
     known = '"metadata.max.age.ms" = "9000"'
     terraform.write(link(engine, f"config = {{ {known} }}"))
@@ -127,8 +124,7 @@ def test_a_computed_element_of_a_map_may_turn_out_to_be_null(terraform, engine):
     terraform.expect_no_drift()
 
 
-@pytest.mark.terraform
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_refresh_finds_nothing_after_an_apply_that_has_repaired_or_promoted(each, engine):
     engine.create_source_topic("orders", is_empty=True)
     each.provider_settings = 'problems_are_drift = true\nfailover_managed_by = "OPERATORS"\n'
@@ -143,8 +139,7 @@ def test_a_refresh_finds_nothing_after_an_apply_that_has_repaired_or_promoted(ea
     assert each.plan("-refresh-only").code == each.plan().code
 
 
-@pytest.mark.terraform
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_saved_plan_of_a_tainted_link_ends_no_later_mirror_topic(each, engine, client):
     engine.create_source_topic("orders", is_empty=True)
     each.write(link(engine, 'on_destroy = "FAILOVER"'))

@@ -35,7 +35,7 @@ def _write(cluster: KafkaCluster, seed: int) -> None:
         sources.write_transactions(cluster.bootstrap_servers, topic, partitions=partitions, rounds=20, seed=seed)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_failover_restore_and_return(
     start_cluster: Callable[..., KafkaCluster], log_directory: Path, tmp_path: Path, resident: ResidentProvider
 ) -> None:

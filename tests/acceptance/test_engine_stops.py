@@ -96,7 +96,7 @@ def test_apply_completes_a_mirror_topic_although_the_engine_restarts(
     assert_becomes_equal(source_cluster, destination_cluster, topic_name)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_next_apply_replaces_a_mirror_topic_that_was_created_after_a_timeout(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,
@@ -129,7 +129,7 @@ def test_next_apply_replaces_a_mirror_topic_that_was_created_after_a_timeout(
     assert_becomes_equal(source_cluster, destination_cluster, topic_name)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_restarting_the_engine_during_apply_loses_nothing(
     source_cluster: KafkaCluster, own_engine: EngineProcess, own_terraform: Terraform, link: str, topic_name: str
 ) -> None:

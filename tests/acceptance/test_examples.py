@@ -21,6 +21,9 @@ from tests.support.compare import assert_mirrors
 from tests.support.stops import stop_mirror_topic
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.change
+
+
 EXAMPLES = Path(__file__).parents[2] / "examples" / "terraform"
 TOPICS = ("orders", "payments")
 
@@ -114,7 +117,7 @@ def _destroy(terraform: Terraform, given: list[str]) -> None:
     terraform.run("destroy", "-json", "-auto-approve", "-input=false", *given)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_active_active(terraform: Terraform, engine: RealEngine) -> None:
     engine.create_source_topic("orders", 1)
     _use(terraform, "active-active")
@@ -138,7 +141,7 @@ def test_every_example_is_formatted_and_has_a_readme() -> None:
     assert checked.returncode == 0, checked.stdout
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_disaster_recovery_includes_automatic_mirror_topics(terraform: Terraform, engine: RealEngine) -> None:
     prefix = "shop-dr."
     engine.create_source_topic(f"{prefix}orders")
@@ -166,7 +169,7 @@ def test_disaster_recovery_includes_automatic_mirror_topics(terraform: Terraform
     _destroy(terraform, given)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_aggregation_of_three_sources(
     terraform: Terraform, engine: RealEngine, start_cluster: Callable[..., KafkaCluster]
 ) -> None:
@@ -191,7 +194,7 @@ def test_aggregation_of_three_sources(
     _destroy(terraform, given)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_drift_is_found_by_the_commands_of_ci(terraform: Terraform, engine: RealEngine) -> None:
     engine.create_source_topic("orders")
     _use(terraform, "drift-detection")
@@ -224,7 +227,7 @@ def test_drift_is_found_by_the_commands_of_ci(terraform: Terraform, engine: Real
     _destroy(terraform, given)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_drift_of_an_automatic_mirror_topic_is_found(
     terraform: Terraform, engine: RealEngine, client: EngineClient
 ) -> None:
@@ -295,8 +298,7 @@ def _imports(run: Run) -> tuple[int, ...]:
     return tuple(summary[name] for name in ("import", "add", "change", "remove"))
 
 
-@pytest.mark.slow
-@pytest.mark.terraform
+@pytest.mark.nightly
 def test_hundreds_of_mirror_topics_are_found_and_imported_as_they_are(
     tmp_path: Path,
     binary: str,
@@ -360,7 +362,7 @@ def _has_stopped(client: EngineClient, name: str) -> bool:
     return topic is not None and topic.state == v1.MIRROR_TOPIC_STATE_STOPPED
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_ephemeral_secrets(
     terraform: Terraform, engine: RealEngine, start_cluster: Callable[..., KafkaCluster]
 ) -> None:
@@ -386,7 +388,7 @@ def test_ephemeral_secrets(
     topics.delete(engine.local_bootstrap, "orders")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_read_replica_mirrors_new_topics(terraform: Terraform, engine: RealEngine) -> None:
     prefix = "shop-replica."
     for name in ("orders", "secrets"):
@@ -413,8 +415,7 @@ def test_read_replica_mirrors_new_topics(terraform: Terraform, engine: RealEngin
     _destroy(terraform, given)
 
 
-@pytest.mark.slow
-@pytest.mark.terraform
+@pytest.mark.nightly
 def test_operations_with_the_commands_of_the_readme(
     tmp_path: Path, binary: str, engine: RealEngine, client: EngineClient, resident: ResidentProvider
 ) -> None:

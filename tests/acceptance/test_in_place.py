@@ -9,7 +9,7 @@ from tests.support.cutover import wait_for_state
 from tests.support.ranges import assert_differ_as_stored, stored
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.terraform]
+pytestmark = pytest.mark.nightly
 
 _LINK, _TOPIC = "clusterlink_link.home", "clusterlink_mirror_topic.it"
 

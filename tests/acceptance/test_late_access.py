@@ -10,7 +10,7 @@ from tests.acceptance.test_life import mirror
 from tests.support import rights, topics
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.terraform]
+pytestmark = pytest.mark.nightly
 
 
 def test_one_apply_is_enough(tmp_path, resident, secured_clusters, start_engine, topic_name):

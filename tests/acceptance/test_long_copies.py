@@ -51,7 +51,7 @@ def test_topics_of_a_new_link_add_up(terraform: Terraform, engine: Engine, names
     assert _warnings(terraform, _config(engine, names)) == [_LONG]
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_existing_changed_and_automatic(
     terraform: Terraform, engine: Engine, names: list[str], topic_name: str
 ) -> None:

@@ -58,7 +58,7 @@ def test_generated_configuration_is_destroyed_in_one_run_or_not_at_all(shell_ter
     assert (shell_terraform.state, list(client.list_links())) == ({}, [])
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_destroy_deletes_nothing_if_the_link_has_automatic_mirror_topics(shell_terraform, engine):
     for name in ("orders", "found.events"):
         engine.create_source_topic(name, is_empty=True)
@@ -81,7 +81,7 @@ def test_200_equal_warnings_are_one(shell_terraform, engine):
     assert "The same applies to 199 other mirror topics" in warning["detail"]
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_without_parallelism_a_warning_stands_twice_but_each_deleted_topic_is_named(shell_terraform, engine):
     names = ["audit", "orders", "payments", "refunds"]
     for name in names:
@@ -96,7 +96,7 @@ def test_without_parallelism_a_warning_stands_twice_but_each_deleted_topic_is_na
     assert sorted(warning["summary"] for warning in warnings) == [f"Topic {name} will be deleted" for name in names]
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_ctrl_c_ends_an_apply_whose_creates_take_every_thread(shell_terraform, engine):
     shell_terraform.write(config(engine, [f"missing{number}" for number in range(100)]))
     applying = shell_terraform.start("apply", "-json", "-auto-approve", "-parallelism=100")

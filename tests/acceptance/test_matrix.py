@@ -24,6 +24,9 @@ from tests.acceptance.terraform import Terraform, blamed, require_generated_conf
 from tests.support.fake_engine import FakeEngine
 from tests.support.fake_routes import FakeRoutes
 
+pytestmark = pytest.mark.change
+
+
 Values = dict[str, Any]
 LINK, ORDERS = "clusterlink_link.x", "clusterlink_mirror_topic.x"
 ROUTE = "clusterlink_route.x"
@@ -269,7 +272,7 @@ def test_a_link_in_place_and_back_imported_and_written(
     _expect_generated(terraform, tmp_path, {LINK: "x"})
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("path", ACCESS_UPDATES)
 def test_roles_keytabs_and_proxies_in_place(terraform_of_fake: Terraform, path: str) -> None:
     values = _link("broker:9092")
@@ -371,7 +374,7 @@ def test_changes_that_replace_a_mirror_topic(terraform: Terraform, engine: RealE
     assert terraform.state[ORDERS]["id"] == "y/payments"
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_route_in_place_imported_written_and_replaced(
     terraform_of_fake: Terraform, fake_engine: FakeEngine, tmp_path: Path
 ) -> None:

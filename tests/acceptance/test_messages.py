@@ -19,6 +19,9 @@ from tests.acceptance.terraform import Terraform
 from tests.support.fake_engine import FakeEngine
 from tests.support.points import in_part
 
+pytestmark = pytest.mark.change
+
+
 _REWRITE = os.environ.get("CLUSTERLINK_TEST_REWRITE_MESSAGES")
 
 # Messages that these tests cannot produce, with the reason.

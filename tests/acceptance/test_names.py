@@ -6,7 +6,7 @@ from clusterlink_proto import v1
 from tests.acceptance.terraform import blamed
 from tests.support import topics
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 LINK, MIRROR = "clusterlink_link.x", "clusterlink_mirror_topic.x"
 

@@ -86,7 +86,7 @@ def fail_over(engine):
     cutover.wait_for_state(engine, ["orders"], "STOPPED")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_disaster_with_a_new_topic_and_its_failback(pipeline, process, primary, standby):  # noqa: F811 - fixtures
     servers = primary.bootstrap_servers
     topics.create(servers, "later", 2)
@@ -128,7 +128,7 @@ def test_a_disaster_with_a_new_topic_and_its_failback(pipeline, process, primary
     pipeline.destroy()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_drill_and_plans_that_were_saved_during_it(pipeline, process, primary):  # noqa: F811 - fixtures
     servers = primary.bootstrap_servers
     pipeline.step(config(servers, ["orders"]), {LINK: "create", copy("orders"): "create"})
@@ -159,7 +159,7 @@ def test_a_drill_and_plans_that_were_saved_during_it(pipeline, process, primary)
     process.verify("dr")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_primary_that_was_built_again(pipeline, process, primary, start_cluster):  # noqa: F811 - fixtures
     unchanged = config(primary.bootstrap_servers, ["orders"], link='mode = "DESTINATION"')
     pipeline.step(unchanged, {LINK: "create", copy("orders"): "create"})

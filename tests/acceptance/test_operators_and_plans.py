@@ -6,7 +6,7 @@ from clusterlink_proto import v1
 from tests.acceptance import test_operators
 from tests.acceptance.test_operators import CHANGED, OPERATORS, copy, runs_idle
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 EDIT = 'timeouts = { update = "3m" }'
 

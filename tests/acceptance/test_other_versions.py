@@ -17,8 +17,6 @@ from tests.support import produce, programs, topics
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 
-pytestmark = pytest.mark.slow
-
 _ROOT = Path(__file__).parents[2]
 # Paths of further programs, separated as in PATH.
 _PROGRAMS = [
@@ -49,6 +47,8 @@ def _life(terraform: Terraform, servers: str, topic: str) -> None:
     terraform.step(_CONFIG % (servers, topic, ""), {_MIRROR: "update"})
 
 
+@pytest.mark.change
+@pytest.mark.nightly(but="terraform-oldest$")
 @pytest.mark.parametrize("program", _PROGRAMS)
 def test_terraform_and_opentofu(
     tmp_path: Path, plugins: Path, engine: Engine, tried: Callable[..., None], program: str
@@ -93,6 +93,7 @@ def _install(python: str, place: Path) -> str:
     return own
 
 
+@pytest.mark.nightly
 @pytest.mark.needs("cc")
 @pytest.mark.parametrize("version", ["3.12", "3.13"])
 def test_python(

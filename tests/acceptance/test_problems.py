@@ -11,7 +11,6 @@ from tests.support.waiting import wait_until
 
 # ruff: noqa: F811 - fixtures
 
-pytestmark = pytest.mark.terraform
 
 STRICT, ATTENTION = "problems_are_drift = true\n", "Link link needs attention"
 
@@ -59,7 +58,7 @@ def test_a_selected_topic_that_cannot_be_mirrored(repository, destination_cluste
     wait_until(lambda: repo.plan().code == other.plan().code == 0, "the end of the drift")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("loss", ["permission", "user"])
 def test_a_link_that_cannot_read_its_source(repository, start_cluster, topic_name, loss):
@@ -79,7 +78,7 @@ def test_a_link_that_cannot_read_its_source(repository, start_cluster, topic_nam
     _wait_for_drift(repo, "permission", "AUTHORIZATION", "refused", "AUTHENTICATION", deadline=400)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_an_outage_is_no_drift_and_a_forgotten_failover_is(repository, start_cluster, topic_name):
     repo, limit = repository(source=start_cluster()), "failover.max.unprotected.ms"
     repo.provider_settings = STRICT + OPERATORS

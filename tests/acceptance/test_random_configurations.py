@@ -82,6 +82,7 @@ def fake_engine() -> Iterator[FakeEngine]:
     fake.stop()
 
 
+@pytest.mark.change
 def test_links(tmp_path: Path, engine: Engine, resident: ResidentProvider, fake_engine: FakeEngine) -> None:
     done: list[str] = []
     mend = partial(_for_real_clusters, bootstrap_servers=engine.remote_bootstrap)

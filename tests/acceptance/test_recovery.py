@@ -16,8 +16,6 @@ LINK, ORDERS, NEW = "clusterlink_link.dr", "clusterlink_mirror_topic.orders", "c
 UNDOES = "Apply would undo a change from outside"
 BOTH_WAYS, FAILED_OVER = 'mode = "BIDIRECTIONAL"', 'status = "FAILED_OVER"'
 
-pytestmark = [pytest.mark.slow, pytest.mark.terraform]
-
 
 def config(primary: KafkaCluster, link: str = "", mirror: str = "") -> str:
     return f"""
@@ -84,6 +82,7 @@ def reverse(process: EngineProcess, primary: KafkaCluster) -> None:
     process.wait_until_caught_up("orders", primary)
 
 
+@pytest.mark.change
 def test_no_apply_undoes_a_failover_or_its_failback(
     pipeline: Terraform, process: EngineProcess, primary: KafkaCluster, standby: KafkaCluster
 ) -> None:
@@ -121,6 +120,7 @@ def test_no_apply_undoes_a_failover_or_its_failback(
     pipeline.destroy()
 
 
+@pytest.mark.nightly
 def test_failback_to_a_rebuilt_primary_with_a_topic_of_the_standby(
     pipeline: Terraform,
     process: EngineProcess,

@@ -45,8 +45,7 @@ def test_data_sources(example: Terraform, name: str) -> None:
     _validate(example, (_EXAMPLES / "data-sources" / name / "data-source.tf").read_text())
 
 
-@pytest.mark.slow
-@pytest.mark.terraform
+@pytest.mark.nightly
 @pytest.mark.parametrize("name", _SEARCHES)
 def test_list_resources(tmp_path: Path, resident: ResidentProvider, binary: str, name: str) -> None:
     terraform = Terraform(tmp_path / "work", tmp_path / "no-plugins", "127.0.0.1:1", resident.reattach, binary)

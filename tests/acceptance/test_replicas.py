@@ -49,7 +49,7 @@ def _replicas(cluster: KafkaCluster) -> list[int]:
     return [len(partition.replicas) for _, partition in sorted(found.items())]
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_command_of_the_message_moves_the_replicas(
     source_cluster: KafkaCluster,
     start_cluster: Callable[..., KafkaCluster],
@@ -106,7 +106,7 @@ def test_the_command_of_the_message_moves_the_replicas(
         topics.delete(source_cluster.bootstrap_servers, "orders")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_replicas_that_are_being_moved_are_no_drift(
     source_cluster: KafkaCluster,
     start_cluster: Callable[..., KafkaCluster],

@@ -17,7 +17,7 @@ from tests.switchover.conftest import new_drill  # noqa: F401 - a fixture
 from tests.switchover.drill import LINK, ROUTE
 from tests.switchover.gateway import GatewayProcess
 
-pytestmark = [pytest.mark.slow, pytest.mark.terraform]
+pytestmark = pytest.mark.nightly
 
 APPS = "clusterlink_route.apps"
 

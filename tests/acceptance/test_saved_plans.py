@@ -15,9 +15,11 @@ from tests.support.cutover import add_records, wait_for_state
 from tests.support.set_aside import in_topic
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.change
+
+
 # ruff: noqa: F811 - fixtures
 
-pytestmark = pytest.mark.terraform
 
 STALE = "Object was changed after the plan"
 _BASE = ('mode = "BIDIRECTIONAL"\n', 'on_destroy = "DELETE_TOPIC_WITH_DATA"\n')
@@ -92,7 +94,7 @@ def _play(repo, edit, change, is_change_first):
 
 
 @pytest.mark.timeout(1800)
-@pytest.mark.parametrize("draws", [2, pytest.param(14, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("draws", [2, pytest.param(14, marks=pytest.mark.nightly)])
 @pytest.mark.parametrize("tool", PROGRAMS)
 def test_no_change_between_plan_and_apply_is_undone(repository, start_engine, topic_name, tool, draws):
     cases = [*itertools.product(_EDITS, _CHANGES, (False, False, True), ("", OPERATORS))]
@@ -108,7 +110,7 @@ def test_no_change_between_plan_and_apply_is_undone(repository, start_engine, to
         repo.engine.stop()
 
 
-@pytest.mark.slow_except("remove topic/failover")
+@pytest.mark.nightly(but="remove topic/failover")
 @pytest.mark.parametrize(
     "case",
     [
@@ -123,7 +125,7 @@ def test_the_worst_orders(repository, case):
     _play(repository(), *case.split("/"), is_change_first=False)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_saved_destroy_does_not_forget_a_later_failover(repository, topic_name):
     repo = repository()
     repo.declare(mirror=None)
@@ -161,7 +163,7 @@ def test_a_wrong_endpoint_changes_nothing(repository, start_engine, source_clust
     staging.destroy()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("tool", PROGRAMS)
 def test_two_states_on_one_link(repository, topic_name, tool):
     first, second = repository(tool).create(), repository(tool, name=f"{topic_name}-other")
@@ -197,7 +199,7 @@ def test_deletion_protection_outlives_the_resource(repository, topic_name, tool)
     assert repo.state == {}
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("settings", ["", OPERATORS], ids=["terraform", "operators"])
 @pytest.mark.parametrize("owner", ["link", "mirror"])
 def test_the_advice_for_a_retention_works(repository, topic_name, settings, owner):
@@ -225,7 +227,7 @@ def test_the_advice_for_a_retention_works(repository, topic_name, settings, owne
         repo.expect_no_changes()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("settings", ["", OPERATORS], ids=["terraform", "operators"])
 @pytest.mark.parametrize("code", ["REPAIR", "REBUILD", "FAILOVER", "CANCEL", "FAILOVER_ALL", "PAUSE_LINK"])
 def test_the_advice_of_status_works(
@@ -260,7 +262,7 @@ def test_the_advice_of_status_works(
     repo.expect_no_changes()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("command", ["mirror failover", "mirror reverse-and-start"])
 def test_a_moved_topic_is_not_made_a_mirror_after_a_lost_state(repository, destination_cluster, topic_name, command):
     repo, local = repository(), destination_cluster
@@ -326,7 +328,7 @@ def test_a_promote_leaves_only_the_settings_that_differ_from_the_defaults(reposi
     assert (explicit["retention.ms"], list(engine.mirror(topic_name).warnings)) == ("1234567890", [])
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_provider_waits_for_a_new_engine(repository, start_engine):
     repo = repository(engine=start_engine())
     repo.engine.stop()
@@ -342,7 +344,7 @@ def test_the_provider_waits_for_a_new_engine(repository, start_engine):
     assert repo.finish(apply).code == 0
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_converted_archive_keeps_its_records_and_what_exists_is_imported(repository, destination_cluster, topic_name):
     repo = repository()
     topics.create(repo.source.bootstrap_servers, topic_name, is_empty=True)

@@ -8,8 +8,6 @@ from tests.support.fake_registry import FakeRegistry
 from tests.support.registries import Api, avro
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.terraform
-
 _SECRET = "s3cret-of-registry"  # noqa: S105 - of a fake
 
 
@@ -22,7 +20,7 @@ resource "clusterlink_link" "primary" {{
 }}"""
 
 
-@pytest.mark.parametrize("program", ["", pytest.param("terraform-with-actions", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("program", ["", pytest.param("terraform-with-actions", marks=pytest.mark.nightly)])
 def test_apply_drift_and_import(tmp_path, resident, source_cluster, start_engine, program):
     engine, binary = start_engine(), program and programs.require(program)
     terraform = Terraform(tmp_path / "work", tmp_path / "no-plugins", engine.endpoint, resident.reattach, binary)

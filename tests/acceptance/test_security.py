@@ -22,6 +22,9 @@ from tests.support.token_server import TokenServer
 from tests.support.tunnel_proxy import TunnelProxy
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.change
+
+
 LINK = "clusterlink_link.secured"
 # An error beside a secret points to the resource, because Terraform prints the source at that
 # place.
@@ -82,7 +85,7 @@ def secured_link(secured: KafkaCluster, version: int) -> str:
     return link(secured.sasl_bootstrap_servers, 'security_protocol = "SASL_PLAINTEXT"', SASL % version)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_wrong_password_is_refused_and_changes_nothing(
     terraform: Terraform, secured: KafkaCluster, client: EngineClient
 ) -> None:
@@ -257,7 +260,7 @@ def test_the_example_with_tokens(
     terraform.run("destroy", "-json", "-auto-approve", "-input=false", *given, "-var=client_secret_version=2")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_example_of_an_inbound_link(start_engine, resident, secured, tmp_path) -> None:
     """The example is applied before its connector has started, and fails over without it."""
     name, inbound, servers = "inbound", Inbound(tmp_path), secured.servers("SASL_SSL")
@@ -295,7 +298,7 @@ def test_the_example_of_an_inbound_link(start_engine, resident, secured, tmp_pat
     terraform.run("destroy", "-json", "-auto-approve", "-input=false", *given)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_proxy_with_a_login_is_added_and_removed(terraform: Terraform, secured: KafkaCluster) -> None:
     terraform.environment["TF_VAR_password"] = OTHER
     port = secured.nodes[0].port

@@ -14,6 +14,9 @@ from tests.support import produce, topics
 from tests.support.proxy import Proxy
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.change
+
+
 # The engine notices a re-created source quickly, and mirror topics have their own settings.
 SOON = """
   config            = { "metadata.max.age.ms" = "500" }
@@ -97,7 +100,7 @@ def test_a_failed_mirror_topic_is_rebuilt_in_place(
     assert dict(found.config) == {"min.insync.replicas": "1"}
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_rebuild_mirrors_the_current_source(
     applied: Terraform, engine: RealEngine, client: EngineClient, has_everything: Callable[[str], None]
 ) -> None:

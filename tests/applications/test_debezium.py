@@ -12,7 +12,7 @@ from tests.applications import endings, programs
 from tests.support import kafka_scripts, topics
 from tests.support.waiting import MAX_WAIT
 
-pytestmark = [pytest.mark.slow, pytest.mark.empty_topics]
+pytestmark = [pytest.mark.nightly, pytest.mark.empty_topics]
 
 _VERSION = "3.7.1.Final"
 _TABLES = [f"CREATE TABLE {name} (id INT)" for name in ("orders", "payments", "customers")]

@@ -9,7 +9,7 @@ from tests.support import cutover
 from tests.support.clusters import DESTINATION
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.kafka, pytest.mark.slow]
+pytestmark = pytest.mark.nightly
 
 
 @pytest.mark.parametrize(

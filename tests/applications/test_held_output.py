@@ -7,7 +7,7 @@ from tests.applications.tools import Copier
 from tests.support import cutover, topics
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.kafka, pytest.mark.slow]
+pytestmark = pytest.mark.nightly
 
 
 def _hold_output(move, suffix):

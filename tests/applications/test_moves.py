@@ -18,9 +18,11 @@ from tests.applications.move import EXACT
 from tests.applications.streams import Streams
 from tests.applications.tools import ConsumerGroup, Copier, ShareGroup
 
+pytestmark = pytest.mark.change
+
+
 log = logging.getLogger(__name__)
 
-pytestmark = pytest.mark.kafka
 
 # Three brokers change nothing for an application, so only those with several topics or coordinators run there.
 _SEEDS = {Streams: (1, 5), Connect: (), Copier: (), ConsumerGroup: (), ShareGroup: (1,)}
@@ -31,7 +33,7 @@ if _RANGE := os.environ.get("CLUSTERLINK_TEST_SEEDS"):
 # In an order that needs few starts of clusters.
 _CASES = [
     pytest.param(
-        kind, seed, id=f"{kind.__name__}-seed{seed}", marks=pytest.mark.effort(2 if seed and not _RANGE else 1)
+        kind, seed, id=f"{kind.__name__}-seed{seed}", marks=pytest.mark.nightly(effort=2) if seed and not _RANGE else ()
     )
     for kind, seeds in (*((kind, [0]) for kind in _SEEDS), *_SEEDS.items())
     for seed in seeds
@@ -88,7 +90,7 @@ def _working(new_move, kind, plan):
     return move
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize(("kind", "seed"), _CASES)
 def test_an_application_that_is_stopped_before_a_promote_continues_where_it_was(new_move, kind, seed):
     plan = _plan(seed)
@@ -103,7 +105,7 @@ def test_an_application_that_is_stopped_before_a_promote_continues_where_it_was(
     assert outcome.repeated <= kind.repeats_after_stop
 
 
-@pytest.mark.slow  # `make test-promises` has two of them.
+@pytest.mark.nightly(but="Streams-seed0$|Connect-seed0$")
 @pytest.mark.parametrize(("kind", "seed"), _CASES)
 def test_an_application_that_runs_during_a_promote_continues_exactly(new_move, kind, seed):
     plan = _plan(seed)
@@ -115,7 +117,7 @@ def test_an_application_that_runs_during_a_promote_continues_exactly(new_move, k
     assert move.finish() == EXACT
 
 
-@pytest.mark.slow
+@pytest.mark.nightly(but="ConsumerGroup-seed0$")
 @pytest.mark.parametrize(("kind", "seed"), _CASES)
 def test_a_failover_skips_nothing_and_repeats_at_most_what_its_preview_says(new_move, kind, seed):
     move = _working(new_move, kind, _plan(seed))

@@ -12,7 +12,7 @@ from tests.support import groups, produce, raw, topics
 from tests.support.clusters import DESTINATION
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.kafka, pytest.mark.slow]
+pytestmark = pytest.mark.nightly
 
 _JOBS, _JOB_SECONDS, _WORKERS = 3000, 0.02, 4
 

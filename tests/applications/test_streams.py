@@ -12,7 +12,7 @@ from tests.support import cutover, groups, topics
 from tests.support.ranges import assert_differ_as_stored
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.kafka, pytest.mark.slow]
+pytestmark = pytest.mark.nightly
 
 _LINES = 1500
 

@@ -12,7 +12,7 @@ from tests.applications import endings, programs
 from tests.support import groups, produce, raw, reading, sources, topics
 from tests.support.waiting import MAX_WAIT, wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.empty_topics]
+pytestmark = [pytest.mark.nightly, pytest.mark.empty_topics]
 
 _HERE = Path(__file__).parent
 _AFFECTED = ["kafka-go 0.4.51", "kafka-python 2.0.2"]

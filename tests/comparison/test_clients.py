@@ -19,7 +19,7 @@ from tests.support import clusters, programs, tried
 from tests.switchover.conftest import new_drill  # noqa: F401 - a fixture
 
 # Old records would have markers, which some libraries return in both runs. That would hide those of a switchover.
-pytestmark = [pytest.mark.kafka, pytest.mark.empty_topics]
+pytestmark = pytest.mark.empty_topics
 
 _SIDE_BY_SIDE = 6  # Libraries that share clusters and moves.
 _SETTINGS = {
@@ -138,18 +138,17 @@ def _companions(request, library, kind, results):
 
 def _case(library):
     newest = max(Version(other.version) for other in registered() if other.name == library.name)
-    effort = pytest.mark.effort(1 if Version(library.version) == newest else 2)
+    effort = pytest.mark.nightly(effort=1 if Version(library.version) == newest else 2)
     return pytest.param(library, id=library.id, marks=[pytest.mark.needs(*library.needs), effort])
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_librdkafka_observes_the_same_there_and_back(compare):
     _assert_equal_or_better(compare([CURRENT], Switchover, moves=2)[CURRENT.id])
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.whole_machine
-@pytest.mark.estimate(75)  # Libraries share their runs.
 @pytest.mark.parametrize("kind", [Switchover, Failover])
 @pytest.mark.parametrize("library", [_case(library) for library in registered()])
 def test_matrix(library, kind, compare, results, request, record_property):

@@ -9,7 +9,7 @@ from confluent_kafka import Consumer, Producer
 from tests.support import groups, topics
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize(("stores_by_itself", "committed"), [(True, 4), (False, 1)], ids=["default", "remedy"])
 def test_a_consumer_that_closes_skips_a_fetched_transaction(source_cluster, topic_name, stores_by_itself, committed):
     """The records have the offsets 0 and 2. When this test fails, remove the flaw from `docs/client-flaws.toml`."""

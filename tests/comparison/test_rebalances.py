@@ -41,7 +41,7 @@ def _skipped(member):
     return sum((partition, offset - 1) not in read for partition, offset in read if offset)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize(
     "library", [pytest.param(each, id=each.id, marks=pytest.mark.needs(*each.needs)) for each in LIBRARIES]
 )
@@ -101,7 +101,7 @@ def _first_offset_after_an_early_revocation(bootstrap, topic):
         return consumer.poll(60).offset()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_partition_that_is_revoked_while_its_start_is_looked_up_can_be_read_again(source_cluster, topic_name):
     """The late response starts the fetcher again. A later assignment lets its records through before it outdates them.
 

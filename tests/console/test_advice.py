@@ -21,7 +21,7 @@ from tests.support.provider_calls import ProviderCalls
 from tests.support.terraform_core import Stored, TerraformCore
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 
 class _EngineWithStatus(FakeEngine):

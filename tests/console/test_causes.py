@@ -9,7 +9,7 @@ from tests.support.cutover import add_records, wait_for_state
 from tests.support.waiting import wait_until
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_dead_source_comes_before_two_failed_topics_of_200(start_cluster, start_engine, browser):
     source, destination = start_cluster(), start_cluster(past=DESTINATION)
     topics.create_many(source.bootstrap_servers, [f"shop.t{number}" for number in range(200)])

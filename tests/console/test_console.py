@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 
+import pytest
 from selenium.webdriver.common.keys import Keys
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
@@ -13,6 +14,7 @@ from tests.support.waiting import wait_until
 StartEngine = Callable[..., EngineProcess]
 
 
+@pytest.mark.change
 def test_looking_and_failing_over_by_keyboard(
     source_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str, browser: Browser
 ) -> None:

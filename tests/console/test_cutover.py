@@ -35,7 +35,7 @@ def _tick(browser: Browser, label: str) -> None:
     browser.driver.find_element(By.XPATH, f"//label[starts-with(normalize-space(), '{label}')]").click()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_promote_names_the_groups_and_blocks_the_producers(
     source_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str, browser: Browser
 ) -> None:
@@ -65,7 +65,7 @@ def test_a_promote_names_the_groups_and_blocks_the_producers(
     produce.write(source_cluster.bootstrap_servers, topic_name, produce.varied(1))
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_failover_and_a_failback_that_saves_the_discarded_records(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,
@@ -153,7 +153,7 @@ def test_a_failover_and_a_failback_that_saves_the_discarded_records(
     )
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_an_operator_restores_but_cannot_download(
     source_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str, browser: Browser
 ) -> None:
@@ -181,7 +181,7 @@ def test_an_operator_restores_but_cannot_download(
     browser.errors()  # The browser reports the calls before the sign-in.
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_command_without_effect_says_so_and_a_link_detaches_its_automatic_mirror_topics(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,
@@ -211,7 +211,7 @@ def test_a_command_without_effect_says_so_and_a_link_detaches_its_automatic_mirr
     browser.errors()  # The browser reports the calls for the link that was deleted.
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_failback_takes_one_button(source_cluster, start_engine, topic_name, browser, tmp_path):
     engine, source = start_engine(), source_cluster.bootstrap_servers
     _mirror(engine, source_cluster, [topic_name], f"{topic_name}-group")

@@ -10,7 +10,7 @@ from clusterlink_proto import v1
 from tests.console.responses import LINK, showing, status_of
 from tests.support.browser import DESKTOP, PHONE, Browser
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 
 async def test_the_page_of_a_link(browser: Browser) -> None:

@@ -91,7 +91,7 @@ def _wait_until_shown(engine: EngineProcess, prometheus: Prometheus, browser: Br
 
 
 @needs_prometheus
-@pytest.mark.slow  # `make test-promises` has another outage.
+@pytest.mark.nightly  # Another outage runs with each change.
 @pytest.mark.parametrize("count", [3, 50])
 def test_the_source_fails_under_load_and_returns(
     source_cluster: KafkaCluster,

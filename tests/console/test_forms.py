@@ -19,7 +19,7 @@ from tests.support.waiting import wait_until
 StartEngine = Callable[..., EngineProcess]
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_life_of_a_link(
     source_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str, browser: Browser
 ) -> None:
@@ -107,7 +107,7 @@ def test_the_life_of_a_link(
     browser.errors()  # The browser reports the calls that the engine has refused.
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_picking_topics_acl_fields_and_events(
     source_cluster: KafkaCluster, start_engine: StartEngine, browser: Browser
 ) -> None:
@@ -176,7 +176,7 @@ def test_picking_topics_acl_fields_and_events(
     assert "planned" in engine.run("events", "-o", "json").stdout
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_proxy_a_role_and_a_keytab(source_cluster: KafkaCluster, start_engine: StartEngine, browser: Browser) -> None:
     engine, port = start_engine(), source_cluster.nodes[0].port
     with TunnelProxy({("127.0.0.1", port): port}, "tunnel", "word") as proxy:
@@ -207,7 +207,7 @@ def test_a_proxy_a_role_and_a_keytab(source_cluster: KafkaCluster, start_engine:
     browser.errors()  # The browser reports the calls that the engine has refused.
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_schema_sync_is_added_changed_and_removed(source_cluster, start_engine, browser):
     engine = start_engine()
     engine.create_link("link", source_cluster.bootstrap_servers)

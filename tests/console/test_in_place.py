@@ -8,7 +8,7 @@ from tests.support.cutover import RECORDS, linked, wait_for_state
 from tests.support.ranges import assert_differ_as_stored
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_topic_continues_in_each_use(source_cluster, destination_cluster, start_engine, topic_name, browser):
     old, new, name = source_cluster, destination_cluster, topic_name
     engine = linked(old, start_engine(), name, [name])

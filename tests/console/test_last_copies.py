@@ -19,6 +19,9 @@ from tests.support.rest import Rest
 from tests.support.set_aside import in_topic
 from tests.support.waiting import MAX_WAIT, wait_until
 
+pytestmark = pytest.mark.change
+
+
 _UNDO, _REPAIR = v1.MIRROR_TOPIC_ACTION_UNDO_FAILOVER, v1.MIRROR_TOPIC_ACTION_REPAIR
 _RESTORE = v1.MIRROR_TOPIC_ACTION_TRUNCATE_AND_RESTORE
 
@@ -172,8 +175,7 @@ _CASES = {
 }
 
 
-@pytest.mark.terraform
-@pytest.mark.slow_except("failback-Terraform", "restore-KafkaRest")
+@pytest.mark.nightly(but="failback-Terraform|restore-KafkaRest")
 @pytest.mark.parametrize("case", _CASES)
 def test_each_command_through_each_entry(
     source_cluster, destination_cluster, start_engine, topic_name, browser, tmp_path, case
@@ -227,8 +229,7 @@ def test_the_console_shows_downloads_and_drops_a_set(
     wait_until(lambda: not engine.status().record_sets, "the set to be dropped")
 
 
-@pytest.mark.terraform
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("entry", [_Terraform, _Console])
 def test_a_replay(source_cluster, destination_cluster, start_engine, topic_name, browser, tmp_path, entry):
     old, new, name = source_cluster, destination_cluster, topic_name

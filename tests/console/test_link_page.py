@@ -53,6 +53,7 @@ def _assert_fits(browser: Browser, size: tuple[int, int] = PHONE) -> None:
         browser.resize(DESKTOP)
 
 
+@pytest.mark.change
 def test_a_first_copy_and_the_tabs(
     source_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str, browser: Browser
 ) -> None:
@@ -103,7 +104,7 @@ def test_a_first_copy_and_the_tabs(
     wait_until(lambda: _cells(browser, "Size") == ["4.1 MB", "0 B"], "the size of 4,000 records of 1 kB")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 async def test_addresses_unknown_values_and_many_topics(browser: Browser) -> None:
     mirrors = [
         v1.MirrorTopic(name=f"shop-{n:03}", link="dr", state=v1.MIRROR_TOPIC_STATE_ACTIVE, partition_count=2)

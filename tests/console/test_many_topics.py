@@ -27,7 +27,7 @@ def _use(process: psutil.Process) -> float:
     return process.cpu_percent(interval=_SECONDS) / 100
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.whole_machine  # The changing load of other tests distorts the three measurements.
 def test_a_thousand_mirror_topics(
     source_cluster: KafkaCluster, start_engine: Callable[..., EngineProcess], topic_name: str, browser: Browser

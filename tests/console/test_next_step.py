@@ -6,7 +6,7 @@ from clusterlink_proto import v1
 from tests.support import produce
 from tests.support.cutover import linked, wait_for_state
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 _LAPTOP = (1366, 768)
 _STEP_BOTTOM = "return document.querySelector('.next-steps .step').getBoundingClientRect().bottom + scrollY"

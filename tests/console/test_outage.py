@@ -42,7 +42,7 @@ def _fill_charts(source: KafkaCluster, engine: EngineProcess) -> None:
         writer.stop()
 
 
-@pytest.mark.slow
+@pytest.mark.change
 def test_an_outage(start_cluster: Callable[..., KafkaCluster], start_engine: StartEngine, browser: Browser) -> None:
     source, destination = start_cluster(), start_cluster(past=DESTINATION)
     local = {"name": "standby", "client_servers": [_ADDRESS]}

@@ -12,7 +12,7 @@ from clusterlink_proto import v1
 from tests.console.responses import LINK, showing, status_of
 from tests.support.browser import DESKTOP, PHONE, Browser
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 
 def _ago(seconds: int) -> Timestamp:

@@ -28,7 +28,7 @@ from tests.switchover import roles
 from tests.switchover.applications import Librdkafka
 from tests.switchover.conftest import new_drill  # noqa: F401 - a fixture
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 _CLIENTS = v1.ListRouteClientsResponse(
     clients=[

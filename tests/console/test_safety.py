@@ -20,7 +20,7 @@ _HTML = "<img src=x onerror=document.title='hostile'><script>document.title='hos
 _REVERSED = "<img\u202egnp"
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_viewer_sees_everything_and_changes_nothing(
     source_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str, browser: Browser
 ) -> None:
@@ -54,7 +54,7 @@ def test_a_viewer_sees_everything_and_changes_nothing(
     browser.errors()  # The browser reports the refused calls.
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_names_with_html_do_no_harm(
     source_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str, browser: Browser
 ) -> None:
@@ -81,7 +81,7 @@ def test_names_with_html_do_no_harm(
     browser.errors()  # The browser reports the call for a link that does not exist.
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_only_mirror_topics_that_were_previewed_are_changed(
     source_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str, browser: Browser
 ) -> None:

@@ -56,8 +56,7 @@ class _Console:
         self._browser.wait_for("has failed back")
 
 
-@pytest.mark.slow
-@pytest.mark.terraform
+@pytest.mark.nightly
 @pytest.mark.parametrize("client", [_CommandLine, _Terraform, _Console])
 def test_mirrors_in_both_directions_and_a_route(
     source_cluster, destination_cluster, start_engine, log_directory, topic_name, browser, tmp_path, client

@@ -87,8 +87,7 @@ def test_keys_that_are_deleted_while_a_mirror_is_paused(
     assert live(destination_cluster, topic_name)[b"key-0"] == b"again"
 
 
-@pytest.mark.slow
-@pytest.mark.effort(2)
+@pytest.mark.nightly(effort=2)
 def test_more_deleted_keys_than_fit_into_memory(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

@@ -35,7 +35,7 @@ def _plant(cluster: KafkaCluster, shapes: Mapping[str, Shape]) -> None:
     plant(cluster, shapes)
 
 
-@pytest.mark.slow_except("lz4-auto")
+@pytest.mark.nightly(but="lz4-auto")
 @pytest.mark.parametrize(("codec", "code"), [*((codec, "auto") for codec in CODECS), ("zstd", "python")])
 def test_each_shape_is_copied_exactly_in_large_batches(
     start_cluster, destination_cluster, start_engine, topic_name, codec: str, code: str
@@ -61,8 +61,7 @@ def test_each_shape_is_copied_exactly_in_large_batches(
         assert {raw.attributes(batch) & raw.CODEC for batch in with_records} == {list(CODECS).index(codec)}
 
 
-@pytest.mark.slow
-@pytest.mark.effort(2)
+@pytest.mark.nightly(effort=2)
 @pytest.mark.timeout(3000)
 def test_a_mirror_beyond_offset_two_to_the_32(start_cluster, start_engine) -> None:
     """Sequences wrap twice, the second time among the records. Only the engine deletes fillers, and it is killed once."""

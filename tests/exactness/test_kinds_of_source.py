@@ -24,7 +24,7 @@ def test_every_kind_of_source(
     mirror_everything(source_cluster, destination_cluster, start_engine, topic_name)
 
 
-@pytest.mark.slow
+@pytest.mark.change
 def test_every_kind_of_source_with_the_python_modules(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,
@@ -44,7 +44,7 @@ def test_every_kind_of_source_with_the_python_modules(
     mirror_everything(source_cluster, destination_cluster, start, topic_name)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize(
     ("source", "destination"),
     [

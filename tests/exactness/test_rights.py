@@ -15,6 +15,9 @@ from tests.support.compare import compare_topics
 from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.change
+
+
 StartEngine = Callable[..., EngineProcess]
 
 # Every kind that needs a right of its own.
@@ -42,7 +45,7 @@ def secured() -> Iterator[KafkaCluster]:
     [
         pytest.param("markers", "m", v1.GAP_FILLING_MARKERS, _KINDS, id="markers"),
         pytest.param(
-            "transactions", "t", v1.GAP_FILLING_EMPTY_TRANSACTIONS, _ALL, id="transactions", marks=pytest.mark.slow
+            "transactions", "t", v1.GAP_FILLING_EMPTY_TRANSACTIONS, _ALL, id="transactions", marks=pytest.mark.nightly
         ),
     ],
 )
@@ -82,7 +85,7 @@ def test_least_rights(
     assert engine.stop() == 0
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_least_rights_at_the_source(
     secured: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -154,7 +157,7 @@ def test_least_rights_for_groups(secured: KafkaCluster, start_engine: StartEngin
     wait_until(lambda: not errors(), "the task to be without errors")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.empty_topics  # Without DESCRIBE on the cluster, seeding takes a minute.
 def test_the_right_to_write_markers_is_given_later(
     source_cluster: KafkaCluster, secured: KafkaCluster, start_engine: StartEngine, topic_name: str
@@ -187,7 +190,7 @@ def test_the_right_to_write_markers_is_given_later(
     assert engine.links.GetLink(v1.GetLinkRequest(name="link")).gap_filling == v1.GAP_FILLING_MARKERS
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.empty_topics  # Without DESCRIBE on the cluster, seeding takes a minute.
 def test_a_topic_that_may_not_be_written_delays_no_other(
     source_cluster: KafkaCluster, secured: KafkaCluster, start_engine: StartEngine, topic_name: str
@@ -215,7 +218,7 @@ def test_a_topic_that_may_not_be_written_delays_no_other(
     assert_exact(source_cluster, secured, engine, names["not"], 0)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_least_rights_of_failback(
     secured: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

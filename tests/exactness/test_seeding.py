@@ -18,7 +18,7 @@ from tests.support.waiting import wait_until
 StartEngine = Callable[..., EngineProcess]
 
 
-@pytest.mark.parametrize("start", [300_000, pytest.param(50_000_000, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("start", [300_000, pytest.param(50_000_000, marks=pytest.mark.nightly)])
 def test_a_high_head(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,
@@ -35,7 +35,7 @@ def test_a_high_head(
     assert topics.log_starts(destination_cluster.bootstrap_servers, topic_name) == {0: start}
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_fillers_do_not_come_back_when_the_only_replica_crashes(
     source_cluster: KafkaCluster, start_cluster: Callable[..., KafkaCluster], start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -59,7 +59,7 @@ def test_fillers_do_not_come_back_when_the_only_replica_crashes(
     assert_exact(source_cluster, destination, engine, topic_name, 100)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_an_overtaken_mirror_is_not_active_before_its_deletion_is_on_disk_although_the_engine_starts_again(
     source_cluster: KafkaCluster, start_cluster: Callable[..., KafkaCluster], start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -91,7 +91,7 @@ def test_an_overtaken_mirror_is_not_active_before_its_deletion_is_on_disk_althou
 
 
 @pytest.mark.parametrize(
-    "holes", [200_000, pytest.param(20_000_000, marks=[pytest.mark.slow, pytest.mark.whole_machine])]
+    "holes", [200_000, pytest.param(20_000_000, marks=[pytest.mark.nightly, pytest.mark.whole_machine])]
 )
 def test_a_compacted_topic_with_many_holes(
     source_cluster: KafkaCluster,
@@ -109,7 +109,7 @@ def test_a_compacted_topic_with_many_holes(
     assert_exact(source_cluster, destination_cluster, engine, topic_name, visible, strict=False)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_tail_that_is_one_hole_waits_for_a_cleaner_that_runs_rarely(
     source_cluster: KafkaCluster, start_cluster: Callable[..., KafkaCluster], start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -122,7 +122,7 @@ def test_a_tail_that_is_one_hole_waits_for_a_cleaner_that_runs_rarely(
     assert_exact(source_cluster, destination, engine, topic_name, visible, strict=False)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_three_replicas_are_cleaned_before_the_mirror_is_active(
     source_cluster: KafkaCluster, start_cluster: Callable[..., KafkaCluster], start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -135,7 +135,7 @@ def test_three_replicas_are_cleaned_before_the_mirror_is_active(
     assert_exact(source_cluster, destination, engine, topic_name, visible, strict=False)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_retention_overtakes_a_paused_mirror(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -205,7 +205,7 @@ def test_a_mirror_that_begins_later(
         assert len(wanted) == end - first
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_compacted_topic_without_timestamps(source_cluster, destination_cluster, start_engine, topic_name):
     bootstrap = source_cluster.bootstrap_servers
     topics.create(bootstrap, topic_name, config=sources.COMPACTED, is_empty=True)
@@ -221,7 +221,7 @@ def test_a_compacted_topic_without_timestamps(source_cluster, destination_cluste
     assert "copied again" not in engine.log()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_seeding_ends_although_the_cleaner_never_runs(source_cluster, start_cluster, start_engine, topic_name):
     destination = start_cluster(settings={"log.cleaner.backoff.ms": 3_600_000}, past=DESTINATION)
     visible = sources.many_holes(source_cluster, topic_name, 100_000)
@@ -232,7 +232,7 @@ def test_seeding_ends_although_the_cleaner_never_runs(source_cluster, start_clus
     assert_exact(source_cluster, destination, engine, topic_name, visible, strict=False)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_short_partition_closes_no_segments_while_a_long_one_is_cleaned(
     source_cluster, destination_cluster, start_engine, topic_name
 ):

@@ -3,8 +3,6 @@
 import asyncio
 from collections.abc import Iterable
 
-import pytest
-
 from clusterlink_engine.base.aio import Tasks
 from clusterlink_engine.base.errors import Side
 from clusterlink_engine.replication.destination import Destination
@@ -34,7 +32,6 @@ class _Restless(Cluster):
         return Metadata("restless", {node: ("127.0.0.1", 1)}, found)
 
 
-@pytest.mark.lengthy
 async def test_brokers_that_are_gone_take_nothing() -> None:
     errors: list[BaseException] = []
     tasks = Tasks(errors.append)

@@ -42,6 +42,9 @@ from tests.fake_broker.broker import (
 from tests.fake_broker.mirroring import ABORTING, cursor, offsets_response, transactional_batch
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.change
+
+
 ADD_PARTITIONS, MARKERS = 24, 27
 
 Partitions = list[int]

@@ -28,6 +28,9 @@ from tests.fake_broker.broker import FETCH, NODE, PRODUCE, TOPIC, FakeBroker, Re
 from tests.fake_broker.mirroring import cursor, fetch_response, produce_response, produced
 from tests.support.segments import CODECS, Shape, batches
 
+pytestmark = pytest.mark.change
+
+
 _RECORDS, _PARTITIONS = 100_000, 2
 _FETCH_BYTES = 1 << 20
 _REQUESTS_PER_SECOND = 4000

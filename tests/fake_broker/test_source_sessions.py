@@ -253,7 +253,6 @@ async def test_a_cursor_that_replaced_another_one_is_requested_again(sessions: S
     await until(successor.settled.is_set, "the ends to get a response to the successor")
 
 
-@pytest.mark.lengthy
 async def test_what_must_wait_for_others_takes_no_memory(
     sessions: SessionBroker, running: Running, cluster: Cluster
 ) -> None:

@@ -16,6 +16,7 @@ from tests.support.waiting import wait_until
 StartEngine = Callable[..., EngineProcess]
 
 
+@pytest.mark.change
 def test_callers_whose_deadline_passes(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -43,7 +44,7 @@ def test_callers_whose_deadline_passes(
     wait_until(lambda: not topics.exists(destination_cluster.bootstrap_servers, topic_name), "the topic to be deleted")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_local_cluster_that_dies_during_a_create(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

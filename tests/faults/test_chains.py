@@ -50,6 +50,7 @@ def _end(cluster, name):
     return wait_until(lambda: topics.log_ends(cluster.bootstrap_servers, name), "the log end")[0]
 
 
+@pytest.mark.change
 def test_transactions_are_chained_unless_the_link_says_no(start_cluster, start_engine, topic_name):
     with _far(start_cluster, start_engine, topic_name, 1500) as (source, destination, start):
         engine = start()
@@ -66,7 +67,7 @@ def test_transactions_are_chained_unless_the_link_says_no(start_cluster, start_e
         assert_mirrors(source.bootstrap_servers, destination.bootstrap_servers, topic_name, records=6000)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_broker_that_has_worked_ahead_once_gets_no_chain(start_cluster, start_engine, topic_name):
     source, destination = start_cluster(), start_cluster(past=DESTINATION)
     topics.create(source.bootstrap_servers, topic_name, is_empty=True)
@@ -83,7 +84,7 @@ def test_a_broker_that_has_worked_ahead_once_gets_no_chain(start_cluster, start_
     assert_mirrors(source.bootstrap_servers, destination.bootstrap_servers, topic_name, records=2000)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_foreign_write_into_a_chain_fails_the_partition_at_its_offset(start_cluster, start_engine, topic_name):
     with _far(start_cluster, start_engine, topic_name, 40_000) as (source, destination, start):
         engine = start()
@@ -103,7 +104,7 @@ def _assert_beginning(source, name, mirrored):
     assert mirrored == _log(source, name, mirrored[-1][0] + 2 * _STEP)[: len(mirrored)]
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.timeout(900)
 def test_every_fault_leaves_the_log_exact(start_cluster, start_engine, topic_name):
     """Three brokers with TLS and an authorizer."""

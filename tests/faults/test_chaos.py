@@ -1,6 +1,6 @@
 """An ordinary month in minutes: events drawn by a seed happen under load, and afterwards both sides are equal.
 
-Each round has a seed of its own, which is in the log. The slow form plays `CLUSTERLINK_TEST_ROUNDS` rounds from the seed
+Each round has a seed of its own, which is in the log. The nightly form plays `CLUSTERLINK_TEST_ROUNDS` rounds from the seed
 `CLUSTERLINK_TEST_SEED` on, and of the events only `CLUSTERLINK_TEST_EVENTS`, if that names some, separated by commas.
 It deals the events of each side from shuffled decks, so that by default each event happens at least twice.
 """
@@ -30,7 +30,6 @@ from tests.support.waiting import wait_until
 
 StartEngine = Callable[..., EngineProcess]
 
-pytestmark = pytest.mark.kafka
 
 log = logging.getLogger(__name__)
 
@@ -100,7 +99,7 @@ def _blocks() -> list[object]:
     seeds = range(SEED, SEED + _ROUNDS)
     blocks = (seeds[start : start + _ROUNDS_TOGETHER] for start in range(0, _ROUNDS, _ROUNDS_TOGETHER))
     slow = [
-        pytest.param({seed: _deal(seed) for seed in block}, id=f"seed{block[0]}", marks=pytest.mark.slow)
+        pytest.param({seed: _deal(seed) for seed in block}, id=f"seed{block[0]}", marks=pytest.mark.nightly)
         for block in blocks
     ]
     return [quick, *slow]
@@ -123,6 +122,7 @@ def _deal(seed: int) -> list[Event]:
 
 
 # On a machine that has other work, the rounds add up to more than the usual.
+@pytest.mark.change
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("rounds", _blocks())
 def test_events_under_load(
@@ -148,7 +148,7 @@ def test_events_under_load(
         assert scene.engine.stop() == 0
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.timeout(3600)
 def test_how_often_a_dying_broker_fails_a_partition_that_is_filled_by_transactions(
     clusters: tuple[KafkaCluster, KafkaCluster], start_own_engine: StartEngine, topic_name: str

@@ -29,6 +29,9 @@ from tests.support.proxy import (
 )
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.change
+
+
 StartEngine = Callable[..., EngineProcess]
 
 _WRITING = frozenset({PRODUCE, WRITE_MARKERS})
@@ -72,7 +75,7 @@ FAULTS: dict[str, tuple[str, frozenset[int], dict[str, float]]] = {
 }
 
 
-@pytest.mark.slow_except("lost")
+@pytest.mark.nightly(but="lost")
 @pytest.mark.parametrize("fault", FAULTS)
 def test_a_bad_connection(
     source_cluster: KafkaCluster,
@@ -127,7 +130,7 @@ def _hide_leader(proxy: Proxy, topic: str) -> None:
     assert readings
 
 
-@pytest.mark.slow_except("another connection")
+@pytest.mark.nightly(but="another connection")
 @pytest.mark.parametrize("fault", ["another connection ends", "no leader for a moment"])
 def test_a_marker_that_is_delayed_on_an_open_connection_is_written_once(
     source_cluster: KafkaCluster,
@@ -164,7 +167,7 @@ def test_a_marker_that_is_delayed_on_an_open_connection_is_written_once(
     assert found.equal, str(found)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_an_interrupted_transaction_fills_its_gap_once(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,
@@ -282,7 +285,7 @@ def test_a_surplus_marker_is_noticed_although_the_broker_does_not_know_the_produ
     assert "Another client wrote offset 2 of" in engine.log()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_broker_that_ends_idle_connections(
     source_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

@@ -13,6 +13,9 @@ from tests.support.equality import assert_becomes_equal
 from tests.support.points import around, in_part
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.change
+
+
 StartEngine = Callable[..., EngineProcess]
 
 _TOKEN = "of-this-create"  # noqa: S105 - no secret
@@ -34,7 +37,7 @@ def _names(engine: EngineProcess) -> list[str]:
 
 
 @pytest.mark.parametrize(
-    "retried", [pytest.param(True, id="retried"), pytest.param(False, id="left-alone", marks=pytest.mark.slow)]
+    "retried", [pytest.param(True, id="retried"), pytest.param(False, id="left-alone", marks=pytest.mark.nightly)]
 )
 @pytest.mark.parametrize("point", in_part(around("write", "create_topic", "write:2"), "create_topic:1:after"))
 def test_create_mirror_topic(

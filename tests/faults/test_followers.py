@@ -77,6 +77,7 @@ def zones(log_directory, topic_name):
         yield Zones(stack, log_directory, topic_name)
 
 
+@pytest.mark.change
 def test_the_follower_is_read_until_it_falls_behind(zones, start_engine, destination_cluster):
     engine, topic = start_engine(), zones.topic
     source, destination = zones.source.bootstrap_servers, destination_cluster.bootstrap_servers
@@ -109,7 +110,7 @@ def test_the_follower_is_read_until_it_falls_behind(zones, start_engine, destina
     assert_mirrors(source, destination, topic, raw=False)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("fault", ["kill", "suspend"])
 def test_the_leader_is_read_while_the_follower_is_gone(zones, start_engine, destination_cluster, fault):
     zones.mirror(start_engine(settings={"replication": {"rack": "b"}}))
@@ -126,7 +127,7 @@ def test_the_leader_is_read_while_the_follower_is_gone(zones, start_engine, dest
     assert_mirrors(zones.source.bootstrap_servers, destination_cluster.bootstrap_servers, zones.topic, raw=False)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_an_unclean_election_is_noticed(zones, start_engine):
     """The follower that was read dies, misses records, and comes back as the leader."""
     first, second = zones.leader, zones.follower
@@ -143,7 +144,7 @@ def test_an_unclean_election_is_noticed(zones, start_engine):
     assert zones.engine.mirror(zones.topic).error == "UNEXPECTED_TRUNCATION"
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_tombstone_that_only_the_follower_has_removed(zones, start_engine, destination_cluster):
     source, topic = zones.source, zones.topic
     topics.alter_broker(source.bootstrap_servers, zones.leader.node_id, {"log.cleaner.backoff.ms": "3600000"})

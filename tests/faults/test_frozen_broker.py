@@ -15,7 +15,7 @@ from tests.support.clusters import DESTINATION
 from tests.support.compare import assert_mirrors
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 _PARTITIONS = 6
 _DEFAULTS = {"replication": Replication().model_dump(include={"watch_interval_ms", "grace_ms", "session_ms"})}

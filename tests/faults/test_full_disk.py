@@ -26,7 +26,7 @@ def small_disk(tmp_path):
     subprocess.run(["umount", "--lazy", tmp_path], check=True)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_broker_survives_a_copy_of_twice_its_disk(
     small_disk, source_cluster, start_cluster, start_engine, topic_name
 ):
@@ -54,6 +54,7 @@ def test_the_broker_survives_a_copy_of_twice_its_disk(
     assert_mirrors(there, here, name, raw=False, records=20_000)
 
 
+@pytest.mark.change
 def test_the_limit_can_be_set_and_a_failover_needs_no_room(source_cluster, start_engine, topic_name):
     there, name = source_cluster.bootstrap_servers, topic_name
     engine = start_engine(settings={"replication": {"min_free_disk_bytes": 2**60}})

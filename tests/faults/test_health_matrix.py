@@ -25,6 +25,9 @@ from tests.support.engine import EngineProcess
 from tests.support.request_faults import ERROR_NAME, NO_EFFECT, FaultyProxy, faults_of
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.change
+
+
 log = logging.getLogger(__name__)
 
 _BOUND_SECONDS = 60
@@ -37,7 +40,7 @@ _LOG_START = aging.LOG_END + 5
 _EFFECTS = {"Produce": "lost records", "AddPartitionsToTxn": "Cannot write the state"}
 
 _SHORT = ("local", "OffsetCommit", "no-effect")
-_SIDE_BY_SIDE = [pytest.mark.slow, pytest.mark.whole_machine]
+_SIDE_BY_SIDE = [pytest.mark.nightly, pytest.mark.whole_machine]
 _CELLS = [
     pytest.param((side, name, fault), id=f"{side}-{name}-{fault}", marks=_SIDE_BY_SIDE)
     for side in ("remote", "local")
@@ -221,9 +224,7 @@ def results(request, _secured_clusters, log_directory):
         pool.shutdown(cancel_futures=True)
 
 
-@pytest.mark.kafka
 @pytest.mark.timeout(1800)
-@pytest.mark.estimate(3.3)  # Cells run side by side, and many are left out.
 @pytest.mark.parametrize("cell", _CELLS)
 def test_work_gets_done_or_status_names_the_cause(results, cell):
     if cell not in results:

@@ -58,7 +58,8 @@ def _restart_with(cluster, sizes):
     node.start()
 
 
-@pytest.mark.parametrize("keeps", [pytest.param(False, marks=pytest.mark.slow), True], ids=["default", "keep"])
+@pytest.mark.change
+@pytest.mark.parametrize("keeps", [pytest.param(False, marks=pytest.mark.nightly), True], ids=["default", "keep"])
 def test_the_old_cluster_returns_with_logs_that_were_cut(
     source_cluster, destination_cluster, start_engine, topic_name, keeps
 ):
@@ -102,7 +103,7 @@ def test_the_old_cluster_returns_with_logs_that_were_cut(
         assert _offset(old, stays, name) == (min(end, _FAILOVER) if is_kept else RECORDS if count else _FAILOVER), name
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_log_above_32_bits_continues_in_each_use(source_cluster, destination_cluster, start_engine, topic_name):
     old, new, name, group = source_cluster, destination_cluster, topic_name, f"{topic_name}-group"
     shape = segments.Shape(records=2000, partitions=1, start=2**32 + 7, is_transactional=True, abort_every=5)
@@ -196,7 +197,7 @@ def _is_killed_during(engine, write, command):
     return is_killed
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize(
     "prepare",
     [_before_failback, _before_undo, _before_trim, _before_adoption],
@@ -232,7 +233,7 @@ def test_the_engine_is_killed_after_each_write(source_cluster, destination_clust
     assert (is_killed, write > 1) == (False, True)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_route_moves_no_group_into_or_before_a_kept_tail(
     source_cluster, destination_cluster, start_engine, topic_name
 ):
@@ -272,7 +273,7 @@ def test_a_route_moves_no_group_into_or_before_a_kept_tail(
         gateway.kill()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_cut_has_taken_the_commit_of_a_transaction(source_cluster, destination_cluster, start_engine, topic_name):
     """The coordinator has ended the transaction, so no timeout ends it in the log."""
     old, new, name = source_cluster, destination_cluster, topic_name
@@ -294,7 +295,7 @@ def test_a_cut_has_taken_the_commit_of_a_transaction(source_cluster, destination
     assert assert_differ_as_stored(engine, old, new, name) == []
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_keeping_deletes_nothing_if_the_source_starts_after_the_old_end(
     source_cluster, destination_cluster, start_engine, topic_name
 ):
@@ -313,7 +314,7 @@ def test_keeping_deletes_nothing_if_the_source_starts_after_the_old_end(
     assert differences(old, new, name) == set()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_promote_waits_for_a_share_group_before_a_range(start_cluster, start_engine, topic_name):
     old, new = (
         start_cluster(groups.SHARE_VERSION, 1, groups.SHARE_GROUPS, past=past) for past in (SOURCE, DESTINATION)
@@ -344,7 +345,7 @@ def _set_start(cluster, group, name, offset):
     calls.call(calls.coordinator_of(cluster, group, calls.GROUP), request)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_no_group_skips_records_that_only_the_old_cluster_has_deleted(
     source_cluster, destination_cluster, start_engine, topic_name
 ):
@@ -362,7 +363,7 @@ def test_no_group_skips_records_that_only_the_old_cluster_has_deleted(
     assert (assert_differ_as_stored(engine, old, new, name), _offset(old, group, name)) == ([], RECORDS - 10)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("choice", [_KEEP, "--differences=trim"])
 def test_a_mirror_that_is_ahead_of_its_source_is_reversed(
     source_cluster, destination_cluster, start_engine, topic_name, choice

@@ -1,6 +1,6 @@
 """Processes are killed at random moments while records are copied; afterwards nothing is lost, doubled or shifted.
 
-The seed of a failing run is in the test's name; the same seed makes the same choices. `make test-extended` has each of
+The seed of a failing run is in the test's name; the same seed makes the same choices. `make test-change` has each of
 these faults once in test_chaos.
 """
 
@@ -18,7 +18,7 @@ from tests.support.waiting import wait_until
 
 StartEngine = Callable[..., EngineProcess]
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 _KILLS = 10
 _RECORDS = 200_000

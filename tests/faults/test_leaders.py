@@ -17,7 +17,7 @@ StartEngine = Callable[..., EngineProcess]
 _PARTITIONS = 6
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("role", ["destination", "source"])
 def test_each_node_is_killed_in_turn(
     source_cluster: KafkaCluster,
@@ -63,7 +63,7 @@ def _in_sync(cluster: KafkaCluster, topic: str) -> list[int]:
     return [len(partition.isrs) for partition in found.partitions.values()]
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_replicas_fall_out_and_leaders_move_while_gaps_are_filled(
     source_cluster: KafkaCluster,
     start_cluster: Callable[..., KafkaCluster],

@@ -52,7 +52,7 @@ def _needed_by(engine: EngineProcess, cluster: KafkaCluster) -> set[int]:
     return {asyncio.run(coordinator()), *topics.leaders(cluster.bootstrap_servers, engine.state_topic).values()}
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("commit", ["lost", "delayed"])
 def test_the_other_partitions_of_the_transaction_continue(
     source_cluster: KafkaCluster,

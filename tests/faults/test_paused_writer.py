@@ -14,7 +14,7 @@ def _write(cluster, topic):
     produce.write(cluster.bootstrap_servers, topic, produce.random_bytes(10 * _PARTITIONS, partitions=_PARTITIONS))
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("verb", ["promote", "reverse-and-start", "failover"])
 def test_late_batches_of_a_paused_process_are_refused(
     source_cluster, destination_cluster, start_engine, topic_name, verb

@@ -17,6 +17,9 @@ from tests.support.produce import Record
 from tests.support.set_aside import in_topic, replayed, topic_of
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.change
+
+
 BOTH_WAYS = v1.LINK_MODE_BIDIRECTIONAL
 
 
@@ -54,7 +57,7 @@ def engine(old, start_engine, topic_name):
     return linked(old, start_engine(), topic_name, [topic_name], mode=BOTH_WAYS)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_group_sees_every_acknowledged_record_after_a_disaster(start_cluster, new, start_engine, topic_name):
     old, name = start_cluster(), topic_name
     topics.create(old.bootstrap_servers, name, partitions=3, is_empty=True)
@@ -97,7 +100,7 @@ def test_a_group_sees_every_acknowledged_record_after_a_disaster(start_cluster, 
     engine.verify("link")
 
 
-@pytest.mark.slow_except("recopy")
+@pytest.mark.nightly(but="recopy")
 @pytest.mark.parametrize("differences", ["recopy", "keep", "trim"])
 def test_only_lost_records_are_appended_as_they_were(old, new, engine, topic_name, differences):
     name = topic_name
@@ -132,7 +135,7 @@ _POINTS = [
 ]
 
 
-@pytest.mark.slow_except("replay:4:after")
+@pytest.mark.nightly(but="replay:4:after")
 @pytest.mark.parametrize("point", _POINTS)
 def test_the_engine_is_killed(old, new, engine, topic_name, point):
     name = topic_name
@@ -175,7 +178,7 @@ def _start(engine, name):
     )
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_frozen_leader_doubles_nothing_when_it_wakes(old, new, engine, start_engine, topic_name):
     name = topic_name
     lost = _lose(old, new, engine, name, produce.random_bytes(3000))
@@ -190,7 +193,7 @@ def test_a_frozen_leader_doubles_nothing_when_it_wakes(old, new, engine, start_e
     assert replayed(new, name) == lost
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_refused_write_can_be_corrected(old, new, engine, topic_name):
     """A record that was accepted only with compression fits again."""
     name = topic_name
@@ -204,7 +207,7 @@ def test_a_refused_write_can_be_corrected(old, new, engine, topic_name):
     assert replayed(new, name) == lost
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_what_is_not_replayed(old, new, start_engine, topic_name):
     compacted, internal, drilled = names = [
         f"{topic_name}-{end}" for end in ("store-changelog", "repartition", "drill")
@@ -226,7 +229,7 @@ def test_what_is_not_replayed(old, new, start_engine, topic_name):
     assert not any(replayed(cluster, name) for cluster in (old, new) for name in names)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_drill_and_a_short_retention_do_not_use_the_records_up(old, new, engine, topic_name):
     name, two_hours_ago = topic_name, int(time.time() * 1000) - 7_200_000
     lost = _lose(old, new, engine, name, [Record(b"k", b"lost", timestamp=two_hours_ago)] * 3)
@@ -241,7 +244,7 @@ def test_a_drill_and_a_short_retention_do_not_use_the_records_up(old, new, engin
     assert replayed(old, name) == lost
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_replay_goes_on_after_its_first_records_were_deleted(old, new, engine, topic_name):
     name = topic_name
     lost = _lose(old, new, engine, name, [*produce.random_bytes(20, 1000), *produce.random_bytes(2, 50_000)])
@@ -255,7 +258,7 @@ def test_a_replay_goes_on_after_its_first_records_were_deleted(old, new, engine,
     assert replayed(new, name) == lost[20:]
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.timeout(600)
 def test_a_replay_waits_for_a_set_that_is_still_being_filled(old, new, engine, topic_name):
     name, count = topic_name, 2_000_000
@@ -298,7 +301,7 @@ def test_transactions_are_left_out_unless_their_topic_is_named(old, new, engine,
     assert replayed(new, name) == plain + [each for each in lost if each not in plain]
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("old_topic", ["is lost", "returns"])
 def test_a_replay_that_was_not_mirrored_is_offered_again(old, new, engine, topic_name, old_topic):
     name = topic_name
@@ -319,7 +322,7 @@ def test_a_replay_that_was_not_mirrored_is_offered_again(old, new, engine, topic
     wait_until(lambda: "Everything is healthy." in _status(engine), "a healthy link")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_preview_knows_limits_of_time_and_added_partitions(old, new, engine, topic_name):
     name = topic_name
     two_hours_ago = int(time.time() * 1000) - 7_200_000
@@ -333,7 +336,7 @@ def test_the_preview_knows_limits_of_time_and_added_partitions(old, new, engine,
     assert replayed(new, name) == lost
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("rest", ["is replayed", "goes too"])
 def test_a_set_that_loses_records_is_not_forgotten(old, new, engine, topic_name, rest):
     name = topic_name
@@ -359,7 +362,7 @@ def _accept_the_loss(engine):
     wait_until(lambda: "Everything is healthy." in _status(engine), "a healthy link")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_what_the_old_source_has_deleted_is_not_forgotten(old, engine, topic_name):
     name = topic_name
     engine.pause(name)
@@ -372,7 +375,7 @@ def test_what_the_old_source_has_deleted_is_not_forgotten(old, engine, topic_nam
     _accept_the_loss(engine)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("then", ["failback", "undo"])
 def test_records_that_expire_soon_are_set_aside_while_a_failback_waits(old, new, engine, topic_name, then):
     name = topic_name
@@ -399,7 +402,7 @@ def test_records_that_expire_soon_are_set_aside_while_a_failback_waits(old, new,
     wait_until(lambda: "Everything is healthy." in _status(engine), "a healthy link")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_record_with_a_copied_header_does_not_pass_for_a_replayed_one(old, new, engine, topic_name):
     name = topic_name
     lost = _lose(old, new, engine, name, produce.random_bytes(10))
@@ -413,7 +416,7 @@ def test_a_record_with_a_copied_header_does_not_pass_for_a_replayed_one(old, new
     assert [each for each in replayed(new, name) if each.value != b"derived"] == lost
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_deleted_link_names_its_sets(old, new, engine, topic_name, tmp_path):
     name = topic_name
     _lose(old, new, engine, name, produce.random_bytes(10))
@@ -460,7 +463,7 @@ def test_a_compacted_topic_gets_the_last_lost_record_of_each_key_without_a_newer
     assert "has no records to replay" in table.run("replay", "link", "--yes").stdout
 
 
-@pytest.mark.slow_except("frozen$")
+@pytest.mark.nightly(but="frozen$")
 @pytest.mark.parametrize("how", ["frozen", "frozen_then_killed"])
 def test_a_producer_wins_that_writes_a_key_between_the_check_and_the_append(old, new, table, topic_name, how):
     name = topic_name
@@ -479,7 +482,7 @@ def test_a_producer_wins_that_writes_a_key_between_the_check_and_the_append(old,
     assert _values(new, name) == {"older": "0", "raced": "newer", "other": "lost"}
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_sets_of_two_failovers_leave_the_newest_value(old, new, table, topic_name):
     name = topic_name
     for value in ("first", "second"):
@@ -489,7 +492,7 @@ def test_the_sets_of_two_failovers_leave_the_newest_value(old, new, table, topic
     assert _values(old, name) == {"older": "0", "both": "second", "first": "first", "second": "second"}
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_test_values_of_a_drill_that_became_real_are_not_newer(old, new, table, topic_name):
     name = topic_name
     table.run("failover", "link", "--drill", "--yes")
@@ -502,7 +505,7 @@ def test_the_test_values_of_a_drill_that_became_real_are_not_newer(old, new, tab
     assert _values(old, name) == {"price": "real", "older": "real", "changed": "newer"}
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_compacted_topic_is_refused_if_both_clusters_have_added_partitions(old, new, table, topic_name):
     name = topic_name
     table.pause(name)
@@ -522,7 +525,7 @@ _EAGER = {
 }
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("table", [_EAGER], indirect=True)
 def test_a_key_whose_tombstone_is_gone_does_not_come_back(old, new, table, topic_name):
     name = topic_name
@@ -538,7 +541,7 @@ def test_a_key_whose_tombstone_is_gone_does_not_come_back(old, new, table, topic
     assert _values(new, name) == {"older": "lost"}
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_topic_of_connect_is_known_by_its_keys(old, new, table, topic_name):
     _lose(old, new, table, topic_name, [Record(b'["files",{"filename":"a.txt"}]', b'{"position":7}')])
     assert "is an internal topic of Kafka Connect" in _replay(table, topic_name, code=1).stderr

@@ -27,7 +27,8 @@ def _saved_offsets(engine, folder):
     return [json.loads(line)["offset"] for file in sorted(folder.iterdir()) for line in file.read_text().splitlines()]
 
 
-@pytest.mark.slow_except("set_aside:2:after")
+@pytest.mark.change
+@pytest.mark.nightly(but="set_aside:2:after")
 @pytest.mark.parametrize("point", _POINTS)
 def test_the_engine_is_killed(source_cluster, destination_cluster, start_engine, topic_name, tmp_path, point):
     old, new, name = source_cluster, destination_cluster, topic_name
@@ -51,7 +52,7 @@ def test_the_engine_is_killed(source_cluster, destination_cluster, start_engine,
     assert _saved_offsets(engine, tmp_path) == sorted(record.offset for record in only_old), "each record once"
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_deletion_is_taken_back_if_the_source_goes_down(start_cluster, destination_cluster, start_engine, topic_name):
     """The topic is needed for a failover then, so it must take records again."""
     old, new, name = start_cluster(), destination_cluster, topic_name
@@ -70,7 +71,7 @@ def test_a_deletion_is_taken_back_if_the_source_goes_down(start_cluster, destina
     wait_until(lambda: "cannot be compared with its source" in engine.run("events").stdout, "the event")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_an_undo_that_waits_for_a_transaction_ends_if_the_source_goes_down(
     start_cluster, destination_cluster, start_engine, topic_name
 ):
@@ -88,7 +89,7 @@ def test_an_undo_that_waits_for_a_transaction_ends_if_the_source_goes_down(
     producer.commit_transaction()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_transaction_that_commits_after_the_command_is_set_aside(
     source_cluster, destination_cluster, start_engine, topic_name
 ):
@@ -110,7 +111,7 @@ def _digest(offset, key, value):
     return offset, key, value and hashlib.sha256(value).digest()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.whole_machine
 @pytest.mark.timeout(900)
 def test_a_gigabyte_of_a_topic_that_was_created_again(

@@ -41,7 +41,7 @@ def two_nodes(start_cluster: Callable[..., KafkaCluster]) -> Iterator[tuple[Kafk
         )
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_partitions_of_the_other_broker_go_on(
     source_cluster: KafkaCluster,
     two_nodes: tuple[KafkaCluster, dict[int, Proxy]],
@@ -89,7 +89,7 @@ def test_the_partitions_of_the_other_broker_go_on(
     assert engine.state(topic_name) == "ACTIVE"
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_processes_outlive_their_sessions(source_cluster, two_nodes, start_engine, topic_name):
     """One of the brokers coordinates the engine's group, so one of the two stalls makes it drop both processes."""
     destination, proxies = two_nodes

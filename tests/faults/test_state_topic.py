@@ -28,6 +28,9 @@ from tests.support.equality import assert_becomes_equal
 from tests.support.proxy import Proxy
 from tests.support.waiting import until, wait_until, wait_until_async
 
+pytestmark = pytest.mark.change
+
+
 StartEngine = Callable[..., EngineProcess]
 
 _USER, _PASSWORD = "keeper", "k"
@@ -97,7 +100,7 @@ def test_it_is_deleted_while_nothing_changes(
     _goes_on(source_cluster, destination_cluster, engine, topic_name)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_it_is_deleted_just_before_a_change(
     source_cluster: KafkaCluster, creative: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -114,7 +117,7 @@ def test_it_is_deleted_just_before_a_change(
     _goes_on(source_cluster, creative, engine, topic_name)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_another_client_re_creates_it_with_another_policy(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -136,7 +139,7 @@ def test_another_client_re_creates_it_with_another_policy(
     assert topics.settings(destination_cluster.bootstrap_servers, engine.state_topic)["cleanup.policy"] == "compact"
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.empty_topics  # Without DESCRIBE on the cluster, seeding takes a minute.
 def test_an_engine_that_may_not_make_it_waits_for_an_operator_who_does(
     source_cluster: KafkaCluster, creative: KafkaCluster, start_engine: StartEngine, topic_name: str
@@ -164,7 +167,7 @@ def test_an_engine_that_may_not_make_it_waits_for_an_operator_who_does(
     _goes_on(source_cluster, creative, engine, topic_name)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_an_engine_waits_at_its_start_for_permissions_of_the_local_cluster(
     creative: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -198,7 +201,7 @@ def test_an_engine_waits_at_its_start_for_permissions_of_the_local_cluster(
     engine.wait_ready()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_gaps_are_filled_after_the_state_went_back(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -265,7 +268,7 @@ async def test_a_missing_permission_delays_changes_and_ends_nothing(
             await topic.close()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.empty_topics  # Without DESCRIBE on the cluster, seeding takes a minute.
 def test_a_process_that_may_not_take_over_yet_tries_again(
     source_cluster: KafkaCluster, creative: KafkaCluster, start_engine: StartEngine, topic_name: str
@@ -426,7 +429,7 @@ async def test_a_new_topic_is_followed(destination_cluster: KafkaCluster, topic_
             await store.close()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_it_is_deleted_again_and_again_while_it_is_written(
     source_cluster: KafkaCluster, three: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

@@ -41,7 +41,7 @@ def forgetful(log_directory: object) -> Iterator[KafkaCluster]:
         yield cluster
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_process_whose_machine_was_stopped_sends_nothing_to_brokers_that_forgot_it(
     source_cluster: KafkaCluster, forgetful: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

@@ -59,7 +59,7 @@ def _sizes(cluster: KafkaCluster, topic: str) -> set[int]:
     }
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_owners_that_cut_differently_take_over_from_each_other(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,

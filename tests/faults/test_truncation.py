@@ -16,7 +16,7 @@ from tests.support.waiting import wait_until
 StartEngine = Callable[..., EngineProcess]
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_source_that_lost_records_in_an_unclean_election(
     start_cluster: Callable[..., KafkaCluster], start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -57,6 +57,7 @@ def test_a_source_that_lost_records_in_an_unclean_election(
         assert "up to offset 99" in mirror.error_message, mirror.error_message
 
 
+@pytest.mark.change
 def test_a_mirror_that_lost_its_tail_is_copied_again(
     source_cluster: KafkaCluster,
     start_cluster: Callable[..., KafkaCluster],

@@ -23,6 +23,9 @@ from tests.support.compare import assert_mirrors
 from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.change
+
+
 StartEngine = Callable[..., EngineProcess]
 
 PARTITIONS = 8
@@ -92,7 +95,7 @@ def test_two_engines_share_the_work_and_the_calls(
     wait_until(lambda: not topics.exists(destination_cluster.bootstrap_servers, topic_name), "the topic to be gone")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_processes_that_ask_who_calls_share_the_work_and_the_calls(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,
@@ -140,7 +143,7 @@ def test_processes_that_ask_who_calls_share_the_work_and_the_calls(
         wait_until(lambda engine=engine: engine.state(topic_name) == "ACTIVE", "the mirror topic to go on")  # type: ignore[misc]
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_process_that_stops_leaves_its_work_to_the_other_one_at_once(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -162,7 +165,6 @@ def test_a_process_that_stops_leaves_its_work_to_the_other_one_at_once(
     assert third.stop() == 0
 
 
-@pytest.mark.slow
 def test_a_process_that_is_killed_is_replaced(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -185,9 +187,9 @@ def test_a_process_that_is_killed_is_replaced(
     wait_until(lambda: f"pid {pid} on " in "".join(_gone(third)), "the status to show that a process is gone")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize(
-    "notices", [pytest.param(True, id="process"), pytest.param(False, id="machine", marks=pytest.mark.slow)]
+    "notices", [pytest.param(True, id="process"), pytest.param(False, id="machine", marks=pytest.mark.nightly)]
 )
 def test_a_process_that_slept_wakes_up_beside_its_successor(
     source_cluster: KafkaCluster,
@@ -223,7 +225,7 @@ def test_a_process_that_slept_wakes_up_beside_its_successor(
 
 
 @pytest.mark.parametrize(
-    "notices", [pytest.param(True, id="process"), pytest.param(False, id="machine", marks=pytest.mark.slow)]
+    "notices", [pytest.param(True, id="process"), pytest.param(False, id="machine", marks=pytest.mark.nightly)]
 )
 def test_a_leader_that_slept_moves_no_group_back(
     source_cluster: KafkaCluster,
@@ -258,7 +260,7 @@ def test_a_leader_that_slept_moves_no_group_back(
     assert second.stop() == 0
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_an_engine_started_twice_by_mistake_works_and_listens_when_the_other_one_is_gone(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -277,7 +279,7 @@ def test_an_engine_started_twice_by_mistake_works_and_listens_when_the_other_one
     _assert_exact(source_cluster, destination_cluster, topic_name)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_processes_of_several_machines_share_the_work_and_the_calls(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,

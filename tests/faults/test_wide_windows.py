@@ -58,6 +58,7 @@ def _copy(start_cluster, start_engine, topic, shape=_SHAPE, nodes=1, **settings)
         yield Copy(source, destination, engine, topic)
 
 
+@pytest.mark.change
 def test_the_engine_and_the_broker_are_killed(start_cluster, start_engine, topic_name):
     with _copy(start_cluster, start_engine, topic_name) as copy:
         for victim in (copy.engine, copy.destination.nodes[0]):
@@ -67,7 +68,7 @@ def test_the_engine_and_the_broker_are_killed(start_cluster, start_engine, topic
         copy.assert_exact()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_broker_that_keeps_forgetting_the_producer(start_cluster, start_engine, topic_name):
     """The records are days old, so each check of the broker expires the producer id."""
     old = Shape(records=_SHAPE.records, batch=_BATCH, partitions=1, pace_ms=60_000)
@@ -80,7 +81,7 @@ def test_a_broker_that_keeps_forgetting_the_producer(start_cluster, start_engine
         copy.assert_exact()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_leader_of_three_replicas_is_killed_and_stopped(start_cluster, start_engine, topic_name):
     with _copy(start_cluster, start_engine, topic_name, nodes=3) as copy:
         for fault in ("kill", "stop"):
@@ -92,7 +93,7 @@ def test_the_leader_of_three_replicas_is_killed_and_stopped(start_cluster, start
         copy.assert_exact()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_foreign_write_shifts_one_window_at_most(start_cluster, start_engine, topic_name):
     with _copy(start_cluster, start_engine, topic_name) as copy:
         copy.wait_for_full_window()

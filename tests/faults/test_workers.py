@@ -62,6 +62,7 @@ def _leader(engine: EngineProcess) -> int:
     )
 
 
+@pytest.mark.change
 def test_workers_are_one_engine_to_every_client_and_stop_together(
     engine: EngineProcess, source_cluster: KafkaCluster, destination_cluster: KafkaCluster, topic_name: str
 ) -> None:
@@ -89,7 +90,7 @@ def test_workers_are_one_engine_to_every_client_and_stop_together(
     assert "Traceback" not in engine.log()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("leads", [False, True], ids=["one that follows", "the one that leads"])
 def test_a_worker_that_is_killed_is_replaced(
     engine: EngineProcess,
@@ -120,7 +121,7 @@ def test_a_worker_that_is_killed_is_replaced(
     assert engine.stop() == 0
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_no_worker_outlives_its_supervisor(
     engine: EngineProcess, source_cluster: KafkaCluster, destination_cluster: KafkaCluster, topic_name: str
 ) -> None:
@@ -135,7 +136,7 @@ def test_no_worker_outlives_its_supervisor(
     _assert_exact(source_cluster, destination_cluster, topic_name)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_what_keeps_one_process_from_starting_keeps_the_workers_from_it(start_engine: StartEngine) -> None:
     """The exit code is that of one process, and no worker is restarted again and again."""
     engine = start_engine(state_keys=["this is no key"], workers=2, wait=False)

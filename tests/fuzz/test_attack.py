@@ -21,7 +21,8 @@ _MAX_RESIDENT = 500 << 20
 _RECORDS = 2000
 
 
-@pytest.mark.parametrize("seconds", [10, pytest.param(120, marks=pytest.mark.slow)])
+@pytest.mark.change
+@pytest.mark.parametrize("seconds", [10, pytest.param(120, marks=pytest.mark.nightly)])
 def test_other_links_do_not_notice_an_attack(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,

@@ -69,7 +69,8 @@ def _bodies(kind: Any, depth: int = 0) -> Iterator[object]:
                 yield {field.name: [value]}
 
 
-@pytest.mark.parametrize("count", [300, pytest.param(None, marks=[pytest.mark.slow, pytest.mark.timeout(900)])])
+@pytest.mark.change
+@pytest.mark.parametrize("count", [300, pytest.param(None, marks=[pytest.mark.nightly, pytest.mark.timeout(900)])])
 def test_json_requests(engine: EngineProcess, count: int | None) -> None:
     cases: list[tuple[str, object]] = [
         (f"{service.name}/{method.name}", body)
@@ -91,7 +92,7 @@ def test_json_requests(engine: EngineProcess, count: int | None) -> None:
     assert "Traceback" not in engine.log()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_secrets_in_the_wrong_place_and_bad_files(
     engine: EngineProcess, source_cluster: KafkaCluster, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

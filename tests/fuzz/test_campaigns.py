@@ -13,6 +13,9 @@ from tests.fuzz.replay import SCRAM, Recording, ReplayedCluster, load
 from tests.fuzz.scenarios import SCENARIOS, TOPIC
 from tests.support.seed import EFFORT, SEED
 
+pytestmark = pytest.mark.change
+
+
 _RECORDINGS = load()
 _FETCH, _PRODUCE, _LIST_OFFSETS = 1, 0, 2
 
@@ -76,7 +79,7 @@ def _check_long_responses(seed: int, cases: int) -> None:
     assert {int(what.split()[0]) for what in outcome.outcomes} == recorded, "not every response was long"
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.timeout(4000)
 def test_many_long_responses() -> None:
     _check_long_responses(SEED, 2_500 * EFFORT)
@@ -90,20 +93,20 @@ def test_damaged_batches() -> None:
     _check_batches(0, 3000)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.timeout(4000)
 def test_many_damaged_responses() -> None:
     _check_responses(SEED, 10_000 * EFFORT)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.timeout(4000)
 def test_many_damaged_batches() -> None:
     _check_batches(SEED, 10_000 * EFFORT)
 
 
 @pytest.mark.timeout(4000)
-@pytest.mark.parametrize(("seed", "cases"), [(0, 3000), pytest.param(SEED, 30_000 * EFFORT, marks=pytest.mark.slow)])
+@pytest.mark.parametrize(("seed", "cases"), [(0, 3000), pytest.param(SEED, 30_000 * EFFORT, marks=pytest.mark.nightly)])
 def test_damaged_messages_at_a_gateway(seed: int, cases: int) -> None:
     outcome = campaign.run("gateway", seed, cases)
     _check(outcome, cases)

@@ -61,7 +61,7 @@ def _batches(frame: bytes) -> dict[int, set[tuple[int, bytes]]]:
         return {}
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_hostile_source_harms_only_its_own_mirrors(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,

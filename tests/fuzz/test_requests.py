@@ -178,11 +178,12 @@ def engine(source_cluster: KafkaCluster, start_engine: StartEngine) -> Iterator[
     topics.delete(source_cluster.bootstrap_servers, _TOPIC)
 
 
+@pytest.mark.change
 @pytest.mark.parametrize(
     ("seed", "cases"),
     [
         (0, 600),
-        pytest.param(SEED, 10_000 * EFFORT, marks=[pytest.mark.slow, pytest.mark.timeout(4000)]),
+        pytest.param(SEED, 10_000 * EFFORT, marks=[pytest.mark.nightly, pytest.mark.timeout(4000)]),
     ],
 )
 def test_damaged_requests(engine: EngineProcess, source_cluster: KafkaCluster, seed: int, cases: int) -> None:

@@ -26,7 +26,7 @@ from tests.support import compare, groups, offline, topics
 from tests.support.networks import needs_networks
 from tests.support.waiting import MAX_WAIT, wait_until
 
-MARKS = [needs_networks, pytest.mark.needs("ip", "nft", "openssl"), pytest.mark.kafka, pytest.mark.estimate(80)]
+MARKS = [needs_networks, pytest.mark.needs("ip", "nft", "openssl")]
 
 EXAMPLE = Path(__file__).parents[2] / "examples/hosts"
 ENGINES = ("engine-1", "engine-2", "engine-3")

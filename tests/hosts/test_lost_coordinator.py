@@ -6,7 +6,7 @@ from kafka.protocol.metadata.find_coordinator import FindCoordinatorRequest, Fin
 from tests.hosts.rig import ENGINES, MARKS
 from tests.support import raw
 
-pytestmark = [*MARKS, pytest.mark.slow]
+pytestmark = [*MARKS, pytest.mark.nightly]
 
 BROKERS = 3
 

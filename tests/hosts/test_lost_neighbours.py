@@ -16,7 +16,8 @@ _ROLES = pytest.mark.parametrize("host", [LEADER, FOLLOWER], ids=["leader", "fol
 _SOURCE_IS_BLAMED = {"SOURCE_DOWN", "SOURCE_PARTLY_DOWN", "REMOTE_DOWN"}
 
 
-@pytest.mark.slow_except("leader")
+@pytest.mark.change
+@pytest.mark.nightly(but="leader")
 @_ROLES
 def test_a_host_loses_the_source(scenario, host):
     scenario.start_all()
@@ -33,7 +34,7 @@ def test_a_host_loses_the_source(scenario, host):
     assert not any(process.exits for process in scenario.engines.values())
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @_ROLES
 def test_a_host_loses_the_destination(scenario, host):
     scenario.start_all()
@@ -49,7 +50,7 @@ def test_a_host_loses_the_destination(scenario, host):
     assert not scenario.seen & _SOURCE_IS_BLAMED
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @_ROLES
 def test_a_host_loses_its_peers(scenario, host):
     scenario.start_all()
@@ -63,7 +64,7 @@ def test_a_host_loses_its_peers(scenario, host):
     assert not scenario.seen & _SOURCE_IS_BLAMED
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_all_hosts_lose_the_destination(scenario):
     scenario.start_all()
     with scenario.load():
@@ -82,7 +83,7 @@ def test_all_hosts_lose_the_destination(scenario):
     assert not scenario.seen & _SOURCE_IS_BLAMED
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_hosts_that_cannot_join_are_named_with_the_cause(scenario):
     own = scenario.rig.directory / "without-client-auth"  # In this folder, the guard finds the process.
     files = shutil.copytree(scenario.rig.directory / WITNESS, own / WITNESS)
@@ -101,7 +102,7 @@ def test_hosts_that_cannot_join_are_named_with_the_cause(scenario):
         scenario.wait_for_progress(LEADER)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_local_hosts_take_over_from_a_lost_process_at_the_remote_site(scenario):
     scenario.start_all()
     scenario.start(REMOTE_ENGINE)
@@ -119,7 +120,7 @@ def test_the_local_hosts_take_over_from_a_lost_process_at_the_remote_site(scenar
     assert not any(scenario.engines[host].exits for host in ENGINES)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_synchronous_route_goes_on_and_fails_over_without_its_leader(scenario):
     gateway = f"{scenario.network['client'].address}:9192"
     scenario.start_all()

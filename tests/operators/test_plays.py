@@ -12,7 +12,8 @@ from tests.operators.snapshot import LOCAL, REMOTE, Place, Violation
 from tests.support import seed, topics
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.kafka, pytest.mark.terraform]
+pytestmark = pytest.mark.change
+
 
 _PLAYS = sorted(Path(__file__).with_name("plays").glob("*.txt"))
 _MIRRORED = """
@@ -23,13 +24,13 @@ clusterlink mirror create shop-1 --link dr
 """
 
 
-@pytest.mark.slow_except("^last-copies")
+@pytest.mark.nightly(but="^last-copies")
 @pytest.mark.parametrize("file", _PLAYS, ids=lambda file: file.stem)
 def test_a_written_play(stage, file):
     perform_written(stage, *Scene.of(file.read_text().splitlines()))
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("is_taken_back", [False, True])
 def test_a_deletion_waits_for_its_cluster_unless_a_detach_takes_it_back(stage, is_taken_back):
     (file,) = [file for file in _PLAYS if file.stem == "deletion-in-an-outage"]
@@ -65,7 +66,7 @@ def test_the_ledger_notices_what_happens_behind_its_back(stage):
         play.do("wait")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_ledger_notices_a_last_copy_that_is_not_set_aside(stage, monkeypatch):
     monkeypatch.setattr(stage, "read_set_aside", set)
     play = Play(stage, Scene())
@@ -75,7 +76,6 @@ def test_the_ledger_notices_a_last_copy_that_is_not_set_aside(stage, monkeypatch
         play.do("clusterlink failover dr --undo --yes")
 
 
-@pytest.mark.slow
 def test_every_command_has_its_effect_and_loses_no_record(stage):
     play, pairs = Play(stage, Scene()), Pairs()
     for line in lines_of(Path(__file__).with_name("every-command.txt").read_text()):
@@ -87,14 +87,12 @@ def test_every_command_has_its_effect_and_loses_no_record(stage):
     assert {move for _, move in pairs.possible - pairs.missing} == set(repertoire.moves())
 
 
-@pytest.mark.slow
 def test_a_few_drawn_plays(stage):
     pairs = campaign.draw(stage, seed=seed.SEED, max_plays=2)
     assert len(pairs.missing) < 0.8 * len(pairs.possible), pairs.report()
 
 
-@pytest.mark.slow
-@pytest.mark.effort(10)
+@pytest.mark.nightly(effort=10)
 @pytest.mark.timeout(14400)
 def test_all_pairs_of_options_and_commands(stage, capsys):
     pairs = campaign.draw(stage, seed=f"all-{seed.SEED}", max_plays=250)

@@ -7,8 +7,6 @@ import pytest
 from tests.operators.play import perform_written
 from tests.operators.scenes import SCENES
 
-pytestmark = pytest.mark.kafka
-
 
 @pytest.mark.parametrize("scene", SCENES, ids="/".join)
 def test_a_short_play(stage, scene):

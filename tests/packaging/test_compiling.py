@@ -18,6 +18,9 @@ import clusterlink_engine
 from clusterlink_engine.observability.build_info import MODULES
 from tests.support import programs
 
+pytestmark = pytest.mark.change
+
+
 _ROOT = Path(__file__).parents[2]
 _RECORD_CODE = "clusterlink_engine/wire/records/_native.abi3.so"
 
@@ -267,7 +270,7 @@ def test_compiled_modules_do_not_hide_changes_of_their_sources(tmp_path: Path) -
 
 
 @pytest.mark.needs("cc")
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.timeout(3600)  # It compiles, and runs three folders of tests in one process.
 def test_compiled_modules_do_the_same_as_their_sources(tmp_path: Path) -> None:
     """The tests of the core, of its messages and of its records, with the modules of a compiled wheel."""
@@ -287,7 +290,7 @@ def test_these_tests_run_with_the_compiled_engine() -> None:
     assert MODULES == "compiled"
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.skipif(MODULES == "python", reason="not applicable: all tests run with the Python modules")
 def test_the_python_modules_pass_the_tests_of_the_data_path() -> None:
     loops = ("connection", "marker_writer", "sink", "source", "source_sessions")
@@ -342,7 +345,7 @@ def _run_tests(python_path: str, modules: str, *tests: str) -> None:
     asked = "from clusterlink_engine.observability.build_info import MODULES; print(MODULES)"
     found = subprocess.run([sys.executable, "-c", asked], check=True, env=environment, capture_output=True, text=True)
     assert found.stdout == f"{modules}\n"
-    command = [sys.executable, "-m", "pytest", "-q", "-m", "not slow", *tests]
+    command = [sys.executable, "-m", "pytest", "-q", "-m", "not nightly", *tests]
     result = subprocess.run(command, check=False, cwd=_ROOT, env=environment, capture_output=True, text=True)
     assert result.returncode == 0, result.stdout[-5000:] + result.stderr
 
@@ -355,7 +358,7 @@ def _runtime(name: str) -> str:
 
 
 @pytest.mark.needs("cc")
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_what_the_sanitizers_say(tmp_path: Path) -> None:
     """Every comparison with the Python code once more, each byte that is touched watched."""
     runtimes = [_runtime("libasan.so"), _runtime("libubsan.so")]

@@ -92,8 +92,7 @@ def _assert_version(commands, modules):
     )
 
 
-@pytest.mark.kafka
-@pytest.mark.slow
+@pytest.mark.change
 @pytest.mark.needs("cc")
 def test_from_a_git_url_the_demo_mirrors_a_topic_without_terraform(sources, locked, tmp_path):
     temporary = tmp_path / ("too-long-for-a-socket-" * 5)
@@ -114,9 +113,7 @@ def test_from_a_git_url_the_demo_mirrors_a_topic_without_terraform(sources, lock
     assert "left out, because neither terraform nor tofu is on the PATH:\n   Drift:" in printed
 
 
-@pytest.mark.slow
-@pytest.mark.kafka
-@pytest.mark.terraform
+@pytest.mark.nightly
 @pytest.mark.needs("cc")
 def test_from_a_wheel_the_demo_mirrors_a_topic_with_terraform(built, locked, tmp_path):
     printed = _demo(_install("pip", f"{built['wheel']}[demo]", tmp_path, locked), tmp_path)
@@ -125,7 +122,7 @@ def test_from_a_wheel_the_demo_mirrors_a_topic_with_terraform(built, locked, tmp
     assert "left out" not in printed
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.needs("cc")
 @pytest.mark.parametrize(
     ("tool", "kind", "modules"),
@@ -147,7 +144,7 @@ def test_every_tool_installs_from_the_sources(tool, kind, modules, sources, buil
     assert "no problems found" in _run(provider, "doctor", *plugins, cwd=tmp_path)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.needs("cc")
 def test_the_sdist_has_no_tests_and_its_wheel_has_all_files(built):
     with tarfile.open(built["sdist"]) as sdist:
@@ -159,7 +156,7 @@ def test_the_sdist_has_no_tests_and_its_wheel_has_all_files(built):
         assert set(_run("git", "ls-files", cwd=ROOT / part / "src").split()) <= names
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("machine", ["x86_64", "aarch64"])
 @pytest.mark.parametrize("python", ["3.11", "3.12", "3.13", "3.14"])
 def test_the_dependencies_of_the_provider_have_wheels_for_alpine(machine, python, tmp_path):

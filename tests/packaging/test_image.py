@@ -19,7 +19,7 @@ from tests.support import produce, programs, topics
 from tests.support.container import ContainerEngine, Image, can_start
 from tests.support.equality import assert_becomes_equal
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(3600)]
+pytestmark = [pytest.mark.nightly, pytest.mark.timeout(3600)]
 
 _ROOT = Path(__file__).parents[2]
 _BASE = "localhost/clusterlink-test-base"

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = [pytest.mark.slow, pytest.mark.needs("cc")]
+pytestmark = [pytest.mark.nightly, pytest.mark.needs("cc")]
 
 _ROOT = Path(__file__).parents[2]
 

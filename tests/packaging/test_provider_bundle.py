@@ -39,7 +39,7 @@ def _checksums(directory: Path) -> dict[str, str]:
     return {path.name: hashlib.sha256(path.read_bytes()).hexdigest() for path in sorted(directory.iterdir())}
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_release_is_reproducible(release: Path, tmp_path: Path) -> None:
     first = _checksums(release)
     assert _checksums(_build(tmp_path / "second")) == first
@@ -48,7 +48,7 @@ def test_release_is_reproducible(release: Path, tmp_path: Path) -> None:
     assert f"{first[archive.name]}  {archive.name}\n" in sums
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_release_installs_from_a_directory(release: Path, tmp_path: Path, fake_engine: FakeEngine) -> None:
     """A filesystem mirror can contain the zips themselves."""
     place = tmp_path / "mirror" / program().registry / _ADDRESS
@@ -64,7 +64,7 @@ def test_release_installs_from_a_directory(release: Path, tmp_path: Path, fake_e
     assert terraform.plan().error("There is no property no.such", "UNKNOWN_PROPERTY")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.needs("gpg")
 def test_release_installs_from_a_registry(release: Path, tmp_path: Path, fake_engine: FakeEngine) -> None:
     """Terraform compares the signature, the checksums and the version of the protocol."""

@@ -22,7 +22,7 @@ from tests.support import topics
 from tests.support.certificates import Authority
 from tests.support.engine import EngineProcess
 
-pytestmark = [pytest.mark.slow, pytest.mark.terraform]
+pytestmark = pytest.mark.nightly
 
 _EXAMPLE = ROOT / "examples/terraform/drift-detection"
 _README = (_EXAMPLE / "README.md").read_text()

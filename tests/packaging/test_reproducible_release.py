@@ -11,7 +11,7 @@ import pytest
 from release.project import copy_sources
 from tests.packaging import releases
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(3600)]
+pytestmark = [pytest.mark.nightly, pytest.mark.timeout(3600)]
 
 
 def _release(place: Path, parts: str) -> dict[str, bytes]:

@@ -18,7 +18,7 @@ from tests.support.cutover import add_records
 from tests.support.schemas import Codec
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 _OPEN = Profile(
     "Amazon MSK, default ACLs",

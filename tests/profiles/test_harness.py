@@ -7,7 +7,7 @@ from tests.profiles.profile import Profile
 from tests.profiles.proxy import limited
 from tests.support import topics
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 
 def test_the_proxy_rejects_and_ignores_settings(destination_cluster, topic_name):

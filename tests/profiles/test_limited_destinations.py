@@ -13,7 +13,7 @@ from tests.support import produce, sources, topics
 from tests.support.compare import assert_mirrors
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 _MIB = 1 << 20
 _TIMESTAMPS = {f"message.timestamp.{name}" for name in ("type", "difference.max.ms", "before.max.ms", "after.max.ms")}

@@ -12,7 +12,7 @@ from tests.profiles.proxy import limited
 from tests.profiles.scenario import LINK, Scenario
 from tests.support.zookeeper import ZooKeeperCluster
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 _ZOOKEEPER = Profile(
     "ZooKeeper", "Three brokers of Kafka 3.9. Only the controller creates and deletes topics.", nodes=3

@@ -17,7 +17,7 @@ _PROFILE = Profile(
 )
 
 
-@pytest.mark.slow_except("1")
+@pytest.mark.nightly(but="1")
 @pytest.mark.parametrize("processes", [1, 2])
 def test_a_failback_fills_gaps_with_transactions(
     source_cluster, destination_cluster, start_engine, topic_name, tried_profile, processes

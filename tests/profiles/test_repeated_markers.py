@@ -16,7 +16,7 @@ from tests.support import calls, cutover, produce, sources, topics
 from tests.support.compare import assert_mirrors, compare_topics
 from tests.support.waiting import MAX_WAIT, wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 # The marker is repeated during this fill of the engine. It lies well inside the gap, also after the gaps of the past.
 _GAP, _HELD_FILL = 100, 20

@@ -20,7 +20,7 @@ from tests.support.clusters import DESTINATION
 from tests.support.compare import compare_topics
 from tests.support.waiting import MAX_WAIT, wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 _RESTARTS = int(os.environ.get("CLUSTERLINK_TEST_RESTARTS", "1"))
 

@@ -7,7 +7,7 @@ from tests.profiles.tiered import TieredSource
 from tests.support import produce, reading, topics
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 
 # Kafka 3.7 takes the deadline from the request. 4.1 reads one remote partition per fetch, and 4.3 all of them.

@@ -28,12 +28,15 @@ from tests.support.provider_calls import ProviderCalls
 from tests.support.sequences import mend_link, mend_mirror_topic, sequences
 from tests.support.terraform_core import Object, Stored, TerraformCore
 
+pytestmark = pytest.mark.change
+
+
 _PROVIDER = ProviderCalls(ClusterlinkProvider({}))
 _LINK = TerraformCore(_PROVIDER, "clusterlink_link", "")
 _MIRROR_TOPIC = TerraformCore(_PROVIDER, "clusterlink_mirror_topic", "")
 _ROUTE = TerraformCore(_PROVIDER, "clusterlink_route", "")
 
-_EXAMPLES = pytest.mark.parametrize("examples", [75, pytest.param(1000, marks=pytest.mark.slow)])
+_EXAMPLES = pytest.mark.parametrize("examples", [75, pytest.param(1000, marks=pytest.mark.nightly)])
 
 
 @pytest.fixture(scope="module")

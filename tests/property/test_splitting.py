@@ -23,9 +23,12 @@ from tests.property.test_encoding import compare_forms, drawn_log, exactly
 from tests.support.logs import ABORTING, Record, encoded, logs, sealed, singles
 from tests.support.mutation import mutated
 
-pytestmark = pytest.mark.skipif(
-    not splitting.IS_COMPILED, reason="the engine was installed without a C compiler: there is nothing to compare"
-)
+pytestmark = [
+    pytest.mark.change,
+    pytest.mark.skipif(
+        not splitting.IS_COMPILED, reason="the engine was installed without a C compiler: there is nothing to compare"
+    ),
+]
 
 _VARINT_OF_70_BITS = b"\xff" * 9 + b"\x7f"
 _VARINT_OF_77_BITS = b"\xff" * 10 + b"\x7f"

@@ -17,8 +17,8 @@ from tests.support.skips import NOT_APPLICABLE
 _FILE = "tests/durations.json"
 _WORKERS = 4
 
-# Seconds of a test without a record, by the first of these markers that it has.
-_GUESSES = {"whole_machine": 240.0, "slow": 55.0, "kafka": 8.0, "terraform": 4.0}
+# Seconds of a test without a record, by the first of these markers or fixtures that it has. All brokers log to that directory.
+_GUESSES = {"whole_machine": 240.0, "nightly": 55.0, "log_directory": 8.0}
 # Other tests are recorded only if they take longer than `_LONG`, which keeps the file small.
 _SHORT, _LONG = 0.03, 0.5
 
@@ -39,11 +39,9 @@ def of_files(config: pytest.Config, items: Iterable[pytest.Item]) -> Counter[Pat
         variations[_function(test)].append(seconds)
     for item in items:
         markers = {marker.name for marker in item.iter_markers()}
-        guesses = [seconds for name, seconds in _GUESSES.items() if name in markers]
+        guesses = [seconds for name, seconds in _GUESSES.items() if name in markers or name in item.fixturenames]
         guess = median(variations.get(_function(item.nodeid), guesses[:1])) if guesses else _SHORT
-        if estimate := item.get_closest_marker("estimate"):
-            guess = estimate.args[0]
-        elif timeout := item.get_closest_marker("timeout"):
+        if timeout := item.get_closest_marker("timeout"):
             guess = max(guess, timeout.args[0] / 10)  # Only long tests have one, and it is generous.
         files[item.path] += recorded.get(item.nodeid, guess) / (1 if "whole_machine" in markers else _WORKERS)
     return files

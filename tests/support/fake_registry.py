@@ -1,5 +1,6 @@
-"""A schema registry in memory, which behaves like Confluent's. `tests/integration/schemas/test_registry_contract.py` compares them.
+"""A schema registry in memory, which behaves like Confluent's.
 
+`tests/integration/schemas/test_registry_contract.py` compares them.
 No registry with the mode IMPORT can be installed from a package. This one does not parse schemas, apart from JSON.
 """
 

@@ -1,4 +1,4 @@
-"""The points at which an engine is made to die: all of them in `make test-all`, some in the default run."""
+"""The points at which an engine is made to die: all of them every night, and some earlier."""
 
 from collections.abc import Sequence
 
@@ -7,9 +7,9 @@ from _pytest.mark.structures import ParameterSet
 
 
 def in_part(points: Sequence[str], *default: str) -> list[ParameterSet]:
-    """Return all points as parameters. Points that are not in `default` are slow."""
+    """Return all points as parameters. Points that are not in `default` run every night."""
     assert set(default) <= set(points), f"no such points: {set(default) - set(points)}"
-    return [pytest.param(point, marks=[] if point in default else [pytest.mark.slow]) for point in points]
+    return [pytest.param(point, marks=[] if point in default else [pytest.mark.nightly]) for point in points]
 
 
 def around(*steps: str) -> list[str]:

@@ -20,7 +20,7 @@ from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
 from tests.switchover.gateway import GatewayProcess
 
-pytestmark = [pytest.mark.slow, pytest.mark.kafka]
+pytestmark = pytest.mark.nightly
 
 _HOST = "127.0.0.1"
 

@@ -22,7 +22,7 @@ from tests.switchover.applications import PARTITIONS, Librdkafka
 from tests.switchover.drill import LINK, ROUTE
 from tests.switchover.findings import finds
 
-pytestmark = [pytest.mark.slow, pytest.mark.kafka]
+pytestmark = pytest.mark.nightly
 
 _PASSWORD = ways.PASSWORD
 

@@ -25,7 +25,7 @@ from tests.support.waiting import wait_until
 from tests.switchover.drill import ROUTE
 from tests.switchover.findings import commit, finds
 
-pytestmark = [pytest.mark.slow, pytest.mark.kafka]
+pytestmark = pytest.mark.nightly
 
 _PLAIN = {"LOGIN_NOT_COMPARED": ["PLAIN", '"app"']}
 

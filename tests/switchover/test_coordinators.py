@@ -10,7 +10,7 @@ from tests.support import raw
 from tests.support.waiting import wait_until
 from tests.switchover import disaster
 
-pytestmark = [pytest.mark.slow, pytest.mark.kafka]
+pytestmark = pytest.mark.nightly
 
 _TIMEOUT_MS = 300_000
 _WITHOUT_TOPICS = struct.pack(">hii", 0, 0, -1)

@@ -27,7 +27,7 @@ from tests.switchover.applications import Java, Librdkafka
 from tests.switchover.drill import ROUTE
 from tests.switchover.engine import StoppingEngine
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 _ROLES = (roles.IDEMPOTENT, roles.TRANSACTIONAL, roles.COPY, roles.EAGER, roles.KIP_848)
 _ALL_PHASES = [phase for phase in RoutePhase if phase is not RoutePhase.READY and phase not in FENCED]
@@ -173,7 +173,6 @@ def replicated_clusters(log_directory):
         yield clusters
 
 
-@pytest.mark.kafka
 @pytest.mark.whole_machine
 @pytest.mark.parametrize("is_old", [True, False], ids=["old", "new"])
 def test_no_record_is_lost_if_a_broker_is_killed(replicated_clusters, new_drill, is_old):

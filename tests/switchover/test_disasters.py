@@ -23,7 +23,7 @@ from tests.switchover.drill import ROUTE
 from tests.switchover.line import Line
 from tests.switchover.word_count import WordCount
 
-pytestmark = [pytest.mark.slow, pytest.mark.kafka, pytest.mark.whole_machine, pytest.mark.timeout(1500)]
+pytestmark = [pytest.mark.nightly, pytest.mark.whole_machine, pytest.mark.timeout(1500)]
 
 # Each unit of effort adds one series in each mode. Odd and even series differ in their Java client and in the gateway's fate.
 _SERIES = [

@@ -23,8 +23,6 @@ from tests.switchover.drill import LINK, ROUTE
 from tests.switchover.engine import StoppingEngine
 from tests.switchover.raw_producer import PASSING, RawProducer
 
-pytestmark = pytest.mark.kafka
-
 _ROLES = (
     roles.IDEMPOTENT,
     roles.TRANSACTIONAL,
@@ -68,7 +66,7 @@ def test_applications_survive_the_loss_of_their_cluster(new_doomed):
     assert [text for text in result["warnings"] if "skip the offsets" not in text] == []
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_drill_leaves_the_applications_of_a_route_alone_until_it_becomes_real(new_doomed):
     drill = new_doomed()
     drill.start(Librdkafka(_ROLES, drill.directory))
@@ -86,7 +84,7 @@ def test_a_drill_leaves_the_applications_of_a_route_alone_until_it_becomes_real(
     assert disaster.finish(drill, "local")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_applications_fail_over_and_back(new_doomed):
     drill = new_doomed()
     drill.start(Librdkafka(_ROLES, drill.directory), Java(kafka.DEFAULT_VERSION, _ROLES, drill.directory))
@@ -97,7 +95,7 @@ def test_applications_fail_over_and_back(new_doomed):
     assert 0 < len(disaster.finish(drill, "remote")) <= int(result["loss"]["records"])
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_failover_from_a_living_cluster_loses_nothing(new_doomed):
     drill = new_doomed()
     drill.start(Librdkafka((roles.IDEMPOTENT, roles.EAGER), drill.directory))
@@ -107,7 +105,7 @@ def test_a_failover_from_a_living_cluster_loses_nothing(new_doomed):
     assert disaster.finish(drill, "local") == []
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("phase", sorted(FENCED))
 @pytest.mark.parametrize("victim", ["engine", "gateway"])
 def test_a_failover_completes_if_a_process_is_killed(new_doomed, victim, phase):
@@ -137,7 +135,7 @@ def test_a_failover_completes_if_a_process_is_killed(new_doomed, victim, phase):
         assert (0 < len(lost) <= int(loss["records"]), loss["unknown_reason"]) == (True, "")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_repeated_batch_gets_its_offset_and_a_lost_one_is_not_waited_for(new_doomed):
     drill = new_doomed()
     topic, remote = drill.inputs[0], drill.clusters["remote"]
@@ -160,7 +158,7 @@ def test_a_repeated_batch_gets_its_offset_and_a_lost_one_is_not_waited_for(new_d
     assert (error, offset) == (Code.NONE, last[1] + 1)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_dead_gateway_has_to_be_named_and_makes_the_loss_unknown(new_doomed):
     drill = new_doomed()
     ends = topics.log_ends(drill.clusters["remote"].bootstrap_servers, drill.inputs[0])
@@ -178,7 +176,7 @@ def test_a_dead_gateway_has_to_be_named_and_makes_the_loss_unknown(new_doomed):
     assert advanced == {index: end + 1200 for index, end in ends.items()}
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_failover_of_a_link_takes_the_name_of_a_dead_gateway_for_its_workers(
     new_drill, start_cluster, destination_cluster
 ):
@@ -197,7 +195,7 @@ def test_the_failover_of_a_link_takes_the_name_of_a_dead_gateway_for_its_workers
     assert (route["active"], route["gateways"]) == ("LOCAL", [])
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_route_never_leads_to_a_topic_that_was_failed_over(new_doomed):
     drill = new_doomed()
     topic, run = drill.inputs[0], drill.engine.run

@@ -34,7 +34,7 @@ from tests.switchover.applications import Librdkafka
 from tests.switchover.drill import LINK, ROUTE
 from tests.switchover.gateway import GatewayProcess
 
-pytestmark = [pytest.mark.slow, pytest.mark.kafka, pytest.mark.skipif(sys.platform != "linux", reason="needs prlimit")]
+pytestmark = [pytest.mark.nightly, pytest.mark.skipif(sys.platform != "linux", reason="needs prlimit")]
 
 _USERS = {"app": "password-of-app", "stranger": "password-of-stranger"}
 _CONNECTIONS, _LOGIN_SECONDS = 200, 5

@@ -16,7 +16,7 @@ from tests.switchover.applications import PARTITIONS, Librdkafka
 from tests.switchover.drill import ROUTE
 from tests.switchover.gateway import GatewayProcess
 
-pytestmark = [pytest.mark.slow, pytest.mark.kafka]
+pytestmark = pytest.mark.nightly
 
 
 @pytest.fixture(scope="module")

@@ -9,7 +9,7 @@ from kio.schema.consumer_group_heartbeat.v0.request import ConsumerGroupHeartbea
 from tests.support import calls
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.kafka]
+pytestmark = pytest.mark.nightly
 
 
 def test_a_member_that_still_waits_for_its_first_partition_does_not_stall_its_group(drill):

@@ -20,7 +20,7 @@ from tests.support.waiting import wait_until
 from tests.switchover.drill import LINK, ROUTE
 from tests.switchover.gateway import GatewayProcess
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 
 _NO_VALUE = b"no such value"

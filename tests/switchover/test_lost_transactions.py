@@ -14,7 +14,7 @@ from tests.support.waiting import wait_until
 from tests.switchover import disaster, roles
 from tests.switchover.applications import FranzGo, Java, Librdkafka
 
-pytestmark = [pytest.mark.slow, pytest.mark.kafka]
+pytestmark = pytest.mark.nightly
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ from tests.support.waiting import wait_until
 from tests.switchover import roles
 from tests.switchover.applications import Librdkafka
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 _ROLES = (roles.IDEMPOTENT, roles.TRANSACTIONAL, roles.EAGER, roles.KIP_848)
 

@@ -17,7 +17,7 @@ from tests.switchover.applications import Librdkafka
 from tests.switchover.drill import LINK, ROUTE
 from tests.switchover.gateway import GatewayProcess
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 
 def test_a_dead_gateway_is_removed_as_the_runbook_says(new_drill, source_cluster, destination_cluster, tmp_path):
@@ -78,7 +78,6 @@ def _was_refused(client, errors):
     return KafkaError._AUTHENTICATION in [error.code() for error in errors]
 
 
-@pytest.mark.kafka
 def test_a_client_logs_in_at_both_clusters_through_a_gateway_with_tls(new_drill, log_directory):
     authority, password = Authority("test"), "password-of-app"
     issued = authority.issue("server", "127.0.0.1")

@@ -8,7 +8,7 @@ from confluent_kafka import Producer
 from tests.support import topics
 from tests.support.waiting import MAX_WAIT
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 
 def _producer(bootstrap, name):

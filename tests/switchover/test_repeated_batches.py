@@ -15,8 +15,6 @@ from tests.switchover.drill import LINK, ROUTE
 from tests.switchover.gateway import GatewayProcess
 from tests.switchover.raw_producer import NOW, PASSING, RawProducer, connected
 
-pytestmark = pytest.mark.kafka
-
 _PORTS = 3  # One to bootstrap, and one for the broker of each cluster.
 _producer = partial(RawProducer, logs_in=True)
 _OUT_OF_ORDER = Code.OUT_OF_ORDER_SEQUENCE_NUMBER
@@ -77,6 +75,7 @@ class _Twins:
         assert [record[1:] for record in moved] == [record[1:] for record in direct]
 
 
+@pytest.mark.change
 def test_a_gateway_responds_to_repeated_and_wrong_batches_like_a_broker(new_drill, secured_clusters):
     twins = _Twins(new_drill(*secured_clusters), gateways=1)
     for sequence in range(0, 12, 2):
@@ -103,7 +102,7 @@ def test_a_gateway_responds_to_repeated_and_wrong_batches_like_a_broker(new_dril
         assert twins.send({1: (sequence, 2)}) == {1: Code.TOPIC_AUTHORIZATION_FAILED}
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_last_five_batches_are_known_across_gateways_restarts_and_switchovers(new_drill, secured_clusters):
     twins = _Twins(drill := new_drill(*secured_clusters), gateways=2)
     for sequence in range(4):
@@ -137,7 +136,7 @@ def test_the_last_five_batches_are_known_across_gateways_restarts_and_switchover
     twins.assert_logs_are_equal("local")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_old_epochs_append_times_and_ended_transactions_get_the_responses_of_a_broker(new_drill, secured_clusters):
     twins = _Twins(drill := new_drill(*secured_clusters), gateways=1)
     plain = twins.direct, twins.moved
@@ -171,7 +170,7 @@ def test_old_epochs_append_times_and_ended_transactions_get_the_responses_of_a_b
     twins.assert_logs_are_equal("local")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_batch_stays_in_doubt_while_its_cluster_is_dead_and_delays_nothing(new_drill, secured_clusters):
     twins = _Twins(drill := new_drill(*secured_clusters), gateways=1)
     producer, old = twins.moved, secured_clusters[0].nodes[0]
@@ -193,7 +192,7 @@ def test_a_batch_stays_in_doubt_while_its_cluster_is_dead_and_delays_nothing(new
     assert producer.send({0: (0, 1)}, 9)[0][:2] == on_old
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_write_without_acknowledgement_is_reported_only_if_the_broker_accepts_it(new_drill, secured_clusters):
     twins = _Twins(drill := new_drill(*secured_clusters), gateways=1)
     topics.create(secured_clusters[0].bootstrap_servers, forbidden := f"forbidden-{drill.name}")

@@ -49,8 +49,8 @@ def _values(drill, side):
     ("settings", "copies"),
     [
         ("drain_ms = 120000", 1),
-        pytest.param("drain_ms = 120000\nworkers = 2", 1, marks=pytest.mark.slow),
-        pytest.param("drain_ms = 500", 2, marks=pytest.mark.slow),
+        pytest.param("drain_ms = 120000\nworkers = 2", 1, marks=pytest.mark.nightly),
+        pytest.param("drain_ms = 500", 2, marks=pytest.mark.nightly),
     ],
     ids=["one process", "workers", "the broker is too late"],
 )
@@ -82,7 +82,7 @@ def test_a_restart_doubles_no_record_that_gets_its_response_in_time(linked, sett
     assert _values(linked, "remote") == expected
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_gateway_follows_a_switchover_while_it_drains(linked):
     """A consumer's long poll keeps it draining. The switchover needs its confirmations, and ends the poll."""
     (linked.directory / "gateway-0.toml").write_text("drain_ms = 600000")
@@ -108,7 +108,7 @@ def test_a_gateway_follows_a_switchover_while_it_drains(linked):
     assert [gateway["name"] for gateway in linked.route()["gateways"]] == [other.name]
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_applications_move_through_two_workers_of_which_one_is_killed(linked):
     linked.serve(options=["--workers=2"])
     (gateway,) = linked.gateways

@@ -36,7 +36,7 @@ def _move_all_roles(drill, slowdown=1):
     drill.finish(sides[-1])
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.timeout(_SECONDS)
 def test_all_roles_of_all_libraries_move_several_times(drill):
     _move_all_roles(drill)
@@ -49,8 +49,7 @@ def large_clusters(log_directory):
         yield clusters
 
 
-@pytest.mark.slow
-@pytest.mark.kafka
+@pytest.mark.nightly
 @pytest.mark.whole_machine
 @pytest.mark.timeout(_SECONDS)
 def test_all_roles_move_between_three_brokers_through_two_gateways(large_clusters, new_drill):

@@ -21,8 +21,7 @@ from tests.switchover.history import longest_pause
 from tests.switchover.word_count import WordCount
 
 pytestmark = [
-    pytest.mark.slow,
-    pytest.mark.kafka,
+    pytest.mark.nightly,
     pytest.mark.whole_machine,
     pytest.mark.timeout(900 + 60 * SWITCHOVERS),
 ]

@@ -4,7 +4,7 @@ import pytest
 
 from tests.switchover.word_count import WordCount
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 
 def test_the_counts_are_exact_after_a_move_there_and_back(drill):

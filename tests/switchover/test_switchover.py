@@ -29,6 +29,7 @@ def test_applications_move_there_and_back(drill):
     assert 112 in {number for client in listed for number in client["request_versions"]}, "Fetch 12 is not reported"
 
 
+@pytest.mark.change
 @pytest.mark.whole_machine
 def test_a_switchover_succeeds_with_the_default_options(drill):
     """Other drills allow a longer pause, because they share the machine."""
@@ -39,19 +40,19 @@ def test_a_switchover_succeeds_with_the_default_options(drill):
     drill.finish("local")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_applications_migrate_to_a_cluster_with_lower_leader_epochs(drill):
     drill.start(Librdkafka((*_ROLES, roles.COPY), drill.directory))
     drill.switch("local")
     drill.finish("local")
 
 
-@pytest.mark.slow
+@pytest.mark.change
 def test_java_applications_move_there_and_back(drill):
     _there_and_back(drill, Java(kafka.DEFAULT_VERSION, _ROLES, drill.directory))
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_applications_move_between_twins_that_give_out_the_same_ids(start_cluster, new_drill):
     drill = new_drill(start_cluster(past=NEWBORN), start_cluster(past=NEWBORN))
     drill.link()

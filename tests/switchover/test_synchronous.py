@@ -14,7 +14,8 @@ from tests.switchover.applications import PARTITIONS, Librdkafka
 from tests.switchover.drill import LINK, ROUTE
 from tests.switchover.raw_producer import PASSING, RawProducer
 
-pytestmark = pytest.mark.kafka
+pytestmark = pytest.mark.change
+
 
 _ROLES = (roles.IDEMPOTENT, roles.TRANSACTIONAL, roles.EAGER, roles.KIP_848, roles.ASSIGN)
 _PRODUCE = 9
@@ -80,7 +81,7 @@ def test_no_batch_overtakes_another_after_a_disaster(new_synchronous, start_clus
     assert found == [(Code.REQUEST_TIMED_OUT, -1)] * 3 + [(Code.NONE, offset + 3), (Code.NONE, offset + 4)]
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_many_producers_get_their_repeated_batches_confirmed_after_a_disaster(new_synchronous, start_cluster):
     drill = new_synchronous(start_cluster())
     producers = [RawProducer(drill.inputs[0], drill.ports.start) for _ in range(1100 // PARTITIONS)]
@@ -98,7 +99,7 @@ def test_many_producers_get_their_repeated_batches_confirmed_after_a_disaster(ne
     assert send_all() == written
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_clients_wait_for_the_engine_until_a_release_or_a_timeout(new_synchronous, source_cluster):
     drill = new_synchronous(source_cluster)
     assert _send(drill)(30)
@@ -126,7 +127,7 @@ def test_clients_wait_for_the_engine_until_a_release_or_a_timeout(new_synchronou
     assert log.count("go on without the standby") == log.count("the release of the clients has ended") == 2
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_clients_wait_for_a_standby_that_is_dead(new_drill, source_cluster, start_cluster):
     drill = new_drill(source_cluster, start_cluster())
     drill.link()
@@ -140,7 +141,7 @@ def test_clients_wait_for_a_standby_that_is_dead(new_drill, source_cluster, star
     assert is_acknowledged(90)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_protection_returns_after_a_killed_engine_and_two_switchovers(new_synchronous, source_cluster):
     drill = new_synchronous(source_cluster, workers=2)
     drill.start(Librdkafka(_ROLES, drill.directory))
@@ -158,7 +159,7 @@ def _protection(drill):
     return drill.route()["protection"]
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_rolling_restart_of_the_engine_keeps_the_protection(new_synchronous, source_cluster):
     drill = new_synchronous(source_cluster)
     drill.start(Librdkafka(_ROLES, drill.directory))
@@ -171,7 +172,7 @@ def test_a_rolling_restart_of_the_engine_keeps_the_protection(new_synchronous, s
         assert not cutover.logged_errors(twin)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_source_topic_that_is_re_created_without_the_engine_gets_no_acknowledgement(new_synchronous, source_cluster):
     drill = new_synchronous(source_cluster)
     for _ in range(3):
@@ -185,7 +186,7 @@ def test_a_source_topic_that_is_re_created_without_the_engine_gets_no_acknowledg
     assert (_protection(drill)["state"], is_acknowledged(1)) in {("WAITING", False), ("DEGRADED", False)}
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_record_that_is_deleted_before_its_copy_degrades_the_route(new_synchronous, source_cluster):
     drill, bootstrap = new_synchronous(source_cluster), source_cluster.bootstrap_servers
     assert _send(drill)(30)
@@ -202,7 +203,7 @@ def test_a_record_that_is_deleted_before_its_copy_degrades_the_route(new_synchro
     assert "The loss is unknown" in drill.engine.run("route", "failover", ROUTE, "--dry-run").stderr
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_an_open_transaction_and_the_limit_of_the_engine_do_not_keep_a_topic_from_protection(
     new_drill, source_cluster, destination_cluster
 ):
@@ -224,7 +225,7 @@ def test_an_open_transaction_and_the_limit_of_the_engine_do_not_keep_a_topic_fro
     assert all(_send(drill, bytes(900_000))(30) for _ in range(2))
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_topic_without_a_mirror_is_named_after_its_producer_has_gone(new_synchronous, source_cluster, topic_name):
     drill = new_synchronous(source_cluster)
     topics.create(source_cluster.bootstrap_servers, topic_name)

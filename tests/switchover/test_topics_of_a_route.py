@@ -6,7 +6,7 @@ from tests.support import cutover, produce, reading, topics
 from tests.support.waiting import wait_until
 from tests.switchover.drill import LINK
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 
 def test_the_mirroring_of_a_topic_that_gateways_use_ends_only_by_force(drill):

@@ -4,7 +4,7 @@ import pytest
 
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 
 def test_status_names_a_gateway_that_cannot_connect_until_it_is_corrected(drill):

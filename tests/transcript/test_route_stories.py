@@ -7,6 +7,9 @@ import pytest
 
 from tests.transcript.route_story import play
 
+pytestmark = pytest.mark.change
+
+
 STORIES = sorted((Path(__file__).parent / "routes").glob("*.txt"))
 
 _CLIENTS = [
@@ -46,7 +49,7 @@ def _random_story(seed):
 
 @pytest.mark.parametrize(
     "seeds",
-    [range(20), pytest.param(range(20, 500), marks=[pytest.mark.slow, pytest.mark.effort(2)])],
+    [range(20), pytest.param(range(20, 500), marks=pytest.mark.nightly(effort=2))],
     ids=["few", "many"],
 )
 def test_no_order_of_faults_breaks_a_promise(seeds):
@@ -91,7 +94,7 @@ def _synchronous_story(seed):
     [
         range(20),
         *(
-            pytest.param(range(first, first + 120), marks=[pytest.mark.slow, pytest.mark.effort(2)])
+            pytest.param(range(first, first + 120), marks=pytest.mark.nightly(effort=2))
             for first in range(20, 500, 120)
         ),
     ],

@@ -1,4 +1,4 @@
-"""The machinery that decides which tests run: programs, skips, parts, promises, and the workflows that use them."""
+"""The machinery that decides which tests run: tiers, programs, skips, parts, promises, and the workflows that use them."""
 
 import json
 import os
@@ -12,18 +12,17 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.extended import EXTENDED, KEPT
 from tests.promises import PROMISES
 from tests.support import install_programs, programs, shards
 
 ROOT = Path(__file__).parents[2]
-_SUPPORT = ("skips", "programs", "durations", "shards", "whole_machine")
-_PLUGINS = ("xdist.plugin", "tests.promises", *(f"tests.support.{name}" for name in _SUPPORT))
+_SUPPORT = ("tiers", "skips", "programs", "durations", "shards", "whole_machine")
+_PLUGINS = ("xdist.plugin", *(f"tests.support.{name}" for name in _SUPPORT))
 
 
 def _pytest(directory, *arguments):
     """Run pytest with our plugins on the files of a folder, on a machine without the programs of conda-forge."""
-    (directory / "pytest.ini").write_text("[pytest]\nmarkers =\n  slow\n  kafka\n  whole_machine\n")
+    (directory / "pytest.ini").write_text("[pytest]\nmarkers =\n  whole_machine\n")
     environment = {
         "PYTHONPATH": str(ROOT),
         "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
@@ -59,7 +58,6 @@ def test_known_fault(): assert False
 """
 
 
-@pytest.mark.lengthy
 def test_if_programs_are_required_only_tests_that_are_not_applicable_are_skipped(tmp_path):
     (tmp_path / "test_a.py").write_text(_SKIPS)
     (tmp_path / "test_b.py").write_text("import pytest\npytest.importorskip('no_such_library')\n")
@@ -123,9 +121,8 @@ def test_parts_differ_by_at_most_one_file_in_whichever_order_files_are_found(par
     assert max(loads.values()) - min(loads.values()) <= max(weights.values())
 
 
-@pytest.mark.lengthy
 def test_the_parts_together_run_each_test_once(tmp_path):
-    for name, marker in (("a", ""), ("b", "@pytest.mark.kafka\n")):
+    for name, marker in (("a", ""), ("b", "@pytest.mark.nightly\n")):
         (tmp_path / f"test_{name}.py").write_text(f"import pytest\n{marker}def test_1(): pass\ndef test_2(): pass\n")
     results = [_pytest(tmp_path, "-n1", f"--shard={part}/3") for part in (1, 2, 3)]
     assert [result.returncode for result in results] == [0, 0, 0]
@@ -136,12 +133,11 @@ def test_the_parts_together_run_each_test_once(tmp_path):
     ]
 
 
-@pytest.mark.lengthy
 def test_recorded_durations_divide_the_parts(tmp_path):
     (tests := tmp_path / "tests").mkdir()
     for name in "abc":
         (tests / f"test_{name}.py").write_text(
-            f"import pytest\n@pytest.mark.slow\ndef test_1(): assert {name != 'c'}\n"
+            f"import pytest\n@pytest.mark.nightly\ndef test_1(): assert {name != 'c'}\n"
         )
     earlier = {f"tests/test_{name}.py::test_1": 1200 for name in ("a", "c", "removed")}
     (tests / "durations.json").write_text(json.dumps(earlier))
@@ -153,9 +149,31 @@ def test_recorded_durations_divide_the_parts(tmp_path):
     assert "expected time on two cores: 5.0 minutes" in first
 
 
-def test_the_lists_of_the_extended_tests_name_files():
-    files = [str(path.relative_to(ROOT / "tests")) for path in (ROOT / "tests").rglob("test_*.py")]
-    assert [start for start in (*EXTENDED, *KEPT) if not any(file.startswith(start) for file in files)] == []
+_TIERS = """
+import pytest
+
+def test_fast(): pass
+
+@pytest.mark.change
+def test_change(): pass
+
+@pytest.mark.change
+@pytest.mark.nightly(but="short")
+@pytest.mark.parametrize("_", ["short", "long"])
+def test_forms(_): pass
+
+@pytest.mark.nightly(effort=2)
+def test_longest(): pass
+"""
+
+
+@pytest.mark.parametrize(
+    ("tier", "expected"),
+    [("fast", ["test_fast"]), ("change", ["test_change", "test_forms[short]"]), ("nightly", ["test_forms[long]"])],
+)
+def test_each_test_is_in_one_tier(tmp_path, tier, expected):
+    (tmp_path / "test_a.py").write_text(_TIERS)
+    assert _named("PASSED", _pytest(tmp_path, "--tier", tier)) == [f"test_a.py::{name}" for name in expected]
 
 
 def test_every_promise_is_in_the_readme():
@@ -163,27 +181,11 @@ def test_every_promise_is_in_the_readme():
     assert [words for words in PROMISES if words not in readme] == []
 
 
-def _write_promised_tests(directory, tests):
-    for test in tests:
-        file, function, variation = re.fullmatch(r"(.+?)::(\w+)(?:\[(.+)\])?", test).groups()
-        path = directory / file
-        path.parent.mkdir(parents=True, exist_ok=True)
-        with path.open("a") as text:
-            text.write(f"import pytest\ndef test_other(): pass\nids = globals().setdefault('of_{function}', [])\n")
-            if variation:
-                text.write(f"ids.append({variation!r})\n@pytest.mark.parametrize('_', ids)\n")
-            text.write(f"def {function}({'_' if variation else ''}): pass\n")
-
-
-@pytest.mark.lengthy
-def test_the_promises_run_in_their_order_and_fail_if_one_has_no_test(tmp_path):
-    *tests, last = PROMISES.values()
-    _write_promised_tests(tmp_path, [*tests, last.split("::")[0] + "::test_renamed"])
-    missing = _pytest(tmp_path, "--promises", "--collect-only")
-    assert missing.returncode != 0
-    assert last.partition("[")[0] in missing.stderr
-    _write_promised_tests(tmp_path, [last])
-    assert re.findall(r"(?m)^PASSED (.+)", _pytest(tmp_path, "--promises").stdout) == [*tests, last]
+@pytest.mark.change
+def test_every_promise_has_a_test_that_runs_with_each_change():
+    command = [sys.executable, "-m", "pytest", "--collect-only", "--tier", "nightly", *PROMISES.values()]
+    result = subprocess.run(command, cwd=ROOT, check=False, capture_output=True, text=True)
+    assert f"no tests collected ({len(PROMISES)} deselected)" in result.stdout, result.stdout + result.stderr
 
 
 def _jobs(workflow):

@@ -23,6 +23,8 @@ from tests.support.waiting import wait_until
 from tests.switchover.gateway import GatewayProcess
 from tests.upgrade import release, saved
 
+pytestmark = pytest.mark.change
+
 
 @pytest.fixture(scope="module")
 def released(tmp_path_factory):

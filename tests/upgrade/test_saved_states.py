@@ -97,6 +97,7 @@ def _states(engine: EngineProcess) -> dict[str, str]:
     }
 
 
+@pytest.mark.change
 def test_every_mirror_topic_of_format_6_ends_where_it_should(
     start_cluster: Callable[..., KafkaCluster], start_engine: Callable[..., EngineProcess]
 ) -> None:
@@ -144,7 +145,7 @@ def _continue(recorded, start_cluster, new_drill) -> Drill:  # noqa: F811
     return drill
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_route_of_format_10_is_served_and_switches_over(
     start_cluster: Callable[..., KafkaCluster],
     new_drill: Callable[..., Drill],  # noqa: F811 - a fixture
@@ -181,6 +182,7 @@ def test_the_route_of_format_10_is_served_and_switches_over(
     assert not cutover.logged_errors(engine)
 
 
+@pytest.mark.change
 def test_format_12_keeps_its_protection_and_its_retention_and_ends_its_failback(start_cluster, new_drill):  # noqa: F811
     drill = _continue(saved.load("format_12"), start_cluster, new_drill)
     engine, source, destination = drill.engine, drill.clusters["remote"], drill.clusters["local"]
@@ -233,6 +235,7 @@ def _repeat_sets(cluster, recorded, now):
     return dict.fromkeys(kept_in, saved.topic_id(cluster, name))
 
 
+@pytest.mark.change
 @pytest.mark.parametrize("announced", [{}, {"max.message.bytes": "777777"}], ids=["no block", "half a block"])
 def test_format_13_sets_aside_a_diverged_range_and_a_topic_that_it_was_about_to_delete(
     start_cluster, start_engine, announced
@@ -258,6 +261,7 @@ def test_format_13_sets_aside_a_diverged_range_and_a_topic_that_it_was_about_to_
     assert not cutover.logged_errors(engine)
 
 
+@pytest.mark.change
 def test_format_14_replays_its_set(start_cluster, start_engine):
     engine, source, destination = _start_on(saved.load("format_14_set"), start_cluster, start_engine)
     engine.wait_until_caught_up("orders", source)

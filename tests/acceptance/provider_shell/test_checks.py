@@ -7,6 +7,9 @@ from clusterlink_proto import v1
 from tests.acceptance.terraform import Terraform
 from tests.support.fake_engine import FakeEngine, Fault
 
+pytestmark = pytest.mark.change
+
+
 LINK = "clusterlink_link.x"
 CONFIG = """
 resource "clusterlink_link" "x" {

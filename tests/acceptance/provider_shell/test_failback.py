@@ -13,6 +13,9 @@ from clusterlink_proto.operations.table import Verb
 from tests.acceptance.terraform import Run, Terraform, blamed
 from tests.support.fake_engine import FakeEngine
 
+pytestmark = pytest.mark.change
+
+
 LINK = "clusterlink_link.x"
 ORDERS = "clusterlink_mirror_topic.o"
 
@@ -140,7 +143,7 @@ def test_status_that_matches_an_operators_stop_is_not_a_new_request(
     refuses_to_stop(applied, fake_engine)
 
 
-@pytest.mark.parametrize("is_back", [False, pytest.param(True, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("is_back", [False, pytest.param(True, marks=pytest.mark.nightly)])
 def test_status_that_was_never_applied_does_not_stop_a_restored_mirror_topic(
     applied: Terraform, fake_engine: FakeEngine, operator: Operator, is_back: bool
 ) -> None:

@@ -5,10 +5,14 @@ import signal
 import sys
 
 import grpc
+import pytest
 
 from tests.acceptance.terraform import Terraform
 from tests.support.fake_engine import FakeEngine, Fault
 from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.change
+
 
 LINK = "clusterlink_link.x"
 CONFIG = """

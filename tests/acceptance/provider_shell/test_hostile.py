@@ -38,7 +38,8 @@ def _is_clear(result: Run) -> bool:
     return bool(result.diagnostics())
 
 
-@pytest.mark.slow_except("not protobuf")
+@pytest.mark.change
+@pytest.mark.nightly(but="not protobuf")
 @pytest.mark.parametrize("fault", _FAULTS.values(), ids=_FAULTS.keys())
 def test_state_survives_wrong_responses(shell_terraform: Terraform, fake_engine: FakeEngine, fault: Fault) -> None:
     shell_terraform.write(CONFIG % "1m")
@@ -59,7 +60,7 @@ def test_state_survives_wrong_responses(shell_terraform: Terraform, fake_engine:
     shell_terraform.expect_no_changes()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_create_with_an_unexpected_response_is_not_lost(shell_terraform: Terraform, fake_engine: FakeEngine) -> None:
     fake_engine.always = dict.fromkeys(("CreateLink", "GetLink"), _FAULTS["of a newer version"])
     shell_terraform.write(CONFIG % "1m")

@@ -13,6 +13,9 @@ from tests.acceptance.terraform import Terraform
 from tests.support.fake_engine import FakeEngine, Fault
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.change
+
+
 LINK, ORDERS = "clusterlink_link.x", "clusterlink_mirror_topic.o"
 CONFIG = """
 resource "clusterlink_link" "x" {
@@ -43,14 +46,14 @@ def _kill(process: int) -> None:
     os.kill(process, signal.SIGKILL)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize(
     ("end", "call"),
     [
         pytest.param(_interrupt_twice, "CreateMirrorTopic", id="a second Ctrl-C"),
-        pytest.param(_kill, "CreateLink", id="SIGKILL", marks=pytest.mark.slow),
-        pytest.param(_interrupt_twice, "CreateLink", id="a second Ctrl-C, of a link", marks=pytest.mark.slow),
-        pytest.param(_kill, "CreateMirrorTopic", id="SIGKILL, of a mirror topic", marks=pytest.mark.slow),
+        pytest.param(_kill, "CreateLink", id="SIGKILL", marks=pytest.mark.nightly),
+        pytest.param(_interrupt_twice, "CreateLink", id="a second Ctrl-C, of a link", marks=pytest.mark.nightly),
+        pytest.param(_kill, "CreateMirrorTopic", id="SIGKILL, of a mirror topic", marks=pytest.mark.nightly),
     ],
 )
 def test_object_that_was_created_after_an_interrupt_can_be_imported(
@@ -97,7 +100,7 @@ def test_an_interrupt_keeps_a_slow_mirror_topic(shell_terraform: Terraform, fake
     shell_terraform.expect_no_changes()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_an_interrupt_ends_the_wait_for_a_source_topic(shell_terraform: Terraform, fake_engine: FakeEngine) -> None:
     shell_terraform.write(CONFIG + MIRROR % "ACTIVE")
     process = shell_terraform.start(*APPLY)
@@ -111,7 +114,7 @@ def test_an_interrupt_ends_the_wait_for_a_source_topic(shell_terraform: Terrafor
     shell_terraform.expect_no_changes()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_an_engine_may_restart_while_apply_waits_for_a_source_topic(
     shell_terraform: Terraform, fake_engine: FakeEngine
 ) -> None:
@@ -147,7 +150,7 @@ def test_an_interrupt_ends_the_waiting_for_a_promote(shell_terraform: Terraform,
     assert not fake_engine.count(Verb.CANCEL)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_an_interrupt_while_a_link_is_failed_over_keeps_the_link(
     shell_terraform: Terraform, fake_engine: FakeEngine
 ) -> None:

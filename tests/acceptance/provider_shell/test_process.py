@@ -5,11 +5,14 @@ import signal
 from pathlib import Path
 
 import psutil
+import pytest
 
 from tests.acceptance.provider_shell.test_faults import CONFIG, LINK
 from tests.acceptance.terraform import Terraform, program
 from tests.support.fake_engine import FakeEngine, Fault
 from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.change
 
 
 def test_whole_life_with_the_installed_provider(shell_terraform: Terraform, fake_engine: FakeEngine) -> None:

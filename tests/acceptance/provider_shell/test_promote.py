@@ -13,6 +13,9 @@ from tests.support.fake_engine import FakeEngine, Fault
 from tests.support.stops import stop_mirror_topic
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.change
+
+
 ORDERS = "clusterlink_mirror_topic.o"
 LINK = """
 resource "clusterlink_link" "x" {
@@ -99,7 +102,7 @@ def test_a_promote_that_waits_follows_the_configuration(applied: Terraform, fake
     assert topic.state == v1.MIRROR_TOPIC_STATE_STOPPED
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_warnings_are_shown_if_the_promote_ends_between_two_applies(
     applied: Terraform, fake_engine: FakeEngine
 ) -> None:
@@ -115,7 +118,7 @@ def test_warnings_are_shown_if_the_promote_ends_between_two_applies(
     assert not titles(applied.plan())
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_block_that_an_operator_lifts_stays_lifted(applied: Terraform, fake_engine: FakeEngine) -> None:
     applied.step(config("block_producers = true", timeout="1m"), {ORDERS: "update"})
     assert applied.state[ORDERS]["producers_blocked"]
@@ -126,7 +129,7 @@ def test_a_block_that_an_operator_lifts_stays_lifted(applied: Terraform, fake_en
     assert fake_engine.count(Verb.UNBLOCK) == 1
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_block_of_an_operator_is_kept_also_after_an_import(applied: Terraform, fake_engine: FakeEngine) -> None:
     client, blocking = EngineClient(fake_engine.endpoint), v1.StopOptions(block_producers=True)
     stop_mirror_topic(client, "orders", "a", v1.MIRROR_TOPIC_STOP_PROMOTE, seconds=30, options=blocking)
@@ -139,7 +142,7 @@ def test_the_block_of_an_operator_is_kept_also_after_an_import(applied: Terrafor
     assert fake_engine.count(Verb.UNBLOCK) == fake_engine.count(Verb.CANCEL) == 0
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_an_unblock_that_fails_is_planned_again(applied: Terraform, fake_engine: FakeEngine) -> None:
     applied.step(config("block_producers = true", timeout="1m"), {ORDERS: "update"})
     fake_engine.inject("ChangeMirrorTopics", Fault(grpc.StatusCode.UNAVAILABLE, reason="SOURCE_UNAVAILABLE"))
@@ -149,7 +152,7 @@ def test_an_unblock_that_fails_is_planned_again(applied: Terraform, fake_engine:
     assert not fake_engine.topics["orders"].producers_blocked
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_apply_ends_when_an_operator_cancels_the_promote(applied: Terraform, fake_engine: FakeEngine) -> None:
     fake_engine.waits_for = "a group"
     applied.write(config(timeout="1h"))
@@ -159,7 +162,7 @@ def test_apply_ends_when_an_operator_cancels_the_promote(applied: Terraform, fak
     applied.finish(running).error("Another client has cancelled the promote")
 
 
-@pytest.mark.slow_except("^20$")
+@pytest.mark.nightly(but="^20$")
 @pytest.mark.parametrize("count", [20, 300])
 def test_a_plan_of_many_promotes_makes_few_calls_and_says_little(
     terraform: Terraform, fake_engine: FakeEngine, count: int

@@ -7,6 +7,9 @@ from tests.acceptance.message_scenes import link, mirror
 from tests.acceptance.terraform import Terraform
 from tests.support.fake_engine import FakeEngine
 
+pytestmark = pytest.mark.change
+
+
 LINK, ORDERS = "clusterlink_link.x", "clusterlink_mirror_topic.orders"
 DELETED = 'deleted_on_destroy = "the topic orders on the local cluster"'
 
@@ -38,7 +41,7 @@ def test_each_plan_that_deletes_a_topic_says_so(terraform: Terraform, fake_engin
     assert warning in printed_plan(terraform)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_plan_that_keeps_the_topic_does_not_speak_of_deleting(terraform: Terraform, fake_engine: FakeEngine) -> None:
     apply(terraform, fake_engine)
     assert "delete" not in printed_plan(terraform, f"-replace={ORDERS}")
@@ -72,7 +75,7 @@ def test_destroy_works_although_the_plan_fails(shell_terraform: Terraform, fake_
     assert (fake_engine.links, fake_engine.topics) == ({}, {})
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_destroy_without_a_refresh_needs_no_command_line(terraform: Terraform, fake_engine: FakeEngine) -> None:
     """Terraform does not start this provider, so it is not its parent."""
     apply(terraform, fake_engine)

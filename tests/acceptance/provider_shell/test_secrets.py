@@ -13,6 +13,9 @@ from clusterlink_proto import v1
 from tests.acceptance.terraform import Terraform, blamed
 from tests.support.fake_engine import FakeEngine, Fault
 
+pytestmark = pytest.mark.change
+
+
 LINK = "clusterlink_link.x"
 FIRST, SECOND = "first-hidden-word", "second-hidden-word"
 

@@ -21,6 +21,9 @@ from tests.acceptance.terraform import Terraform, tells_apply_from_plan
 from tests.support.fake_engine import FakeEngine
 from tests.support.fake_routes import FakeRoutes
 
+pytestmark = pytest.mark.change
+
+
 _STATES = Path(__file__).parent.parent / "states"
 LINK, ORDERS = "clusterlink_link.primary", "clusterlink_mirror_topic.orders"
 CONFIG = """
@@ -98,7 +101,7 @@ def test_the_state_of_version_0_plans_clean_and_becomes_today_s(
     terraform.expect_no_changes()
 
 
-@pytest.mark.slow_except("d84a2196")
+@pytest.mark.nightly(but="d84a2196")
 @pytest.mark.parametrize("commit", ["f1aec15", "d84a2196"])
 def test_the_states_of_released_commits_plan_clean(
     terraform: Terraform, made: EngineClient, fake_engine: FakeEngine, commit: str
@@ -295,7 +298,7 @@ def test_plan_and_apply_tell_the_identity(wire: Wire) -> None:
     assert sorted(schemas) == sorted([*FULL, "clusterlink_route"])
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_link_that_a_failed_replacement_set_aside_is_kept(
     terraform: Terraform, made: EngineClient, fake_engine: FakeEngine
 ) -> None:

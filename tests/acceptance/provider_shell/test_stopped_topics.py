@@ -1,9 +1,14 @@
 """Configurations that ask for a stopped mirror topic which does not exist: what plan, apply and destroy do."""
 
+import pytest
+
 from clusterlink_proto import v1
 from clusterlink_provider.engine_client import EngineClient
 from tests.acceptance.terraform import Terraform
 from tests.support.fake_engine import FakeEngine
+
+pytestmark = pytest.mark.change
+
 
 LINK, ORDERS = "clusterlink_link.primary", "clusterlink_mirror_topic.orders"
 

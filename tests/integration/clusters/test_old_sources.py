@@ -15,8 +15,6 @@ from tests.support.equality import assert_becomes_equal, caught_up
 from tests.support.waiting import wait_until
 from tests.support.zookeeper import ZooKeeperCluster
 
-pytestmark = pytest.mark.slow
-
 StartEngine = Callable[..., EngineProcess]
 
 _CLUSTERS = {
@@ -49,6 +47,8 @@ def _plain(count: int, value: bytes) -> list[produce.Record]:
     return [produce.Record(b"%d" % (number % 50), value + b"%d" % number) for number in range(count)]
 
 
+@pytest.mark.change
+@pytest.mark.nightly(but="2.4$")
 def test_records_and_groups_are_mirrored_and_promoted(
     old: KafkaCluster,
     destination_cluster: KafkaCluster,
@@ -83,6 +83,7 @@ def test_records_and_groups_are_mirrored_and_promoted(
     assert groups.committed(there, names[0], topic_name, 2) == {0: 99, 1: 0}
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize("count", [100, 150])
 def test_a_topic_that_is_re_created_during_a_pause_is_not_mixed_in(
     old: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str, count: int
@@ -104,6 +105,7 @@ def test_a_topic_that_is_re_created_during_a_pause_is_not_mixed_in(
     assert_becomes_equal(old, destination_cluster, topic_name)
 
 
+@pytest.mark.nightly
 def test_old_message_formats_are_converted(
     old: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -150,6 +152,7 @@ def _formats(cluster: KafkaCluster, topic: str) -> set[int]:
     return {batch[16] for _, batch in raw.split(data)}
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize("old", ["2.4", "2.7-without-sessions"], indirect=True)  # Later versions have all requests.
 def test_a_reverse_needs_a_remote_cluster_that_can_be_a_destination(
     old: KafkaCluster, start_engine: StartEngine, topic_name: str

@@ -13,6 +13,9 @@ from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 from tests.support.zookeeper import ZooKeeperCluster
 
+pytestmark = pytest.mark.change
+
+
 StartEngine = Callable[..., EngineProcess]
 
 _PYTHON = ".".join(map(str, sys.version_info[:2]))
@@ -22,9 +25,9 @@ _PYTHON = ".".join(map(str, sys.version_info[:2]))
     ("source_version", "destination_version"),
     [
         ("3.9.2", "4.4.0"),
-        pytest.param("4.4.0", "3.9.2", marks=pytest.mark.slow),
-        pytest.param("4.4.0", "4.3.2", marks=pytest.mark.slow),
-        pytest.param("4.3.2", "4.4.0", marks=pytest.mark.slow),
+        pytest.param("4.4.0", "3.9.2", marks=pytest.mark.nightly),
+        pytest.param("4.4.0", "4.3.2", marks=pytest.mark.nightly),
+        pytest.param("4.3.2", "4.4.0", marks=pytest.mark.nightly),
     ],
 )
 def test_two_versions(
@@ -41,7 +44,7 @@ def test_two_versions(
     )
 
 
-@pytest.mark.slow
+@pytest.mark.nightly(but="2.8.2-False$")
 @pytest.mark.parametrize("is_source", [True, False])
 @pytest.mark.parametrize("version", ["2.8.2", "3.2.3"])
 def test_a_cluster_with_zookeeper(

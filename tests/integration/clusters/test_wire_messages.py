@@ -41,6 +41,9 @@ from tests.support.groups import commit, member
 from tests.support.markers import write_markers
 from tests.support.waiting import wait_until_async
 
+pytestmark = pytest.mark.change
+
+
 VERSIONS = ["3.9.2", "4.1.2", "4.4.0"]
 
 # Kafka's names and numbers, as the documents of the protocol have them.
@@ -49,11 +52,9 @@ INVALID_PRODUCER_EPOCH, COORDINATOR_FENCED, PRODUCER_FENCED = 47, 52, 90
 SESSION_SECONDS = 6.0  # a broker's least
 NODE = 1
 
-pytestmark = pytest.mark.kafka
-
 
 @pytest.fixture(
-    scope="module", params=[pytest.param(one, marks=() if one == "4.4.0" else pytest.mark.slow) for one in VERSIONS]
+    scope="module", params=[pytest.param(one, marks=() if one == "4.4.0" else pytest.mark.nightly) for one in VERSIONS]
 )
 def kafka(request: pytest.FixtureRequest) -> Iterator[KafkaCluster]:
     """Provide a broker of each version with an authorizer. Clients without authentication have all permissions."""

@@ -14,7 +14,7 @@ from tests.support.equality import assert_becomes_equal
 from tests.support.waiting import wait_until
 from tests.support.zookeeper import ZooKeeperCluster
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 StartEngine = Callable[..., EngineProcess]
 

@@ -23,10 +23,11 @@ from tests.support.waiting import MAX_WAIT
 from tests.support.working_ahead import WorkingAheadProxy
 from tests.support.zookeeper import ZooKeeperCluster
 
-_PRODUCER, _GENERATION, _STALE = 4711, 5, 4
-_VERSIONS = [DEFAULT_VERSION, *(pytest.param(version, marks=pytest.mark.slow) for version in ("2.8.2", "4.4.0"))]
+pytestmark = pytest.mark.change
 
-pytestmark = pytest.mark.kafka
+
+_PRODUCER, _GENERATION, _STALE = 4711, 5, 4
+_VERSIONS = [DEFAULT_VERSION, *(pytest.param(version, marks=pytest.mark.nightly) for version in ("2.8.2", "4.4.0"))]
 
 
 @pytest.fixture(scope="module", params=_VERSIONS)
@@ -165,7 +166,7 @@ async def test_a_broker_that_works_ahead_fails_although_it_responds_in_order(
             await log.becomes("")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 async def test_a_chain_that_was_given_up_under_a_quota_writes_no_late_marker(kafka, topic_name):
     async with _log(kafka, f"{topic_name}-a") as guarded, _log(kafka, f"{topic_name}-b") as unguarded:
         await asyncio.to_thread(quotas.set_quota, kafka, "producer_byte_rate", 30)

@@ -71,7 +71,7 @@ def _assert_not_slowed(engine: EngineProcess, copied: Callable[[], int]) -> None
     assert (_slowed_seconds(engine), _slowed_partitions(engine)) == (before, 0)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_backlog_is_throttled_for_a_client_until_a_promote_waits(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,
@@ -123,7 +123,7 @@ def test_a_backlog_is_throttled_for_a_client_until_a_promote_waits(
     assert copied() == _RECORDS + _PARTITIONS * aging.LOG_END
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_fillers_are_throttled_for_a_client(start_cluster, destination_cluster, start_engine, topic_name) -> None:
     source, destination, live = start_cluster(), destination_cluster.bootstrap_servers, f"{topic_name}-live"
     topics.create(source.bootstrap_servers, topic_name, _PARTITIONS, is_empty=True)

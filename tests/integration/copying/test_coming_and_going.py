@@ -31,7 +31,8 @@ def _held(engine: EngineProcess, *clusters: KafkaCluster) -> _Held:
     return _Held(len(connections), int(float(tasks)), process.memory_info().rss)
 
 
-@pytest.mark.parametrize(("rounds", "at_once"), [(3, 4), pytest.param(20, 5, marks=pytest.mark.slow)])
+@pytest.mark.change
+@pytest.mark.parametrize(("rounds", "at_once"), [(3, 4), pytest.param(20, 5, marks=pytest.mark.nightly)])
 def test_topics_that_come_and_go_leave_nothing_behind(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,

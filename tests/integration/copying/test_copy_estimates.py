@@ -90,7 +90,7 @@ def test_from_the_check_to_the_failback(
     assert again in engine.run("mirror", "truncate-and-restore", topic_name, "--dry-run").stderr
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_logs_with_a_history(
     far: tuple[KafkaCluster, str], start_cluster: Callable[..., KafkaCluster], start_engine: StartEngine
 ) -> None:
@@ -119,7 +119,7 @@ def test_logs_with_a_history(
     assert not _estimate(engine, "old").HasField("seconds")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_progress_of_two_processes(
     far: tuple[KafkaCluster, str], start_cluster: Callable[..., KafkaCluster], start_engine: StartEngine
 ) -> None:
@@ -151,7 +151,7 @@ def test_progress_of_two_processes(
     assert engine.mirror("old").missing_at_failover.records == old.records
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_thousand_topics_far_away(far: tuple[KafkaCluster, str], start_engine: StartEngine) -> None:
     (source, address), engine, names = far, start_engine(), [f"topic-{number}" for number in range(1000)]
     topics.create_many(source.bootstrap_servers, names)
@@ -162,7 +162,7 @@ def test_a_thousand_topics_far_away(far: tuple[KafkaCluster, str], start_engine:
     assert found.source_round_trip_ms >= 60
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_without_describe_on_the_cluster(
     secured_clusters: tuple[KafkaCluster, KafkaCluster], start_engine: StartEngine, topic_name: str
 ) -> None:

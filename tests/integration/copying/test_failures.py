@@ -13,6 +13,9 @@ from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.change
+
+
 StartEngine = Callable[..., EngineProcess]
 
 # Log end of a source topic after a test has written 20 records.
@@ -54,7 +57,7 @@ def test_a_foreign_write_to_an_idle_mirror(
     )
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_foreign_write_while_the_engine_is_away(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -119,7 +122,7 @@ def test_the_source_topic_is_re_created(
     assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name) == {0: _END}
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_source_topic_is_deleted(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -137,7 +140,7 @@ def test_the_source_topic_is_deleted(
     assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name) == {0: _END}
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_deleted_source_topic_does_not_look_like_a_source_that_is_down(
     source_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -157,7 +160,7 @@ def test_a_deleted_source_topic_does_not_look_like_a_source_that_is_down(
     assert "clusterlink_link_last_heard_seconds{" not in engine.metrics()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("recreated", [False, True])
 def test_the_mirror_topic_is_deleted_by_another_client(
     source_cluster: KafkaCluster,
@@ -191,7 +194,7 @@ def test_the_mirror_topic_is_deleted_by_another_client(
         assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name) == {0: 0}
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_source_comes_and_goes(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

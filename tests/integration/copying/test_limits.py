@@ -75,7 +75,7 @@ def test_a_link_keeps_its_limit_which_changes_live_and_delays_no_other(
     assert engine.links.GetLink(v1.GetLinkRequest(name="limited"), timeout=60).config[MAX_BYTES_PER_SECOND] == "0"
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.empty_topics  # Seeding would use up the seconds in which the limit is watched.
 def test_processes_share_the_limit_of_the_engine_by_their_partitions(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
@@ -100,7 +100,7 @@ def test_processes_share_the_limit_of_the_engine_by_their_partitions(
     assert _metric(first, "clusterlink_link_limit_bytes_per_second", link="link") == 4 * _RATE
 
 
-@pytest.mark.slow_except("destination")
+@pytest.mark.nightly(but="destination")
 @pytest.mark.parametrize("side", ["source", "destination"])
 def test_quotas_of_brokers_are_obeyed(
     source_cluster: KafkaCluster,

@@ -26,6 +26,9 @@ from tests.support.equality import assert_becomes_equal, caught_up
 from tests.support.logs import recode
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.change
+
+
 StartEngine = Callable[..., EngineProcess]
 
 _BY_NAME = 12  # Version of Produce.
@@ -71,7 +74,7 @@ def _places_by_time(cluster: KafkaCluster, topic: str, times: list[int]) -> list
 
 
 @pytest.mark.empty_topics  # Markers have the time of the copy, so a lookup by time is only equal in a log without gaps.
-@pytest.mark.parametrize("code", ["auto", pytest.param("python", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("code", ["auto", pytest.param("python", marks=pytest.mark.nightly)])
 def test_tiny_batches_are_merged_and_consumers_see_no_difference(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,
@@ -102,7 +105,7 @@ def test_tiny_batches_are_merged_and_consumers_see_no_difference(
     assert engine.stop() == 0
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_batches_keep_their_bytes_where_merging_is_off(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -116,7 +119,7 @@ def test_batches_keep_their_bytes_where_merging_is_off(
     assert engine.stop() == 0
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_merged_batches_are_compacted_like_others(
     source_cluster: KafkaCluster, start_engine: StartEngine, start_cluster: Callable[..., KafkaCluster], topic_name: str
 ) -> None:
@@ -189,7 +192,7 @@ async def test_a_broker_takes_another_cut_of_the_same_records_at_its_place_only(
     assert [(offset, content[1]) for offset, content in found] == [(n, b"value %d" % n) for n in range(8)]
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_segments_smaller_than_merged_batches(
     start_cluster: Callable[..., KafkaCluster], start_engine: StartEngine, topic_name: str
 ) -> None:

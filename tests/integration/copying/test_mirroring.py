@@ -71,7 +71,7 @@ def test_settings_of_a_mirror_topic_follow_the_source_except_for_what_mirroring_
     wait_until(lambda: counted in engine.metrics() and is_restored(), "the settings of the mirror to be restored")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_settings_that_the_link_does_not_sync_are_the_mirrors_own(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

@@ -28,7 +28,7 @@ def _wait_for_offset(cluster, group, topic, offset):
     wait_until(has_it, f"the offset {offset} of {group} on {topic}")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_patterns_select_topics_and_groups_behind_a_long_prefix(
     source_cluster, destination_cluster, start_engine, topic_name
 ):
@@ -87,7 +87,7 @@ def test_two_topics_swap_their_names(source_cluster, destination_cluster, start_
     assert not cutover.logged_errors(engine)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_only_the_renamed_topic_has_no_failback_and_its_former_source_is_watched(
     source_cluster, start_engine, topic_name
 ):
@@ -117,7 +117,7 @@ def test_only_the_renamed_topic_has_no_failback_and_its_former_source_is_watched
     assert not cutover.logged_errors(engine)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_one_source_topic_gets_one_mirror_topic_also_from_the_filters(
     source_cluster, destination_cluster, start_engine, topic_name
 ):

@@ -42,7 +42,7 @@ def test_records_that_another_client_deletes_from_a_mirror_are_reported(
     assert engine.mirror(topic_name).warnings == [warning]
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_source_that_comes_back_with_records_it_had_deleted(
     start_cluster: Callable[..., KafkaCluster],
     destination_cluster: KafkaCluster,
@@ -75,7 +75,7 @@ def test_a_source_that_comes_back_with_records_it_had_deleted(
     wait_until(lambda: engine.state(topic_name) == "ACTIVE", "the mirror to be ACTIVE")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("how", ["kill", "pause"])
 def test_a_compacted_source_whose_hole_spans_a_leader_epoch(
     source_cluster: KafkaCluster,
@@ -117,7 +117,7 @@ def test_a_compacted_source_whose_hole_spans_a_leader_epoch(
     assert dict(keys_and_values(mirror, topic_name)) == dict(keys_and_values(source, topic_name))
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_mirror_that_retention_overtook_has_no_filler_left_after_a_failover_without_the_source(
     start_cluster: Callable[..., KafkaCluster],
     destination_cluster: KafkaCluster,

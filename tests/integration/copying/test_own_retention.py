@@ -8,7 +8,7 @@ from tests.support.cutover import RECORDS, add_records, linked, wait_for_state
 from tests.support.mirrored import refused
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 
 def _offsets(cluster, topic):

@@ -18,6 +18,7 @@ _SYNC = v1.TopicConfigSync(interval_ms=1000)
 _KEYLESS = [produce.Record(None, b"without a key")] * 3
 
 
+@pytest.mark.change
 def test_a_permission_that_is_missing_for_a_while_fails_no_mirror(
     secured_clusters: tuple[KafkaCluster, KafkaCluster], start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -44,7 +45,7 @@ def test_a_permission_that_is_missing_for_a_while_fails_no_mirror(
     assert not engine.mirror(topic_name).state_detail
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_batches_that_settings_refuse_are_taken_later(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

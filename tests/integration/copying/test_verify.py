@@ -27,6 +27,9 @@ from tests.support.compare import compare_topics
 from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.change
+
+
 StartEngine = Callable[..., EngineProcess]
 Records = list[produce.Record]
 
@@ -143,7 +146,7 @@ def test_a_good_mirror(by_hand: ByHand) -> None:
     assert partition["source"] == partition["mirror"] == {"start": 0, "end": len(_GOOD)}
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_promoted_topics_are_skipped_unless_they_are_named(by_hand: ByHand) -> None:
     by_hand.write(_GOOD, _GOOD)
     by_hand.add_mirror("promoted", Phase.STOPPED)
@@ -163,7 +166,7 @@ def test_a_lag_is_told_and_a_difference_only_at_rest(by_hand: ByHand) -> None:
     assert verify(by_hand.config, "link", "--at-rest").code == 1
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_ranges_and_samples(by_hand: ByHand) -> None:
     """A difference outside of what is compared is not found; the same seed compares the same."""
     many = [produce.Record(b"%d" % number, b"v", timestamp=1_700_000_000_000) for number in range(10_000)]
@@ -188,7 +191,7 @@ COMPACTED = {
 }
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("name", COMPACTED)
 def test_a_compacted_mirror(by_hand: ByHand, name: str) -> None:
     mirror, code = COMPACTED[name]
@@ -196,7 +199,7 @@ def test_a_compacted_mirror(by_hand: ByHand, name: str) -> None:
     assert verify(by_hand.config, "link", "--at-rest", "--key-passes", "3").code == code
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_mirror_that_was_cleaned_at_another_time(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -234,7 +237,7 @@ def test_what_cannot_be_compared(by_hand: ByHand, arguments: Sequence[str], code
     assert message in response.errors
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_cluster_that_is_away(tmp_path: Path) -> None:
     config = tmp_path / "clusterlink.toml"
     config.write_text('[local_cluster]\nbootstrap_servers = ["127.0.0.1:1"]\n')
@@ -276,7 +279,7 @@ def test_the_engine_compares(
     wait_until(lambda: events() == ["EQUAL", "DIFFERENT"], "the results in the history")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_leader_dies_while_it_compares(
     source_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -316,7 +319,7 @@ def test_the_leader_dies_while_it_compares(
     assert (found.state, found.records_compared) == (v1.VERIFICATION_STATE_EQUAL, aging.VISIBLE_RECORDS + 5_000)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_verification_takes_bounded_memory(
     source_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

@@ -18,6 +18,9 @@ from tests.support import aging, produce, sources, topics
 from tests.support.engine import EngineProcess
 from tests.support.waiting import MAX_WAIT
 
+pytestmark = pytest.mark.change
+
+
 StartEngine = Callable[..., EngineProcess]
 
 _KINDS = {
@@ -85,7 +88,7 @@ class Changes:
                 topics.grow(self._bootstrap, name, number // 5 + 1)
 
 
-@pytest.mark.parametrize("count", [3, pytest.param(200, marks=[pytest.mark.slow, pytest.mark.timeout(1000)])])
+@pytest.mark.parametrize("count", [3, pytest.param(200, marks=[pytest.mark.nightly, pytest.mark.timeout(1000)])])
 def test_only_damage_is_found_under_load(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,
@@ -134,7 +137,7 @@ def test_a_partition_is_read_after_its_leader_epoch_has_risen(source_cluster: Ka
     assert topic.bounds(0, UNCOMMITTED) == before
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_purged_records_of_kafka_streams_are_no_difference_at_rest(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -151,7 +154,7 @@ def test_purged_records_of_kafka_streams_are_no_difference_at_rest(
     assert topics.log_starts(destination_cluster.bootstrap_servers, name) == {0: aging.LOG_START}
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_retention_and_new_partitions_at_rest(
     source_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

@@ -80,7 +80,7 @@ def test_each_mirror_topic_has_its_own_result(
     assert _states(engine) == {}
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_link_with_hundreds_of_mirror_topics_fails_over(
     source_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

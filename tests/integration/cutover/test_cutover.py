@@ -23,7 +23,7 @@ def _accepts(cluster, topic):
     return True
 
 
-@pytest.mark.slow_except("classic")
+@pytest.mark.nightly(but="classic")
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
 def test_no_topic_is_sealed_while_a_group_works_off_records(
     source_cluster, destination_cluster, start_engine, topic_name, protocol
@@ -60,7 +60,7 @@ def test_no_topic_is_sealed_while_a_group_works_off_records(
     assert not cutover.logged_errors(engine)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_group_without_progress_is_named_after_a_while_unless_groups_are_ignored(
     source_cluster, start_engine, topic_name
 ):
@@ -83,7 +83,7 @@ def test_a_group_without_progress_is_named_after_a_while_unless_groups_are_ignor
     assert not engine.mirror(ignored).warnings
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_producer_that_writes_now_and_then_loses_nothing(
     source_cluster, destination_cluster, start_engine, topic_name
 ):
@@ -174,7 +174,7 @@ def test_topics_that_are_reversed_together_never_have_different_phases(
         assert not engine.mirror(name).lag.source_is_mirror, "its source was the mirror, but this is not a chain"
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_group_on_a_paused_input_holds_the_promote_of_its_output(source_cluster, start_engine, topic_name):
     inbox, output = names = [f"{topic_name}-in", f"{topic_name}-out"]
     engine = linked(source_cluster, start_engine(), topic_name, names)
@@ -188,7 +188,7 @@ def test_a_group_on_a_paused_input_holds_the_promote_of_its_output(source_cluste
         cutover.wait_for_state(engine, [output], "STOPPED")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_one_late_record_does_not_make_a_reverse_block_a_working_group(source_cluster, start_engine, topic_name):
     engine = linked(source_cluster, start_engine(), topic_name, [topic_name], mode=v1.LINK_MODE_BIDIRECTIONAL)
     with groups.member(source_cluster.bootstrap_servers, topic_name, topic_name) as member:
@@ -202,7 +202,7 @@ def test_one_late_record_does_not_make_a_reverse_block_a_working_group(source_cl
         cutover.wait_for_state(engine, [topic_name], "ACTIVE")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_deletion_of_a_link_names_the_sources_that_stay_blocked(source_cluster, start_engine, topic_name):
     engine = linked(source_cluster, start_engine(), topic_name, [topic_name])
     engine.run("mirror", "promote", topic_name, "--block-producers")

@@ -17,6 +17,8 @@ from tests.support.mirrored import PARTITIONS, StartEngine, mirrored, refused, w
 from tests.support.points import around
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.change
+
 
 def _contents(cluster: KafkaCluster, topic: str, ends: dict[int, int]) -> dict[int, list[tuple[int, reading.Content]]]:
     """Return the records below these offsets that consumers of both isolation levels see."""
@@ -38,7 +40,7 @@ def _wait_until_stopped(engine: EngineProcess, topic: str) -> v1.MirrorTopic:
     return engine.mirror(topic)
 
 
-@pytest.mark.slow_except("markers")
+@pytest.mark.nightly(but="markers")
 @pytest.mark.parametrize("way", ["markers", "transactions"])
 def test_a_promoted_topic_has_everything_and_is_a_topic_like_any_other(
     source_cluster: KafkaCluster,
@@ -141,7 +143,7 @@ def test_a_promote_waits_for_an_open_transaction_and_for_a_paused_link(
     _wait_until_stopped(engine, topic_name)
 
 
-@pytest.mark.slow_except("ACTIVE|PROMOTING")
+@pytest.mark.nightly(but="ACTIVE|PROMOTING")
 @pytest.mark.parametrize("before", ["ACTIVE", "PAUSED", "LINK_PAUSED", "FAILED", "PROMOTING"])
 def test_a_failover_takes_what_is_there(
     source_cluster: KafkaCluster,
@@ -207,7 +209,7 @@ def test_a_failover_while_the_source_is_dead(
 _THREE_STEPS = around("write", "write:2", "write:3")
 
 
-@pytest.mark.slow_except("-write:2:before$")
+@pytest.mark.nightly(but="-write:2:before$")
 @pytest.mark.parametrize(
     ("verb", "point"),
     [

@@ -30,7 +30,7 @@ def _wait_for(engine: EngineProcess, topic: str, state: str) -> v1.MirrorTopic:
     return engine.mirror(topic)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_neither_a_detach_nor_a_failover_waits_for_a_partition_without_a_leader(
     source_cluster: KafkaCluster,
     start_cluster: Callable[..., KafkaCluster],
@@ -155,7 +155,7 @@ def _denied(cluster: KafkaCluster, topic: str, *operations: AclOperation) -> Ite
         rights.delete(cluster.bootstrap_servers, denial)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_refused_deletion_changes_nothing_and_refused_settings_do_not_delay_a_promote(
     secured: tuple[EngineProcess, KafkaCluster, KafkaCluster], topic_name: str
 ) -> None:
@@ -174,7 +174,7 @@ def test_a_refused_deletion_changes_nothing_and_refused_settings_do_not_delay_a_
     write(destination, topic_name, 3)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_refused_rebuild_leaves_the_mirror_as_it_was(
     secured: tuple[EngineProcess, KafkaCluster, KafkaCluster], topic_name: str
 ) -> None:
@@ -215,7 +215,7 @@ def _waited_for(engine: EngineProcess, cluster: KafkaCluster, topic: str) -> Ite
     asyncio.run(_end(cluster.bootstrap_servers, producer))
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_reverse_and_a_restore_wait_for_transactions_that_have_not_ended(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -236,7 +236,7 @@ def test_a_reverse_and_a_restore_wait_for_transactions_that_have_not_ended(
     assert_becomes_equal(source_cluster, destination_cluster, topic_name, raw=False)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("before", ["SEEDING", "ACTIVE"])
 def test_a_failover_shows_no_filler_although_the_source_is_gone(
     start_cluster: Callable[..., KafkaCluster],

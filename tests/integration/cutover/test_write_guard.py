@@ -18,6 +18,9 @@ from tests.support.equality import assert_becomes_equal
 from tests.support.points import around, in_part
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.change
+
+
 StartEngine = Callable[..., EngineProcess]
 StartCluster = Callable[..., KafkaCluster]
 
@@ -120,9 +123,7 @@ def _denials(cluster: KafkaCluster) -> set[AclBinding]:
     }
 
 
-@pytest.mark.parametrize(
-    ("stop", "method"), [("promote", "markers"), pytest.param("failover", "transactions", marks=pytest.mark.slow)]
-)
+@pytest.mark.parametrize(("stop", "method"), [("promote", "markers"), ("failover", "transactions")])
 def test_no_other_client_writes_to_a_mirror_topic_until_it_is_a_normal_topic(
     source_cluster: KafkaCluster,
     secured: KafkaCluster,
@@ -169,7 +170,7 @@ def test_no_other_client_writes_to_a_mirror_topic_until_it_is_a_normal_topic(
     assert rights.present(secured.bootstrap_servers, topic_name) == {_may_write(topic_name)}
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("keep", [True, False], ids=["detach", "delete"])
 def test_what_the_guard_made_goes_with_the_mirror_topics_and_links(
     source_cluster: KafkaCluster, secured: KafkaCluster, start_engine: StartEngine, topic_name: str, keep: bool
@@ -186,7 +187,7 @@ def test_what_the_guard_made_goes_with_the_mirror_topics_and_links(
     rights.wait_for(secured.bootstrap_servers, _canary(topic_name).name)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_guard_is_switched_off(
     source_cluster: KafkaCluster, secured: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -200,7 +201,7 @@ def test_the_guard_is_switched_off(
     assert _method(other) == v1.WRITE_GUARD_DETECTION_ONLY
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_guard_that_was_there_before_stays_and_is_told(
     source_cluster: KafkaCluster, secured: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -217,7 +218,7 @@ def test_a_guard_that_was_there_before_stays_and_is_told(
     _write(secured, topic_name)
 
 
-@pytest.mark.parametrize("user", ["least", pytest.param("reader", marks=pytest.mark.slow), "all"])
+@pytest.mark.parametrize("user", ["least", pytest.param("reader", marks=pytest.mark.nightly), "all"])
 def test_an_engine_that_is_no_super_user_notices_foreign_writes(
     source_cluster: KafkaCluster, secured: KafkaCluster, start_engine: StartEngine, topic_name: str, user: str
 ) -> None:
@@ -301,7 +302,7 @@ def test_an_engine_that_dies_beside_a_guard_that_it_removes(
     _write(secured, topic_name)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("point", around("create_denial"))
 def test_an_engine_that_dies_beside_its_canary_removes_it(
     source_cluster: KafkaCluster, secured: KafkaCluster, start_engine: StartEngine, topic_name: str, point: str
@@ -335,7 +336,7 @@ _CLUSTER_RIGHTS = [
 ]
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_an_engine_that_is_a_super_user_no_longer_removes_the_guard_and_goes_on(
     source_cluster: KafkaCluster, start_cluster: StartCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -353,7 +354,7 @@ def test_an_engine_that_is_a_super_user_no_longer_removes_the_guard_and_goes_on(
     assert_becomes_equal(source_cluster, cluster, topic_name, raw=False)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_guard_that_the_cluster_does_not_let_go_delays_neither_promote_nor_failover(
     source_cluster: KafkaCluster, start_cluster: StartCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -382,7 +383,7 @@ def test_a_guard_that_the_cluster_does_not_let_go_delays_neither_promote_nor_fai
     )
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_topic_is_promoted_although_its_cluster_has_lost_the_authorizer(
     source_cluster: KafkaCluster, start_cluster: StartCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -406,7 +407,7 @@ def test_a_topic_is_promoted_although_its_cluster_has_lost_the_authorizer(
     rights.wait_for(cluster.bootstrap_servers, topic_name, _may_write(topic_name))
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_guard_takes_nothing_but_writing_away_where_topics_are_open(
     source_cluster: KafkaCluster, start_cluster: StartCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -445,7 +446,7 @@ def test_a_topic_that_became_the_source_can_be_written_to(
     _assert_refused(secured, topic_name)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_acl_sync_neither_copies_nor_deletes_a_guard(
     secured: KafkaCluster, start_cluster: StartCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

@@ -25,7 +25,7 @@ from tests.support.networks import Network, needs_networks
 from tests.support.pods import Manifest, Pod, Secrets, secrets_of
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.slow, needs_helm]
+pytestmark = [pytest.mark.nightly, needs_helm]
 
 _ROOT = Path(__file__).parents[3]
 _EXAMPLES = sorted((_ROOT / "examples/helm").glob("*.yaml"))

@@ -30,7 +30,7 @@ from tests.support.pods import Manifest, Secrets, certificate_secret
 from tests.support.waiting import MAX_WAIT, wait_until
 from tests.switchover.gateway import status_of
 
-pytestmark = [pytest.mark.slow, needs_helm]
+pytestmark = [pytest.mark.nightly, needs_helm]
 
 _EXAMPLE = ("--values", Path(__file__).parents[3] / "examples/helm/gateways.yaml")
 _NAME = "clusterlink-gateway-apps"

@@ -20,7 +20,7 @@ from tests.support.networks import Container, Network, needs_networks
 from tests.support.tutorial import FILE, SWITCHOVER_FILE, commands, services
 from tests.support.waiting import MAX_WAIT, wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 # The test clusters have other ids and ports, and are formatted already.
 _OF_THE_PLACE = ("NODE_ID", "LISTENERS", "QUORUM", "PROTOCOL_MAP", "HEAP_OPTS")

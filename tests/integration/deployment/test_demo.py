@@ -12,7 +12,7 @@ import pytest
 
 from tests.support.waiting import MAX_WAIT, wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.kafka]
+pytestmark = pytest.mark.change
 
 
 def test_applications_move_there_and_back_and_ctrl_c_leaves_nothing(tmp_path: Path) -> None:
@@ -55,6 +55,7 @@ def test_applications_survive_a_disaster() -> None:
     assert re.search(r"no acknowledged record was lost: the replay has given back [1-9]", demo.stdout)
 
 
+@pytest.mark.nightly
 def test_a_user_practises_a_disaster(tmp_path: Path) -> None:
     output, program = tmp_path / "output", [sys.executable, "-P", "-m", "clusterlink_engine"]
 
@@ -85,7 +86,7 @@ def test_a_user_practises_a_disaster(tmp_path: Path) -> None:
             demo.kill()
 
 
-@pytest.mark.terraform
+@pytest.mark.nightly
 def test_the_quickstart_works_against_the_demo_as_it_is_written(tmp_path: Path) -> None:
     page = (Path(__file__).parents[3] / "docs/getting-started/quickstart.md").read_text()
     resource = re.search(r"(?s)## With the demo.*?```hcl\n(.*?)```", page)[1]

@@ -12,7 +12,7 @@ import pytest
 from clusterlink_engine.devkit import ports
 from tests.support.waiting import MAX_WAIT
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 # An empty SETTINGS frame of HTTP/2, and the acknowledgement of the client's.
 _HANDSHAKE = bytes.fromhex("000000 04 00 00000000 000000 04 01 00000000")

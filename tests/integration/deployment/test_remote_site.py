@@ -3,6 +3,7 @@
 import signal
 
 import psutil
+import pytest
 
 from clusterlink_proto import v1
 from tests.support import aging, produce
@@ -11,6 +12,7 @@ from tests.support.equality import assert_becomes_equal
 from tests.support.waiting import wait_until
 
 
+@pytest.mark.change
 def test_it_writes_to_its_cluster_and_a_failover_does_not_wait_for_it(
     source_cluster, destination_cluster, start_engine, topic_name
 ):

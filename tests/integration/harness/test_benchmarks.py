@@ -64,9 +64,8 @@ def test_the_data_path_copies_between_prepared_brokers() -> None:
     assert alone._measure(64, ENGINE, 1.0)[f"64 KB: {ENGINE}"]["mb_s"] > 0
 
 
-@pytest.mark.slow
-@pytest.mark.benchmark
-@pytest.mark.kafka
+@pytest.mark.nightly
+@pytest.mark.whole_machine
 def test_a_backlog_is_measured_beside_the_limits() -> None:
     result = CASES["w1"](_TINY)
     assert list(result.runs) == [FETCH_ONLY, PRODUCE_ONLY, ENGINE, CLIENT_LOOP, ENGINE_IN_PYTHON, KERNEL]
@@ -77,21 +76,17 @@ def test_a_backlog_is_measured_beside_the_limits() -> None:
         assert columns["copier_cpu_gb"][0] >= 0, row
 
 
-@pytest.mark.slow
-@pytest.mark.benchmark
-@pytest.mark.kafka
-@pytest.mark.parametrize(
-    "case", [pytest.param(case, marks=pytest.mark.whole_machine) if case == "headline" else case for case in _ROWS]
-)
+@pytest.mark.nightly
+@pytest.mark.whole_machine
+@pytest.mark.parametrize("case", _ROWS)
 def test_a_case_measures_all_copiers(case: str) -> None:
     result = CASES[case](Options(**{**_TINY.__dict__, "mirror_maker": True}))
     assert list(result.runs) == _ROWS[case]
     assert not result.failures
 
 
-@pytest.mark.slow
-@pytest.mark.benchmark
-@pytest.mark.kafka
+@pytest.mark.nightly
+@pytest.mark.whole_machine
 def test_topics_that_are_created_for_mirror_maker_count_in_rows_of_their_own(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(live, "_MAX_CREATED", 10)
     result = CASES["w6"](Options(**{**_TINY.__dict__, "mirror_maker": True, "start_only": True}))
@@ -102,9 +97,8 @@ def test_topics_that_are_created_for_mirror_maker_count_in_rows_of_their_own(mon
     assert starts[f"20 with topic creation: {MM2_DEFAULT}"] > starts[f"20 idle: {MM2_DEFAULT}"]
 
 
-@pytest.mark.slow
-@pytest.mark.benchmark
-@pytest.mark.kafka
+@pytest.mark.nightly
+@pytest.mark.whole_machine
 @pytest.mark.parametrize("case", ["w8", "alone", "gaps", "syncs", "gateway", "switchover", "provider", "life"])
 def test_a_case_of_the_engine_runs(case: str) -> None:
     result = CASES[case](_TINY)
@@ -113,9 +107,8 @@ def test_a_case_of_the_engine_runs(case: str) -> None:
     assert all(columns for columns in result.runs.values())
 
 
-@pytest.mark.slow
-@pytest.mark.benchmark
-@pytest.mark.kafka
+@pytest.mark.nightly
+@pytest.mark.whole_machine
 @pytest.mark.parametrize(
     ("case", "row"), [("pipelining", "requests for each round trip"), ("proxies", "peak memory, MB")]
 )
@@ -125,8 +118,8 @@ def test_the_gateway_is_compared_on_a_real_broker(case: str, row: str) -> None:
     assert result.runs[row]["ratio"][0] > 0
 
 
-@pytest.mark.slow
-@pytest.mark.benchmark
+@pytest.mark.nightly
+@pytest.mark.whole_machine
 def test_the_tuning_reaches_the_consumer_and_the_producer(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, topic_name: str, tmp_path: Path
 ) -> None:

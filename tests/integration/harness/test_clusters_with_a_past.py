@@ -49,7 +49,7 @@ def test_a_source_topic_has_a_past_that_is_mirrored(source_cluster, destination_
     assert aging.leader_epochs(destination_cluster, topic_name) == {0: 0, 1: 0}
 
 
-@pytest.mark.slow_except("higher")
+@pytest.mark.nightly(but="higher")
 @pytest.mark.parametrize("changes", [0, 9], ids=["lower", "higher"])
 def test_a_group_continues_on_a_mirror_with_other_leader_epochs(
     source_cluster, destination_cluster, start_engine, topic_name, changes
@@ -75,7 +75,7 @@ def test_a_test_can_ask_for_empty_topics(source_cluster, topic_name):
     assert aging.leader_epochs(source_cluster, topic_name) == {0: 4}
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_test_can_ask_for_a_newborn_cluster(start_cluster, topic_name):
     cluster = start_cluster(past=NEWBORN)
     topics.create(cluster.bootstrap_servers, topic_name)

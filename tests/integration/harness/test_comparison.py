@@ -14,6 +14,9 @@ from tests.support.compare import Comparison, assert_mirrors, compare_topics
 from tests.support.produce import CODECS, Record, varied, write
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.change
+
+
 PARTITIONS = 2
 BROKEN = 20  # index of the record that is broken; at offset 10 of partition 0
 

@@ -16,8 +16,6 @@ from clusterlink_engine.devkit.kafka import KafkaCluster
 from tests.support import aging, produce, topics
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.kafka
-
 VERSIONS = ["3.9.2", "4.1.2", "4.4.0"]
 
 
@@ -26,7 +24,8 @@ def write(bootstrap: str, topic: str, value: bytes, count: int) -> None:
     produce.write(bootstrap, topic, [produce.Record(None, value)] * count, settings={"enable.idempotence": True})
 
 
-@pytest.mark.slow_except("4.1.2")
+@pytest.mark.change
+@pytest.mark.nightly(but="4.1.2")
 @pytest.mark.parametrize("version", VERSIONS)
 def test_every_version_starts_and_takes_records(
     version: str, start_cluster: Callable[..., KafkaCluster], topic_name: str
@@ -39,7 +38,7 @@ def test_every_version_starts_and_takes_records(
     assert metadata.cluster_id == cluster.cluster_id
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_three_nodes_survive_the_loss_of_a_leader(start_cluster: Callable[..., KafkaCluster], topic_name: str) -> None:
     cluster = start_cluster(nodes=3)
     topics.create(cluster.bootstrap_servers, topic_name, replicas=3, config={"min.insync.replicas": "2"})
@@ -60,7 +59,7 @@ def test_three_nodes_survive_the_loss_of_a_leader(start_cluster: Callable[..., K
     wait_until(replicated, "three replicas in sync")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_killed_suspended_and_restarted_nodes_keep_their_data(
     start_cluster: Callable[..., KafkaCluster], topic_name: str
 ) -> None:
@@ -87,6 +86,7 @@ def test_killed_suspended_and_restarted_nodes_keep_their_data(
     assert topics.log_ends(cluster.bootstrap_servers, topic_name) == {0: aging.LOG_END + 20}
 
 
+@pytest.mark.change
 def test_broker_that_cannot_start_says_why(start_cluster: Callable[..., KafkaCluster]) -> None:
     with pytest.raises(RuntimeError, match="ended while starting") as caught:
         start_cluster(settings={"num.io.threads": 0})

@@ -7,7 +7,7 @@ from benchmarks.cases.failback import failback
 from benchmarks.cases.failover import failover
 from benchmarks.running import Options
 
-pytestmark = [pytest.mark.slow, pytest.mark.kafka]
+pytestmark = pytest.mark.nightly
 
 
 def test_the_failover_has_a_ratio() -> None:

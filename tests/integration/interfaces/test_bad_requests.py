@@ -12,6 +12,9 @@ from clusterlink_proto import v1
 from tests.support import topics
 from tests.support.engine import EngineProcess
 
+pytestmark = pytest.mark.change
+
+
 StartEngine = Callable[..., EngineProcess]
 
 

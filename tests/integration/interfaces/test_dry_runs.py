@@ -47,7 +47,7 @@ def test_addresses_and_cluster_ids(
     assert f"{_DRY_RUN} The source topic was found." in engine.run(*mirror, "--dry-run").stderr
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_passwords_roles_and_an_unreachable_cluster(
     secured_clusters: tuple[KafkaCluster, KafkaCluster],
     start_engine: StartEngine,

@@ -100,7 +100,7 @@ def test_the_life_of_a_link_and_a_mirror_topic(
     rest.ok("GET /links/dr", status=404)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_there_and_back_with_repeated_requests(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -144,7 +144,7 @@ def test_there_and_back_with_repeated_requests(
     assert_becomes_equal(destination_cluster, source_cluster, topic, raw=False)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_secured_source_and_a_failover_while_it_is_down(
     start_cluster: Any, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

@@ -62,7 +62,7 @@ def test_topics_that_are_created_after_a_failover_return_with_their_groups(
     assert groups.committed(source_cluster.bootstrap_servers, topic_name, new, 1) == {0: 7}
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_local_topics_are_copied_only_while_the_local_cluster_is_active(
     source_cluster, destination_cluster, start_engine, topic_name
 ):
@@ -88,7 +88,7 @@ def test_local_topics_are_copied_only_while_the_local_cluster_is_active(
     assert not any(topics.exists(source_cluster.bootstrap_servers, name) for name in (early, late))
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_topics_of_other_links_and_of_an_earlier_failover_are_not_copied(
     source_cluster, destination_cluster, start_engine, topic_name
 ):
@@ -113,7 +113,7 @@ def test_topics_of_other_links_and_of_an_earlier_failover_are_not_copied(
     assert not any(topics.exists(source_cluster.bootstrap_servers, name) for name in (of_other, between))
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_filters_that_are_newer_than_the_reverse_copy_only_newer_topics(
     source_cluster, destination_cluster, start_engine, topic_name
 ):
@@ -132,7 +132,7 @@ def test_filters_that_are_newer_than_the_reverse_copy_only_newer_topics(
     assert not topics.exists(source_cluster.bootstrap_servers, older)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_primary_that_was_built_again_is_failed_back_to(start_cluster, destination_cluster, start_engine, topic_name):
     lost = start_cluster(past=clusters.DESTINATION)
     failed_over, declared, reversed_before = names = [f"{topic_name}-{suffix}" for suffix in "abc"]

@@ -21,7 +21,7 @@ def _status(engine, code):
     return " ".join(engine.run("status", code=code).stdout.split())
 
 
-@pytest.mark.slow_except("1")
+@pytest.mark.nightly(but="1")
 @pytest.mark.parametrize("rounds", [1, 3])
 def test_a_drill_with_test_traffic_ends_exact(
     source_cluster, destination_cluster, start_engine, topic_name, names, rounds
@@ -64,7 +64,7 @@ def test_a_drill_with_test_traffic_ends_exact(
     assert "DATA_LOSS" not in engine.run("events").stdout
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_drill_becomes_real(start_cluster, destination_cluster, start_engine, topic_name, names):
     east, west = start_cluster(), destination_cluster
     tested, untouched = names
@@ -97,7 +97,7 @@ def test_a_drill_becomes_real(start_cluster, destination_cluster, start_engine, 
     assert {each.value for each in in_topic(east, untouched)} == acknowledged
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_messy_drill_ends_exact(source_cluster, destination_cluster, start_engine, topic_name):
     """Production deletes a topic, a test application deletes records, and one topic is really failed over."""
     east, west = source_cluster.bootstrap_servers, destination_cluster.bootstrap_servers
@@ -120,7 +120,7 @@ def test_a_messy_drill_ends_exact(source_cluster, destination_cluster, start_eng
     assert in_topic(destination_cluster, purged) == in_topic(source_cluster, purged)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_no_drill_begins_while_the_source_is_down(start_cluster, start_engine, topic_name):
     east = start_cluster()
     engine = linked(east, start_engine(), topic_name, [topic_name])

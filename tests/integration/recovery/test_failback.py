@@ -77,7 +77,7 @@ def test_a_reverse_holds_producers_off_and_loses_nothing_that_was_acknowledged(
 
 
 @pytest.mark.parametrize(
-    "patiently", [pytest.param(False, id="at-once"), pytest.param(True, id="after-a-break", marks=pytest.mark.slow)]
+    "patiently", [pytest.param(False, id="at-once"), pytest.param(True, id="after-a-break", marks=pytest.mark.nightly)]
 )
 def test_a_reverse_waits_while_records_come_and_a_cancel_lets_producers_go(
     source_cluster: KafkaCluster,
@@ -121,7 +121,7 @@ def test_a_reverse_waits_while_records_come_and_a_cancel_lets_producers_go(
     assert engine.state(topic_name) == "ACTIVE"
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_reverse_and_pause(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -215,7 +215,7 @@ def test_who_may_not_turn(
     assert refusal.code() is grpc.StatusCode.INVALID_ARGUMENT
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_reversed_mirror_goes_on_whatever_dies_and_is_left_when_its_cluster_is_gone(
     start_cluster: Callable[..., KafkaCluster],
     destination_cluster: KafkaCluster,
@@ -255,7 +255,7 @@ def test_a_reversed_mirror_goes_on_whatever_dies_and_is_left_when_its_cluster_is
     source.nodes[0].start()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_restore_goes_on_where_no_other_topic_is(
     start_cluster: Callable[..., KafkaCluster],
     destination_cluster: KafkaCluster,

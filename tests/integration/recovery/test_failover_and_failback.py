@@ -10,6 +10,8 @@ from tests.support import reading, topics
 from tests.support.cutover import add_records, wait_for_state
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.change
+
 
 def _mirrored(engine, source, names, *options):
     engine.run("link", "create", "dr", "--remote-bootstrap-server", source.bootstrap_servers, *options)
@@ -102,7 +104,7 @@ def test_a_reverse_of_all_topics_swaps_each_of_mixed_directions(source_cluster, 
     wait_until(lambda: _directions(engine) == swapped, "the API to swap them too")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_failback_waits_for_its_cluster_and_survives_interruptions(
     start_cluster, destination_cluster, start_engine, topic_name
 ):

@@ -76,7 +76,7 @@ def test_the_last_committed_offset_is_copied_while_the_next_transaction_is_open(
         producer.abort_transaction(60)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.empty_topics  # Without DESCRIBE on the cluster, seeding takes a minute.
 def test_a_failover_asks_the_source_how_much_is_missing(source_cluster, secured_clusters, start_engine, topic_name):
     """The engine has stopped fetching, because it has lost its permissions on the mirror."""
@@ -100,7 +100,7 @@ def test_a_failover_asks_the_source_how_much_is_missing(source_cluster, secured_
     assert engine.mirror(topic_name).missing_at_failover.records == 100
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize(
     ("side", "is_leader"),
     [
@@ -175,7 +175,7 @@ def _with_held_output(source, destination, engine, name, **link):
     return inbox, output, other, copied
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_source_that_dies_during_the_wait_leaves_the_safe_offsets(
     start_cluster, destination_cluster, start_engine, topic_name
 ):
@@ -186,7 +186,7 @@ def test_a_source_that_dies_during_the_wait_leaves_the_safe_offsets(
     assert copied() == {0: 20}
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_an_output_that_is_failed_over_first_still_holds_offsets_back(
     source_cluster, destination_cluster, start_engine, topic_name
 ):
@@ -199,7 +199,7 @@ def test_an_output_that_is_failed_over_first_still_holds_offsets_back(
     other.abort_transaction(30)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_promote_of_an_input_waits_for_a_stuck_output(
     source_cluster, destination_cluster, start_engine, topic_name
 ):

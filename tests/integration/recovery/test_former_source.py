@@ -37,7 +37,7 @@ def test_a_split_brain_shows_while_the_link_is_paused(source_cluster, start_engi
     assert not cutover.logged_errors(engine)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_an_acknowledgement_survives_a_crash_and_covers_no_later_records(source_cluster, start_engine, topic_name):
     source = source_cluster.bootstrap_servers
     engine = linked(source_cluster, start_engine(), topic_name, [topic_name])

@@ -11,6 +11,9 @@ from tests.support.cutover import RECORDS, add_records, linked, transactional, w
 from tests.support.ranges import assert_differ_as_stored, differences, stored
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.change
+
+
 BOTH_WAYS = v1.LINK_MODE_BIDIRECTIONAL
 
 
@@ -275,7 +278,7 @@ def test_a_running_producer_or_an_open_transaction_changes_nothing(
 @pytest.mark.parametrize(
     "kind",
     [
-        pytest.param(kind, marks=[pytest.mark.slow] * (kind.name != "compacted-transactional"), id=kind.name)
+        pytest.param(kind, marks=[pytest.mark.nightly] * (kind.name != "compacted-transactional"), id=kind.name)
         for kind in sources.SOURCES
     ],
 )

@@ -59,7 +59,7 @@ def test_a_reverse_keeps_the_records_that_the_mirror_never_had(
     _wait_for_retention(source_cluster, topic_name, _PRIMARY)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize(("retention", "milliseconds"), [("10d", 10 * _DAY), ("forever", -1)])
 def test_each_cluster_keeps_its_retention(
     source_cluster, destination_cluster, start_engine, topic_name, retention, milliseconds
@@ -86,7 +86,7 @@ def test_each_cluster_keeps_its_retention(
     check(*there_and_back[1])
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_retention_that_was_raised_after_a_reverse_stays(
     source_cluster, destination_cluster, start_engine, topic_name
 ):
@@ -104,7 +104,7 @@ def test_a_retention_that_was_raised_after_a_reverse_stays(
     _wait_for_retention(destination_cluster, topic_name, {"retention.ms": str(20 * _DAY), "retention.bytes": "-1"})
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_fault_of_the_engine_is_stopped_by_the_gate_and_shown_by_status(
     source_cluster, destination_cluster, start_engine, topic_name
 ):

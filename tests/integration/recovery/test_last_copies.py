@@ -21,6 +21,9 @@ from tests.support.rest import Rest
 from tests.support.set_aside import Found, in_topic
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.change
+
+
 BOTH_WAYS = v1.LINK_MODE_BIDIRECTIONAL
 DAY_MS = 86_400_000
 
@@ -101,7 +104,7 @@ def test_a_failback_sets_aside_what_a_slow_producer_has_written(old, new, engine
     assert not any(event["records_lost"] for event in as_json(engine, "events") if event["kind"] == "COMMAND")
 
 
-@pytest.mark.slow_except("--differences=keep")
+@pytest.mark.nightly(but="--differences=keep")
 @pytest.mark.parametrize("choice", ["", "--differences=keep", "--differences=trim", "--discard"])
 def test_after_a_drill_every_record_has_a_second_copy(old, new, engine, topic_name, choice, tmp_path):
     """Production goes on, and its owner deletes records while the mirror does not follow."""
@@ -149,7 +152,7 @@ def test_a_rebuild_keeps_the_records_of_a_source_that_was_created_again(old, new
     assert set_aside.aside(engine, new, name) == before
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_status_counts_the_records_of_a_former_source_that_was_created_again(old, engine, topic_name):
     topics.delete(old.bootstrap_servers, topic_name)
     topics.create(old.bootstrap_servers, topic_name, is_empty=True)
@@ -162,7 +165,7 @@ def test_status_counts_the_records_of_a_former_source_that_was_created_again(old
     wait_until(lambda: not engine.mirror(topic_name).former_source.unacknowledged_records, "the acknowledgement")
 
 
-@pytest.mark.slow_except("attach")
+@pytest.mark.nightly(but="attach")
 @pytest.mark.parametrize("how", ["attach", "adopt"])
 def test_a_topic_that_begins_to_follow_keeps_what_its_source_has_deleted(
     old, new, engine, start_engine, topic_name, how
@@ -180,7 +183,7 @@ def test_a_topic_that_begins_to_follow_keeps_what_its_source_has_deleted(
     assert set_aside.aside(engine, new, name) == before - in_topic(old, name) != set()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_records_whose_retention_has_ended_are_not_set_aside(old, new, start_engine, topic_name):
     name, now = topic_name, int(time.time() * 1000)
     topics.create(old.bootstrap_servers, name, config={"retention.ms": str(DAY_MS)}, is_empty=True)
@@ -208,7 +211,7 @@ def test_a_default_of_the_cluster_does_not_shorten_the_retention_at_a_failover(o
     )
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_rebuild_does_not_lose_what_its_preview_has_promised_to_set_aside(
     old, secured_clusters, start_engine, topic_name, monkeypatch, capsys
 ):
@@ -259,7 +262,7 @@ def test_without_the_permission_a_confirmation_deletes_nothing(
     assert sets_of(engine) == []
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_users_who_could_read_too_much_in_the_sets_are_named(old, secured_clusters, start_engine, topic_name):
     (_, local), name = secured_clusters, topic_name
     here = local.bootstrap_servers
@@ -303,7 +306,7 @@ def test_the_block_before_a_deletion_stops_the_smallest_record(old, topic_name, 
     open_one.commit_transaction(30)
 
 
-@pytest.mark.slow_except("restore")
+@pytest.mark.nightly(but="restore")
 @pytest.mark.parametrize("way", ["restore", "restore with a tail", "attach"])
 def test_a_compacted_topic_is_no_copy_of_one_that_is_not(old, new, start_engine, topic_name, way):
     name = topic_name
@@ -339,7 +342,7 @@ def test_a_repair_keeps_what_the_source_has_deleted_since_the_failure(old, new, 
     assert set_aside.aside(engine, new, name) == before
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_range_is_set_aside_again_if_another_client_deletes_from_its_set(old, new, engine, topic_name, tmp_path):
     name = topic_name
     engine.run("failover", "link", "--yes")
@@ -354,7 +357,7 @@ def test_a_range_is_set_aside_again_if_another_client_deletes_from_its_set(old, 
     wait_until(lambda: "was partly deleted" in engine.run("events").stdout, "the event")
 
 
-@pytest.mark.slow_except("failback-refuse", "repair-recopy")
+@pytest.mark.nightly(but="failback-refuse|repair-recopy")
 @pytest.mark.parametrize(
     "case",
     [f"{verb}-{choice}" for verb in ("failback", "undo", "repair") for choice in ("refuse", "keep", "trim", "recopy")],
@@ -383,7 +386,7 @@ def test_each_choice_for_a_topic_that_differs(old, new, engine, topic_name, case
     assert (tail <= set_aside.aside(engine, new, name)) == (choice != "refuse")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_kafka_rest_deletes_only_five_topics_at_once_and_survives_its_leader(old, new, start_engine, topic_name):
     names = [f"{topic_name}-{number}" for number in range(8)]
     engine = linked(old, start_engine(), topic_name, names, mode=BOTH_WAYS)
@@ -410,7 +413,7 @@ def test_kafka_rest_deletes_only_five_topics_at_once_and_survives_its_leader(old
     assert all(in_topic(old, name) == in_topic(new, name) for name in names)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_refused_failback_does_not_change_the_link(old, start_engine, topic_name):
     engine = linked(old, start_engine(), topic_name, [topic_name])
     engine.run("failover", "link", "--yes")

@@ -12,6 +12,8 @@ from tests.support import aging, cutover, produce, reading, set_aside, topics
 from tests.support.cutover import RECORDS, add_records, as_json, linked, wait_for_state
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.change
+
 
 def _restore_after_saving(engine, name, meanwhile=lambda: None):
     """Start a restore that waits until its client has saved the records. `meanwhile` is called after its preview."""
@@ -114,7 +116,7 @@ def test_a_link_is_deleted_by_detaching_its_automatic_mirror_topics(
     assert all(topics.exists(destination_cluster.bootstrap_servers, name) for name in names)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_old_records_that_the_other_topic_never_had_are_saved(source_cluster, start_engine, topic_name, tmp_path):
     engine, here = start_engine(), source_cluster.bootstrap_servers
     topics.create(here, topic_name)
@@ -132,7 +134,7 @@ def test_old_records_that_the_other_topic_never_had_are_saved(source_cluster, st
     assert [line[0] for line in _saved(tmp_path / f"{topic_name}.jsonl")] == [*older, start + 5, start + 6]
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_records_that_arrive_after_a_client_has_saved_are_set_aside(
     source_cluster, destination_cluster, start_engine, topic_name
 ):

@@ -66,6 +66,7 @@ def _count_requests(engine, source, destination, proxy, prefix, count):
     return counted
 
 
+@pytest.mark.change
 @pytest.mark.whole_machine  # Polls are counted too, and the load of other tests makes each step last for more of them.
 def test_no_step_sends_a_request_for_each_topic(source_cluster, destination_cluster, start_engine, topic_name):
     with Proxy(source_cluster.nodes[0].port, 1) as proxy:
@@ -82,7 +83,7 @@ def test_no_step_sends_a_request_for_each_topic(source_cluster, destination_clus
     assert grown == {}
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_failback_goes_on_after_a_kill(source_cluster, destination_cluster, start_engine, topic_name):
     old, new, engine = source_cluster.bootstrap_servers, destination_cluster.bootstrap_servers, start_engine()
     names = many_topics.create(old, topic_name, 200)

@@ -144,6 +144,7 @@ def shop():
         yield _Shop(stack)
 
 
+@pytest.mark.change
 def test_a_messy_disaster_fits_on_one_screen(start_cluster, start_engine, shop):
     source, standby = start_cluster(), start_cluster()
     for name in TOPICS:

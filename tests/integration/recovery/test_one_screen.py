@@ -73,7 +73,7 @@ def failed_over(request, start_cluster, start_engine):
     return terminal, engine, source, standby
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("failed_over", [200], indirect=True)
 def test_the_manual_shows_a_whole_disaster(failed_over):
     terminal, engine, source, standby = failed_over
@@ -94,7 +94,7 @@ def test_the_manual_shows_a_whole_disaster(failed_over):
     assert _steady(text) == _steady(_BLOCK.search(PAGE.read_text())[0]), text
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("failed_over", [4], indirect=True)
 def test_the_undo_works_after_a_real_failover(failed_over, tmp_path):
     terminal, engine, source, _ = failed_over
@@ -108,7 +108,7 @@ def test_the_undo_works_after_a_real_failover(failed_over, tmp_path):
     wait_until(lambda: "Everything is healthy." in engine.run("status").stdout, "a healthy link")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_failback_names_missing_rights_before_it_moves(start_cluster, start_engine, topic_name):
     source = start_cluster(users={"application": "password"})
     topics.create(source.bootstrap_servers, topic_name, 1)

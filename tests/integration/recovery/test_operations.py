@@ -14,6 +14,8 @@ from tests.support.cutover import RECORDS, add_records, linked
 from tests.support.waiting import wait_until
 from tests.switchover.drill import LINK, Drill
 
+pytestmark = pytest.mark.change
+
 
 def _confirmed(engine, **fields):
     """Return the request that starts an operation as its preview shows it now."""
@@ -106,7 +108,7 @@ def test_a_restore_waits_until_its_records_are_saved_and_can_be_cancelled(
     assert engine.mirror(name).direction == v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_an_unattended_failback_survives_its_client_and_the_engine_leader_in_each_stage(
     source_cluster, destination_cluster, start_engine, log_directory, topic_name
 ):

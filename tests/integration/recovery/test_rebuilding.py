@@ -12,6 +12,9 @@ from tests.support.equality import assert_becomes_equal
 from tests.support.points import around, in_part
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.change
+
+
 StartEngine = Callable[..., EngineProcess]
 
 
@@ -82,7 +85,7 @@ def test_a_topic_of_another_client_is_not_touched(
 
 
 @pytest.mark.parametrize(
-    "retried", [pytest.param(True, id="retried"), pytest.param(False, id="left-alone", marks=pytest.mark.slow)]
+    "retried", [pytest.param(True, id="retried"), pytest.param(False, id="left-alone", marks=pytest.mark.nightly)]
 )
 @pytest.mark.parametrize(
     "point",

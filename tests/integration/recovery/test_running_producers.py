@@ -13,6 +13,8 @@ from tests.support import produce, set_aside, topics
 from tests.support.cutover import RECORDS, add_records, as_json, linked, transactional, wait_for_state
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.change
+
 
 @contextmanager
 def _producer(cluster, topic):
@@ -75,7 +77,7 @@ def test_a_record_between_the_preview_and_the_confirmation_is_kept(
     assert topics.log_ends(source_cluster.bootstrap_servers, topic_name) == {0: RECORDS + 3}
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_record_after_the_command_is_set_aside_by_the_next_engine(
     source_cluster, destination_cluster, start_engine, topic_name
 ):

@@ -1,12 +1,8 @@
 """A failover without a gateway uses no offset twice, if it is asked to skip some."""
 
-import pytest
-
 from tests.support import cutover, topics
 from tests.support.proxy import FETCH, LIST_OFFSETS, Proxy
 from tests.support.waiting import wait_until
-
-pytestmark = pytest.mark.kafka
 
 
 def test_a_stored_offset_is_below_all_new_records(source_cluster, destination_cluster, start_engine, topic_name):

@@ -19,7 +19,7 @@ from tests.support import groups, produce, raw, rights, topics, ways
 from tests.support.equality import assert_becomes_equal
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 _BOTH_WAYS = "LINK_MODE_BIDIRECTIONAL"
 

@@ -312,7 +312,7 @@ async def test_an_id_whose_reference_means_another_schema_is_a_conflict(east, we
         ]
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("delay_ms", [0, 60])
 async def test_ten_thousand_versions(east, west, delay_ms, capsys):
     """Print the time of the first sync, with both registries behind a delay. Later polls cost a few requests."""

@@ -87,6 +87,7 @@ def _read(cluster, registry, topic):
         return [deserialize(record.value, context) for record in in_topic(cluster, topic)]
 
 
+@pytest.mark.change
 def test_every_acknowledged_record_is_readable_at_both_sites_after_a_disaster(
     start_cluster, destination_cluster, start_engine, start_registry, topic_name, request
 ):
@@ -268,7 +269,7 @@ async def test_all_formats_and_ids_in_headers_are_readable_at_the_copy(start_reg
     assert contexts["guid"].headers
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_an_inbound_link_reaches_the_remote_registry_through_its_connector(source_cluster, start_engine, tmp_path):
     inbound = Inbound(tmp_path)
     engine = start_engine(settings={"api": inbound.api}, tls=Tls(ways.AUTHORITY.pem))

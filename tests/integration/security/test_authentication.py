@@ -22,6 +22,9 @@ from tests.support.token_server import TokenServer
 from tests.support.waiting import wait_until
 from tests.support.ways import Way
 
+pytestmark = pytest.mark.change
+
+
 StartEngine = Callable[..., EngineProcess]
 
 
@@ -39,18 +42,18 @@ def secured(server: TokenServer, tmp_path_factory: pytest.TempPathFactory) -> It
         yield cluster
 
 
-_SLOW = pytest.mark.slow
+_NIGHTLY = pytest.mark.nightly
 _WAYS = [
-    pytest.param("SSL", "", marks=_SLOW),
+    pytest.param("SSL", "", marks=_NIGHTLY),
     ("MTLS", ""),
     (SASL, "PLAIN"),
-    pytest.param(SASL, "SCRAM-SHA-256", marks=_SLOW),
-    pytest.param(SASL, "SCRAM-SHA-512", marks=_SLOW),
+    pytest.param(SASL, "SCRAM-SHA-256", marks=_NIGHTLY),
+    pytest.param(SASL, "SCRAM-SHA-512", marks=_NIGHTLY),
     (SASL, "OAUTHBEARER"),
-    pytest.param("SASL_SSL", "PLAIN", marks=_SLOW),
-    pytest.param("SASL_SSL", "SCRAM-SHA-256", marks=_SLOW),
+    pytest.param("SASL_SSL", "PLAIN", marks=_NIGHTLY),
+    pytest.param("SASL_SSL", "SCRAM-SHA-256", marks=_NIGHTLY),
     ("SASL_SSL", "SCRAM-SHA-512"),
-    pytest.param("SASL_SSL", "OAUTHBEARER", marks=_SLOW),
+    pytest.param("SASL_SSL", "OAUTHBEARER", marks=_NIGHTLY),
 ]
 
 
@@ -60,7 +63,7 @@ def _way(server: TokenServer, listener: str, mechanism: str) -> Way:
     return Way(listener, protocol, tls, ways.sasl(server, mechanism) if mechanism else None)
 
 
-@pytest.mark.slow_except("SCRAM")
+@pytest.mark.nightly(but="SCRAM")
 @pytest.mark.parametrize(("listener", "mechanism"), _WAYS)
 def test_a_way_on_both_sides(
     secured: KafkaCluster,
@@ -154,7 +157,7 @@ def test_wrong_credentials_of_the_local_cluster(
     assert "Traceback" not in engine.log()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_an_engine_waits_for_the_endpoint_of_its_tokens(
     secured: KafkaCluster, server: TokenServer, start_engine: StartEngine
 ) -> None:
@@ -232,7 +235,7 @@ def test_wrong_tokens_are_named_with_their_side(
     assert [secret for secret in ("wrong-one", *ways.secrets()) if secret in log] == []
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_link_whose_tokens_end(
     secured: KafkaCluster, server: TokenServer, start_engine: StartEngine, topic_name: str
 ) -> None:

@@ -17,7 +17,7 @@ from tests.support import produce, topics, ways
 from tests.support.clusters import DESTINATION
 from tests.support.compare import assert_mirrors
 
-pytestmark = [pytest.mark.kafka, pytest.mark.slow]
+pytestmark = pytest.mark.nightly
 
 _PIECES = [
     *"ab=: \t\f#!tnu\xe4",

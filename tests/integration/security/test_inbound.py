@@ -46,6 +46,7 @@ def _wait_for_contact(engine):
     )
 
 
+@pytest.mark.change
 def test_a_link_copies_and_fails_back_while_its_connectors_die(
     inbound, start_engine, source_cluster, destination_cluster, topic_name
 ):
@@ -85,7 +86,7 @@ def _passed_over(engine):
     return " ".join(problem.reason for problem in engine.status().problems if problem.code == "CONNECTOR_FAILING")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("fault", ["hangs", "may not connect", "reaches another cluster"])
 def test_a_failing_connector_is_passed_over_and_named(
     inbound, start_engine, source_cluster, destination_cluster, topic_name, fault
@@ -116,7 +117,7 @@ def test_a_failing_connector_is_passed_over_and_named(
             assert engine.verify_by_engine("link", topic_name).state == v1.VERIFICATION_STATE_EQUAL
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_connector_that_reaches_the_local_cluster_does_not_prevent_the_first_contact(
     inbound, start_engine, source_cluster, destination_cluster
 ):
@@ -130,7 +131,7 @@ def test_a_connector_that_reaches_the_local_cluster_does_not_prevent_the_first_c
             wait_until(lambda: "reaches another cluster" in _passed_over(engine), "the status to name the connector")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_an_idle_connector_opens_no_connections(inbound, start_engine, source_cluster):
     source = source_cluster.bootstrap_servers
     engine = start_engine(settings={"api": inbound.api}, tls=_TLS)
@@ -149,7 +150,7 @@ def test_an_idle_connector_opens_no_connections(inbound, start_engine, source_cl
             assert sockets() <= before
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_wrong_token_or_address_is_explained(inbound, start_engine, source_cluster, tmp_path_factory):
     source = source_cluster.bootstrap_servers
     with closing(start_engine()) as plain, pytest.MonkeyPatch.context() as patch:
@@ -170,8 +171,7 @@ def test_a_wrong_token_or_address_is_explained(inbound, start_engine, source_clu
     assert engine.run("link", "describe", "link", "-o", "json").stdout.count(token) == 0
 
 
-@pytest.mark.slow
-@pytest.mark.kafka
+@pytest.mark.nightly
 @needs_networks
 @pytest.mark.needs("ip")
 def test_a_link_crosses_a_firewall_and_fails_over_without_the_site(inbound, log_directory):

@@ -18,7 +18,7 @@ from tests.support.engine import EngineProcess
 from tests.support.kdc import REALM, Kdc, needs_kerberos
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.kafka, needs_kerberos]
+pytestmark = [pytest.mark.nightly, needs_kerberos]
 
 _TICKET_SECONDS = 10
 

@@ -20,7 +20,7 @@ from tests.support.engine import EngineProcess
 from tests.support.token_server import TokenServer
 from tests.support.tunnel_proxy import TunnelProxy
 
-pytestmark = [pytest.mark.slow, pytest.mark.kafka]
+pytestmark = pytest.mark.nightly
 
 _PASSWORD = "of the: proxy"  # noqa: S105 - of this test
 # Only the proxy knows these names.

@@ -107,6 +107,7 @@ def process_list() -> bytes:
     return b"\n".join(found)
 
 
+@pytest.mark.change
 @patch.object(forks, "IS_ENABLED", False)
 def test_secrets_are_nowhere(secured: KafkaCluster, start_engine: StartEngine, topic_name: str, tmp_path: Path) -> None:
     """Secrets that were set in every way appear in no readable place, unlike the data next to them."""
@@ -159,7 +160,7 @@ def test_secrets_are_nowhere(secured: KafkaCluster, start_engine: StartEngine, t
         assert b"hidden-word" not in text, place
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_state_without_a_key_and_what_an_older_version_left_in_it(
     secured: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -208,7 +209,7 @@ def test_a_state_without_a_key_and_what_an_older_version_left_in_it(
     assert_becomes_equal(secured, secured, topic_name, f"link.{topic_name}")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_wrong_key_and_secrets_that_were_changed(secured: KafkaCluster, start_engine: StartEngine) -> None:
     """The engine ends with one line that says which key or which record; other engines are not affected."""
     engine = start_engine(secured.bootstrap_servers)
@@ -241,7 +242,7 @@ def test_a_wrong_key_and_secrets_that_were_changed(secured: KafkaCluster, start_
     engine.start()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_key_is_changed_under_load(secured: KafkaCluster, start_engine: StartEngine, topic_name: str) -> None:
     """Two processes are restarted in turn with a new key before the old one, then without the old one; nothing is lost."""
     topics.create(secured.bootstrap_servers, topic_name, partitions=4)

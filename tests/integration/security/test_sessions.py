@@ -28,6 +28,9 @@ from tests.support.token_server import TokenServer
 from tests.support.waiting import MAX_WAIT, wait_until
 from tests.support.ways import Way
 
+pytestmark = pytest.mark.change
+
+
 log = logging.getLogger(__name__)
 
 StartEngine = Callable[..., EngineProcess]
@@ -90,7 +93,7 @@ class Load:
         return {one.laddr.port for one in found if one.raddr and one.raddr.port in ports}
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("mechanism", ["SCRAM-SHA-512", "OAUTHBEARER"])
 def test_sessions_end_while_data_flows(
     secured: KafkaCluster,
@@ -125,7 +128,7 @@ def test_sessions_end_while_data_flows(
     assert link.state == v1.LINK_STATE_ACTIVE
 
 
-@pytest.mark.parametrize("kind", ["password", pytest.param("token", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("kind", ["password", pytest.param("token", marks=pytest.mark.nightly)])
 def test_a_secret_that_changes_in_its_file(
     secured: KafkaCluster,
     server: TokenServer,
@@ -188,7 +191,7 @@ async def test_requests_on_their_way_get_a_response_before_and_others_wait(
     await _look_at_a_renewal(secured, ways.sasl(server, mechanism), topic_name)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("version", ["3.9.2", "4.4.0"])
 async def test_other_versions(server: TokenServer, topic_name: str, tmp_path: Path, version: str) -> None:
     """The oldest and the newest."""

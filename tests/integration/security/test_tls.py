@@ -26,6 +26,9 @@ from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.change
+
+
 StartEngine = Callable[..., EngineProcess]
 
 _PASSWORD = "a-secret, with=signs"  # noqa: S105 - of a cluster of this test
@@ -202,7 +205,7 @@ def test_a_wrong_authority_of_the_local_cluster(secured: KafkaCluster, start_eng
     assert "Traceback" not in engine.log()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_broker_gets_another_certificate(secured: KafkaCluster, start_engine: StartEngine, topic_name: str) -> None:
     """Of an authority that is not trusted: the link says so; trusted by an update, it goes on where it was."""
     _write(secured, topic_name)
@@ -233,7 +236,7 @@ def test_the_broker_gets_another_certificate(secured: KafkaCluster, start_engine
     assert_becomes_equal(secured, secured, topic_name, f"mirror.{topic_name}", raw=False)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_files_of_the_local_cluster_change(
     secured: KafkaCluster, start_engine: StartEngine, topic_name: str, tmp_path: Path
 ) -> None:
@@ -303,7 +306,7 @@ async def test_new_certificates_do_not_repeat_a_claim(secured: KafkaCluster, top
             await store.close()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_credentials_change_under_load(secured: KafkaCluster, start_engine: StartEngine, topic_name: str) -> None:
     """A password, the way to connect and a certificate are changed in place; nothing is lost, and the link stays."""
     topics.create(secured.bootstrap_servers, topic_name, partitions=2)
@@ -352,7 +355,7 @@ def test_credentials_change_under_load(secured: KafkaCluster, start_engine: Star
     assert "another-secret" not in engine.log()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_ca_file_as_large_as_the_bundle_of_a_system(secured, start_engine, topic_name, tmp_path):
     bundle = tmp_path / "bundle.pem"
     bundle.write_text(Path(certifi.where()).read_text() + AUTHORITY.pem)

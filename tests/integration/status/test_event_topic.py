@@ -20,7 +20,7 @@ from tests.support import topics
     "exists",
     [
         pytest.param(False, id="new topic"),
-        pytest.param(True, id="topic of an earlier version", marks=pytest.mark.slow),
+        pytest.param(True, id="topic of an earlier version", marks=pytest.mark.nightly),
     ],
 )
 async def test_events_are_stored_although_the_clocks_of_engine_and_brokers_differ(

@@ -15,6 +15,9 @@ from tests.support import aging, cutover, produce, rights, topics, ways
 from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.change
+
+
 StartEngine = Callable[..., EngineProcess]
 
 # Each token is the name of its caller.
@@ -103,7 +106,7 @@ def test_the_story_of_a_failover(
     wait_until(lambda: "LEADING" in [event.state for event in events(other)], "the new leader to say so")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.empty_topics  # Without DESCRIBE on the cluster, seeding takes a minute.
 def test_without_permission_for_the_topic_events_stay_in_memory_until_it_is_granted(
     secured_clusters: tuple[KafkaCluster, KafkaCluster],

@@ -58,7 +58,7 @@ def test_an_engine_that_wakes_up_does_not_claim_to_know_what_the_source_received
     wait_until(lambda: engine.mirror(topic_name).lag.as_of.ToMilliseconds() > written_at, "a later response")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_lag_of_a_silent_source_has_an_age_that_grows(
     source_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -113,7 +113,7 @@ def test_the_lag_of_a_silent_source_has_an_age_that_grows(
     wait_until(lambda: engine.history()[-1].records_per_second > 0, "the history to show the throughput")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_paused_mirror_topic_shows_its_backlog(
     source_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

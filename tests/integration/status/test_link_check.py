@@ -31,6 +31,9 @@ from tests.support.clusters import DESTINATION, AgedCluster
 from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.change
+
+
 _STATE = "_state-of-checks"
 _SOURCE, _GROUP = "checked-orders", "checked-group"
 _NAMES = {
@@ -173,7 +176,7 @@ def test_with_the_least_rights_nothing_is_missing_and_nothing_is_changed(
     assert {side: _everything(cluster.bootstrap_servers) for side, cluster in clusters.items()} == before
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize(
     ("kind", "right"),
     [
@@ -213,7 +216,7 @@ def test_each_right_that_is_taken_away_is_named_and_no_other(clusters: Clusters,
     wait_until(lambda: all(statuses == {Severity.OK} for statuses in found().values()), "everything to be there again")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_link_with_a_route_needs_the_rights_of_a_switchover(clusters: Clusters) -> None:
     routed = Routed(frozenset({_SOURCE}), frozenset({"app-group"}), frozenset({"app-id"}))
     local, link = clusters[Side.LOCAL].sasl_bootstrap_servers, _link(clusters, _BOTH_WAYS)
@@ -293,7 +296,7 @@ def test_clusters_without_authorizers_and_their_settings(start_cluster: Callable
         assert text in row.detail
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_brokers_that_advertise_what_leads_nowhere(
     start_cluster: Callable[..., KafkaCluster], start_engine: Callable[..., EngineProcess]
 ) -> None:

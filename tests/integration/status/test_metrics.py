@@ -28,7 +28,7 @@ def _totals(engine: EngineProcess) -> dict[str, float]:
     return found
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_mirror_that_cannot_be_written_does_not_make_the_source_silent(
     source_cluster: KafkaCluster,
     start_cluster: Callable[..., KafkaCluster],

@@ -52,6 +52,7 @@ def _wait_for_data(prometheus: Prometheus) -> None:
     wait_until(all_have_data, "data for every query of the dashboard", pause=1)
 
 
+@pytest.mark.change
 @needs_prometheus
 def test_every_panel_has_data_and_a_silent_source_is_an_alert(
     source_cluster: KafkaCluster,

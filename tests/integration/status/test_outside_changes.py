@@ -13,6 +13,8 @@ from tests.support import groups, produce, topics
 from tests.support.cutover import RECORDS, add_records, linked
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.change
+
 
 def _problems(engine):
     return {problem.code for problem in engine.status().problems}
@@ -81,7 +83,7 @@ def test_records_that_a_drill_has_deleted_are_missing_until_a_rebuild(engine, so
     assert "STARTS_LATER" not in _not_ready(engine)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_deletion_on_a_working_mirror_is_found_and_ends_with_that_of_the_source(engine, here, there, topic_name):
     topics.delete_records(here, topic_name, {0: RECORDS - 5})
     wait_until(lambda: _problems(engine) == {"STARTS_LATER"}, "the problem")
@@ -114,7 +116,7 @@ def test_a_first_copy_is_not_ready(source_cluster, start_engine, there, topic_na
     assert not _not_ready(engine)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_groups_that_have_not_passed_a_range_are_named(
     engine, source_cluster, destination_cluster, there, here, topic_name
 ):
@@ -147,7 +149,7 @@ def test_a_block_that_another_tool_has_lifted_is_reported(engine, there, topic_n
     wait_until(lambda: not _problems(engine), "a healthy status")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("side", ["remote", "local"])
 def test_retired_bootstrap_servers_are_reported_before_a_restart(
     source_cluster, destination_cluster, start_engine, topic_name, side
@@ -165,7 +167,7 @@ def test_retired_bootstrap_servers_are_reported_before_a_restart(
         wait_until(lambda: not _problems(engine), "a healthy status")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_dead_groups_do_not_crowd_out_the_living_one(start_cluster, start_engine, here, topic_name):
     source, name = start_cluster(), topic_name
     there, living = source.bootstrap_servers, f"{name}-zpayments"

@@ -13,6 +13,9 @@ from tests.support.certificates import Authority
 from tests.support.cutover import RECORDS, as_json, linked
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.change
+
+
 _LATEST = ("--config", "mirror.start.offset.spec=latest")
 
 
@@ -134,7 +137,7 @@ def test_previews_say_what_readiness_says(secured_clusters, start_engine, topic_
     wait_until(agree, "the previews to agree")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_mirror_on_another_link_counts_while_it_works(source_cluster, start_engine, topic_name):
     engine, other = linked(source_cluster, start_engine(), topic_name, [f"{topic_name}-own"]), f"{topic_name}-other"
     topics.create(source_cluster.bootstrap_servers, other)
@@ -167,7 +170,7 @@ def test_the_end_of_a_chain_does_not_claim_to_be_ready(source_cluster, destinati
     assert "TOPICS_STAY_BEHIND" not in _wait_for(engine, MIRROR_TOPICS="NOT_READY")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_source_that_hangs_delays_neither_the_response_nor_a_failover(source_cluster, start_engine, topic_name):
     engine = linked(source_cluster, start_engine(), topic_name, [topic_name], mode=v1.LINK_MODE_BIDIRECTIONAL)
     groups.commit(source_cluster.bootstrap_servers, f"stray-{topic_name}", topic_name, {0: 1})
@@ -205,7 +208,7 @@ def _add_user(cluster, name):
     client.alter_user_scram_credentials([user])[name].result(30)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_users_acls_and_quotas_that_are_missing_here(secured_clusters, start_engine, topic_name, tmp_path):
     source, local = secured_clusters
     user = f"app-{topic_name[-8:]}"
@@ -229,7 +232,7 @@ def test_users_acls_and_quotas_that_are_missing_here(secured_clusters, start_eng
     _wait_for(engine, USERS="READY", ACLS="READY", QUOTAS="READY")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_missing_permission_is_named(secured_clusters, start_engine, topic_name):
     source, local = secured_clusters
     topics.create(source.bootstrap_servers, topic_name)

@@ -80,7 +80,7 @@ def _open_transaction(cluster: KafkaCluster, topic: str, count: int) -> Iterator
     yield
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_source_is_down(
     source_cluster: KafkaCluster, shop: EngineProcess, names: Mapping[str, str], tmp_path: Path, topic_name: str
 ) -> None:
@@ -95,7 +95,7 @@ def test_the_source_is_down(
             broker.start()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_certificate_expires(start_engine: StartEngine, tmp_path: Path) -> None:
     issued = Authority("authority").issue("console", "127.0.0.1", days=3)
     (certificate := tmp_path / "console.crt").write_text(issued.certificate)
@@ -104,7 +104,7 @@ def test_a_certificate_expires(start_engine: StartEngine, tmp_path: Path) -> Non
     _follow_all(Runbook("certificate-expires", engine, tmp_path, {}))
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_mirror_topic_has_failed(
     destination_cluster: KafkaCluster, shop: EngineProcess, names: Mapping[str, str], tmp_path: Path, topic_name: str
 ) -> None:
@@ -117,7 +117,7 @@ def test_a_mirror_topic_has_failed(
         book.follow(section)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_lag_grows(
     source_cluster: KafkaCluster, shop: EngineProcess, names: Mapping[str, str], tmp_path: Path, topic_name: str
 ) -> None:
@@ -126,7 +126,7 @@ def test_the_lag_grows(
         _follow_all(Runbook("lag-grows", shop, tmp_path, names))
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_engine_is_down(shop: EngineProcess, names: Mapping[str, str], tmp_path: Path) -> None:
     shop.kill()
     machine = {
@@ -136,7 +136,7 @@ def test_the_engine_is_down(shop: EngineProcess, names: Mapping[str, str], tmp_p
     _follow_all(Runbook("engine-is-down", shop, tmp_path, names, machine))
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_state_topic_is_lost(
     destination_cluster: KafkaCluster, shop: EngineProcess, names: Mapping[str, str], tmp_path: Path
 ) -> None:
@@ -146,7 +146,7 @@ def test_the_state_topic_is_lost(
     _follow_all(Runbook("state-topic-is-lost", shop, tmp_path, {**names, "_clusterlink": shop.state_topic}))
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_sync_has_errors(
     destination_cluster: KafkaCluster, shop: EngineProcess, names: Mapping[str, str], tmp_path: Path, topic_name: str
 ) -> None:
@@ -154,7 +154,7 @@ def test_a_sync_has_errors(
     _follow_all(Runbook("sync-has-errors", shop, tmp_path, names))
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_go_back_after_a_disaster(
     source_cluster: KafkaCluster, shop: EngineProcess, names: Mapping[str, str], tmp_path: Path, topic_name: str
 ) -> None:
@@ -170,7 +170,7 @@ def test_go_back_after_a_disaster(
     assert len(set_aside.replayed(source_cluster, topic_name)) == 40
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_former_source_has_records(
     source_cluster: KafkaCluster, shop: EngineProcess, names: Mapping[str, str], tmp_path: Path, topic_name: str
 ) -> None:

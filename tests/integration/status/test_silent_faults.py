@@ -49,7 +49,7 @@ def test_status_shows_a_failover_as_soon_as_it_has_ended(source_cluster, destina
     assert f"start consumers and then producers at {destination_cluster.bootstrap_servers}," in " ".join(shown.split())
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_mirror_with_more_partitions_than_its_source(source_cluster, destination_cluster, start_engine, topic_name):
     engine = linked(source_cluster, start_engine(), topic_name, [topic_name])
     topics.grow(destination_cluster.bootstrap_servers, topic_name, 3)
@@ -59,7 +59,7 @@ def test_a_mirror_with_more_partitions_than_its_source(source_cluster, destinati
     _wait_for(engine)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_source_broker_that_is_cut_off_from_its_cluster(start_cluster, start_engine, topic_name):
     """It goes on naming itself as the leader, and has no new records."""
     source = start_cluster(nodes=3)

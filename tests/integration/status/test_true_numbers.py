@@ -14,6 +14,8 @@ from tests.support.quotas import set_quota
 from tests.support.waiting import wait_until
 from tests.switchover.drill import Drill
 
+pytestmark = pytest.mark.change
+
 
 def _link(engine, name, source, *options):
     remote = ("--remote-bootstrap-server", source.bootstrap_servers)
@@ -128,7 +130,7 @@ def test_a_preview_says_that_it_does_not_count_a_source_that_was_created_again(
     assert "all its records are missing too" in engine.run("failover", "link", "--dry-run", "--verbose").stdout
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_numbers_of_a_route_include_what_its_gateways_have_not_seen(
     source_cluster, destination_cluster, start_engine, log_directory, topic_name
 ):
@@ -149,7 +151,7 @@ def test_the_numbers_of_a_route_include_what_its_gateways_have_not_seen(
         assert "count too: 300 records" in engine.run("failover", link, "--yes", "--verbose").stdout
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_records_can_be_saved_under_a_quota(start_cluster, start_engine, topic_name, tmp_path):
     source = start_cluster()
     engine = linked(source, start_engine(), topic_name, [topic_name], mode=v1.LINK_MODE_BIDIRECTIONAL)
@@ -160,7 +162,7 @@ def test_records_can_be_saved_under_a_quota(start_cluster, start_engine, topic_n
     assert "Saved 12,000 records" in saving.stderr
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_two_sites_without_a_prefix_are_healthy(source_cluster, destination_cluster, start_engine, topic_name):
     east, west = start_engine(source_cluster.bootstrap_servers), start_engine()
     for engine, cluster, name in ((east, destination_cluster, "west"), (west, source_cluster, "east")):
@@ -170,7 +172,7 @@ def test_two_sites_without_a_prefix_are_healthy(source_cluster, destination_clus
     assert _codes(west) == []
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_chain_says_what_it_cannot_know(source_cluster, destination_cluster, start_cluster, start_engine, topic_name):
     linked(source_cluster, start_engine(), topic_name, [topic_name])
     last = start_engine(start_cluster(past=clusters.DESTINATION).bootstrap_servers)
@@ -253,7 +255,7 @@ def test_the_log_start_follows_a_source_without_a_cleanup_policy(
     wait_until(lambda: not topics.settings(destination, topic_name)["cleanup.policy"], "the topic's own policy")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("seconds", [0, 50])
 @pytest.mark.parametrize(("side", "quota"), [("remote", "consumer_byte_rate"), ("local", "producer_byte_rate")])
 def test_a_quota_is_named_and_delays_no_failover(start_cluster, start_engine, topic_name, side, quota, seconds):

@@ -14,6 +14,9 @@ from tests.support.engine import EngineProcess
 from tests.support.points import around, in_part
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.change
+
+
 StartEngine = Callable[..., EngineProcess]
 
 
@@ -68,7 +71,7 @@ def test_acls_follow_the_source_and_foreign_ones_are_never_touched(
     assert engine.stop() == 0
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_cluster_that_was_built_again_takes_no_rights_away(secured_clusters, start_cluster, start_engine, topic_name):
     lost, destination = secured_clusters
     old, new = rights.acl(topic_name, "User:old"), rights.acl(topic_name, "User:new")
@@ -85,7 +88,7 @@ def test_a_cluster_that_was_built_again_takes_no_rights_away(secured_clusters, s
     rights.wait_for(destination.bootstrap_servers, topic_name, old)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_rights_that_are_taken_away_at_the_old_primary_after_a_failover_stay(
     secured_clusters: tuple[KafkaCluster, KafkaCluster], start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -112,7 +115,7 @@ def test_rights_that_are_taken_away_at_the_old_primary_after_a_failover_stay(
     assert of_topic in rights.present(destination.bootstrap_servers, topic_name)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize(
     "point", in_part(around("create_acls", "delete_acls"), "create_acls:1:after", "delete_acls:1:after")
 )

@@ -149,7 +149,7 @@ def test_groups_of_the_new_protocol_follow_too(
         _wait_until_at(destination_cluster, group, topic_name, {0: 21})
 
 
-@pytest.mark.slow_except("consumer")
+@pytest.mark.nightly(but="consumer")
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
 def test_a_group_that_works_on_the_mirror_is_left_alone_and_reported(
     source_cluster: KafkaCluster,

@@ -102,7 +102,7 @@ def test_they_get_the_prefix(
     engine.wait_until_caught_up(f"far.{topic_name}", source_cluster)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize(("here", "there"), [("a.", "b."), ("", "")], ids=["with prefixes", "with the same names"])
 def test_two_clusters_that_mirror_everything_from_each_other_do_not_mirror_mirrors(
     source_cluster: KafkaCluster,
@@ -137,7 +137,7 @@ def test_two_clusters_that_mirror_everything_from_each_other_do_not_mirror_mirro
     assert [list(_task(engine).errors) for engine in engines] == [[], []]
 
 
-@pytest.mark.parametrize("count", [60, pytest.param(1000, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("count", [60, pytest.param(1000, marks=pytest.mark.nightly)])
 def test_very_many_topics_are_mirrored_at_once(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,

@@ -24,7 +24,7 @@ def test_a_file_of_group_filters_that_leaves_the_sync_off(start_engine, source_c
     assert note not in _said(engine.run("status"))
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_filter_that_matches_only_mirror_topics(start_engine, source_cluster, destination_cluster, topic_name):
     topics.create(source_cluster.bootstrap_servers, topic_name)
     first = start_engine()

@@ -271,6 +271,7 @@ async def test_groups_with_members_are_committed_before_unused_ones(
     assert [call.args[1] for call in commit.call_args_list] == [living, unused]
 
 
+@pytest.mark.change
 async def test_one_refused_group_delays_no_other(
     source_cluster: KafkaCluster, start_cluster: Callable[..., KafkaCluster], connect: Client, topic_name: str
 ) -> None:
@@ -292,7 +293,7 @@ async def test_one_refused_group_delays_no_other(
     assert groups.committed(there, wordy, topic_name, 1) == {0: 40}
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 async def test_offsets_of_a_group_that_rests_do_not_expire(
     source_cluster: KafkaCluster,
     start_cluster: Callable[..., KafkaCluster],

@@ -122,7 +122,7 @@ def _wait_for_rounds(engine: EngineProcess, count: int) -> None:
     wait_until(passed, f"{count} rounds")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_changes_are_there_after_two_rounds_and_after_either_cluster_was_away(
     secured_clusters: tuple[KafkaCluster, KafkaCluster], start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -199,7 +199,7 @@ def test_changes_are_there_after_two_rounds_and_after_either_cluster_was_away(
     assert engine.stop() == 0
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.empty_topics  # Without DESCRIBE on the cluster, seeding takes a minute.
 def test_a_right_that_is_missing_for_one_thing_is_told_and_the_others_go_on(
     secured_clusters: tuple[KafkaCluster, KafkaCluster], start_engine: StartEngine, topic_name: str

@@ -47,7 +47,7 @@ class Site:
         return " ".join(self.engine.run("link", "task", "list", "link").stdout.split())
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_group_moves_east_west_and_east_and_reads_each_record_once(
     start_engine, source_cluster, destination_cluster, topic_name
 ):
@@ -97,7 +97,7 @@ def test_a_group_moves_east_west_and_east_and_reads_each_record_once(
         wait_until(is_reported, "the conflict")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_start_of_a_mirror_is_no_progress_of_a_group(start_engine, source_cluster, destination_cluster, topic_name):
     east = Site("east", "west", source_cluster, start_engine(source_cluster.bootstrap_servers), topic_name)
     west = Site("west", "east", destination_cluster, start_engine(), topic_name)
@@ -122,7 +122,7 @@ def test_the_start_of_a_mirror_is_no_progress_of_a_group(start_engine, source_cl
     assert east.offsets()["east", 1] == 10
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_copy_that_follows_the_end_of_a_first_copy_does_not_travel_back(
     start_engine, source_cluster, destination_cluster, topic_name
 ):
@@ -153,7 +153,7 @@ def test_a_copy_that_follows_the_end_of_a_first_copy_does_not_travel_back(
     wait_until(lambda: not _has_agreements(destination_cluster, west.engine), "the agreements to be dropped")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_reset_of_many_groups_stays_when_their_consumers_start(
     start_engine, source_cluster, destination_cluster, topic_name
 ):

@@ -22,8 +22,6 @@ from tests.support.gateway import orders
 from tests.support.waiting import wait_until
 from tests.switchover.gateway import GatewayProcess
 
-pytestmark = pytest.mark.lengthy
-
 _on_linux = pytest.mark.skipif(sys.platform != "linux", reason="workers need Linux")
 _with_workers = pytest.mark.parametrize("workers", [1, pytest.param(2, marks=_on_linux)])
 
@@ -107,7 +105,7 @@ def test_a_gateway_is_ready_from_its_first_desired_state_on(scene, workers):
     assert "Traceback" not in gateway.log()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @_with_workers
 def test_a_second_start_fails_before_it_reports(scene, workers):
     first = scene.gateway(workers)
@@ -122,7 +120,7 @@ def test_a_second_start_fails_before_it_reports(scene, workers):
     assert scene.enrolled == before
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @_with_workers
 def test_a_gateway_says_if_its_own_http_server_has_the_port_of_a_broker(scene, workers):
     gateway = scene.gateway(workers, f"--http-listen=127.0.0.1:{scene.port + 1}")
@@ -132,14 +130,14 @@ def test_a_gateway_says_if_its_own_http_server_has_the_port_of_a_broker(scene, w
     assert not scene.enrolled
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_mistyped_flag_leads_to_workers(scene):
     gateway = scene.gateway(1, "--worker", "2")
     gateway.launch()
     assert (gateway.exit_code(), "did you mean --workers?" in gateway.log()) == (2, True), gateway.log()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_gateways_on_one_host_need_no_setting_for_http(scene):
     gateways = [scene.gateway(1), scene.gateway(1, name="other", offset=2)]
     for gateway in gateways:
@@ -171,7 +169,7 @@ def test_workers_share_the_clients_are_replaced_and_end_with_their_supervisor(sc
 
 
 @_on_linux
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_workers_of_two_gateways_never_share_a_port(scene):
     """The kernel would allow it, and clients would reach the wrong route."""
     scene.refusal = _DOWN
@@ -199,7 +197,7 @@ def test_the_workers_of_two_gateways_never_share_a_port(scene):
 
 
 @_on_linux
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_gateway_with_workers_ends_if_the_engine_refuses_or_replaces_it(scene):
     gateway = scene.gateway(2)
     scene.refusal = RefusedError(grpc.StatusCode.NOT_FOUND, "ROUTE_NOT_FOUND", "The route does not exist.")
@@ -223,7 +221,7 @@ signal.pause()
 
 
 @_on_linux
-@pytest.mark.slow
+@pytest.mark.nightly
 async def test_a_stuck_worker_is_killed(monkeypatch, tmp_path, caplog):
     monkeypatch.setattr(supervisor, "STUCK_SECONDS", 0.1)
     settings = GatewaySettings(route="apps", listen=f"127.0.0.1:{ports.free_port()}")

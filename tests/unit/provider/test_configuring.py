@@ -77,7 +77,6 @@ def test_too_many_calls_are_tried_again(engine: FakeEngine) -> None:
     assert engine.calls.count("ListLinks") == 2
 
 
-@pytest.mark.lengthy
 @pytest.mark.parametrize(
     ("tls", "words"),
     [

@@ -25,7 +25,8 @@ from tests.support.fake_routes import FakeRoutes
 from tests.support.provider_calls import ProviderCalls
 from tests.support.terraform_core import Object, Stored, TerraformCore
 
-pytestmark = pytest.mark.lengthy
+pytestmark = pytest.mark.change
+
 
 _PROVIDER = ProviderCalls(ClusterlinkProvider({}))
 LINK = TerraformCore(_PROVIDER, "clusterlink_link", "")
@@ -239,7 +240,7 @@ def _apply(engine: FakeEngine, core: TerraformCore, what: str, plan: Any, config
         assert cty.is_wholly_known(after.value)
 
 
-@pytest.mark.slow_except("^(?!huge responses)")
+@pytest.mark.nightly(but="^(?!huge responses)")
 @pytest.mark.parametrize("fault", _SOME_FAULTS.values(), ids=_SOME_FAULTS.keys())
 def test_rebuilding_and_failing_over(engine: FakeEngine, fault: Fault) -> None:
     """Operations that delete data or cannot be undone either succeed, or the object stays in the state."""

@@ -23,8 +23,6 @@ from tests.support.api_server import ADMITTED, TOKENS, ask, asked, known, servin
 from tests.support.unread import UnreadCalls
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.lengthy
-
 
 async def test_a_request_that_is_too_long_is_refused(directory: Path) -> None:
     method = "/clusterlink.v1.LinkService/CreateLink"

@@ -137,7 +137,6 @@ async def server() -> AsyncIterator[Server]:
         await found.stop()
 
 
-@pytest.mark.lengthy
 async def test_no_request_keeps_the_event_loop_busy(server: Server) -> None:
     """Every field of every request at its largest size, in shapes that are expensive to look at."""
     metadata = (("authorization", "Bearer token"),)

@@ -318,7 +318,6 @@ def test_what_is_no_jwt_says_nothing() -> None:
     assert [tokens._token(text, 60).described() for text in ("opaque", "a.b.c", "a.bm8.c", "a..c")] == ["", "", "", ""]
 
 
-@pytest.mark.lengthy
 def test_an_endpoint_that_sends_a_byte_now_and_then_is_left_in_time(monkeypatch: pytest.MonkeyPatch) -> None:
     """In its header, in its body, and while TLS is agreed upon; each byte would restart the timeout."""
     monkeypatch.setattr(oauth_client, "_SECONDS", 1.0)

@@ -217,7 +217,6 @@ async def test_a_certificate_is_read_again_when_it_changes(pki: Pki, caplog: pyt
         assert "cannot load the new certificate, so the previous one stays in use: http.tls.key_file" in caplog.text
 
 
-@pytest.mark.lengthy
 @needs_prometheus
 async def test_prometheus_scrapes_with_the_configuration_of_the_documentation(pki: Pki, tmp_path: Path) -> None:
     page = (Path(__file__).parents[4] / "docs/operations/monitoring.md").read_text()

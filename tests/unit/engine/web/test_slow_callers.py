@@ -19,8 +19,6 @@ from clusterlink_proto import v1
 from tests.support.waiting import MAX_WAIT, wait_until
 from tests.support.web import FakeProcess, place, serving
 
-pytestmark = pytest.mark.lengthy
-
 HEAD = b"POST /api/EngineService/GetEngine HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n"
 
 
@@ -246,7 +244,6 @@ async def test_silent_connections_do_not_keep_others_out() -> None:
         assert (await process.post("EngineService/GetEngine")).status == 200
 
 
-@pytest.mark.lengthy
 async def test_requests_that_never_end_do_not_keep_others_out(monkeypatch: pytest.MonkeyPatch) -> None:
     """A client needs no token to send more requests than get a response at once."""
     monkeypatch.setattr(protection, "_MAX_PER_SECOND", 30)

@@ -93,7 +93,7 @@ async def _arrives(broker: socket.socket) -> bool:
         return False
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize(("silence", "pause"), [(12.0, 0.0), (0.0, 0.1)], ids=["reads nothing", "reads slowly"])
 async def test_a_slow_broker_keeps_its_connection(silence: float, pause: float) -> None:
     async with _line() as line:
@@ -170,7 +170,7 @@ async def _give_up(cause: str, message: str, *, arrives: bool = False) -> None:
         assert await _arrives(line.broker) == arrives
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize(
     ("cause", "message"),
     [("timeout", "did not respond in time"), ("silence", "has acknowledged no packet"), ("lease", "when the lease")],
@@ -179,14 +179,14 @@ def test_a_request_that_was_given_up_does_not_arrive(cause: str, message: str) -
     _in_own_network(partial(_give_up, cause, message))
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_it_arrives_without_the_guard(monkeypatch: pytest.MonkeyPatch) -> None:
     """This shows that the other tests can fail."""
     monkeypatch.setattr(connection_module, "Guard", lambda *_: None)
     _in_own_network(partial(_give_up, "timeout", "did not respond in time", arrives=True))
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_the_request_of_a_killed_process_does_not_arrive() -> None:
     async def scenario() -> None:
         with socket.create_server(("127.0.0.1", 0)) as listener:
@@ -211,7 +211,7 @@ def _send_and_kill(listener: socket.socket) -> socket.socket:
     return broker
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_broker_that_vanishes_before_its_response_is_noticed() -> None:
     async def scenario() -> None:
         async with _line() as line:
@@ -224,7 +224,7 @@ def test_a_broker_that_vanishes_before_its_response_is_noticed() -> None:
     _in_own_network(scenario)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly
 def test_a_short_cut_and_a_slow_link_keep_the_connection() -> None:
     async def scenario() -> None:
         # The queue is short, so packets are lost all the time. The request takes about eight seconds.

@@ -58,7 +58,6 @@ def test_a_number_without_end_is_refused() -> None:
     refused(MetadataResponse, struct.pack(">i", 0) + b"\xff" * 1_000_000, VERSION, "five bytes")
 
 
-@pytest.mark.lengthy
 @pytest.mark.parametrize("kind", ["groups", "numbers"])
 def test_a_few_bytes_do_not_become_much_memory(kind: str) -> None:
     if kind == "groups":
