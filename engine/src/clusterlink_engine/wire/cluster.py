@@ -636,7 +636,7 @@ class Cluster:
 
 
 def _bootstrap(servers: Sequence[str], protocol: str) -> list[tuple[str, int]]:
-    return [parse_address(server) for server in bootstrap_addresses(servers, protocol)]
+    return [parse_address(server) for server in bootstrap_addresses(servers, protocol)] if servers else []
 
 
 def as_many(cluster: Cluster, what: str, results: Sequence[Result], count: int) -> Sequence[Result]:

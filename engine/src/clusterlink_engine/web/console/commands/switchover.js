@@ -125,13 +125,14 @@ function preview(response, { to, max_pause_ms: limit }) {
     return { body: refusal(response, to) };
   }
   const isRisky = findings.length > 0;
+  const shownLimit = limit === typedDuration() ? shortDuration(route.max_pause_ms) : limit;
   return {
     body: [
       h("p", null, `The clients move to ${sideName(to)} while they run, and the mirror topics are reversed.`),
       h(
         "p",
         null,
-        `Producers wait meanwhile. If the write stall reaches ${limit === typedDuration() ? shortDuration(route.max_pause_ms) : limit} `,
+        `Producers wait meanwhile. If the write stall reaches ${shownLimit} `,
         "before the point of no return, the switchover is aborted.",
       ),
       h("h3", null, isRisky ? "The checks found risks" : state("All checks passed", "good")),
