@@ -33,6 +33,7 @@ def mirrored(engine):
     return sorted(topic.name for topic in EngineClient(engine.endpoint).list_mirror_topics())
 
 
+@pytest.mark.change
 def test_generated_configuration_is_destroyed_in_one_run_or_not_at_all(shell_terraform, engine):
     client, names = EngineClient(engine.endpoint), ["audit", "orders", "payments", "refunds"]
     link = v1.Link(name="dr", remote_cluster=v1.RemoteCluster(bootstrap_servers=[engine.remote_bootstrap]))

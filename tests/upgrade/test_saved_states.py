@@ -272,6 +272,7 @@ def test_format_14_replays_its_set(start_cluster, start_engine):
     assert not cutover.logged_errors(engine)
 
 
+@pytest.mark.change
 def test_a_leader_that_dies_during_the_migration_leaves_the_rest_to_the_next(
     destination_cluster, log_directory, topic_name, request
 ):

@@ -73,6 +73,7 @@ def _bring_about(engine: EngineProcess, destination: KafkaCluster, name: str, st
     wait_until(lambda: engine.state(name) == state, f"the mirror topic to be {state}")
 
 
+@pytest.mark.change
 def test_what_a_state_refuses(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:

@@ -149,6 +149,7 @@ def _transaction(bootstrap: str, topic: str, group: str) -> Iterator[None]:
     producer.abort_transaction(60)
 
 
+@pytest.mark.change
 def test_an_old_primary_that_went_its_own_way_is_restored(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
@@ -305,6 +306,7 @@ def test_an_engine_that_dies_at_any_step_of_a_reverse_ends_in_the_same_place(
     assert topics.settings(destination_cluster.bootstrap_servers, topic_name)["compression.type"] == "lz4"
 
 
+@pytest.mark.change
 @pytest.mark.parametrize(
     "point",
     in_part(

@@ -38,6 +38,7 @@ def _copy(engine, topic, source, mirror):
     wait_for_state(engine, [topic], "ACTIVE")
 
 
+@pytest.mark.change
 def test_a_reverse_keeps_the_records_that_the_mirror_never_had(
     source_cluster, destination_cluster, start_engine, topic_name
 ):

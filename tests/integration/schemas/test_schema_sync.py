@@ -161,6 +161,7 @@ def _readiness(engine):
     return " ".join(finding.text for finding in report.findings)
 
 
+@pytest.mark.change
 def test_a_killed_import_goes_on_and_verify_finds_a_difference(source_cluster, start_engine, topic_name):
     with FakeRegistry() as east, FakeRegistry() as west:
         for number in range(60):

@@ -435,6 +435,7 @@ def test_every_alert_has_a_case() -> None:
     assert {case.alert for case in _CASES} == {rule["alert"] for rule in _rules()}
 
 
+@pytest.mark.change
 @pytest.mark.needs("promtool")
 def test_every_alert_fires_when_it_should_and_not_before(tmp_path: Path) -> None:
     tests = [*map(_test, _CASES), *(_quiet(name, changes) for name, changes in _ORDINARY.items())]
