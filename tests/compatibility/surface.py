@@ -17,6 +17,7 @@ from google.protobuf.descriptor_pb2 import FieldDescriptorProto, FileDescriptorP
 
 import generate
 from clusterlink_engine.api.errors import FailedCall
+from clusterlink_engine.checks.selection import RULES
 from clusterlink_engine.cli.main import make_parser
 from clusterlink_engine.cli.verification import command as verify
 from clusterlink_engine.gateway.rules.requests import APIS
@@ -53,6 +54,11 @@ def api():
             yield f"field {message.name}.{field.name} = {field.number} {FieldDescriptorProto.Label.Name(field.label)} {kind}"
     for reason, code in errors.every_reason():
         yield f"reason {reason} {code}".strip()
+
+
+def rules():
+    """Yield the codes of problems, findings and consequences."""
+    yield from (f"code {code}" for rule in RULES for code in rule.codes)
 
 
 def commands(parser=None):
@@ -318,6 +324,7 @@ _BOUNDS = {
 
 PARTS = {
     "api": api,
+    "rules": rules,
     "commands": commands,
     "exit-codes": scripts.exit_codes,
     "json": json_output,
