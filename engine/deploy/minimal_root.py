@@ -26,8 +26,17 @@ _UNUSED = shutil.ignore_patterns(
     *("lib2to3", "pydoc_data", "sqlite3", "tkinter", "turtle*", "curses"),
     *("unittest", "doctest.py", "pdb.py", "pydoc.py", "_pyrepl", "venv", "xmlrpc", "_pydecimal.py"),
     *("_test*", "_ctypes_test*", "_sqlite3*", "_tkinter*", "_curses*", "readline*", "_dbm*", "_gdbm*"),
-    # Code pages, because the image has no locales and files are in Unicode or Latin-1. zipfile needs cp437.
-    *("cp[0-35-9]*.py", "mac_*.py", "iso8859_*.py", "koi8_*.py", "_codecs_*", "_multibytecodec*"),
+    # Code pages, because the image has no locales and files are in Unicode, Latin-1 or cp1252. zipfile needs cp437.
+    *(
+        "cp[0235-9]*.py",
+        "cp1[01]*.py",
+        "cp125[013-8].py",
+        "mac_*.py",
+        "iso8859_*.py",
+        "koi8_*.py",
+        "_codecs_*",
+        "_multibytecodec*",
+    ),
     *("big5*.py", "euc_*.py", "gb*.py", "iso2022_*.py", "shift_jis*.py"),
 )
 # Loaded at run time, so no program names it: glibc needs it to end a thread.

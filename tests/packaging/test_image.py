@@ -92,14 +92,14 @@ def test_every_module_of_the_engine_can_be_imported_in_the_image(image):
     assert int(imported.stdout) > 300
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "latin-1"])
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "cp1252"])
 def test_the_image_has_the_encodings_of_properties_files(image: Image, encoding: str) -> None:
-    data = "a=ä".encode(encoding)
+    data = "a=ä€".encode(encoding)
     program = (
         f"from clusterlink_engine.base.decoding import decode_properties; print(ascii(decode_properties({data!r})))"
     )
     decoded = _run(*image.command("python", "-c", program))
-    assert decoded.stdout.strip() == ascii("a=ä"), decoded.stderr
+    assert decoded.stdout.strip() == ascii("a=ä€"), decoded.stderr
 
 
 def test_the_image_can_sign_tokens_for_amazon_msk(image: Image) -> None:

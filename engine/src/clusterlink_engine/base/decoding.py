@@ -24,7 +24,7 @@ def decode(data: bytes) -> str:
 
 
 def decode_properties(data: bytes) -> str:
-    """Return a text like `decode`, or else in ISO 8859-1, which Java uses for properties files.
+    """Return a text like `decode`, or else in ISO 8859-1, which Java uses for properties files and Windows extends.
 
     Raises:
         ValueError: It is not such a text.
@@ -32,7 +32,7 @@ def decode_properties(data: bytes) -> str:
     from bs4 import UnicodeDammit  # It takes 100 ms to import, so it does not decode the other files too.
 
     # All bytes are valid in ISO 8859-1, so the library never comes to its guesses.
-    return _normalized(UnicodeDammit(data, user_encodings=["utf-8", "iso-8859-1"]).unicode_markup or "")
+    return _normalized(UnicodeDammit(data, user_encodings=["utf-8", "windows-1252", "iso-8859-1"]).unicode_markup or "")
 
 
 def _normalized(text: str) -> str:

@@ -17,9 +17,6 @@ _SPACE = " \t\f"
 # A stray backslash makes the next line a part of a value, which may be shown. Only options of JAAS look the same.
 _SECRET_LINE = re.compile(r"[\w.>-]{1,200}\.(password|secret|jaas\.config|keystore\.key)[ \t]*[=:]")
 
-# Control characters in ISO 8859-1. In a file they are letters of a Windows code page, which would be read wrongly.
-_OF_CODE_PAGE = re.compile(r"[\x80-\x9f]")
-
 
 def read(path: Path) -> Properties:
     """Read a file. See `parse`."""
@@ -27,16 +24,13 @@ def read(path: Path) -> Properties:
 
 
 def parse(data: bytes, source: str) -> Properties:
-    """Return the entries of a file. What is not valid UTF-8 or UTF-16 is read as ISO 8859-1, as Java does.
+    """Return the entries of a file.
 
     Raises:
-        ConfigError: The file is not text, has an invalid escape or character, or a line runs into a secret.
+        ConfigError: The file is not text, has an invalid escape, or a line runs into a secret.
     """
     found = Properties()
     for number, line in _logical_lines(text.of_properties(data, source), source):
-        if _OF_CODE_PAGE.search(line):
-            problem = "has a character that ISO 8859-1 lacks, such as the euro sign; save the file as UTF-8"
-            raise ConfigError(f"{source}:{number}", problem)
         try:
             entries = javaproperties.loads(line)
         except javaproperties.InvalidUEscapeError:

@@ -51,10 +51,9 @@ def test_utf_16_is_not_guessed(tmp_path, data):
             read(tmp_path / "file")
 
 
-def test_a_letter_of_windows_is_refused_in_a_value_but_not_in_a_comment():
-    assert _in_properties("# East – “old”\nsasl.password=ä".encode("cp1252")) == "ä"
-    with pytest.raises(ConfigError, match=r"file:2: .* save the file as UTF-8"):
-        _in_properties("acks=all\nsasl.password=5€".encode("cp1252"))
+def test_a_properties_file_may_have_the_letters_of_windows():
+    assert _in_properties("# East – “old”\nsasl.password=5€ä".encode("cp1252")) == "5€ä"
+    assert _in_properties(b"sasl.password=\x81\xe4") == "\x81ä"
 
 
 @pytest.mark.parametrize("data", [b"", codecs.BOM_UTF8])
