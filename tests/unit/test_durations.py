@@ -50,7 +50,7 @@ def test_a_number_means_seconds_unless_it_could_be_meant_as_milliseconds():
         _of_command("mirror update topic --retention", "retention", "90")
 
 
-@pytest.mark.parametrize("text", ["soon", "", "1h30", "1..2s", " -5s", "1e9s", "nan", "9" * 30 + "d", "5 s"])
+@pytest.mark.parametrize("text", ["soon", "", "1h30", "1..2s", " -5s", "1e9s", "nan", "9" * 30 + "d", "5 s", "5mm"])
 def test_each_interface_refuses_what_is_not_a_duration(text, capsys):
     for command, name, _ in _OPTIONS:
         with pytest.raises(SystemExit):

@@ -20,6 +20,6 @@ def milliseconds(text: str) -> int:
         duration = durationpy.from_str(text.strip())
     except ValueError:
         raise refusal from None
-    if duration < timedelta(0):
+    if duration < timedelta(0) or "mm" in text:  # The library would take this typo of minutes for months.
         raise refusal
     return -(-duration // _MILLISECOND)
