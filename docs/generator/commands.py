@@ -30,7 +30,7 @@ def page() -> tuple[str, list[str]]:
     lines += paragraph(
         """
         Commands refuse an engine that is older than the command line, and change nothing then. The third number of a
-        version does not count. `health` works with every version.
+        version does not count. `health` and `gateway serve` do not check the version.
         """
     )
     root = main.make_parser()

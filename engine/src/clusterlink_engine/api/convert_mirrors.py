@@ -92,7 +92,7 @@ def result(outcome: Outcome, describe: Callable[[MirrorTopic], v1.MirrorTopic]) 
     if outcome.error is not None:
         message.reason, message.message = outcome.error.reason, str(outcome.error)
         message.is_pending = outcome.error.is_pending
-        message.may_pass = message.is_pending or code_of(outcome.error) is StatusCode.UNAVAILABLE
+        message.is_transient = message.is_pending or code_of(outcome.error) is StatusCode.UNAVAILABLE
     return message
 
 

@@ -1,15 +1,17 @@
 """Bring data that earlier versions have stored into today's format: pure functions from JSON to JSON.
 
-A change of a stored record needs a new `STATE_FORMAT` and a step in `_STEPS`. That is also true for a new field, because
-an engine must stop at a record that it would write back incomplete. A step uses no model, because models know only today's
-format. A field that a record lacks gets the default of its model, so the change of a default needs a step too.
+Each change of a stored record needs a new `STATE_FORMAT`, because an engine must stop at a record that it would write back
+incomplete. It also needs a step in `_STEPS`, unless it adds a field whose default is right for old records. A step uses no
+model, because models know only today's format. Old records can lack any field with a default, so a new default needs a step.
 
-These gaps cannot be closed without a cluster, so the engine handles them where it meets them:
+A step sees one record and no cluster. So it cannot close these gaps, and the engine handles them where it meets them:
 
 * A link that starts at `latest` lacks the list of its older source topics (`lifecycle.older_sources`).
 * A link whose local cluster is active lacks the list of the older local topics (`sync.discovery`).
 * A mirror topic that is SEEDING or REVERSING lacks the settings for a failover (`lifecycle.steps.creation` and `reversal`).
 * A mirror topic has the `failures` of its partitions, which belong into other records (`state.view`).
+* A topic that is about to be deleted has only a part of its producer block (`lifecycle.steps.clearing`).
+* The topic of a mirror lacks the marks among its settings (`model.topic_settings`).
 * A set has no `census`, so each of its records may be from a transaction (`model.lost_records`).
 * A field or an event that is not secret has a secret, which is hidden when it is shown (`api.convert`, `model.events`).
 """
@@ -43,7 +45,7 @@ def binds_secrets(stored_format: int) -> bool:
 
 
 def event(stored: Json) -> Json:
-    """Return an event with `is_dry_run`, which only its message had."""
+    """Set `is_dry_run` from the message if an event lacks it."""
     is_dry_run = str(stored.get("message")).startswith("Dry run; nothing was changed.")
     return {"is_dry_run": is_dry_run, **stored}
 

@@ -201,7 +201,7 @@ class Cursor:
             self._watcher.memory_changed(self)
 
     def drop_stored_batches(self) -> None:
-        """Remove the stored last batches, because the source responds again. Each later write would carry them."""
+        """Remove the stored last batches, because the source responds again. Otherwise each progress record would have them."""
         if self.fetch.recent is not None and self.fetch.recent.saved is not None and not self.is_ending:
             self.fetch.recent.saved = None
             self._watcher.memory_changed(self)

@@ -238,7 +238,7 @@ def test_a_password_may_have_quotes():
 
 @pytest.mark.parametrize(("rack", "taken"), [("${env:ZONE}", "b"), ("${env:NONE}", None), ("${pod:zone}", None)])
 def test_a_rack_that_is_not_known_here_is_left_out(engine, tmp_path, monkeypatch, capsys, rack, taken):
-    """0.4.0 ignored the setting, so such files must still work."""
+    """The file of an application names the rack of that application."""
     monkeypatch.setenv("ZONE", "b")
     assert _create(tmp_path, f"bootstrap.servers=b:1\nclient.rack={rack}\n") == 0
     assert engine.links["new"].config.get("client.rack") == taken

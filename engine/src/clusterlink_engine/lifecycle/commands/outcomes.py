@@ -1,6 +1,6 @@
 """Store the transitions of commands, and report what happened to each mirror topic."""
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 from clusterlink_engine.base.errors import ClusterlinkError, RequestError
@@ -16,11 +16,6 @@ Transition = Callable[[MirrorTopic], MirrorTopic | Unchanged]
 """A command of `model.transitions` with its arguments."""
 
 Decision = MirrorTopic | Unchanged | ClusterlinkError
-
-
-def ends_of(truncations: Iterable[Truncation]) -> dict[int, int]:
-    """Return the log ends of the topic that loses these records."""
-    return {cut.partition: cut.offset + cut.size for cut in truncations if not cut.is_before_log_start}
 
 
 class Outcome(NamedTuple):

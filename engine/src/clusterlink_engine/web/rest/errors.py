@@ -67,9 +67,9 @@ def failure_of(refusal: FailedCall) -> ErrorResponse:
     return _failure(plain_error(refusal)["reason"], refusal.message, _BY_CODE.get(refusal.code, _INTERNAL))
 
 
-def failure_of_result(reason: str, message: str, *, may_pass: bool = False) -> ErrorResponse:
-    """Translate the error of one mirror topic in a change. If it `may_pass`, the client is to repeat its request."""
-    return _failure(reason, message, _UNAVAILABLE if may_pass else _INVALID)
+def failure_of_result(reason: str, message: str, *, is_transient: bool = False) -> ErrorResponse:
+    """Translate the error of one mirror topic in a change. If it `is_transient`, the client is to repeat its request."""
+    return _failure(reason, message, _UNAVAILABLE if is_transient else _INVALID)
 
 
 def _failure(reason: str, message: str, otherwise: tuple[HTTPStatus, int]) -> ErrorResponse:

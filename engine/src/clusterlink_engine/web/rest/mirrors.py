@@ -153,7 +153,7 @@ async def delete(call: Call, *, deletes_stopped: bool) -> HTTPStatus | ErrorResp
     )
     (result,) = (await call.client.send(request)).results
     if result.reason:
-        return failure_of_result(result.reason, result.message, may_pass=result.may_pass)
+        return failure_of_result(result.reason, result.message, is_transient=result.is_transient)
     return HTTPStatus.NO_CONTENT
 
 

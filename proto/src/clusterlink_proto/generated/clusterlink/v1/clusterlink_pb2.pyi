@@ -3653,7 +3653,7 @@ class MirrorTopicResult(google.protobuf.message.Message):
     TRUNCATIONS_FIELD_NUMBER: builtins.int
     IS_PENDING_FIELD_NUMBER: builtins.int
     TRIMMED_OFFSETS_FIELD_NUMBER: builtins.int
-    MAY_PASS_FIELD_NUMBER: builtins.int
+    IS_TRANSIENT_FIELD_NUMBER: builtins.int
     name: builtins.str
     reason: builtins.str
     """Stable reason of the error, such as MIRROR_TOPIC_STOPPED. Empty if the action succeeded.
@@ -3663,8 +3663,8 @@ class MirrorTopicResult(google.protobuf.message.Message):
     """Error message. Empty if the action succeeded. If it had nothing to do, `mirror_topic.note` says why."""
     is_pending: builtins.bool
     """Whether the engine carries the change out in spite of `reason`, as soon as it can."""
-    may_pass: builtins.bool
-    """Whether the error of ChangeMirrorTopics can pass by itself, like UNAVAILABLE of a call."""
+    is_transient: builtins.bool
+    """Whether the error of ChangeMirrorTopics is transient, so that a retry can succeed."""
     @property
     def mirror_topic(self) -> global___MirrorTopic:
         """The mirror topic as it is now, also if the action failed. Not set if it was deleted."""
@@ -3687,10 +3687,10 @@ class MirrorTopicResult(google.protobuf.message.Message):
         truncations: collections.abc.Iterable[global___PartitionTruncation] | None = ...,
         is_pending: builtins.bool = ...,
         trimmed_offsets: collections.abc.Mapping[builtins.int, builtins.int] | None = ...,
-        may_pass: builtins.bool = ...,
+        is_transient: builtins.bool = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["mirror_topic", b"mirror_topic"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["is_pending", b"is_pending", "may_pass", b"may_pass", "message", b"message", "mirror_topic", b"mirror_topic", "name", b"name", "reason", b"reason", "trimmed_offsets", b"trimmed_offsets", "truncations", b"truncations"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["is_pending", b"is_pending", "is_transient", b"is_transient", "message", b"message", "mirror_topic", b"mirror_topic", "name", b"name", "reason", b"reason", "trimmed_offsets", b"trimmed_offsets", "truncations", b"truncations"]) -> None: ...
 
 global___MirrorTopicResult = MirrorTopicResult
 
