@@ -30,7 +30,16 @@ def _of_json(text):
 
 @pytest.mark.parametrize(
     ("text", "milliseconds"),
-    [("120s", 120_000), ("1h30m", 5_400_000), ("1d", 86_400_000), ("1.5s", 1500), (" 500ms ", 500), ("10us", 1)],
+    [
+        ("120s", 120_000),
+        ("1h30m", 5_400_000),
+        ("1d", 86_400_000),
+        ("1.5s", 1500),
+        (" 500ms ", 500),
+        ("10us", 1),
+        ("90 min", 5_400_000),
+        ("24 h", 86_400_000),
+    ],
 )
 def test_each_interface_takes_a_duration(text, milliseconds):
     assert [_of_command(command, name, text) * unit for command, name, unit in _OPTIONS] == [milliseconds] * len(
@@ -50,7 +59,7 @@ def test_a_number_means_seconds_unless_it_could_be_meant_as_milliseconds():
         _of_command("mirror update topic --retention", "retention", "90")
 
 
-@pytest.mark.parametrize("text", ["soon", "", "1h30", "1..2s", " -5s", "1e9s", "nan", "9" * 30 + "d", "5 s", "5mm"])
+@pytest.mark.parametrize("text", ["soon", "", "1h30", "1..2s", " -5s", "1e9s", "nan", "9" * 30 + "d", "1 2s", "5mm"])
 def test_each_interface_refuses_what_is_not_a_duration(text, capsys):
     for command, name, _ in _OPTIONS:
         with pytest.raises(SystemExit):
@@ -60,3 +69,9 @@ def test_each_interface_refuses_what_is_not_a_duration(text, capsys):
         durations.milliseconds(text)
     with pytest.raises(InvalidArgumentError, match="max_pause_ms: expected a whole number or a duration like 500ms"):
         _of_json(text)
+
+
+@pytest.mark.parametrize("text", ["36501d", "999999999d"])
+def test_a_duration_that_no_deadline_can_hold_is_refused(text):
+    with pytest.raises(ValueError, match="too long; write a duration of at most 36500d"):
+        durations.milliseconds(text)

@@ -209,7 +209,7 @@ _ADDRESSES = (
     "[::]:1",
     "",
 )
-_PAUSES = ("99ms", "100ms", "1us", "5m", "5m1ms", "4m59s", "99999999d")
+_PAUSES = ("99ms", "100ms", "1us", "5m", "5m1ms", "4m59s", "36500d")
 
 
 def test_the_provider_refuses_the_addresses_and_pauses_that_the_engine_refuses(work: _Workspace) -> None:
