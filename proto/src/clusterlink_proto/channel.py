@@ -322,8 +322,10 @@ def _credentials(tls: Tls) -> grpc.ChannelCredentials:
     for what, pem in parts.items():
         if pem is not None and "-----BEGIN " not in pem:
             raise CredentialsError(f"The {what} is not in PEM format.")
+    # Terraform's `file` keeps a byte order mark, with which gRPC finds no certificate.
     ca, key, certificate = (
-        pem.encode() if pem is not None else None for pem in (tls.ca_pem, tls.key_pem, tls.certificate_pem)
+        pem.removeprefix("\ufeff").encode() if pem is not None else None
+        for pem in (tls.ca_pem, tls.key_pem, tls.certificate_pem)
     )
     return grpc.ssl_channel_credentials(ca, key, certificate)
 

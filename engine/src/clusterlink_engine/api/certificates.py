@@ -7,6 +7,8 @@ from typing import Any
 
 import grpc
 
+from clusterlink_engine.base.decoding import decode
+from clusterlink_engine.security.pem import as_file
 from clusterlink_engine.settings import ApiTls, PeerTls, SettingsError
 
 log = logging.getLogger(__name__)
@@ -96,7 +98,8 @@ class Certificates:
         # gRPC accepts any content, and each connection would then fail without an error message.
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         try:
-            context.load_cert_chain(self._certificate, self._key, password=lambda: "")
+            with as_file(certificate) as certificate_path, as_file(key) as key_path:
+                context.load_cert_chain(certificate_path, key_path, password=lambda: "")
         except (ssl.SSLError, OSError) as error:
             raise SettingsError(
                 f"{self._section}.key_file: {self._key} does not fit {self._certificate}; both must be in PEM "
@@ -114,6 +117,8 @@ class Certificates:
 
     def _read_file(self, key: str, file: Path) -> bytes:
         try:
-            return file.read_bytes()
+            return decode(file.read_bytes()).encode()
         except OSError as error:
             raise SettingsError(f"{self._section}.{key}: {file} cannot be read: {error.strerror}") from error
+        except ValueError as error:
+            raise SettingsError(f"{self._section}.{key}: {file} is not a valid PEM file: {error}") from error

@@ -5,8 +5,10 @@ import re
 import ssl
 import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
+
+from clusterlink_engine.base.decoding import decode
 
 CERTIFICATE = "CERTIFICATE"
 PRIVATE_KEY = "PRIVATE KEY"
@@ -45,6 +47,8 @@ def blocks(data: bytes, label: str) -> str:
     Raises:
         ValueError: There is no such block. The message contains the command that creates one.
     """
+    with suppress(ValueError):  # What is not text gets the error for its format below.
+        data = decode(data).encode()
     found = [block for name, block in _blocks(data) if name.endswith(label.encode())]
     if label == PRIVATE_KEY and is_encrypted(data):
         raise ValueError(f"the private key is encrypted; decrypt it, for example with: {_DECRYPT}")

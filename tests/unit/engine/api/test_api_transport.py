@@ -10,6 +10,7 @@ import psutil
 import pytest
 
 from clusterlink_engine.base.errors import InvalidArgumentError
+from clusterlink_engine.security import pem
 from clusterlink_engine.settings import Api, Role, SettingsError
 from clusterlink_proto.channel import CredentialsError, Tls, open_channel, why_refused
 from tests.support.api_server import ADMITTED, TOKENS, WRONG, Pki, asked, known, made, serving
@@ -21,6 +22,18 @@ async def test_tls_with_a_token(directory: Path, pki: Pki) -> None:
         assert await asked(server.address, tls=pki.client(), token=TOKENS[Role.VIEWER]) == ADMITTED
         code, _ = await asked(server.address, tls=pki.client())
         assert code is grpc.StatusCode.UNAUTHENTICATED
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+async def test_certificates_may_come_from_windows(directory, pki, encoding):
+    files = pki.files(clients=True)
+    for file in map(Path, files.values()):
+        file.write_text(file.read_text(), encoding=encoding, newline="\r\n")
+    assert pem.blocks((pki.directory / "ca.pem").read_bytes(), pem.CERTIFICATE) == pki.authority.pem
+    own = pki.authority.issue("ci")
+    with_marks = Tls(*(f"\ufeff{text}" for text in (pki.authority.pem, own.certificate, own.key)))
+    async with serving(directory, tls=files, certificates=[{"name": "ci", "role": "viewer"}]) as server:
+        assert await asked(server.address, tls=with_marks) == ADMITTED
 
 
 async def test_certificates_of_clients(directory: Path, pki: Pki) -> None:
