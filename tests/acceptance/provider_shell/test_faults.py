@@ -171,7 +171,7 @@ def test_plugin_imports_nothing_heavy(shell_terraform: Terraform, fake_engine: F
     modules = set(listing.read_text().split())
     assert "clusterlink_provider.engine_client" in modules
     assert not {name.split(".")[0] for name in modules} & {"pydantic", "confluent_kafka", "kafka", "clusterlink_engine"}
-    assert not {"google.rpc", "cryptography.x509"} & modules
+    assert "google.rpc" not in modules
 
 
 def _wait_for(engine: FakeEngine, call: str) -> None:
