@@ -108,7 +108,8 @@ def load_keyring(settings: State) -> Keyring:
         except ValueError as error:
             raise SettingsError(f"{name}: {settings.key_file} cannot be read: {error}") from error
     elif settings.key is not None:
-        name, text = "state.key", settings.key
+        name = "state.key"
+        text = settings.key
     else:
         return Keyring()
     keys = [_key(name, number, line) for number, line in enumerate(text.split(), 1)]
