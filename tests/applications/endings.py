@@ -21,9 +21,9 @@ def reverse(engine, topic, new_source):
     engine.wait_until_caught_up(topic, new_source)
 
 
-def fail_over_with_seal(engine, source, destination, topic):
-    """Fail over by a process that cannot know what its predecessor has sent. Return the offset of the seal."""
-    end = topics.log_ends(destination.bootstrap_servers, topic)[0]
+def fail_over_after_a_crash(engine, source, destination, topic):
+    """Fail over by a process that cannot know what its predecessor has sent."""
+    ends = topics.log_ends(destination.bootstrap_servers, topic)
     engine.kill()
     source.nodes[0].suspend()
     try:
@@ -32,6 +32,4 @@ def fail_over_with_seal(engine, source, destination, topic):
         wait_until(lambda: engine.state(topic) == "STOPPED", "the failover")
     finally:
         source.nodes[0].resume()
-    assert engine.mirror(topic).sealed_partitions == [0]
-    assert topics.log_ends(destination.bootstrap_servers, topic) == {0: end + 1}
-    return end
+    assert topics.log_ends(destination.bootstrap_servers, topic) == ends

@@ -1,7 +1,5 @@
 """Debezium's schema history, which reads its topic until it has a record at the last offset: see `History.java`."""
 
-import os
-import subprocess
 import tempfile
 from pathlib import Path
 
@@ -9,14 +7,12 @@ import pytest
 
 from clusterlink_engine.devkit import jars
 from tests.applications import endings, programs
-from tests.support import kafka_scripts, topics
-from tests.support.waiting import MAX_WAIT
+from tests.support import topics
 
 pytestmark = [pytest.mark.nightly, pytest.mark.empty_topics]
 
 _VERSION = "3.7.1.Final"
 _TABLES = [f"CREATE TABLE {name} (id INT)" for name in ("orders", "payments", "customers")]
-_GUIDE = Path(__file__).parents[2] / "docs/reference/recovery.md"
 
 
 class ConnectorFailedError(Exception):
@@ -63,17 +59,8 @@ def test_the_history_is_recovered_after_each_reverse(
     assert connector(source_cluster) == [*_TABLES, "DROP TABLE orders"]
 
 
-def test_a_seal_stops_the_recovery_until_the_documented_record_follows(
-    source_cluster, destination_cluster, engine, topic_name, connector, tmp_path
+def test_the_history_is_recovered_after_a_crash_and_a_failover(
+    source_cluster, destination_cluster, engine, topic_name, connector
 ):
-    endings.fail_over_with_seal(engine, source_cluster, destination_cluster, topic_name)
-    with pytest.raises(ConnectorFailedError, match=r"schema history \S+ be recovered"):
-        connector(destination_cluster)
-    (line,) = (line for line in _GUIDE.read_text().splitlines() if "kafka-console-producer.sh" in line)
-    command = line.removeprefix("$ ").replace("standby-1:9092", destination_cluster.bootstrap_servers)
-    kafka_scripts.install(tmp_path)
-    environment = {**os.environ, "PATH": f"{tmp_path}{os.pathsep}{os.environ['PATH']}"}
-    subprocess.run(
-        ["sh", "-c", command.replace("schema-history", topic_name)], env=environment, check=True, timeout=MAX_WAIT
-    )
+    endings.fail_over_after_a_crash(engine, source_cluster, destination_cluster, topic_name)
     assert connector(destination_cluster) == _TABLES

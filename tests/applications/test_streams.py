@@ -44,7 +44,7 @@ def test_topics_can_be_promoted_by_single_calls_as_terraform_makes_them(new_move
     names = move.application.topics[:: -1 if order == "output first" else 1]
 
     def promote(name):
-        # Not a wait for a condition: the gap gives a topic the chance to be sealed alone.
+        # Not a wait for a condition: the gap gives a topic the chance to be stopped alone.
         time.sleep(0 if order == "at once" else names.index(name))
         move.engine.promote(name)
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.applications import endings, programs
-from tests.support import groups, produce, raw, reading, sources, topics
+from tests.support import produce, raw, reading, sources, topics
 from tests.support.waiting import MAX_WAIT, wait_until
 
 pytestmark = [pytest.mark.nightly, pytest.mark.empty_topics]
@@ -91,17 +91,13 @@ def test_reverses_add_nothing(source_cluster, destination_cluster, engine, topic
             assert _read(library, cluster, topic_name) == written, library
 
 
-def test_a_seal_is_returned_as_a_record_and_can_be_skipped(source_cluster, destination_cluster, engine, topic_name):
-    seal = endings.fail_over_with_seal(engine, source_cluster, destination_cluster, topic_name)
+def test_a_failover_after_a_crash_shows_no_library_a_marker(source_cluster, destination_cluster, engine, topic_name):
+    endings.fail_over_after_a_crash(engine, source_cluster, destination_cluster, topic_name)
     _write(destination_cluster, topic_name, 5)
     written = _records(destination_cluster, topic_name)
-    assert _read(_FIRST_CORRECT, destination_cluster, topic_name) == written
-    groups.commit(destination_cluster.bootstrap_servers, topic_name, topic_name, {0: seal + 1})
-    for library in (*_AFFECTED, _LAST_AFFECTED):
-        found = _read(library, destination_cluster, topic_name)
-        assert [offset for offset, *_ in found] == list(range(16)), library
-        assert _without_markers(found) == written, library
-        assert _read(library, destination_cluster, topic_name, group=topic_name) == written[seal:], library
+    assert [offset for offset, *_ in written] == list(range(15))
+    for library in (*_AFFECTED, _LAST_AFFECTED, _FIRST_CORRECT):
+        assert _read(library, destination_cluster, topic_name) == written, library
 
 
 def test_the_markers_of_a_compacted_mirror_are_returned_until_new_records_let_the_cleaner_remove_them(

@@ -15,6 +15,7 @@ from clusterlink_engine.admin.own_producer import producer_states
 from clusterlink_engine.base import retries
 from clusterlink_engine.base.errors import ProtocolViolationError
 from clusterlink_engine.core.batch_header import BatchHeader
+from clusterlink_engine.core.copy_plan import Gap
 from clusterlink_engine.core.events import AppendError, LogState
 from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.model.states import MirrorError
@@ -243,8 +244,7 @@ async def test_an_epoch_that_no_batch_can_have_is_not_used(broker: FakeBroker, c
 async def test_a_late_error_of_a_former_leader_does_not_discard_what_is_queued() -> None:
     """The partition has continued with its new leader. Nothing would fetch the discarded records again."""
     made = cursor(0)
-    made.core._late.given_up(5)
-    made.seal()
+    made.write.queue.add(Gap(0, 1))
     assert made.write.queue
     made.unreadable("not the leader")
     assert made.write.queue

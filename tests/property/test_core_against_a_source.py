@@ -107,18 +107,18 @@ class World:
             case _:
                 getattr(writer, kind)()
 
-    def finish(self, *, is_sealed: bool = False) -> None:
+    def finish(self, *, is_finished: bool = False) -> None:
         """No more faults: the writer comes to rest."""
         writer = self.writer
         for _ in range(_ROUNDS):
-            if is_sealed:
-                writer.seal()
+            if is_finished:
+                writer.stop()
             writer.work()
-            if writer.partition.log_state is LogState.FAILED or (writer.is_sealed if is_sealed else writer.is_done):
+            if writer.partition.log_state is LogState.FAILED or (writer.is_finished if is_finished else writer.is_done):
                 break
         else:
             raise AssertionError(f"never done: {writer.partition}")
-        if not is_sealed:
+        if not is_finished:
             for _ in range(4):
                 for step in (writer.watch, writer.fetch, writer.store, writer.trim):
                     step()
@@ -187,17 +187,15 @@ def test_a_mirror_that_fails_over_at_any_time_has_no_filler_left(
         world.happen(event)
     broker = world.broker
     assert broker.misplaced == 0
-    broker.visible = frozenset()  # the seal may take the offset of a record
     world.source.batches = []  # the source is gone
     start = broker.log_start
-    for _ in range(2):  # the engine dies before it has stored that the partition is sealed
-        world.finish(is_sealed=True)
+    for _ in range(2):  # the engine dies before it has stored that the partition is finished
+        world.finish(is_finished=True)
         world.writer.trim()
         assert world.writer.partition.failure is None
         world.writer = world.writer.succeed()
     assert broker.misplaced == 0
     assert not [entry for entry in broker.entries if entry.is_filler and entry.base + entry.size > broker.log_start]
-    assert broker.entries[-1].sequence == MARKER
     assert not world.source.deleted_too_early
     # Records behind the last filler stay, although the source has deleted them.
     fillers_end = max((entry.base + entry.size for entry in broker.entries if entry.is_filler), default=0)
@@ -226,26 +224,30 @@ def test_the_next_owner_finds_a_marker_that_came_twice(kinds: list[tuple[str, bo
 
 @settings(max_examples=300)
 @given(kinds=_BATCHES, events=_events([*_WORK, "cut", "stale", "succeed", "doubt", "refuse", "write", "overtake"]))
-def test_no_batch_is_appended_after_a_failover_however_late_it_arrives(kinds, events):
-    """With a seal or without. The batches arrive in their order, as they do on one connection."""
-    world, in_doubt = World(kinds), []
-    for event in events:
-        if event[0] in ("cut", "succeed", "overtake"):
-            in_doubt += [request for request in world.writer.requests if request.sequence != MARKER]
-        world.happen(event)
-    world.broker.visible, world.source.batches = frozenset(), []
-    world.finish(is_sealed=True)
-    end = world.broker.end
-    for request in in_doubt:
-        world.broker.produce(request)
-    assert world.broker.end == end
-
-
-@given(kinds=_BATCHES, events=_events([*_WORK, "cut", "stale", "succeed", "doubt", "refuse", "write"]))
-def test_a_mirror_that_has_caught_up_needs_no_seal_whatever_happened_before(kinds, events):
+def test_a_failover_waits_for_what_is_pending_and_writes_nothing(kinds, events):
     world = World(kinds)
     for event in events:
         world.happen(event)
+    writer, broker = world.writer, world.broker
+    pending = sum(request.size for request in (*writer.stale, *writer.requests))
+    highest_end, world.source.batches = broker.end + pending, []
+    world.finish(is_finished=True)
+    assert not (writer.stale)
+    assert not (writer.requests)
+    assert (broker.end <= highest_end, writer.partition.log_end) == (True, broker.end)
+
+
+@settings(max_examples=300)
+@given(kinds=_BATCHES, events=_events([*_WORK, "cut", "stale", "succeed", "doubt", "refuse", "write"]))
+def test_no_batch_is_appended_after_a_promote_however_late_it_arrives(kinds, events):
+    """The mirror has caught up, so the broker takes each one for a duplicate."""
+    world, in_doubt = World(kinds), []
+    for event in events:
+        if event[0] in ("cut", "succeed"):
+            in_doubt += [request for request in world.writer.requests if request.sequence != MARKER]
+        world.happen(event)
     world.finish()
-    world.finish(is_sealed=True)
+    world.finish(is_finished=True)
+    for request in in_doubt:
+        world.broker.produce(request)
     assert world.broker.end == world.source.end

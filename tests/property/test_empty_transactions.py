@@ -216,7 +216,7 @@ def test_foreign_records_that_replace_lost_ones_are_found(before: list[str], rul
 
 @settings(max_examples=100)
 @given(kinds=KINDS, rule=RULES, foreign=st.integers(0, 2), loses_responses=st.booleans())
-def test_a_link_continues_behind_its_own_seal(
+def test_a_link_continues_behind_a_marker_from_before_its_start(
     kinds: list[str], rule: FirstSequence, foreign: int, loses_responses: bool
 ) -> None:
     """The broker still remembers the link's producer in epoch 0, with a sequence that is not the log end."""

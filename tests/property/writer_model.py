@@ -62,8 +62,7 @@ class Writer:
         self.stores_late = stores_late
         self.trim_to: int | None = None
         self.warnings: list[str] = []
-        self.is_sealed = False
-        self._sealed_end = -1
+        self.is_finished = False
 
     def choose_filling(self) -> None:
         """Fill gaps as the broker allows it now. The transactional ids are known with both methods."""
@@ -150,18 +149,14 @@ class Writer:
         if self.partition.log_start == self.broker.log_start:
             self.partition.forget_fillers()
 
-    def seal(self) -> None:
-        """Fail the mirror over: mirroring ends, and one marker follows if a batch is in doubt."""
-        if not self.partition.is_sealing:
+    def stop(self) -> None:
+        """Fail the mirror over: mirroring ends when no request is in doubt."""
+        if not self.partition.is_finishing:
             self.queue.clear()
-            self.apply(self.partition.seal())
-        if self.partition.may_seal and not self.queue and not self.is_sealed:
-            if self.partition.needs_seal:
-                self.queue.append(self.partition.begin_seal())
-                self._sealed_end = self.partition.fetch_offset
-            else:
-                self.apply(self.partition.log_end_seen(self.broker.end))
-                self.is_sealed = self.partition.may_seal
+            self.apply(self.partition.finish())
+        if self.partition.may_finish and not self.queue and not self.is_finished:
+            self.apply(self.partition.log_end_seen(self.broker.end))
+            self.is_finished = self.partition.may_finish
 
     def send(self) -> None:
         piece = self.queue[0] if self.queue else None
@@ -239,7 +234,6 @@ class Writer:
         if not response.is_marker:
             self.apply(self.partition.acknowledged(response.appended, response.base, "a refusal"))
         elif response.appended is None:
-            self.is_sealed = self.broker.end == self._sealed_end
             self.apply(self.partition.filled(self.broker.end))
         else:
             self.apply(self.partition.lost())

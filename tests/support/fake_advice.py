@@ -73,7 +73,7 @@ def stored(topic) -> MirrorTopic:
     facts = described(topic)
     phase = _PHASES.get(facts.state, Phase.ACTIVE)
     if facts.state is MirrorTopicState.PENDING_STOPPED and facts.stop is Verb.FAILOVER:
-        phase = Phase.SEALING
+        phase = Phase.FINISHING
     stop = Verb.REVERSE_AND_PAUSE if facts.stop is Verb.REVERSE_AND_START and topic.paused else facts.stop
     return mirror_topic(topic.name, link=topic.link).model_copy(
         update={

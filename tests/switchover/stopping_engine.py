@@ -22,8 +22,8 @@ def arm(file):
 
     async def stopping(self, changes):
         phase = RoutePhase(file.read_text()) if file.exists() else None
-        is_sealing = any(isinstance(one, MirrorTopic) and one.phase is Phase.SEALING for one in changes.values())
-        if is_sealing and phase is RoutePhase.ROLLING_BACK:
+        is_finishing = any(isinstance(one, MirrorTopic) and one.phase is Phase.FINISHING for one in changes.values())
+        if is_finishing and phase is RoutePhase.ROLLING_BACK:
             raise StateUnavailableError("The test wants a rollback.")
         await write(self, changes)
         if any(isinstance(one, Route) and one.phase is phase for one in changes.values()):

@@ -200,7 +200,7 @@ def _coordinator(world, state, *_, **__):
 
     def statuses(name):
         mirror = state.mirrors.get(name)
-        if mirror is None or mirror.phase not in (*MIRRORED, Phase.SEALING) or name not in world.heard:
+        if mirror is None or mirror.phase not in (*MIRRORED, Phase.FINISHING) or name not in world.heard:
             return {}
         source, own = topics_of(world, mirror)
         source_end, heard_at = world.heard[name]
@@ -262,7 +262,7 @@ class _Steps:
             together(Phase.CREATING, self._create),
             together(Phase.CONTINUING, self._continue),
             together(Phase.PROMOTING, self._catch_up),
-            together(Phase.SEALING, self._seal),
+            together(Phase.FINISHING, self._finish),
             together(Phase.RELEASING, self._release),
             together(Phase.REVERSING, self._continue),
             alone(lambda mirror: mirror.is_restoring and mirror.phase is Phase.ACTIVE, self._end_restore),
@@ -306,9 +306,9 @@ class _Steps:
             return f"the group {min(source.members)} has members"
         return partial(transitions.caught_up, ends={0: len(own.log)}, warnings={})
 
-    async def _seal(self, mirror):
+    async def _finish(self, mirror):
         _, own = topics_of(self._world, mirror)
-        return partial(transitions.sealed, ends={0: len(own.log)}, unsealed=(), warnings={})
+        return partial(transitions.finished, ends={0: len(own.log)}, leaderless=(), warnings={})
 
     async def _release(self, mirror):
         if mirror.is_being_reversed:

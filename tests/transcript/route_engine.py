@@ -149,12 +149,12 @@ class Engine:
                 if switchovers.late_write(self.state.routes.values(), mirror, ends):
                     return {}
                 mirror = transitions.caught_up(mirror, ends, {})
-            case Phase.SEALING:
+            case Phase.FINISHING:
                 (recent := RecentBatches(None)).save(ends[0], 1)
                 changes["partition/t/0"] = PartitionProgress(
                     name="t/0", topic_id=mirror.topic_id, last_batches=recent.saved
                 )
-                mirror = transitions.sealed(mirror, ends, (), {})
+                mirror = transitions.finished(mirror, ends, (), {})
             case Phase.RELEASING if mirror.is_being_reversed:
                 mirror = transitions.turned(mirror, replication_factor=1, source_config={}, desired={}, warnings={})
             case Phase.RELEASING:

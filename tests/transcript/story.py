@@ -26,7 +26,7 @@ Events and their words, of which those with a default can be left out:
     stored                                                                        what the next owner must know
     log_start N                                                                   a look at where the mirror's log starts
     decoded N                                                                     first record of the batch at the mirror's end
-    seal                                                                          nothing more is mirrored; the seal may follow
+    finish                                                                        nothing more is mirrored
     out_of_range log_start=N log_end=N
     trimmed N|failed
     condemn ERROR text
@@ -170,7 +170,7 @@ class Teller:
             "stored": self._stored,
             "log_start": lambda words: self._apply(self.partition.log_start_seen(int(words.bare[0]))),
             "decoded": lambda words: self._apply(self.partition.tail_decoded(int(words.bare[0]))),
-            "seal": self._seal,
+            "finish": self._finish,
             "responded": self._responded,
             "refused": self._refused,
             "lost": self._lost,
@@ -265,16 +265,13 @@ class Teller:
         fillers = f", fillers {memory.fillers[0]}..{memory.fillers[1] - 1}" if memory.fillers[1] else ""
         return f"source epochs {list(memory.source_epochs)}{fillers}" + (f"; {self._apply(action)}" if action else "")
 
-    def _seal(self, _: Words) -> str:
-        if not self.partition.is_sealing:
+    def _finish(self, _: Words) -> str:
+        if not self.partition.is_finishing:
             self._waiting.clear()
-            action = self.partition.seal()
+            action = self.partition.finish()
             if action is not None:
                 return self._apply(action)
-        if not self.partition.may_seal:
-            return "not yet"
-        self._waiting.append(self.partition.begin_seal())
-        return f"the seal is a {_piece_told(self._waiting[-1])}"
+        return "mirroring ends" if self.partition.may_finish else "not yet"
 
     def _responded(self, words: Words) -> str:
         batch = self._sent.popleft()

@@ -109,7 +109,8 @@ def _link(engine, source, name, **fields):
     engine.wait_until_caught_up(name, source)
 
 
-def _leave_a_seal(engine, source):
+def _leave_a_seal(engine, source, destination):
+    """Version 0.5.0 ends this mirror with a fencing marker."""
     _link(engine, source, "sealed")
     engine.kill()
     source.nodes[0].suspend()
@@ -118,7 +119,8 @@ def _leave_a_seal(engine, source):
         engine.run("failover", "sealed", "--yes")
     finally:
         source.nodes[0].resume()
-    assert engine.mirror("sealed").sealed_partitions == [0]
+    cut = engine.mirror("sealed").cut_offsets[0]
+    assert topics.log_ends(destination.bootstrap_servers, "sealed") == {0: cut + 1}
 
 
 def _leave_a_set(engine, source):
@@ -205,7 +207,7 @@ def test_unfinished_work_goes_on(start_cluster, start_released, log_directory, s
     secured = start_cluster(users={"alice": "password-of-alice"}, settings={"allow.everyone.if.no.acl.found": True})
     destination = start_cluster(past=DESTINATION, settings={"log.flush.start.offset.checkpoint.interval.ms": 1000})
     engine = start_released(destination, "_state")
-    _leave_a_seal(engine, source)
+    _leave_a_seal(engine, source, destination)
     _leave_a_set(engine, source)
     _leave_a_drill(engine, source, destination)
     address, gateway, producer = _leave_a_route(engine, source, log_directory, stack)
@@ -244,7 +246,6 @@ def test_unfinished_work_goes_on(start_cluster, start_released, log_directory, s
     assert "DRILL" in {problem.code for problem in engine.status().problems}
     engine.run("failover", "drilled", "--undo", "--yes")
 
-    assert engine.mirror("sealed").sealed_partitions == [0]
     engine.run("failback", "sealed", "--yes")
 
     second = remote.register("secured-value", registries.avro("Order", "first", "second"))

@@ -23,10 +23,15 @@ from tests.upgrade import saved
 
 _KEYS = load_keyring(State(key=STATE_KEY))
 
-# Format 16, written down a second time: what has another name, and what no engine reads.
+# Formats 16 and 17, written down a second time: what has another name, and what no engine reads.
 _GROUPS = ("origin", "seed", "stopping", "replacement")
 _NAMES = {
-    "mirror": {"terms": "options", "held_off": "producer_block", "cohort": "joint_stop"},  # words: stored name
+    "mirror": {
+        "terms": "options",  # words: stored name
+        "held_off": "producer_block",  # words: stored name
+        "cohort": "joint_stop",  # words: stored name
+        "unsealed": "leaderless",
+    },
     "route": {
         "guests": "members",  # words: stored name
         "idle_guests": "idle_members",  # words: stored name
@@ -38,8 +43,13 @@ _NAMES = {
     "allocation": {"fillers": "gap_producer_ids"},
     "operation": {"tails": "differences"},
 }
-_VALUES = {("phase", "TURNING"): "REVERSING", ("differences", "DELETE"): "RECOPY"}
-_DROPPED = {"claim": "released", "mirror": "saved_ends", "operation": "discards_shown", "detached": "producer_ids"}
+_VALUES = {("phase", "TURNING"): "REVERSING", ("phase", "SEALING"): "FINISHING", ("differences", "DELETE"): "RECOPY"}
+_DROPPED = {
+    "claim": {"released"},
+    "mirror": {"saved_ends", "seals"},
+    "operation": {"discards_shown"},
+    "detached": {"producer_ids"},
+}
 
 
 def _states():
@@ -66,7 +76,7 @@ def _leaves(value, path=()):
 
 def _expected(kind, value):
     for *path, leaf in _leaves(value):
-        if _DROPPED.get(kind) not in path:
+        if _DROPPED.get(kind, set()).isdisjoint(path):
             path = [_NAMES.get(kind, {}).get(name, name) for name in path]
             yield *path, _VALUES.get((path[-1], leaf), leaf)
 
@@ -100,7 +110,7 @@ def test_the_state_of_the_last_release_has_its_unfinished_work():
     assert (failback.kind, failback.link, failback.differences) == ("FAILBACK", "diverged", "KEEP")
     assert state["mirror/drilled"].is_in_drill
     assert [(each.first, each.end) for each in state["mirror/diverged"].diverged[0]] == [(20, 23)]
-    assert state["mirror/sealed"].seals == (0,)
+    assert state["mirror/sealed"].is_failed_over
     assert (state["mirror/compacted"].phase, bool(state["mirror/compacted"].seed.seed_until)) == ("SEEDING", True)
     sets = [record for key, record in state.items() if key.startswith("set/")]
     assert [each.to_replay for each in sets if each.link == "lost"] == [{0: ((20, 23),)}]
@@ -137,6 +147,14 @@ def test_the_fields_for_old_readers_go():
     assert _decode("detached/t", _TOPIC | unread, 9).unread == (1, 2)
     operation = _decode("operation/o", {"kind": "FAILBACK", "tails": "DELETE", "discards_shown": True}, 14)
     assert (operation.recopies, operation.discards) == (True, False)
+
+
+@pytest.mark.parametrize(("version", "stop"), [(15, {"unsealed": [1]}), (16, {"stopping": {"unsealed": [1]}})])
+def test_a_stop_that_was_writing_seals_goes_on(version, stop):
+    sealing = {**_MIRROR, **stop, "phase": "SEALING", "seals": [0, 1]}
+    mirror = _decode("mirror/t", {**sealing, "before": sealing}, version)
+    for each in (mirror, mirror.before):
+        assert (each.phase, each.stopping.leaderless) == ("FINISHING", (1,))
 
 
 def test_bootstrap_servers_get_a_form_that_can_be_dialled():
@@ -209,4 +227,4 @@ def test_a_change_of_the_stored_models_has_its_own_format():
     """If this fails, raise `STATE_FORMAT`, give `migrations` the steps that old records need, and note both values here."""
     seen = set()
     names = sorted(name for kind in records.KINDS.values() for name in _stored_names(kind, seen))
-    assert (STATE_FORMAT, sha256("\n".join(names).encode()).hexdigest()[:8]) == (16, "d5d78726")
+    assert (STATE_FORMAT, sha256("\n".join(names).encode()).hexdigest()[:8]) == (17, "d2c58f7b")

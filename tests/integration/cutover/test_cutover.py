@@ -25,7 +25,7 @@ def _accepts(cluster, topic):
 
 @pytest.mark.nightly(but="classic")
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
-def test_no_topic_is_sealed_while_a_group_works_off_records(
+def test_no_topic_is_stopped_while_a_group_works_off_records(
     source_cluster, destination_cluster, start_engine, topic_name, protocol
 ):
     """The output is promoted first and alone, as Terraform may do it."""

@@ -59,7 +59,6 @@ def test_a_promoted_topic_has_everything_and_is_a_topic_like_any_other(
     stopped = _wait_until_stopped(engine, topic_name)
     assert (stopped.error, stopped.state_detail) == ("", "")
     assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name) == ends
-    assert not stopped.sealed_partitions
     wanted = _contents(source_cluster, topic_name, ends)
     assert _contents(destination_cluster, topic_name, ends) == {
         index: [(at, reading.mirrored(record)) for at, record in records] for index, records in wanted.items()
@@ -88,7 +87,7 @@ def test_a_promoted_topic_has_everything_and_is_a_topic_like_any_other(
 def test_what_an_earlier_owner_sent_late_is_not_appended_after_a_promote(
     source_cluster: KafkaCluster, destination_cluster: KafkaCluster, start_engine: StartEngine, topic_name: str
 ) -> None:
-    """A copy of the link's own batch. The broker knows it by its sequence, so no seal is needed."""
+    """A copy of the link's own batch. The broker knows it by its sequence."""
     topics.create(source_cluster.bootstrap_servers, topic_name)
     produce.write(source_cluster.bootstrap_servers, topic_name, produce.varied(50))
     engine = start_engine()
@@ -198,10 +197,8 @@ def test_a_failover_while_the_source_is_dead(
     engine.start()
     assert engine.state(topic_name) == "PENDING_STOPPED"
     engine.failover(topic_name)
-    assert _wait_until_stopped(engine, topic_name).sealed_partitions == sorted(ends)
-    assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name) == {
-        index: end + 1 for index, end in ends.items()
-    }
+    _wait_until_stopped(engine, topic_name)
+    assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name) == ends
     assert topics.settings(destination_cluster.bootstrap_servers, topic_name)["compression.type"] == "lz4"
     write(destination_cluster, topic_name, 4)
 
@@ -237,10 +234,9 @@ def test_an_engine_that_dies_at_any_step_ends_in_the_same_place(
     if point == "write:1:before":
         wait_until(lambda: engine.state(topic_name) == "ACTIVE", "the mirror topic to go on")
         getattr(engine, verb)(topic_name)
-    stopped = _wait_until_stopped(engine, topic_name)
-    sealed = topics.log_ends(destination_cluster.bootstrap_servers, topic_name)
-    assert sealed == {index: end + (index in stopped.sealed_partitions) for index, end in ends.items()}
-    assert _contents(destination_cluster, topic_name, sealed) == {
+    _wait_until_stopped(engine, topic_name)
+    assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name) == ends
+    assert _contents(destination_cluster, topic_name, ends) == {
         index: [(at, reading.mirrored(record)) for at, record in records] for index, records in wanted.items()
     }
     assert topics.settings(destination_cluster.bootstrap_servers, topic_name)["compression.type"] == "lz4"

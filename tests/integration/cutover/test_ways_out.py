@@ -37,7 +37,7 @@ def test_neither_a_detach_nor_a_failover_waits_for_a_partition_without_a_leader(
     start_engine: StartEngine,
     topic_name: str,
 ) -> None:
-    """Producers can write to the others at once. After a failover, any engine seals it when its broker is back.
+    """Producers can write to the others at once. After a failover, any engine finishes it when its broker is back.
 
     Producers may be quicker. Their records do not count as records of the source.
 
@@ -93,12 +93,10 @@ def test_neither_a_detach_nor_a_failover_waits_for_a_partition_without_a_leader(
     produce.write(here, late, [produce.Record(b"k", b"new", partition=unwritten)] * 7)
     engine.start()
     for topic in (topic_name, late):
-        wait_until(lambda topic=topic: not engine.mirror(topic).state_detail, "the partition to be sealed")  # type: ignore[misc]
+        wait_until(lambda topic=topic: not engine.mirror(topic).state_detail, "the partition to be finished")  # type: ignore[misc]
     discarded = engine.restore(late, validate_only=True).partitions[unwritten]
     assert (discarded.offset_truncated_to, discarded.messages_truncated) == (late_end, len(missing))
-    assert topics.log_ends(here, topic_name) == {
-        index: end + (1 if index in gone else 2) for index, end in ends.items()
-    }
+    assert topics.log_ends(here, topic_name) == {index: end + (index in healthy) for index, end in ends.items()}
     produce.write(here, changed, [produce.Record(b"k", b"v", partition=lost)])
     with pytest.raises(grpc.RpcError) as refusal:
         engine.create_mirror("link", changed)

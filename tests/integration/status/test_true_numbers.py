@@ -258,7 +258,9 @@ def test_the_log_start_follows_a_source_without_a_cleanup_policy(
 @pytest.mark.nightly
 @pytest.mark.parametrize("seconds", [0, 50])
 @pytest.mark.parametrize(("side", "quota"), [("remote", "consumer_byte_rate"), ("local", "producer_byte_rate")])
-def test_a_quota_is_named_and_delays_no_failover(start_cluster, start_engine, topic_name, side, quota, seconds):
+def test_a_quota_is_named_and_lets_no_batch_follow_a_failover(
+    start_cluster, start_engine, topic_name, side, quota, seconds
+):
     source, destination = start_cluster(), start_cluster(past=clusters.DESTINATION)
     engine = linked(source, start_engine(destination.bootstrap_servers), topic_name, [f"{topic_name}-quiet"])
     topics.create(source.bootstrap_servers, topic_name, 4, is_empty=True)
@@ -280,6 +282,5 @@ def test_a_quota_is_named_and_delays_no_failover(start_cluster, start_engine, to
     assert "did not respond in time" not in engine.log()
     # A throttled broker may read batches that the engine has given up much later, and nothing shows when it has.
     time.sleep(0 if seconds or side == "remote" else 60)
-    cut = {index: end + (index in mirror.sealed_partitions) for index, end in mirror.cut_offsets.items()}
-    assert topics.log_ends(destination.bootstrap_servers, topic_name) == cut
+    assert topics.log_ends(destination.bootstrap_servers, topic_name) == dict(mirror.cut_offsets)
     assert mirror.missing_at_failover.records == 160_000 - sum(mirror.cut_offsets.values())

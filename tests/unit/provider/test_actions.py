@@ -404,16 +404,6 @@ def test_a_promote_that_waits_gets_new_options_and_its_block_can_be_lifted(clien
     assert not any(topic.producers_blocked for topic in engine.topics.values())
 
 
-@pytest.mark.parametrize(("action", "config"), [("promote", {}), ("failover", {}), REVERSE])
-def test_the_result_names_sealed_partitions(
-    client: Client, engine: FakeEngine, action: str, config: dict[str, Any]
-) -> None:
-    engine.topics["orders"].sealed_partitions.extend([0, 2])
-    progress, errors = client.invoke(action, **config)
-    (line,) = [line for line in progress.splitlines() if "seal" in line]
-    assert (line.rpartition(": ")[2], errors) == ("orders 0, 2.", "")
-
-
 def test_the_plan_of_a_restore_names_the_deleted_topics_and_their_cluster(client: Client, engine: FakeEngine) -> None:
     _fail_over(engine)
     engine.truncations = [v1.PartitionTruncation(partition=0, offset_truncated_to=120, messages_truncated=17)]

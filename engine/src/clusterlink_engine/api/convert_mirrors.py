@@ -153,7 +153,6 @@ def mirror_topic(stored: MirrorTopic, look: MirrorDetails, *, partitions: bool =
         direction=v1.MirrorDirection.Value(f"MIRROR_DIRECTION_{stored.direction}"),
         producers_blocked=described.producers_blocked,
         incomplete=described.is_incomplete,
-        sealed_partitions=stored.seals,
         stop_options=_options(stored.stopping.options),
         auto_repair=stored.repairs_itself,
     )

@@ -86,7 +86,7 @@ _FILLED_BY_ENGINE = frozenset(
         *("Link.tasks", "Link.error", "Link.error_message", "Link.validation_note", "Link.consequences"),
         "MirrorTopic.idle_log_ends",
         *("MirrorTopic.partitions", "MirrorTopic.error", "MirrorTopic.error_message", "MirrorTopic.state_detail"),
-        *("MirrorTopic.sealed_partitions", "MirrorTopic.cut_offsets", "MirrorTopic.copy_estimate"),
+        *("MirrorTopic.cut_offsets", "MirrorTopic.copy_estimate"),
         *("Route.broker_ports", "Route.gateways", "Route.switchover", "Route.protection", "RouteClient.producer_ids"),
     }
 )

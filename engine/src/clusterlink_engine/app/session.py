@@ -300,7 +300,7 @@ class Session:
                 memory_changed=self._progress.memory_changed,
                 overtaken=self._progress.overtaken,
                 warned=self._progress.warned,
-                sealed=lambda _: self._local_worker.on_change(),
+                finished=lambda _: self._local_worker.on_change(),
             ),
         )
         return LinkRuntime(

@@ -231,7 +231,7 @@ KINDS: Mapping[str, ProblemKind] = {
         (Remedy.DESCRIBE, Remedy.CLEAR_WARNINGS),
         "mirror topics have lost records",
     ),
-    "UNSEALED": ProblemKind(
+    "STOP_INCOMPLETE": ProblemKind(
         "The stop of {} is not complete", _BY_ITSELF, (Remedy.DESCRIBE,), "mirror topics are not stopped completely"
     ),
     "FORMER_SOURCE_WRITTEN": ProblemKind(
@@ -311,7 +311,7 @@ _RUNBOOKS: Mapping[str, tuple[str, ...]] = {
         *("SOURCE_DOWN", "REMOTE_DOWN", "SOURCE_PARTLY_DOWN", "MIRROR_CLUSTER_DOWN", "SOURCE_UNREADABLE"),
         *("LINK_FAILED", "LOGIN_REFUSED", "BOOTSTRAP_DOWN", "CONNECTOR_FAILING"),
     ),
-    "failback-after-a-disaster": ("FORMER_SOURCE_DOWN", "UNSEALED", "NO_SECOND_COPY", "DRILL"),
+    "failback-after-a-disaster": ("FORMER_SOURCE_DOWN", "STOP_INCOMPLETE", "NO_SECOND_COPY", "DRILL"),
     "certificate-expires": ("CERTIFICATE_EXPIRES",),
     "former-source-has-records": ("FORMER_SOURCE_WRITTEN", "BLOCK_LIFTED"),
     "sync-has-errors": ("TASK_FAILING", "PERMISSION_MISSING", "LINK_RETRYING", "TOPICS_NOT_COPIED", "EXCLUDED_TOPICS"),

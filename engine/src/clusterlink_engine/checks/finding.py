@@ -13,7 +13,7 @@ _PASSING = frozenset(
     {
         # A cluster does not respond, or an engine process is taking over.
         *("SOURCE", "SOURCE_DOWN", "SOURCE_PARTLY_DOWN", "FORMER_SOURCE_DOWN", "REMOTE_DOWN", "MIRROR_CLUSTER_DOWN"),
-        *("NO_LEADER", "TASK_FAILING", "UNSEALED"),
+        *("NO_LEADER", "TASK_FAILING", "STOP_INCOMPLETE"),
         # Copying is behind, or an operation is in progress.
         *("LAG", "LATE", "QUOTA_EXCEEDED", "INCOMPLETE_TOPICS", "WAITING", "ROUTE_WAITING"),
         *("WRITES_HELD", "SWITCHOVER_WAITING"),

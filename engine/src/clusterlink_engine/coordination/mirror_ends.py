@@ -38,12 +38,12 @@ class OwnEnds:
         self._news = asyncio.Event()
 
     def note(self, cursor: Cursor) -> None:
-        """Take the end of a cursor. A seal is never included, so a failover fences also gateways that cannot hear of it."""
+        """Take the end of a cursor. It stays once mirroring ends, so a failover fences also gateways that cannot hear of it."""
         core = cursor.core
         has_failed = core.log_state is LogState.FAILED  # Its source may have other records at the same offsets.
         # Only a fetch shows that the source still has the log that was copied.
         if has_failed or (
-            core.log_state is LogState.COPYING and not core.is_sealing and core.source_high_watermark >= 0
+            core.log_state is LogState.COPYING and not core.is_finishing and core.source_high_watermark >= 0
         ):
             end = CopiedEnd(cursor.topic, cursor.index, cursor.topic_id, 0 if has_failed else core.log_end)
             if self._ends.get(cursor.key) != end:

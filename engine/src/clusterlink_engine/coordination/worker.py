@@ -279,7 +279,7 @@ class LocalWorker:
     def _is_copied(self, mirror: MirrorTopic) -> bool:
         """Return whether the partitions of a mirror topic are copied, in this process or another."""
         link = self.view.links.get(mirror.link)
-        if mirror.phase is Phase.SEALING:  # Even if the link or the mirror topic is paused.
+        if mirror.phase is Phase.FINISHING:  # Even if the link or the mirror topic is paused.
             return True
         return mirror.phase in MIRRORED and not mirror.paused and link is not None and not link.paused
 
@@ -346,9 +346,9 @@ class LocalWorker:
         if grants:
             is_awaited = any(route.protects(mirror) for route in self.view.routes.values())
             runtime.flow(mirror.direction).replication.set_awaited(mirror.name, is_awaited=is_awaited)
-        if mirror.phase is Phase.SEALING:
+        if mirror.phase is Phase.FINISHING:
             for cursor in runtime.cursors(mirror.name):
-                cursor.seal()
+                cursor.finish()
         for cursor in runtime.cursors(mirror.name):
             before, write_limit = cursor.core.write_limit, mirror.write_limit(cursor.index)
             if before is not None and cursor.index in grants and (write_limit is None or write_limit > before):

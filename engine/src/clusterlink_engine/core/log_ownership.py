@@ -299,7 +299,7 @@ class LogOwnership:
         """Return how to continue at a log end that the producer state explains."""
         if producer is None or producer.epoch == 0:
             if producer is not None and end > self._end_in_epoch_0(producer, end):
-                return Certainty(end, 1, 0)  # A transaction filled the first gap, or sealed an earlier mirror.
+                return Certainty(end, 1, 0)  # A transaction filled the first gap, or other clients wrote meanwhile.
             return self._in_epoch_0(end, is_remembered=producer is not None)
         return Certainty(end, producer.epoch, producer.next_sequence)
 

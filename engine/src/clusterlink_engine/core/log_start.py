@@ -6,7 +6,7 @@ from clusterlink_engine.core.events import PartitionStep, Warn
 from clusterlink_engine.core.memory import Memory, StoreRequest
 from clusterlink_engine.model.states import MirrorWarning
 
-# Number of refused deletions after which a partition that is being sealed keeps its fillers.
+# Number of refused deletions after which a finishing partition keeps its fillers.
 MAX_TRIMS_REFUSED = 3
 
 # Fillers are deleted in steps of this number, which take 36 MB. Those of an old log would otherwise fill the disks.
@@ -39,7 +39,7 @@ class LogStart:
         self.is_moving = False
         self._first_offset = first_offset
         self._store_request = store_request
-        self._refused = 0  # Deletions during sealing.
+        self._refused = 0  # Deletions while it finishes.
         self._delay_ms = delay_ms
         self._postponed: deque[tuple[int, int]] = (
             deque()
@@ -66,15 +66,15 @@ class LogStart:
         """Offset after the last filler that the log may have. A crash of the mirror's brokers may restore earlier ones."""
         return max(self.fillers[1], self.trimmed_to if self.is_overtaken else 0)
 
-    def target(self, log_end: int, *, is_sealing: bool) -> int:
+    def target(self, log_end: int, *, is_finishing: bool) -> int:
         """Return the offset at which the log should start. 0 means that no change is needed.
 
-        A mirror that is being sealed keeps records that the source has deleted, but must not keep
+        A finishing mirror keeps records that the source has deleted, but must not keep
         fillers. Earlier fillers were below `trimmed_to`, and a crash of the mirror's brokers may have
         restored them.
         """
         first, end = self.fillers
-        if is_sealing:
+        if is_finishing:
             return min(end if log_end > first else self.trimmed_to if self.is_overtaken else 0, log_end)
         if log_end < end:
             # The last batch stays, so that the broker keeps the link's producer.
@@ -153,7 +153,7 @@ class LogStart:
 
     def follow_source(self, log_end: int) -> PartitionStep | None:
         """Delete the records that the source has deleted, once the mirror's log reaches that offset."""
-        target = self.target(log_end, is_sealing=False)
+        target = self.target(log_end, is_finishing=False)
         if self.at >= target or self.is_moving:
             return None
         if target > self.trimmed_to:
@@ -163,29 +163,29 @@ class LogStart:
             return PartitionStep(must_store=True)
         return None if self._store_request.is_pending else self._move(target)
 
-    def prepare_seal(self, log_end: int) -> PartitionStep | None:
-        """Delete the fillers of a mirror that is being sealed. Nothing may be in flight."""
-        target = self.target(log_end, is_sealing=True)
+    def prepare_finish(self, log_end: int) -> PartitionStep | None:
+        """Delete the fillers of a finishing mirror. Nothing may be in flight."""
+        target = self.target(log_end, is_finishing=True)
         if self.at < target:
             return None if self.is_moving else self._move(target)
-        # Otherwise the next owner would treat the seal as a filler and delete everything before it.
+        # Otherwise the records that producers write at these offsets would be taken for fillers.
         return PartitionStep(must_store=True) if self.end_fillers(log_end) else None
 
     def _move(self, target: int) -> PartitionStep:
         self.is_moving = True
         return PartitionStep(trim_to=target)
 
-    def moved(self, log_start: int | None, name: str, log_end: int, *, is_sealing: bool) -> PartitionStep | None:
+    def moved(self, log_start: int | None, name: str, log_end: int, *, is_finishing: bool) -> PartitionStep | None:
         """Process the log start after a deletion. None means that the deletion failed and can be retried.
 
         Returns:
-            A warning if a mirror that is being sealed keeps its fillers, because a failover has to complete
+            A warning if a finishing mirror keeps its fillers, because a failover has to complete
             even if the mirror's cluster refuses the deletion. Otherwise None.
         """
         self.is_moving = False
         if log_start is not None:
             self.at = max(self.at, log_start)
-        elif is_sealing:
+        elif is_finishing:
             self._refused += 1
             if self._refused == MAX_TRIMS_REFUSED:
                 return PartitionStep(warning=self.leave_fillers(name, log_end))
@@ -215,7 +215,7 @@ class LogStart:
 
     def leave_fillers(self, name: str, log_end: int) -> Warn:
         """Return a warning that the fillers remain, because the mirror's cluster refuses to delete them."""
-        end = self.target(log_end, is_sealing=True)
+        end = self.target(log_end, is_finishing=True)
         first = max(self.fillers[0] if self.fillers[0] < end else 0, self.at)
         self.fillers = (0, 0)
         return Warn(

@@ -15,7 +15,6 @@ depends on another one:
 * `SendWindow`: batches in flight (see `WriteMode`), with their epochs and sequences,
 * `Chain`: batches and gaps in flight that do not wait for each other,
 * `LogOwnership`: who wrote the end of the mirror's log,
-* `LateBatches`: whether a batch without a response could still be appended,
 * `LogStart`: where the mirror's log starts, and what has to be deleted,
 * `LostTombstones`: deletions that the source has forgotten,
 * `GapDivision`: what gaps are filled with.
@@ -52,7 +51,6 @@ from clusterlink_engine.core.events import (
 )
 from clusterlink_engine.core.gap_division import GapDivision
 from clusterlink_engine.core.gap_filling import MarkerFilling
-from clusterlink_engine.core.late_batches import LateBatches
 from clusterlink_engine.core.log_ownership import LAST_EPOCH, Certainty, Fill, LogOwnership
 from clusterlink_engine.core.log_start import LogStart
 from clusterlink_engine.core.lost_tombstones import LostTombstones
@@ -80,7 +78,7 @@ class Partition:
         times_gone_back: Number of times that the mirror's log end was below an acknowledged offset.
         write_limit: No batch or gap that ends above this offset is written. None means no limit. Set by
             the cursor. Fillers for records that the source has deleted raise it, because they never wait.
-        is_sealing: Whether fetching has ended permanently.
+        is_finishing: Whether fetching has ended permanently.
         diverged_until: Offset below which the mirror may have other records than its source.
         gaps: Decision what each gap is filled with.
         lost_tombstones: Tombstones that the source removed before they were mirrored, and the holes
@@ -129,7 +127,7 @@ class Partition:
         self.batch_refusal: FailureReason | None = None
         self.times_gone_back = 0
         self.write_limit: int | None = None
-        self.is_sealing = False
+        self.is_finishing = False
         self.lost_tombstones = LostTombstones(complete_at)
         self.gaps = GapDivision(self.lost_tombstones)
         self._start_offset = start_offset
@@ -138,7 +136,6 @@ class Partition:
         self._source = SourcePosition(memory.source_epochs, self._store_request, diverged)
         self._window = SendWindow()
         self._chain = Chain(producer_id)
-        self._late = LateBatches(is_settled=settled)
         self._fill: Fill | None = None  # In flight.
         # From here to `LogOwnership.inherited_end`, an earlier owner has left markers that the source must confirm.
         self._compare_from = -1
@@ -196,7 +193,7 @@ class Partition:
 
     def may_fill(self, end: int) -> bool:
         """Return whether the next gap may be filled. It ends at the offset `end` (exclusive)."""
-        waits_for_keys = self.lost_tombstones.is_sought and not self.is_sealing
+        waits_for_keys = self.lost_tombstones.is_sought and not self.is_finishing
         return self.write_mode is WriteMode.IDLE and self._is_writable(end) and not waits_for_keys
 
     def may_chain(self, end: int) -> bool:
@@ -206,7 +203,7 @@ class Partition:
         """
         window = self._window
         is_fenced = 0 < window.epoch == window.marker_epoch < LAST_EPOCH and self._ownership.filling.leaves_producer
-        is_usual = not (self.is_sealing or self.is_in_tail or self.lost_tombstones.is_sought)
+        is_usual = not (self.is_finishing or self.is_in_tail or self.lost_tombstones.is_sought)
         return is_fenced and is_usual and self._may_enter(WriteMode.CHAIN) and self._is_writable(end)
 
     def _may_enter(self, mode: WriteMode) -> bool:
@@ -224,7 +221,7 @@ class Partition:
     @property
     def is_in_tail(self) -> bool:
         """Whether a compacted topic is written in portions while its fillers are removed. Each marker closes a segment."""
-        return self.write_limit is not None and self.next_offset >= self.gaps.bulk_until > 0 and not self.is_sealing
+        return self.write_limit is not None and self.next_offset >= self.gaps.bulk_until > 0 and not self.is_finishing
 
     @property
     def may_fetch(self) -> bool:
@@ -234,7 +231,7 @@ class Partition:
     @property
     def _follows_source(self) -> bool:
         """Whether responses of the source matter. They can still arrive after the end of mirroring."""
-        return self.log_state is LogState.COPYING and not self.is_sealing
+        return self.log_state is LogState.COPYING and not self.is_finishing
 
     @property
     def may_probe(self) -> bool:
@@ -252,18 +249,13 @@ class Partition:
         return self.write_mode is not WriteMode.IDLE
 
     @property
-    def may_seal(self) -> bool:
-        """Whether the mirroring can end, with or without a seal.
+    def may_finish(self) -> bool:
+        """Whether the mirroring can end.
 
-        Nothing is in flight, no filler is left, and this is stored for the next owner.
+        Nothing is in flight or in doubt, no filler is left, and this is stored for the next owner.
         """
-        is_ready = self.is_sealing and self.is_idle and not self.waits_for_store
-        return is_ready and self.log_start >= self._log_start.target(self.log_end, is_sealing=True)
-
-    @property
-    def needs_seal(self) -> bool:
-        """Whether a late batch could be appended, unless a marker in a new epoch makes the broker refuse it."""
-        return self._late.may_arrive
+        is_ready = self.is_finishing and self.is_idle and not self.waits_for_store
+        return is_ready and self.log_start >= self._log_start.target(self.log_end, is_finishing=True)
 
     # State of both logs.
 
@@ -377,8 +369,6 @@ class Partition:
             return None
         self.source_high_watermark = response.high_watermark
         self.source_last_stable = response.last_stable
-        self._late.source_seen(response.last_stable, response.now)
-        self._late.log_seen(self.log_end, self._newest_timestamp)
         log_start = response.log_start
         self._log_start.source_seen(log_start, response.now)
         self._source.skip_comparisons(log_start, self.log_end)
@@ -459,7 +449,7 @@ class Partition:
 
     def log_start_seen(self, log_start: int) -> PartitionStep | None:
         """Process a log start of the mirror from a periodic check. Another client may have deleted records."""
-        is_moving = self._log_start.is_moving or self.is_sealing
+        is_moving = self._log_start.is_moving or self.is_finishing
         if self.log_state is not LogState.COPYING or is_moving or log_start == self.log_start:
             return None
         self._log_start.at = log_start
@@ -477,13 +467,13 @@ class Partition:
         """
         if self._log_start.is_right or self.log_state is not LogState.COPYING:
             return None  # The usual case. This runs for each batch, so it has to be fast.
-        if self.is_sealing:
-            return self._log_start.prepare_seal(self.log_end) if self.is_idle else None
+        if self.is_finishing:
+            return self._log_start.prepare_finish(self.log_end) if self.is_idle else None
         return self._log_start.follow_source(self.log_end)
 
     def trimmed(self, log_start: int | None) -> PartitionStep | None:
         """Process the new log start of the mirror. None means that the deletion failed and can be retried."""
-        warning = self._log_start.moved(log_start, self.name, self.log_end, is_sealing=self.is_sealing)
+        warning = self._log_start.moved(log_start, self.name, self.log_end, is_finishing=self.is_finishing)
         return warning or self._trim_if_due()
 
     def forget_fillers(self) -> None:
@@ -491,7 +481,7 @@ class Partition:
 
         Call this after the brokers have written the deletion to disk.
         """
-        if not self.is_seeding and self.is_overtaken and not self.is_sealing:
+        if not self.is_seeding and self.is_overtaken and not self.is_finishing:
             self._log_start.forget_fillers()
 
     # Writes to the mirror.
@@ -543,28 +533,17 @@ class Partition:
             self._newest_timestamp = segment.batches[-1].max_timestamp
         self.log_end, self.batch_refusal = segment.end, None
         self._ownership.certain = Certainty(segment.end, self._window.epoch, segment.sequence_at(segment.end))
-        self._late.log_seen(self.log_end, self._newest_timestamp, has_appended=bool(segment.batches))
         return self._settle_refusal() or self._trim_if_due()
 
-    def seal(self) -> PartitionStep | None:
+    def finish(self) -> PartitionStep | None:
         """Stop mirroring permanently. The caller has discarded everything that was planned and not sent.
 
         Fillers are deleted first. This does not need the source, because it may be unavailable.
         """
-        self.is_sealing = True
+        self.is_finishing = True
         self._store_request.blocks_writes = False  # The writes that waited were discarded.
         self._source.move(max(self.next_offset, self.log_end))
         return self._trim_if_due()
-
-    def begin_seal(self) -> Gap:
-        """Return the last gap, which is filled like other gaps. Call this only while `may_seal` and `needs_seal` are true.
-
-        From this offset on, the logs differ, because the source has no record there or a different
-        one. The marker has a new epoch, so that brokers refuse late requests of earlier owners.
-        """
-        self._window.raise_marker_epoch()
-        self._source.move(self.next_offset + 1)
-        return Gap(self.next_offset, self.next_offset + 1)
 
     def acknowledged(self, error: AppendError | None, base_offset: int, message: str) -> PartitionStep | None:
         """Process the response to the oldest batch in flight.
@@ -603,7 +582,6 @@ class Partition:
             if self.log_end > self.gaps.bulk_until:
                 self._newest_timestamp = flight.newest_timestamp
             self._ownership.certain = Certainty(flight.end_offset, flight.epoch, flight.next_sequence)
-            self._late.log_seen(self.log_end, self._newest_timestamp, has_appended=True)
         return self._settle_refusal() or self._trim_if_due()
 
     def filled(self, log_end: int) -> PartitionStep | None:
@@ -621,7 +599,6 @@ class Partition:
         self.log_end = log_end
         self._window.continue_after_gap(self._ownership.filling, fill.epoch)
         self._ownership.certain = Certainty(log_end, self._window.epoch, self._window.next_sequence)
-        self._late.log_seen(log_end, self._newest_timestamp)
         if self.is_in_tail and self.write_limit != log_end:
             self.write_limit = log_end
             return self._probe()  # The rest of the portion is fetched again, so it needs no memory while it waits.
@@ -751,8 +728,7 @@ class Partition:
             start.trimmed_to = max(start.trimmed_to, min(result.log_start, self._start_offset))
         self.log_state, self.in_doubt = LogState.COPYING, False
         self.log_end = self.next_offset = result.log_end
-        self._late.log_seen(self.log_end, self._newest_timestamp)
-        if self.is_sealing:  # The source may be unavailable.
+        if self.is_finishing:  # The source may be unavailable.
             self._source.move(self.log_end)
         elif self.log_end < self._first_offset:
             self._source.move(self.log_end)
@@ -775,8 +751,6 @@ class Partition:
     def _probe(self, *, settle: bool = False, later: bool = False) -> PartitionStep | None:
         self.log_state = LogState.PROBING
         self.in_doubt |= settle
-        if settle:
-            self._late.given_up(self.next_offset)
         return PartitionStep(probe=Probe(settle=self.in_doubt, later=later))
 
     def _fail(self, refusal: FailureReason) -> PartitionStep:

@@ -110,8 +110,5 @@ class SendWindow:
         self.epoch, self.next_sequence = position.epoch, position.next_sequence
         self.is_remembered = producer is not None and (producer.last_sequence >= 0 or producer.epoch > 0)
         if in_doubt or self.epoch > self.marker_epoch:
-            self.raise_marker_epoch()
-
-    def raise_marker_epoch(self) -> None:
-        """Use a new epoch for markers, so that brokers refuse late requests with the earlier ones."""
-        self.marker_epoch = min(max(self.epoch, self.marker_epoch) + 1, LAST_EPOCH)
+            # Brokers refuse late markers of earlier epochs as soon as they have one of a new epoch.
+            self.marker_epoch = min(max(self.epoch, self.marker_epoch) + 1, LAST_EPOCH)

@@ -16,7 +16,7 @@ from clusterlink_engine.base.errors import ClusterlinkError, NotLeadingError
 from clusterlink_engine.base.retries import Delays, Trouble
 from clusterlink_engine.lifecycle.step import LOOK_SECONDS, Step, Subject, Waits
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
-from clusterlink_engine.model.states import describe_unsealed
+from clusterlink_engine.model.states import describe_leaderless
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.state.store import StateStore
 
@@ -256,8 +256,8 @@ class MirrorTopicReconciler(Reconciler[MirrorTopic]):
         """Return a sentence for users about what a mirror topic waits for, or None."""
         if obstacles := self.obstacles(name):
             return "; ".join(map(str, obstacles))
-        # The side step that seals partitions may not have returned yet.
-        return describe_unsealed(self._subjects[name].stopping.unsealed) if name in self._subjects else None
+        # The side step for partitions without a leader may not have returned yet.
+        return describe_leaderless(self._subjects[name].stopping.leaderless) if name in self._subjects else None
 
     async def wait_until_left(self, name: str, *phases: Phase) -> None:
         """Wait until a mirror topic has left these phases. See `wait_while`."""

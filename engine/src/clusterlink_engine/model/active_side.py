@@ -13,7 +13,7 @@ from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.stored import Named
 
-_NOT_FOLLOWING = (Phase.SEALING, Phase.RELEASING, Phase.STOPPED, Phase.DETACHING, Phase.DELETING)
+_NOT_FOLLOWING = (Phase.FINISHING, Phase.RELEASING, Phase.STOPPED, Phase.DETACHING, Phase.DELETING)
 
 
 class OlderTopics(Named):

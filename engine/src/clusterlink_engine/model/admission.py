@@ -15,7 +15,7 @@ from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.protection import check_not_awaited
 from clusterlink_engine.model.routes import Route, source_side
-from clusterlink_engine.model.states import describe_unsealed
+from clusterlink_engine.model.states import describe_leaderless
 from clusterlink_proto.operations.table import Verb
 
 NOT_READY = "MIRROR_TOPIC_NOT_READY"
@@ -94,11 +94,11 @@ def check_restore(
     if request.kind is not Verb.UNDO:
         drills.check_no_drill(mirror)
     failovers.check_not_active(mirror, routes, request.kind)
-    if mirror.stopping.unsealed:
+    if mirror.stopping.leaderless:
         # Their end offsets are unknown or may still change, and limit the offsets that groups get back.
         raise FailedPreconditionError(
             f'It is not known yet which records both topics "{mirror.name}" have: '
-            f"{describe_unsealed(mirror.stopping.unsealed)}. Try again when all partitions accept writes.",
+            f"{describe_leaderless(mirror.stopping.leaderless)}. Try again when all partitions accept writes.",
             field="name",
             reason=NOT_READY,
         )

@@ -1,7 +1,7 @@
 """Decide which topics of a promote must wait for applications that still work at the source. No I/O.
 
-A promote freezes the offsets of a consumer group on a topic when it seals that topic. If the group goes on, and its
-output is sealed later, it processes the same records again on the other cluster. If its output is sealed earlier, the
+A promote freezes the offsets of a consumer group on a topic when it stops that topic. If the group goes on, and its
+output is stopped later, it processes the same records again on the other cluster. If its output is stopped earlier, the
 results are missing there. The engine does not know which topics a group writes to, so it waits with all of them.
 """
 

@@ -27,7 +27,7 @@ from clusterlink_proto.link.addresses import bootstrap_addresses
 
 Json = dict[str, Any]
 
-STATE_FORMAT = 16
+STATE_FORMAT = 17
 """The only format of the state topic that the engine writes."""
 
 
@@ -161,6 +161,21 @@ def _valid_form(server: str, protocol: str) -> str | None:
     return None
 
 
+# Format 17.
+
+
+def _without_seals(stored: Json) -> Json:
+    """Forget which partitions end with a fencing marker. Such a marker is an ordinary gap behind `end_offsets`."""
+    mirror = _without(stored, "seals")
+    if "stopping" in mirror:
+        mirror["stopping"] = _renamed(mirror["stopping"], {"unsealed": "leaderless"})
+    if mirror.get("phase") == "SEALING":
+        mirror["phase"] = "FINISHING"
+    if mirror.get("before"):
+        mirror["before"] = _without_seals(mirror["before"])
+    return mirror
+
+
 def _renamed(value: Json, names: Mapping[str, str]) -> Json:
     return {names.get(name, name): content for name, content in value.items()}
 
@@ -182,4 +197,5 @@ _STEPS: Mapping[int, Mapping[str, Callable[[Json], Json]]] = {
         "operation": _operation_to_16,
         "route": _route_to_16,
     },
+    17: {"mirror": _without_seals},
 }

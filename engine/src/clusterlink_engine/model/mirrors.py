@@ -42,8 +42,8 @@ class Phase(StrEnum):
     """Only this link writes to the topic."""
     PROMOTING = "PROMOTING"
     """Like ACTIVE, until the mirror has everything that the source has."""
-    SEALING = "SEALING"
-    """Mirroring has ended. Partitions get a seal if they need one, and the topic gets its own settings back."""
+    FINISHING = "FINISHING"
+    """Mirroring has ended. Partitions wait until no write is in doubt, and the topic gets its own settings back."""
     RELEASING = "RELEASING"
     """The engine does not copy to the topic any more, and the write guard is being removed. Other clients may
     already write to it."""
@@ -187,9 +187,9 @@ class Stopping(Stored):
     source_at_failover: SourceAtFailover | None = None
     """Set when a failover begins."""
     source_settings: SourceSettings | None = None
-    """Set while a promote or reverse is SEALING, which must not depend on the source."""
-    unsealed: tuple[int, ...] = ()
-    """Partitions that were unreachable when the others were sealed. Each one is sealed, and removed
+    """Set while a promote or reverse is FINISHING, which must not depend on the source."""
+    leaderless: tuple[int, ...] = ()
+    """Partitions that were unreachable when the others finished. Each one is finished, and removed
     from this list, as soon as it has a leader."""
     acknowledged_ends: dict[int, int] = Field(default_factory=dict)
     """Log ends of the former source up to which a user knows that it has records that are not here."""
@@ -305,8 +305,8 @@ class MirrorTopic(Named):
     origin: Origin = Origin()
     replacement: Replacement = Replacement()
     end_offsets: dict[int, int] = Field(default_factory=dict)
-    """End of the records that came from the source, by partition: the offset of a seal. Set when
-    the partitions are sealed. During a restore, the offsets that complete it."""
+    """End of the records that came from the source, by partition. Set when
+    the partitions have finished. During a restore, the offsets that complete it."""
     producer_block: dict[str, str] = Field(default_factory=dict)
     """Settings of the source that block its producers, with their original values. Stored before
     they are changed, and emptied after they are restored."""
@@ -325,8 +325,6 @@ class MirrorTopic(Named):
 
     seed: Seed = Seed()
     stopping: Stopping = Stopping()
-    seals: tuple[int, ...] = ()
-    """Partitions that got a seal in the last stop or reverse, or will get one because they are `unsealed`."""
     joint_stop: JointStop | None = None
     with_link: bool = False
     """See `DetachedMirror`."""
@@ -410,7 +408,7 @@ class MirrorTopic(Named):
     @property
     def is_in_drill(self) -> bool:
         """Whether its failover is a drill that has neither ended nor become real."""
-        return self.stopping.options.is_drill and self.phase in (Phase.SEALING, Phase.RELEASING, Phase.STOPPED)
+        return self.stopping.options.is_drill and self.phase in (Phase.FINISHING, Phase.RELEASING, Phase.STOPPED)
 
     @property
     def is_failed_over(self) -> bool:

@@ -241,8 +241,8 @@ def follow(before: Entered[S] | None, state: S, now: datetime) -> Entered[S]:
     return before if before is not None and before.state is state else Entered(state, now)
 
 
-def describe_unsealed(indexes: Sequence[int]) -> str | None:
-    """Return a sentence for operators about unsealed partitions. None if there are none."""
+def describe_leaderless(indexes: Sequence[int]) -> str | None:
+    """Return a sentence for operators about partitions that had no leader at a stop. None if there are none."""
     if not indexes:
         return None
     noun, verb = ("partition", "has") if len(indexes) == 1 else ("partitions", "have")

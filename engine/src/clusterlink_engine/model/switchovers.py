@@ -194,7 +194,7 @@ def has_passed(route: Route, mirrors: Mirrors) -> bool:
     if route.phase is not RoutePhase.COMMITTING or not switchover_of(route).joint_stop_id:
         return route.phase in IRREVERSIBLE
     phases = {Phase.STOPPED if _is_turned(mirror, route) else mirror.phase for mirror in moving(route, mirrors)}
-    has_ended = phases & {Phase.SEALING, Phase.RELEASING, Phase.STOPPED}
+    has_ended = phases & {Phase.FINISHING, Phase.RELEASING, Phase.STOPPED}
     return bool(has_ended) and not phases & {Phase.ACTIVE, Phase.PROMOTING}
 
 
@@ -270,7 +270,7 @@ def pause_ms(route: Route, now: int) -> int:
 
 def unwritable(route: Route, mirrors: Mirrors) -> list[str]:
     """Return the topics that do not accept the writes of clients on the target yet."""
-    ending = (Phase.SEALING, Phase.RELEASING)
+    ending = (Phase.FINISHING, Phase.RELEASING)
     return [
         mirror.name for mirror in moving(route, mirrors) if mirror.phase in ending and not _is_turned(mirror, route)
     ]

@@ -32,7 +32,7 @@ class StepResult(Enum):
     SEEDED = auto()
     ABANDONED = auto()
     CAUGHT_UP = auto()
-    SEALED = auto()
+    FINISHED = auto()
     RELEASED = auto()
     TURNED = auto()
     PREPARED = auto()
@@ -75,15 +75,14 @@ class Special(Enum):
 Cell = Phase | Unchanged | Refusal | If | Special
 
 CLEARING, CREATING, SEEDING, ACTIVE = Phase.CLEARING, Phase.CREATING, Phase.SEEDING, Phase.ACTIVE
-PROMOTING, SEALING, RELEASING, STOPPED = Phase.PROMOTING, Phase.SEALING, Phase.RELEASING, Phase.STOPPED
+PROMOTING, FINISHING, RELEASING, STOPPED = Phase.PROMOTING, Phase.FINISHING, Phase.RELEASING, Phase.STOPPED
 REVERSING, DETACHING, DELETING = Phase.REVERSING, Phase.DETACHING, Phase.DELETING
 COMPARING, CONTINUING = Phase.COMPARING, Phase.CONTINUING
 
 VALID_IN: Mapping[str, frozenset[Phase]] = {
-    "seed": frozenset({SEEDING, SEALING, DETACHING, DELETING}),
-    "stopping": frozenset({PROMOTING, SEALING, RELEASING, STOPPED, DETACHING, DELETING}),
-    "joint_stop": frozenset({PROMOTING, SEALING, RELEASING, REVERSING}),
-    "seals": frozenset({RELEASING, STOPPED, REVERSING, ACTIVE, DETACHING, DELETING}),
+    "seed": frozenset({SEEDING, FINISHING, DETACHING, DELETING}),
+    "stopping": frozenset({PROMOTING, FINISHING, RELEASING, STOPPED, DETACHING, DELETING}),
+    "joint_stop": frozenset({PROMOTING, FINISHING, RELEASING, REVERSING}),
     "with_link": frozenset({DETACHING}),
     "before": frozenset({CLEARING, DETACHING, DELETING}),
 }
@@ -196,7 +195,9 @@ def _row(otherwise: Cell, cells: Mapping[Phase | tuple[Phase, ...], Cell]) -> di
 def _while_mirrored(cell: Cell, cells: Mapping[Phase | tuple[Phase, ...], Cell] | None = None) -> dict[Phase, Cell]:
     """Return the row of a command that is refused as soon as the mirroring is being stopped."""
     unless_stopped = If(lambda mirror: mirror.stop, _IS_STOPPED, cell)
-    return _row(unless_stopped, {(PROMOTING, SEALING, RELEASING): _IS_STOPPED, STOPPED: _WAS_STOPPED, **(cells or {})})
+    return _row(
+        unless_stopped, {(PROMOTING, FINISHING, RELEASING): _IS_STOPPED, STOPPED: _WAS_STOPPED, **(cells or {})}
+    )
 
 
 def _failback(row: Mapping[Phase, Cell]) -> dict[Phase, Cell]:
@@ -219,7 +220,7 @@ def _orderly_stop(stop: Verb) -> dict[Phase, Cell]:
         {
             ACTIVE: If(lambda mirror: mirror.is_restoring, NOT_COPIED, PROMOTING),
             PROMOTING: If(is_same, PROMOTING, OTHER_STOP),
-            (SEALING, RELEASING): If(is_same, IN_PROGRESS, _STOPPING),
+            (FINISHING, RELEASING): If(is_same, IN_PROGRESS, _STOPPING),
             STOPPED: If(is_same, Unchanged("it was a normal topic already"), _STOPPED),
             REVERSING: IN_PROGRESS if stop.is_reverse else TURNING,
             (DETACHING, DELETING): _LEAVING,
@@ -236,7 +237,7 @@ def _removal(cell: Cell, *, stopped: Cell, stopping: Cell = _STOPPING) -> dict[P
     return _row(
         unless_blocked(cell),
         {
-            (SEALING, RELEASING): unless_blocked(stopping),
+            (FINISHING, RELEASING): unless_blocked(stopping),
             REVERSING: stopping,
             STOPPED: stopped,
             (DETACHING, DELETING): cell,
@@ -261,16 +262,16 @@ TABLE: Mapping[Trigger, Mapping[Phase, Cell]] = {
         {
             PROMOTING: ACTIVE,
             ACTIVE: Unchanged("it was not being promoted or reversed"),
-            (SEALING, RELEASING): _TOO_LATE,
+            (FINISHING, RELEASING): _TOO_LATE,
         },
     ),
     Verb.FAILOVER: _row(
-        SEALING,
+        FINISHING,
         {
             CLEARING: _BEING_CLEARED,
             CREATING: _NOTHING_COPIED,
             COMPARING: _NOT_ADOPTED,
-            (SEALING, RELEASING): If(lambda mirror: mirror.is_being_reversed, Special.SAME, IN_PROGRESS),
+            (FINISHING, RELEASING): If(lambda mirror: mirror.is_being_reversed, Special.SAME, IN_PROGRESS),
             STOPPED: If(
                 lambda mirror: mirror.stop is Verb.FAILOVER, Unchanged("it was a normal topic already"), _STOPPED
             ),
@@ -282,7 +283,7 @@ TABLE: Mapping[Trigger, Mapping[Phase, Cell]] = {
     Verb.UNBLOCK: _row(
         Unchanged("its producers were not blocked"),
         {
-            (PROMOTING, SEALING, RELEASING, REVERSING): _STOPPING,
+            (PROMOTING, FINISHING, RELEASING, REVERSING): _STOPPING,
             STOPPED: If(
                 lambda mirror: mirror.producer_block, Special.SAME, Unchanged("its producers were not blocked")
             ),
@@ -309,7 +310,7 @@ TABLE: Mapping[Trigger, Mapping[Phase, Cell]] = {
         If(lambda mirror: mirror.is_restoring, IN_PROGRESS, Unchanged("it was not failed over")),
         {
             STOPPED: If(lambda mirror: mirror.stop is Verb.FAILOVER, CLEARING, _PROMOTED),
-            (SEALING, RELEASING): _STOPPING,
+            (FINISHING, RELEASING): _STOPPING,
             (DETACHING, DELETING): _LEAVING,
         },
     ),
@@ -335,8 +336,8 @@ TABLE: Mapping[Trigger, Mapping[Phase, Cell]] = {
     StepResult.KEPT: {CLEARING: CONTINUING},  # In the transaction of the command, so nothing is deleted.
     StepResult.SEEDED: {SEEDING: ACTIVE},
     StepResult.ABANDONED: {PROMOTING: ACTIVE},
-    StepResult.CAUGHT_UP: {PROMOTING: SEALING},  # The point of no return.
-    StepResult.SEALED: {SEALING: RELEASING},
+    StepResult.CAUGHT_UP: {PROMOTING: FINISHING},  # The point of no return.
+    StepResult.FINISHED: {FINISHING: RELEASING},
     StepResult.RELEASED: {RELEASING: STOPPED},
     StepResult.TURNED: {RELEASING: REVERSING},
     StepResult.PREPARED: {REVERSING: ACTIVE, CONTINUING: ACTIVE},

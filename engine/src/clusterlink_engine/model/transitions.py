@@ -63,7 +63,6 @@ class _Changes(MirrorTopicChanges, total=False):
     knows_groups: bool
     restored_at: int
     failures: dict[int, PartitionFailure]
-    seals: tuple[int, ...]
     joint_stop: JointStop | None
     with_link: bool
     before: MirrorTopic | None
@@ -230,7 +229,7 @@ def fail_over(
             update={"stop": Verb.FAILOVER, "source_at_failover": source, "options": options}
         ),
         joint_stop=None,
-        end_offsets=mirror.end_offsets if mirror.phase in (Phase.SEALING, Phase.RELEASING) else dict(cuts or {}),
+        end_offsets=mirror.end_offsets if mirror.phase in (Phase.FINISHING, Phase.RELEASING) else dict(cuts or {}),
         # After the turn, the topic that blocks producers is the mirror itself, and gets its own settings anyway.
         producer_block={} if mirror.phase is Phase.REVERSING else mirror.producer_block,
     )
@@ -546,21 +545,19 @@ def caught_up(
     return _after(mirror, StepResult.CAUGHT_UP, end_offsets=ends, warnings=all_warnings, stopping=stopping)
 
 
-def sealed(
+def finished(
     mirror: MirrorTopic,
     ends: dict[int, int],
-    unsealed: tuple[int, ...],
+    leaderless: tuple[int, ...],
     warnings: Mapping[MirrorWarning, str],
-    seals: Collection[int] = (),
 ) -> MirrorTopic:
-    """Note that the topic has its own settings. The partitions `seals` have a seal, and `unsealed` will get one."""
-    stopping = mirror.stopping.model_copy(update={"unsealed": unsealed, "source_settings": None})
+    """Note that the topic has its own settings. The partitions `leaderless` are finished later."""
+    stopping = mirror.stopping.model_copy(update={"leaderless": leaderless, "source_settings": None})
     return _after(
         mirror,
-        StepResult.SEALED,
+        StepResult.FINISHED,
         end_offsets=ends,
         stopping=stopping,
-        seals=tuple(sorted({*seals, *unsealed})),
         warnings={**mirror.warnings, **warnings},
     )
 

@@ -25,7 +25,7 @@ from clusterlink_engine.core.copy_plan import Filler, Gap
 from clusterlink_engine.core.events import Fetched, LogState, PartitionStep, Probe, ProbeResult, Producer
 from clusterlink_engine.core.memory import Memory
 from clusterlink_engine.core.partition import Partition
-from clusterlink_engine.replication.cursor_parts import CursorSeal, Lookup
+from clusterlink_engine.replication.cursor_parts import Finish, Lookup
 from clusterlink_engine.replication.enqueue import enqueue
 from clusterlink_engine.replication.fetch_state import FetchState
 from clusterlink_engine.replication.lease import WriteGrant
@@ -113,7 +113,7 @@ class Cursor:
         self.prober: LogReader[Cursor] | None = None
         self.probe = ProbeSchedule(core.first_probe, self.write.backoff)
         self.lookup = Lookup()
-        self.sealing = CursorSeal()
+        self.finishing = Finish()
         self.settled = asyncio.Event()
         self.trim_to: int | None = None
         self.is_unstorable = False
@@ -218,7 +218,7 @@ class Cursor:
             self.write.appended(sent)
             self._carry_out(self.core.acknowledged(None, response.base_offset, ""))
             self.probe.written()
-            self.continue_sealing()
+            self.continue_finishing()
         else:
             detail = f"{name_of(code)}, {printable(response.message)}" if response.message else name_of(code)
             self._carry_out(
@@ -248,7 +248,7 @@ class Cursor:
 
     def _after_gap(self, step: PartitionStep | None) -> None:
         self._carry_out(step)
-        self.continue_sealing()
+        self.continue_finishing()
         self.write.offer()
         self._probe_if_it_can()
         self._check_drained()
@@ -267,7 +267,7 @@ class Cursor:
     @property
     def is_ending(self) -> bool:
         """Whether no more source records will be written."""
-        return self.write.is_stopping or self.core.is_sealing or self.core.log_state is LogState.FAILED
+        return self.write.is_stopping or self.core.is_finishing or self.core.log_state is LogState.FAILED
 
     def plan_again(self) -> None:
         """Discard the queue and fetch again, because the gaps have to be filled in a different way."""
@@ -293,7 +293,7 @@ class Cursor:
         """Continue the work that waited until this memory was stored."""
         self.is_unstorable = False
         self._carry_out(self.core.stored(memory))
-        self.continue_sealing()
+        self.continue_finishing()
         self.write.offer()
 
     def forget_fillers(self) -> None:
@@ -305,7 +305,7 @@ class Cursor:
     def trimmed(self, log_start: int | None) -> None:
         """Process the mirror's log start after a deletion. None means that it failed and can be retried."""
         self._carry_out(self.core.trimmed(log_start))
-        self.continue_sealing()
+        self.continue_finishing()
 
     def _probe_if_it_can(self) -> None:
         if self.core.may_probe and self.prober is not None:
@@ -351,7 +351,7 @@ class Cursor:
 
     def _request_probe(self, probe: Probe | None) -> None:
         """Read the mirror's log. None repeats the last probe later."""
-        if self.sealing.is_done or self.write.is_stopping:
+        if self.finishing.is_done or self.write.is_stopping:
             return  # Other clients may write to the topic now or soon, so a moved log end is not an error.
         self._drop_queue()
         now = monotonic()
@@ -374,7 +374,7 @@ class Cursor:
             )
         if self.core.log_state is LogState.COPYING:
             self.probe.finish()
-            self.continue_sealing()
+            self.continue_finishing()
             self.fetch.ask_again()
         self._carry_out(step)
 
@@ -407,8 +407,9 @@ class Cursor:
     def log_end_seen(self, log_end: int) -> None:
         """Process a log end of the mirror that was read while nothing was in flight."""
         self._carry_out(self.core.log_end_seen(log_end))
-        if self.sealing.confirm(self.core):
-            self._watcher.sealed(self)
+        if self.finishing.wants_log_end and self.core.may_finish:
+            self.finishing.is_done, self.finishing.wants_log_end = True, False
+            self._watcher.finished(self)
 
     def out_of_range(self, log_start: int, log_end: int) -> None:
         """Process the start and end of the source's log after a fetch was out of range."""
@@ -420,26 +421,24 @@ class Cursor:
 
     # Stopping.
 
-    def seal(self) -> None:
-        """Stop mirroring permanently. Wait for all requests in flight, and write a seal if one is needed."""
-        if not self.core.is_sealing:
-            self._drop_queue()
-            self._carry_out(self.core.seal())
-            self.fetch.changed()
-        self.continue_sealing()
+    def finish(self) -> None:
+        """Stop mirroring permanently, as soon as no request is in flight or in doubt.
 
-    def continue_sealing(self) -> None:
-        """Take the next step to end the mirroring, if the core is ready for it."""
-        if self.core.is_sealing and self.write.waits_for_quota:
-            self.lost()  # The response can take minutes. A seal makes the broker refuse these batches.
-        if not self.core.may_seal or self.sealing.is_done or self.write.queue:
+        A batch that waits for a quota is not given up, because the broker would read it after the throttle time even
+        from a connection that was reset.
+        """
+        if not self.core.is_finishing:
+            self._drop_queue()
+            self._carry_out(self.core.finish())
+            self.fetch.changed()
+        self.continue_finishing()
+
+    def continue_finishing(self) -> None:
+        """Have the log end confirmed if the core is ready. Another client may have written since the last check."""
+        if not self.core.may_finish or self.finishing.is_done or self.write.queue:
             return
-        if (seal := self.sealing.advance(self.core)) is not None:
-            self.write.queue.add(seal)
-            self.write.offer()
-        elif self.sealing.is_done:
-            self._watcher.sealed(self)
-        elif self.prober is not None:
+        self.finishing.wants_log_end = True
+        if self.prober is not None:
             self.prober.wake(self)
 
     async def drain(self, timeout: float) -> None:
@@ -451,7 +450,7 @@ class Cursor:
         self._check_drained()
         if not await wait_for(self._drained, timeout):
             log.warning("%s-%d: timed out while waiting for the responses to batches in flight", self.topic, self.index)
-        if not self._drained.is_set() or self.core.in_doubt or (self.core.needs_seal and not self.sealing.is_done):
+        if not self._drained.is_set() or self.core.in_doubt:
             self.write.grant.gave_up()
         self._give_up()
         self.fetch.retry.reset()

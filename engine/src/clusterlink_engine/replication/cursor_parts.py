@@ -1,8 +1,6 @@
 """Parts of a cursor's state that change together, and independently of the other parts."""
 
 from clusterlink_engine.base.retries import Backoff
-from clusterlink_engine.core.copy_plan import Gap
-from clusterlink_engine.core.partition import Partition
 
 
 class Lookup:
@@ -56,36 +54,16 @@ class Written:
         self.attempts = self.records = self.size = self.offsets_filled = 0
 
 
-class CursorSeal:
+class Finish:
     """End of the mirroring of a partition.
 
     Attributes:
         is_done: Whether the mirroring has ended, after which this link never writes again.
-        has_seal: Whether it has ended with a seal, which takes one offset.
         wants_log_end: Whether it ends as soon as the prober has confirmed the mirror's log end.
     """
 
     def __init__(self) -> None:
-        self.is_done = self.has_seal = self.wants_log_end = False
-        self._seal: Gap | None = None
-
-    def advance(self, core: Partition) -> Gap | None:
-        """Take the next step, and return a seal if one has to be written. Requires `core.may_seal`."""
-        if self._seal is not None and self._seal.end == core.log_end:
-            self.is_done = self.has_seal = True  # The log end proves it, also if the response was lost.
-        elif core.needs_seal:
-            self._seal = core.begin_seal()
-            return self._seal
-        else:
-            self.wants_log_end = True  # Another client may have written since the last check.
-        return None
-
-    def confirm(self, core: Partition) -> bool:
-        """Return whether the mirroring ends now that the core has seen the mirror's log end."""
-        ends = self.wants_log_end and core.may_seal and not core.needs_seal
-        if ends:
-            self.is_done, self.wants_log_end = True, False
-        return ends
+        self.is_done = self.wants_log_end = False
 
 
 class FollowerRead:

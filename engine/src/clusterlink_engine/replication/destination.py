@@ -24,6 +24,7 @@ class Destination:
     Attributes:
         cluster: Cluster of the mirror topics.
         watch: Reader of the cluster's metadata.
+        grace_seconds: Time for which a probe waits if a request may be pending.
     """
 
     def __init__(
@@ -50,6 +51,7 @@ class Destination:
         gaps.on_change = self._gaps_changed
         self._gaps = gaps
         self.cluster = cluster
+        self.grace_seconds = settings.grace_ms / 1000
         self._settings = settings
         self._tasks = tasks
         self._on_metadata = on_metadata
@@ -194,7 +196,7 @@ class Destination:
             return Prober(
                 self.cluster,
                 node,
-                grace=self._settings.grace_ms / 1000,
+                grace=self.grace_seconds,
                 watch_interval=self._settings.watch_interval_ms / 1000,
                 on_moved=self.watch.refresh_soon,
                 pending=lambda: self._gaps.pending(node),

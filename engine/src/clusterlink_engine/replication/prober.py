@@ -127,7 +127,7 @@ class Prober:
         now = loop.time()
         wanting = [cursor for cursor in self._wanting if cursor.probe.wanted is not None]
         trims = [cursor for cursor in self._wanting if cursor.trim_to is not None]
-        ending = [cursor for cursor in self._wanting if cursor.sealing.wants_log_end]
+        ending = [cursor for cursor in self._wanting if cursor.finishing.wants_log_end]
         self._wanting = dict.fromkeys([*wanting, *trims, *ending])
         due = [cursor for cursor in wanting if cursor.core.may_probe and cursor.probe.due_at <= now]
         if due:

@@ -184,5 +184,3 @@ class ProduceLoop(BrokerWriter):
             if response is not None and cursor.write.generation == generation:
                 cursor.acknowledged(response)
         self._lose(missing)
-        for cursor in list(self._cursors) if self._quota.is_tight else ():
-            cursor.continue_sealing()

@@ -111,7 +111,7 @@ class Replicator:
             overtaken=self._overtaken,
             warned=watcher.warned,
             holes_wait=self._find_deleted_keys,
-            sealed=watcher.sealed,
+            finished=watcher.finished,
         )
         self._splitter = splitter
         self._merges = merges
@@ -136,6 +136,11 @@ class Replicator:
     def destination_watch(self) -> MetadataWatch:
         """Metadata of the cluster that is written to."""
         return self._destination.watch
+
+    @property
+    def grace_seconds(self) -> float:
+        """See `Destination`."""
+        return self._destination.grace_seconds
 
     def start(self) -> None:
         """Start to read metadata, and to encode."""

@@ -86,7 +86,7 @@ class Watcher(Generic[C]):
         overtaken: Callable[[C, int], None],
         warned: Callable[[C, MirrorWarning, str], None] = lambda *_: None,
         holes_wait: Callable[[C], None] = lambda _: None,
-        sealed: Callable[[C], None] = lambda _: None,
+        finished: Callable[[C], None] = lambda _: None,
     ) -> None:
         """Set the callbacks.
 
@@ -99,11 +99,11 @@ class Watcher(Generic[C]):
             warned: Called with a message when the partition may differ from its source. An empty message
                 withdraws the warning.
             holes_wait: Called after each fetch while holes wait for lost tombstones.
-            sealed: Called when the mirroring of a partition has ended.
+            finished: Called when the mirroring of a partition has ended.
         """
         self.failed = failed
         self.memory_changed = memory_changed
         self.overtaken = overtaken
         self.warned = warned
         self.holes_wait = holes_wait
-        self.sealed = sealed
+        self.finished = finished

@@ -45,8 +45,8 @@ class PartitionStatus(NamedTuple):
         source_high_watermark: High watermark in the last response of the source.
         source_last_stable: Last stable offset in the last response of the source.
         waits_for_transaction: Whether the mirror waits only for the end of an open transaction at the source.
-        is_seeding: Whether the mirror starts with fillers, or will get such fillers. It can still be sealed.
-            The process then deletes the fillers first, without the source, and sets `is_sealed` afterwards.
+        is_seeding: Whether the mirror starts with fillers, or will get such fillers. It can still finish.
+            The process then deletes the fillers first, without the source, and sets `is_finished` afterwards.
         has_source: Whether the source has a leader, or this is still unknown.
         has_sink: Whether the mirror has a leader that responds, or this is still unknown.
         fetch_error: Kafka's error code of the last fetch, or 0 if it succeeded.
@@ -57,7 +57,7 @@ class PartitionStatus(NamedTuple):
         last_filler: Offset of the last of these records, or -1 if this process wrote none.
         write_limit: No batch or gap that ends above this offset is written. -1 means no limit.
         waits_at: End offset of the next portion if only `write_limit` prevents its writing. Otherwise -1.
-        is_sealed: Whether the mirroring has ended, after which the link never writes again.
+        is_finished: Whether the mirroring has ended, after which the link never writes again.
         fillers_may_return: Whether a crash of the mirror's brokers could restore deleted fillers.
         behind_since: Time since which the mirror has been behind, in milliseconds since 1970. 0 if it is not
             behind.
@@ -68,7 +68,7 @@ class PartitionStatus(NamedTuple):
         end_since: Time since which the source has had its log end, as far as this process has seen. 0 if unknown.
         end_has_moved: Whether this process has seen a write to the source. Then `end_since` is the time of the last one.
         is_slowed: Whether its backlog is slowed down for clients of the destination.
-        has_seal: Whether the mirroring has ended with a seal, which takes the last offset.
+        awaits_responses: Whether the end of the mirroring waits for requests in flight.
         bytes_written: Size of the records that this process has written to the mirror.
         fillers_until: Offset below which the mirror gets fillers instead of the source's records.
         quota: Name of the brokers' quota that delays the partition. Empty if none does.
@@ -95,7 +95,7 @@ class PartitionStatus(NamedTuple):
     last_filler: int
     write_limit: int
     waits_at: int
-    is_sealed: bool
+    is_finished: bool
     fillers_may_return: bool
     behind_since: int
     waits_for_state: bool = False
@@ -105,7 +105,7 @@ class PartitionStatus(NamedTuple):
     end_since: int = 0
     end_has_moved: bool = False
     is_slowed: bool = False
-    has_seal: bool = False
+    awaits_responses: bool = False
     bytes_written: int = 0
     fillers_until: int = 0
     quota: str = ""
@@ -122,9 +122,7 @@ class PartitionStatus(NamedTuple):
         heard_at = recently if self.heard_at == RECENTLY else self.heard_at
         if self.log_end < 0 or self.source_high_watermark < 0 or not heard_at:
             return None
-        return PartitionLag(
-            self.log_end - self.has_seal, self.source_high_watermark, self.behind_since, heard_at, self.fillers_until
-        )
+        return PartitionLag(self.log_end, self.source_high_watermark, self.behind_since, heard_at, self.fillers_until)
 
     @property
     def has_failed(self) -> bool:
@@ -134,7 +132,7 @@ class PartitionStatus(NamedTuple):
     @property
     def blocked_by(self) -> Blocker | None:
         """Reason why the mirror cannot continue at the moment. None if it can, or never will."""
-        if self.has_failed or self.is_sealed:
+        if self.has_failed or self.is_finished:
             return None
         reasons = (
             (not self.has_source, Blocker.NO_SOURCE_LEADER),
@@ -221,9 +219,8 @@ def copy_status_at(cursors: Iterable[Cursor], now: int) -> CopyStatus:
         if log_end < 0 or source_end < 0 or not heard_at:
             lags.append(None)
             continue
-        end = log_end - cursor.sealing.has_seal
-        lags.append(PartitionLag(end, source_end, lag.since(log_end), heard_at, core.fillers_until))
-        if source_end > end:
+        lags.append(PartitionLag(log_end, source_end, lag.since(log_end), heard_at, core.fillers_until))
+        if source_end > log_end:
             behind_transactions += core.waits_for_transaction
             slowed += _is_slowed(cursor)
             without_room += cursor.write.waits_for_disk
@@ -328,7 +325,7 @@ def status_of(cursor: Cursor) -> PartitionStatus:
         last_filler=core.gaps.last_filler,
         write_limit=-1 if core.write_limit is None else core.write_limit,
         waits_at=-1 if waits_at is None else waits_at,
-        is_sealed=cursor.sealing.is_done,
+        is_finished=cursor.finishing.is_done,
         fillers_may_return=cursor.fillers_may_return,
         behind_since=cursor.fetch.lag.since(core.log_end),
         waits_for_state=core.waits_for_store and cursor.is_unstorable,
@@ -338,7 +335,7 @@ def status_of(cursor: Cursor) -> PartitionStatus:
         end_since=cursor.fetch.lag.end_since,
         end_has_moved=cursor.fetch.lag.has_moved,
         is_slowed=_is_slowed(cursor),
-        has_seal=cursor.sealing.has_seal,
+        awaits_responses=core.is_finishing and core.has_flights,
         bytes_written=cursor.write.written.size,
         fillers_until=core.fillers_until,
         quota=_quota(cursor),

@@ -316,11 +316,6 @@ class WriteState(Generic[C]):
             self.backoff.failed(f"WriteTxnMarkers for {self._core.name} is acknowledged, but appends nothing.")
         return False
 
-    @property
-    def waits_for_quota(self) -> bool:
-        """Whether batches are in flight to a broker that throttles for seconds."""
-        return bool(self._in_flight) and self.sink is not None and self.sink.quota.is_tight
-
     def give_up(self) -> None:
         """Forget all requests in flight."""
         self.generation += 1

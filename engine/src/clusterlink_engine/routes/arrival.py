@@ -14,7 +14,6 @@ from clusterlink_engine.base.printable import quoted_name, some_of
 from clusterlink_engine.model import switchovers
 from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.routes import GroupHandover, Route, RoutePhase, other_side
-from clusterlink_engine.model.seals import describe_seals
 from clusterlink_engine.routes import groups
 from clusterlink_engine.routes.departure import return_groups
 from clusterlink_engine.routes.stage import RouteStage
@@ -157,8 +156,6 @@ async def settle(stage: RouteStage) -> str | None:
         return None  # `hand_over` has the reason.
     if arrivals.watched:
         return None  # `watch_groups` has the reason.
-    if seals := describe_seals({mirror.name: mirror.seals for mirror in stage.mirrors}):
-        warnings.append(seals)
     warnings += stage.parts.newcomers.warnings(stage.route)
     await stage.store(
         lambda route: switchovers.completed(route, warnings, stage.parts.gateways.pause_ms(route), now_ms())

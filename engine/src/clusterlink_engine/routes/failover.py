@@ -22,7 +22,7 @@ from clusterlink_engine.routes.stage import RouteParts, RouteStage
 _CATCH_UP_SECONDS = 1.0
 _RESPONDING_MS = 1500
 
-# Longest wait for the last batches that the owners of the partitions store when they seal them.
+# Longest wait for the last batches that the owners of the partitions store when they finish them.
 _BATCHES_SECONDS = 1.0
 
 # Longest time for the markers. All clients are waiting.

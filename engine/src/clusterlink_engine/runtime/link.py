@@ -430,7 +430,7 @@ class LinkRuntime:
                 mirror.name
                 for mirror in view.mirrors_of(self.name)
                 if mirror.direction is Direction.LOCAL_TO_REMOTE
-                or mirror.phase in (Phase.SEALING, Phase.RELEASING, Phase.STOPPED)
+                or mirror.phase in (Phase.FINISHING, Phase.RELEASING, Phase.STOPPED)
             }
         )
 

@@ -11,7 +11,7 @@ from clusterlink_engine.model.schema_links import copies_schemas_of
 from clusterlink_engine.schemas.versions import topic_of
 from clusterlink_engine.state.view import View
 
-_STOPPED = (Phase.SEALING, Phase.RELEASING, Phase.STOPPED)
+_STOPPED = (Phase.FINISHING, Phase.RELEASING, Phase.STOPPED)
 
 
 class LocalUse(Enum):

@@ -30,12 +30,6 @@ def not_ready(preview: v1.ChangeMirrorTopicsResponse) -> str:
     )
 
 
-def seals(topics: Iterable[v1.MirrorTopic]) -> str:
-    """Return which partitions got a seal when their mirroring stopped."""
-    named = "; ".join(f"{topic.name} {', '.join(map(str, topic.sealed_partitions))}" for topic in topics)
-    return f"Partitions with a seal, which end one marker after the last record of their source: {named}."
-
-
 def report_warnings(diagnostics: Diagnostics, topics: Iterable[v1.MirrorTopic]) -> None:
     """Show the engine's warnings of mirror topics that an operation has just stopped or reversed."""
     names: dict[tuple[str, str], list[str]] = {}

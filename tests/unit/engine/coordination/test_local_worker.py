@@ -58,7 +58,7 @@ class _Runtime:
         core = SimpleNamespace(write_limit=None)
         self._cursors[mirror.name] = [
             SimpleNamespace(
-                index=index, key=(mirror.name, index), core=core, fetch=SimpleNamespace(), seal=lambda: None
+                index=index, key=(mirror.name, index), core=core, fetch=SimpleNamespace(), finish=lambda: None
             )
             for index in grants
         ]
@@ -79,7 +79,7 @@ def _change(runtime, name, **fields):
 
 def test_the_steps_of_a_failover_look_only_at_their_own_topic():
     def work(count):
-        runtime = _running(*(mirror_topic(f"t{number}", phase=Phase.SEALING) for number in range(count)))
+        runtime = _running(*(mirror_topic(f"t{number}", phase=Phase.FINISHING) for number in range(count)))
         runtime.worker.leads = True
         runtime.calls.clear()
         for phase in (Phase.RELEASING, Phase.STOPPED):
@@ -93,7 +93,7 @@ def test_the_steps_of_a_failover_look_only_at_their_own_topic():
 @pytest.mark.parametrize(
     "after",
     [
-        mirror_topic(phase=Phase.SEALING),
+        mirror_topic(phase=Phase.FINISHING),
         mirror_topic(phase=Phase.ACTIVE, direction="LOCAL_TO_REMOTE"),
         mirror_topic(phase=Phase.ACTIVE, source_topic="other"),
         None,

@@ -9,6 +9,7 @@ from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.lease import Lease, WriteGrant, now
 from clusterlink_engine.replication.roles import Watcher
+from clusterlink_engine.replication.status import status_of
 from clusterlink_engine.replication.write_queue import Waiting
 from clusterlink_engine.wire.records.record import tombstones
 
@@ -48,38 +49,41 @@ async def test_a_partition_that_is_given_up_is_not_probed_while_it_waits_for_res
     assert not anything.failed.called
 
 
-async def test_a_seal_whose_response_was_lost_is_not_written_again() -> None:
-    """It takes an offset. A failover would report one missing record too few."""
+async def test_after_a_write_in_doubt_the_mirroring_ends_only_with_a_settled_probe() -> None:
     cursor = _cursor(Mock())
-    cursor.core._late.given_up(5)
-    cursor.seal()
-    gap, epoch = cursor.write.next_gap(500)
+    cursor.core.begin_send(tombstones(0, 5, b"key", 0).header)
+    cursor.finish()
+    assert status_of(cursor).awaits_responses
     cursor.lost()
-    assert not cursor.sealing.is_done
-    cursor.probed(ProbeResult(gap.end, gap.end, 0, Producer(epoch, -1), None, settled=True))
-    assert cursor.sealing.is_done
+    cursor.probed(ProbeResult(0, 0, 0, None, None, settled=False))
+    cursor.log_end_seen(0)
+    assert not cursor.finishing.is_done
+    cursor.probed(ProbeResult(5, 5, 0, Producer(0, 4), None, settled=True))
+    cursor.log_end_seen(5)
+    assert (cursor.finishing.is_done, cursor.core.log_end) == (True, 5)
     assert not cursor.write.queue
 
 
 async def test_without_a_write_in_doubt_the_mirroring_ends_when_the_log_end_is_confirmed() -> None:
     cursor = _cursor(Mock())
-    cursor.seal()
+    cursor.finish()
     assert not (cursor.write.queue)
-    assert not (cursor.sealing.is_done)
+    assert not (cursor.finishing.is_done)
     cursor.log_end_seen(0)
-    assert (cursor.sealing.is_done, cursor.sealing.has_seal) == (True, False)
+    assert cursor.finishing.is_done
 
 
 async def test_a_foreign_write_just_before_the_end_is_noticed() -> None:
     cursor = _cursor(Mock())
-    cursor.seal()
+    cursor.finish()
     cursor.log_end_seen(1)
-    assert not cursor.sealing.is_done
+    assert not cursor.finishing.is_done
     assert cursor.probe.wanted is not None
 
 
 async def test_the_next_owner_inherits_a_write_in_doubt() -> None:
     cursor = _cursor(Mock())
-    cursor.core._late.given_up(5)
+    cursor.core.begin_send(tombstones(0, 5, b"key", 0).header)
+    cursor.lost()
     await cursor.drain(1)
     assert not cursor.write.grant.is_drained

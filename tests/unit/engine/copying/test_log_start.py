@@ -22,32 +22,32 @@ def test_the_new_start_is_stored_before_records_are_deleted() -> None:
     request.finish()
     assert start.follow_source(40) == PartitionStep(trim_to=30)
     assert start.follow_source(40) is None, "the brokers are deleting"
-    assert start.moved(30, "orders-0", 40, is_sealing=False) is None
+    assert start.moved(30, "orders-0", 40, is_finishing=False) is None
     assert start.is_right
 
 
-def test_a_seal_follows_only_when_the_next_owner_cannot_take_it_for_a_filler() -> None:
+def test_mirroring_ends_only_when_no_later_record_can_be_taken_for_a_filler() -> None:
     start, request = _start(Memory(fillers=(10, 50)), at=10)
-    assert start.prepare_seal(10) == PartitionStep(must_store=True)
+    assert start.prepare_finish(10) == PartitionStep(must_store=True)
     assert request.blocks_writes
     assert start.fillers[1] <= 10
-    assert start.prepare_seal(10) is None
+    assert start.prepare_finish(10) is None
 
 
-def test_fillers_are_deleted_before_the_seal_and_records_of_the_source_are_kept() -> None:
+def test_fillers_are_deleted_at_the_end_and_records_of_the_source_are_kept() -> None:
     start, _ = _start(Memory(fillers=(0, 20)), source=30)
-    assert start.prepare_seal(40) == PartitionStep(trim_to=20)
+    assert start.prepare_finish(40) == PartitionStep(trim_to=20)
 
 
 def test_a_failover_completes_although_the_fillers_cannot_be_deleted() -> None:
     start, _ = _start(Memory(fillers=(0, 20)))
     for _ in range(MAX_TRIMS_REFUSED - 1):
-        assert start.moved(None, "orders-0", 40, is_sealing=True) is None
-    step = start.moved(None, "orders-0", 40, is_sealing=True)
+        assert start.moved(None, "orders-0", 40, is_finishing=True) is None
+    step = start.moved(None, "orders-0", 40, is_finishing=True)
     assert step is not None
     assert step.warning is not None
     assert step.warning.warning is MirrorWarning.FILLERS_MAY_REMAIN
-    assert start.prepare_seal(40) is None
+    assert start.prepare_finish(40) is None
 
 
 def test_a_delayed_deletion_waits_for_a_response_of_the_source_after_the_delay() -> None:
@@ -61,7 +61,7 @@ def test_a_delayed_deletion_waits_for_a_response_of_the_source_after_the_delay()
         (20, 5000, 20, None),
     ]:
         start.source_seen(offset, now)
-        assert (start.target(40, is_sealing=False), start.due_at) == (target, due_at)
+        assert (start.target(40, is_finishing=False), start.due_at) == (target, due_at)
 
 
 def test_fillers_are_deleted_while_they_are_written() -> None:
@@ -71,6 +71,6 @@ def test_fillers_are_deleted_while_they_are_written() -> None:
     assert start.follow_source(2 * TRIM_STEP + 1) == PartitionStep(must_store=True)
     request.finish()
     assert start.follow_source(2 * TRIM_STEP + 9) == PartitionStep(trim_to=2 * TRIM_STEP)
-    start.moved(2 * TRIM_STEP, "orders-0", 2 * TRIM_STEP + 9, is_sealing=False)
+    start.moved(2 * TRIM_STEP, "orders-0", 2 * TRIM_STEP + 9, is_finishing=False)
     assert start.is_seeding
-    assert start.prepare_seal(2 * TRIM_STEP + 9) == PartitionStep(trim_to=2 * TRIM_STEP + 9)
+    assert start.prepare_finish(2 * TRIM_STEP + 9) == PartitionStep(trim_to=2 * TRIM_STEP + 9)

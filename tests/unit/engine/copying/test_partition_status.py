@@ -90,7 +90,7 @@ _RUNNING = STATUS._replace(waits_for_transaction=False, has_sink=True, write_err
         ({"fetch_error": 6}, Blocker.FETCH_REFUSED),
         ({"has_source": False, "fetch_error": 6}, Blocker.NO_SOURCE_LEADER),
         ({"has_source": False, "log_state": "FAILED"}, None),
-        ({"has_source": False, "is_sealed": True}, None),
+        ({"has_source": False, "is_finished": True}, None),
     ],
 )
 def test_a_partition_that_cannot_continue_has_one_reason(changes: dict[str, Any], blocker: Blocker | None) -> None:

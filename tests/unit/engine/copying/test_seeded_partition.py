@@ -181,11 +181,10 @@ async def test_a_process_continues_when_the_record_says_so(changes: dict[str, ob
 
 
 async def test_a_partition_that_waits_for_others_can_be_failed_over() -> None:
-    """Its last offset, the seal, waited for the end of the seeding."""
     mirrored = cursor(0)
     mirrored.limit_writes(6)
     await _fetch(mirrored, batch(0), batch(3), batch(6))
     assert (_write(mirrored), mirrored.write.waits_at) == (6, 9)
-    mirrored.core._late.given_up(9)
-    _apply(_SEEDED.model_copy(update={"phase": Phase.SEALING}), mirrored)
-    assert mirrored.write.may_fill
+    _apply(_SEEDED.model_copy(update={"phase": Phase.FINISHING}), mirrored)
+    mirrored.log_end_seen(6)
+    assert mirrored.finishing.is_done

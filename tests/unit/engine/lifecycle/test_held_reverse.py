@@ -38,7 +38,7 @@ async def test_only_a_hold_replaces_the_quiet_second_and_the_last_syncs(monkeypa
         parts_of(state, SimpleNamespace(flow=lambda _: flow, schema_sync=lambda _: None), processes), blocks
     )
     await step.catch_up([state.mirrors["t"]])
-    assert state.mirrors["t"].phase is (Phase.SEALING if is_held else Phase.PROMOTING)
+    assert state.mirrors["t"].phase is (Phase.FINISHING if is_held else Phase.PROMOTING)
     assert flow.offset_sync.sync_last.called is flow.config_sync.sync_last.called is not is_held
     blocks.block.assert_awaited()  # Against producers that go past the gateways.
 

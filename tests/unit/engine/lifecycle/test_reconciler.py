@@ -89,9 +89,9 @@ async def test_a_step_that_has_undone_its_work_tells_why(scene):
 
 async def test_a_side_step_that_hangs_does_not_delay_the_phase(scene):
     release = _Gate()
-    steps = alone(Phase.SEALING, scene.stop), alone(lambda mirror: mirror.producer_block, release)
-    await scene.start([mirror_topic(phase="SEALING", producer_block=_BLOCK)], *steps).wait_until_left(
-        "t", Phase.SEALING
+    steps = alone(Phase.FINISHING, scene.stop), alone(lambda mirror: mirror.producer_block, release)
+    await scene.start([mirror_topic(phase="FINISHING", producer_block=_BLOCK)], *steps).wait_until_left(
+        "t", Phase.FINISHING
     )
     assert (scene.state.mirrors["t"].phase, release.attempts) == (Phase.STOPPED, 1)
 
@@ -106,12 +106,12 @@ async def test_a_failover_does_not_wait_for_a_round_whose_source_does_not_respon
 
     steps = (
         Step(Phase.PROMOTING, ask, lambda mirror: mirror.link, cancel_seconds=0.1),
-        alone(Phase.SEALING, scene.stop),
+        alone(Phase.FINISHING, scene.stop),
     )
     reconciler = scene.start([mirror_topic(name, phase="PROMOTING") for name in "tu"], *steps)
     await until(lambda: rounds, "the round")
-    await scene.change(phase=Phase.SEALING)
-    await reconciler.wait_until_left("t", Phase.SEALING)
+    await scene.change(phase=Phase.FINISHING)
+    await reconciler.wait_until_left("t", Phase.FINISHING)
     await until(lambda: rounds == [["t", "u"], ["u"]], "the next round")
     gc.collect()
     assert not [record for record in caplog.records if record.levelname == "ERROR"]
@@ -158,14 +158,14 @@ async def test_producers_are_not_blocked_again_before_they_are_released(scene):
 
 
 async def test_a_link_may_be_deleted_while_something_is_left_to_do_for_its_stopped_topics(scene, caplog):
-    seal = _Gate(lambda: scene.state.links["l"])
+    finish = _Gate(lambda: scene.state.links["l"])
     reconciler = scene.start(
-        [mirror_topic(phase="STOPPED", unsealed=(3,))], alone(lambda mirror: mirror.stopping.unsealed, seal)
+        [mirror_topic(phase="STOPPED", leaderless=(3,))], alone(lambda mirror: mirror.stopping.leaderless, finish)
     )
-    await seal.entered.wait()
+    await finish.entered.wait()
     assert "partition 3 has no leader" in reconciler.waits_for("t")
     await scene.state.write(gone=["mirror/t", "link/l"])
-    seal.opened.set()
+    finish.opened.set()
     await until(lambda: not reconciler._jobs, "the end of the step")
     assert not reconciler._jobs_of
     assert not caplog.records
@@ -190,28 +190,28 @@ async def test_an_unexpected_error_of_a_step_is_told_and_the_step_is_repeated(sc
 async def test_partitions_without_a_leader_are_looked_at_ever_more_seldom(scene, monkeypatch):
     """A broker that is gone for days may leave thousands of stopped topics behind."""
     monkeypatch.setattr(reconciling, "_FIRST_SECONDS", 3600.0)
-    seal = _Gate(lambda: "partition 0 has no leader")
-    seal.opened.set()
-    mirror = mirror_topic(phase="STOPPED", unsealed=(0,))
+    finish = _Gate(lambda: "partition 0 has no leader")
+    finish.opened.set()
+    mirror = mirror_topic(phase="STOPPED", leaderless=(0,))
     (step,) = (
         step
         for step in all_steps(parts_of(Mock()), Mock(), Mock(), Mock(), Mock(), Mock(), Mock())
         if step.is_due(mirror)
     )
     assert step.look_seconds >= 5
-    scene.start([mirror], alone(step.when, seal, step.look_seconds))
+    scene.start([mirror], alone(step.when, finish, step.look_seconds))
     for _ in range(50):
         await asyncio.sleep(0)
-    assert seal.attempts == 1
+    assert finish.attempts == 1
 
 
 async def test_commands_learn_that_the_process_stops_and_no_step_begins_afterwards(scene):
-    seal = _Gate()
-    reconciler = scene.start([mirror_topic(phase="ACTIVE")], alone(Phase.SEALING, seal))
+    finish = _Gate()
+    reconciler = scene.start([mirror_topic(phase="ACTIVE")], alone(Phase.FINISHING, finish))
     waiting = asyncio.ensure_future(reconciler.wait_until_left("t", Phase.ACTIVE))
     await asyncio.sleep(0)
     reconciler.stop()
-    await scene.change(phase=Phase.SEALING)
+    await scene.change(phase=Phase.FINISHING)
     with pytest.raises(NotLeadingError):
         await waiting
     assert not reconciler._jobs
@@ -221,14 +221,14 @@ async def test_the_first_error_after_a_long_wait_is_retried_soon(scene):
     """The delays of a wait must not carry over, because clients of a route wait meanwhile."""
     results = [_AWAY, *["a broker is slow"] * 12]
 
-    async def seal(mirror):
+    async def finish(mirror):
         if not results:
             return await scene.stop(mirror)
         if isinstance(result := results.pop(), Exception):
             raise result
         return result
 
-    scene.start([mirror_topic(phase="SEALING")], alone(Phase.SEALING, seal, look_seconds=0.001))
+    scene.start([mirror_topic(phase="FINISHING")], alone(Phase.FINISHING, finish, look_seconds=0.001))
     await until(lambda: not results, "the error")
     async with asyncio.timeout(2):
         await until(lambda: scene.state.mirrors["t"].phase is Phase.STOPPED, "the next attempt")

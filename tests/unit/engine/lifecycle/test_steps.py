@@ -158,7 +158,7 @@ async def test_a_joint_stop_passes_its_point_of_no_return_as_a_whole_or_not_at_a
     state, _ = state_of(transitions.cancel(began[0]), *began[1:])
     caught_up = partial(transitions.caught_up, ends={}, warnings={})
     assert await store_steps(state, [(mirror, caught_up) for mirror in began]) == {"c"}
-    assert [state.mirrors[name].phase for name in "abc"] == [Phase.ACTIVE, Phase.PROMOTING, Phase.SEALING]
+    assert [state.mirrors[name].phase for name in "abc"] == [Phase.ACTIVE, Phase.PROMOTING, Phase.FINISHING]
 
 
 @pytest.mark.parametrize("validate_only", [True, False])
@@ -182,7 +182,7 @@ async def test_a_reverse_that_waits_for_a_dead_cluster_delays_no_failover(monkey
         (outcome,) = await stops.failover(["t"], "", StopOptions(), validate_only=False)
         responds.set()
         assert (await reverse)[0].error.reason == "STOPPING"
-    assert (outcome.mirror.phase, outcome.mirror.stopping.source_at_failover.ends) == (Phase.SEALING, {0: 12})
+    assert (outcome.mirror.phase, outcome.mirror.stopping.source_at_failover.ends) == (Phase.FINISHING, {0: 12})
 
 
 class _Seedings:

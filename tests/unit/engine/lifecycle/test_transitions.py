@@ -75,7 +75,7 @@ _RESULTS = {
     StepResult.SEEDED: transitions.seeded,
     StepResult.ABANDONED: transitions.abandoned,
     StepResult.CAUGHT_UP: partial(transitions.caught_up, ends={}, warnings={}),
-    StepResult.SEALED: partial(transitions.sealed, ends={}, unsealed=(), warnings={}),
+    StepResult.FINISHED: partial(transitions.finished, ends={}, leaderless=(), warnings={}),
     StepResult.RELEASED: transitions.released,
     StepResult.TURNED: partial(transitions.turned, replication_factor=1, source_config={}, desired={}, warnings={}),
     StepResult.PREPARED: partial(transitions.prepared, desired={}),
@@ -195,7 +195,7 @@ def test_a_reverse_with_a_direction_is_never_reversed_back(stop):
     later = _closure(there(mirror_topic(phase="ACTIVE")), partial(_steps, leaving_out=_SETBACKS))
     assert {mirror.phase for mirror in later} == {
         Phase.PROMOTING,
-        Phase.SEALING,
+        Phase.FINISHING,
         Phase.RELEASING,
         Phase.REVERSING,
         Phase.ACTIVE,
@@ -227,7 +227,7 @@ def test_whatever_has_records_can_be_failed_over_without_its_source():
         ):
             found = transitions.fail_over(mirror, _SOURCE)
             after = mirror if isinstance(found, Unchanged) else found
-            assert (after.phase in (Phase.SEALING, Phase.RELEASING), after.is_being_reversed) == (True, False)
+            assert (after.phase in (Phase.FINISHING, Phase.RELEASING), after.is_being_reversed) == (True, False)
 
 
 def test_no_transition_loses_the_settings_that_release_producers():
@@ -259,12 +259,12 @@ def test_a_repeated_promote_adds_its_options():
 def test_a_failover_takes_the_place_of_a_detach_that_waits_for_a_partition():
     promoting = mirror_topic(phase="PROMOTING", stop="PROMOTE", end_offsets={0: 3})
     found = transitions.fail_over(transitions.remove(promoting, TopicDisposal.KEEP_TOPIC), _SOURCE)
-    assert found == mirror_topic(phase="SEALING", stop="FAILOVER", source_at_failover=_SOURCE)
+    assert found == mirror_topic(phase="FINISHING", stop="FAILOVER", source_at_failover=_SOURCE)
 
 
 def test_a_failover_after_the_turn_gives_the_blocked_topic_its_own_settings():
     found = transitions.fail_over(mirror_topic(phase=Phase.REVERSING, producer_block=_BLOCK, desired=_BLOCK), _SOURCE)
-    assert (found.phase, found.producer_block, found.desired) == (Phase.SEALING, {}, _BLOCK)
+    assert (found.phase, found.producer_block, found.desired) == (Phase.FINISHING, {}, _BLOCK)
 
 
 def test_a_failover_of_a_sealed_mirror_topic_does_not_look_at_it_again():

@@ -53,7 +53,7 @@ def test_acls_speak_of_topics_by_their_names_or_prefixes() -> None:
 async def test_a_guard_rejects_the_writes_of_the_engine_only_if_there_is_an_authorizer(
     monkeypatch: pytest.MonkeyPatch, name: str, code: int
 ) -> None:
-    """Without one, the partitions of a promoted topic can be sealed, and have to be."""
+    """Without one, the partitions of a promoted topic have to wait for their writes in doubt."""
     refusal = BrokerRefusedError("No.", side=Side.LOCAL, code=code, name=name, retriable=False)
     monkeypatch.setattr(write_guard, "describe_acls", AsyncMock(side_effect=refusal))
     state: Any = SimpleNamespace(denials={"t": GuardAcl(name="t")}, links={}, mirrors={}, listeners=[])

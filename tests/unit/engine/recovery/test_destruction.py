@@ -25,7 +25,7 @@ _ID, _OTHER_ID = "1" * 32, "2" * 32
 _FOLLOWS = mirror_topic(phase=Phase.ACTIVE)
 _KEEPS = mirror_topic(phase=Phase.ACTIVE, kept_retention={"retention.ms": "30", "retention.bytes": "-1"})
 _HIDDEN = _KEEPS.changed(config={"retention.ms": "99"})
-_SEEDED = mirror_topic(phase=Phase.SEALING, seeded_settings={"retention.ms": "-1"})
+_SEEDED = mirror_topic(phase=Phase.FINISHING, seeded_settings={"retention.ms": "-1"})
 _FAILED, _FIRST_COPY = (mirror_topic(phase=phase, topic_id=_ID) for phase in (Phase.ACTIVE, Phase.SEEDING))
 
 

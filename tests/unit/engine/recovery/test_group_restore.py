@@ -131,13 +131,13 @@ async def test_a_partition_whose_end_is_unknown_gets_its_offsets_when_it_has_a_l
     """The mirror topic was failed over while it was being restored, and does not have all records."""
     groups = _Groups(monkeypatch)
     state, restore = _restore({"g": {0: (12, "here"), 1: (7, "there")}, "h": {}})
-    stopped = {"phase": Phase.STOPPED, "partition_count": 2, "unsealed": (1,), "end_offsets": {0: 20}}
+    stopped = {"phase": Phase.STOPPED, "partition_count": 2, "leaderless": (1,), "end_offsets": {0: 20}}
     mirror = with_fields(_MIRROR, **stopped)
     await state.write(mirror)
     await restore.restore_offsets(mirror)
     assert groups.committed["g"] == {("t", 0): Committed(12, "here")}
     assert state.mirrors["t"].is_restoring
-    mirror = with_fields(mirror, unsealed=(), end_offsets={0: 20, 1: 5})
+    mirror = with_fields(mirror, leaderless=(), end_offsets={0: 20, 1: 5})
     await state.write(mirror)
     await restore.restore_offsets(mirror)
     assert groups.committed["g"] == {("t", 0): Committed(12, "here"), ("t", 1): Committed(5, "")}
@@ -157,7 +157,7 @@ async def test_a_failover_that_overtakes_a_restore_in_place_still_lowers_the_gro
 async def test_a_restore_waits_until_the_end_of_each_partition_is_known() -> None:
     """Otherwise groups would get the offset 0 there, and read everything again."""
     state, _ = _restore({})
-    await state.write(mirror_topic(phase=Phase.STOPPED, unsealed=(0,)))
+    await state.write(mirror_topic(phase=Phase.STOPPED, leaderless=(0,)))
     restores = Restores(parts_of(state), None, None, None)
     with pytest.raises(FailedPreconditionError, match="partition 0 has no leader that accepts writes"):
         await restores.run(Operation(kind=Verb.RESTORE), "t", validate_only=False)

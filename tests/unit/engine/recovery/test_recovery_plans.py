@@ -55,7 +55,7 @@ def _request(**confirmed):
         (_mirror(Phase.ACTIVE), [_route("FENCING")]),
         (_mirror(Phase.ACTIVE), [_route("PREPARING")]),
         (_mirror(Phase.PROMOTING, Verb.REVERSE_AND_START), []),
-        (_mirror(Phase.SEALING, Verb.FAILOVER), []),
+        (_mirror(Phase.FINISHING, Verb.FAILOVER), []),
     ],
 )
 def test_a_failback_does_not_wait_to_undo_a_move_that_its_preview_lacks(mirror, routes):

@@ -167,8 +167,8 @@ class _Scene:
                 return mirror.changed(producer_block={})
             case Phase.PROMOTING:
                 return transitions.caught_up(mirror, {0: 9}, {})
-            case Phase.SEALING:
-                return transitions.sealed(mirror, {0: 9}, (), {})
+            case Phase.FINISHING:
+                return transitions.finished(mirror, {0: 9}, (), {})
             case Phase.RELEASING if mirror.is_being_reversed:
                 return transitions.turned(mirror, replication_factor=1, source_config={}, desired={}, warnings={})
             case Phase.RELEASING:
@@ -421,7 +421,7 @@ async def test_an_attempt_that_stores_before_it_fails_is_not_repeated_at_once(sc
 
 
 async def test_neither_the_deadline_nor_a_user_ends_it_after_the_point_of_no_return(scene, monkeypatch) -> None:
-    scene.stuck = {Phase.SEALING}
+    scene.stuck = {Phase.FINISHING}
     await scene.start()
     await scene.reach(RoutePhase.REVERSING)
     monkeypatch.setattr(switchover, "now_ms", lambda: scene.route.switchover.deadline + 1)

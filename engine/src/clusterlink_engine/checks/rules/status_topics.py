@@ -75,13 +75,13 @@ def state_is_normal(facts: TopicStatus) -> Iterator[Finding]:
         )
 
 
-@rule(TopicStatus, "UNSEALED", "DISK_FULL", RETRYING, "WAITING", "STALLED", EXTRA_PARTITIONS)
+@rule(TopicStatus, "STOP_INCOMPLETE", "DISK_FULL", RETRYING, "WAITING", "STALLED", EXTRA_PARTITIONS)
 def work_continues(facts: TopicStatus) -> Iterator[Finding]:
     """Check that there is evidence that a mirror topic works."""
     topic, now, _, described = facts
     state, stalls = topic.entered.state, topic.stalls
-    if state is MirrorTopicState.STOPPED and topic.mirror.stopping.unsealed:
-        yield _found(topic, "UNSEALED", Severity.WARNING, described.state_detail)
+    if state is MirrorTopicState.STOPPED and topic.mirror.stopping.leaderless:
+        yield _found(topic, "STOP_INCOMPLETE", Severity.WARNING, described.state_detail)
     elif topic.without_room:
         side = other_side(source_side(topic.mirror.direction))
         paused = counted(topic.without_room, "partition")

@@ -11,7 +11,6 @@ from clusterlink_engine.base.printable import command_line, counted
 from clusterlink_engine.cli.shared import advice
 from clusterlink_engine.cli.shared.lag import short_lag
 from clusterlink_engine.cli.shared.output import name_of
-from clusterlink_engine.model.seals import describe_seals
 from clusterlink_proto import v1
 from clusterlink_proto.operations.table import OperationSpec, Verb
 
@@ -137,10 +136,6 @@ def summary(row: OperationSpec, results: Sequence[v1.MirrorTopicResult], before:
             was_known = not any(mirror.lag.unknown_partitions for mirror in before.values())
             why = "the source has received records since then" if was_known else "it could not count all partitions"
             text += f" These are {more:,} more than in the preview, because {why}."
-    if row.verb.is_stop and (
-        seals := describe_seals({result.name: result.mirror_topic.sealed_partitions for result in done})
-    ):
-        text += f" {seals}"
     if blocked := [result.mirror_topic for result in done if result.mirror_topic.producers_blocked]:
         command = command_line("mirror unblock-producers", link=blocked[0].link, all=True)
         text += f" Producers at the source stay blocked; `{command}` lifts the block."

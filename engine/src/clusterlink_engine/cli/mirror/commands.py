@@ -153,7 +153,6 @@ def show_mirror(options: argparse.Namespace, mirror: v1.MirrorTopic) -> int:
         ("retention of link", _retention_text(mirror.link_retention_ms)),
         ("deletion protection", "on" if mirror.deletion_protection else ""),
         ("kept retention", ", ".join(f"{name}={value}" for name, value in sorted(mirror.kept_retention.items()))),
-        ("sealed partitions", ", ".join(map(str, mirror.sealed_partitions))),
         ("last write", time_of(mirror.last_write_at) if mirror.HasField("last_write_at") else ""),
         ("producers", "blocked at the source" if mirror.producers_blocked else ""),
         ("unchanged", mirror.note),

@@ -18,7 +18,6 @@ from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.lag_text import missing_records
 from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, PartitionProgress, Phase
-from clusterlink_engine.model.seals import describe_seals
 from clusterlink_engine.model.states import ABOUT_RECORDS, Entered, LinkState, MirrorTopicState, MirrorWarning
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.runtime.link import LinkRuntime
@@ -168,7 +167,6 @@ class EventRecorder:
         text = (
             f"The failover is complete. The topic is a normal topic now. {missing_records(lag, source.failed_over_at)}"
         )
-        seals = describe_seals({mirror.name: mirror.seals})
         together = (
             "It is unknown how many of their records were not mirrored: at least {records}."
             if lag.unknown_partitions
@@ -179,7 +177,7 @@ class EventRecorder:
             mirror,
             EventKind.STATE if is_complete else EventKind.DATA_LOSS,
             "STOPPED",
-            f"{text} {seals}".rstrip(),
+            text,
             f"The failover of {{topics}} mirror topics is complete. They are normal topics now. {together}",
             lag.records,
         )

@@ -107,7 +107,7 @@ class StateTracker:
 
     def _mirror_state(self, mirror: MirrorTopic, link: LinkState) -> MirrorTopicState:
         glance = self._processes.glance(mirror.name)
-        is_stopping = mirror.phase in (Phase.PROMOTING, Phase.SEALING, Phase.RELEASING)
+        is_stopping = mirror.phase in (Phase.PROMOTING, Phase.FINISHING, Phase.RELEASING)
         turns = mirror.is_being_reversed
         if mirror.direction is Direction.LOCAL_TO_REMOTE and link is LinkState.UNAVAILABLE:
             link = LinkState.ACTIVE  # The source is the local cluster, and only the mirror cannot be reached.

@@ -45,7 +45,7 @@ class GroupRestore:
             return None
         await self.commit(mirror)
         if _without_end(mirror):
-            return None  # `late_seals` waits for these partitions, and shows them.
+            return None  # `leaderless_partitions` waits for these partitions, and shows them.
         await store_step(
             self._state,
             mirror,
@@ -196,7 +196,7 @@ def _without_end(mirror: MirrorTopic) -> set[int]:
 
     An offset above it would make consumers follow `auto.offset.reset`.
     """
-    return set(mirror.stopping.unsealed) - mirror.end_offsets.keys()
+    return set(mirror.stopping.leaderless) - mirror.end_offsets.keys()
 
 
 def clamped(committed: Committed, end: int) -> tuple[int, str]:

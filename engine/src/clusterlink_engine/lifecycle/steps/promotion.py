@@ -150,7 +150,7 @@ class Promotion:
         context.state.listeners.append(self._forget)
 
     async def catch_up(self, mirrors: Sequence[MirrorTopic]) -> Waits:
-        """Start to seal those mirror topics of one link and direction that are ready, and return what the others wait for.
+        """Start to finish those mirror topics of one link and direction that are ready, and return what the others wait for.
 
         Raises:
             KafkaError: The source does not respond.

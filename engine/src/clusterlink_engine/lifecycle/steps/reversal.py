@@ -1,4 +1,4 @@
-"""Make the source of a sealed mirror topic the mirror: the end of RELEASING, and the step of the phase REVERSING."""
+"""Make the source of a finished mirror topic the mirror: the end of RELEASING, and the step of the phase REVERSING."""
 
 import logging
 from collections.abc import Mapping, Sequence
@@ -28,7 +28,7 @@ class Reversal:
         self._state, self._local_worker, self._processes = context
 
     async def switch_direction(self, mirrors: Sequence[MirrorTopic]) -> None:
-        """Store that the sources of sealed mirror topics are the mirrors from now on. No record is written to them yet.
+        """Store that the sources of finished mirror topics are the mirrors from now on. No record is written to them yet.
 
         Raises:
             KafkaError: The source does not respond, or rejects a request.
@@ -60,12 +60,12 @@ class Reversal:
     async def _kept_retention(
         self, mirror: MirrorTopic, own: Mapping[str, str], present: Mapping[str, str]
     ) -> dict[str, str]:
-        """Return the retention that a source with the settings `own` keeps. Its sealed mirror has `present`."""
+        """Return the retention that a source with the settings `own` keeps. Its finished mirror has `present`."""
         flow = self._local_worker.flow(mirror)
         starts, other_starts = await all_of(
             (_log_starts(flow.source, mirror.source_topic), _log_starts(flow.destination, mirror.name))
         )
-        # A broker may not show yet the settings that the sealed topic has just got.
+        # A broker may not show yet the settings that the finished topic has just got.
         other = {**present, **mirror.desired, **mirror.overrides}
         is_older = any(start < other_starts.get(index, 0) for index, start in starts.items())
         return kept_retention(own, other, has_older_records=is_older, retention_ms=mirror.retention_ms_of_source)

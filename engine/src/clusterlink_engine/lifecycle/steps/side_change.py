@@ -16,7 +16,7 @@ _LIST_SECONDS = 3.0
 
 
 async def note_side_change(state: StateStore, name: str, flow: ReplicationFlow) -> None:
-    """Store or delete the older topics of a link, if the last mirror topics of a flow are being sealed.
+    """Store or delete the older topics of a link, if the last mirror topics of a flow are finishing.
 
     Raises:
         StateError: The record was not deleted.

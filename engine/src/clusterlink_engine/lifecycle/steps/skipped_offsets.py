@@ -19,7 +19,7 @@ _MARKERS_IN_A_REQUEST = 500
 async def advance_ends(
     context: LeaderContext, mirror: MirrorTopic, wanted: Mapping[int, int], *, may_retry: bool, until: float = inf
 ) -> str | None:
-    """Write markers until the partitions of a sealed topic end at some offsets, or later. It can be repeated.
+    """Write markers until the partitions of a former mirror end at some offsets, or later. It can be repeated.
 
     It gives up at the time `until`, on the monotonic clock.
 

@@ -12,14 +12,14 @@ from clusterlink_engine.lifecycle.steps.adoption import Adoption
 from clusterlink_engine.lifecycle.steps.clearing import Clearing
 from clusterlink_engine.lifecycle.steps.continuing import Continuing
 from clusterlink_engine.lifecycle.steps.creation import Creation
+from clusterlink_engine.lifecycle.steps.finishing import Finishing
 from clusterlink_engine.lifecycle.steps.group_restore import GroupRestore
-from clusterlink_engine.lifecycle.steps.late_seals import LateSeals
+from clusterlink_engine.lifecycle.steps.leaderless_partitions import LeaderlessPartitions
 from clusterlink_engine.lifecycle.steps.own_settings import OwnSettings
 from clusterlink_engine.lifecycle.steps.producer_blocks import ProducerBlocks
 from clusterlink_engine.lifecycle.steps.promotion import Promotion
 from clusterlink_engine.lifecycle.steps.removal import Removal
 from clusterlink_engine.lifecycle.steps.reversal import Reversal
-from clusterlink_engine.lifecycle.steps.sealing import Sealing
 from clusterlink_engine.lifecycle.write_guard import WriteGuard
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 
@@ -64,7 +64,7 @@ def all_steps(
     """Return the steps of all phases that are not stable, and the side steps."""
     clearing = Clearing(context, continuations, last_copies, history)
     blocks, removal, reversal = ProducerBlocks(context), Removal(context, clearing), Reversal(context)
-    sealing, promotion = Sealing(context, guard, reversal), Promotion(context, blocks)
+    finishing, promotion = Finishing(context, guard, reversal), Promotion(context, blocks)
     groups, settings = GroupRestore(context), OwnSettings(context, history)
     restore_offsets = groups.restore_offsets
     return (
@@ -78,8 +78,8 @@ def all_steps(
         ),
         alone(Phase.SEEDING, creation.seed),
         Step(Phase.PROMOTING, promotion.catch_up, lambda mirror: (mirror.link, mirror.direction), _CANCEL_SECONDS),
-        _jointly(Phase.SEALING, sealing.seal),
-        _jointly(Phase.RELEASING, sealing.release, _CANCEL_SECONDS),
+        _jointly(Phase.FINISHING, finishing.finish),
+        _jointly(Phase.RELEASING, finishing.release, _CANCEL_SECONDS),
         _jointly(Phase.REVERSING, reversal.prepare_mirrors, _CANCEL_SECONDS),
         alone(Phase.DETACHING, removal.detach),
         # After a detach has replaced it, an attempt must not delete the topic when its cluster returns.
@@ -93,7 +93,7 @@ def all_steps(
             alone(settings.lacks_link_retention, settings.inherit_retention, cancel_seconds=_CANCEL_SECONDS),
             activity="giving it the retention of its link",
         ),
-        alone(lambda mirror: mirror.stopping.unsealed, LateSeals(context).write, _LEADERLESS_SECONDS),
+        alone(lambda mirror: mirror.stopping.leaderless, LeaderlessPartitions(context).finish, _LEADERLESS_SECONDS),
         alone(lambda mirror: mirror.is_restoring and mirror.phase is Phase.ACTIVE, restore_offsets),
         alone(
             lambda mirror: mirror.is_restoring and mirror.phase is Phase.STOPPED, restore_offsets, _LEADERLESS_SECONDS

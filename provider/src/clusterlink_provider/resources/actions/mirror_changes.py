@@ -157,8 +157,6 @@ class MirrorTopicAction(WithoutRules):
             if not result.reason and self.row.verb not in (Verb.RESTORE, Verb.UNBLOCK)
         ]
         cutover_texts.report_warnings(context.diagnostics, done)
-        if sealed := [topic for topic in done if topic.sealed_partitions]:
-            yield cutover_texts.seals(sealed)
         self._require_done(run, found)
         yield " ".join(filter(None, [self._count(found), self.outcome(preview, found), *self._left_out(preview)]))
 

@@ -2234,7 +2234,6 @@ class MirrorTopic(google.protobuf.message.Message):
     FORMER_SOURCE_FIELD_NUMBER: builtins.int
     INCOMPLETE_FIELD_NUMBER: builtins.int
     KEPT_RETENTION_FIELD_NUMBER: builtins.int
-    SEALED_PARTITIONS_FIELD_NUMBER: builtins.int
     CUT_OFFSETS_FIELD_NUMBER: builtins.int
     IS_MANAGED_BY_TERRAFORM_FIELD_NUMBER: builtins.int
     COPY_ESTIMATE_FIELD_NUMBER: builtins.int
@@ -2373,12 +2372,6 @@ class MirrorTopic(google.protobuf.message.Message):
         """
 
     @property
-    def sealed_partitions(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.int]:
-        """Partitions that got a seal when the mirroring stopped: one marker behind the last record of the source.
-        All others end exactly where the copy ended. Output only.
-        """
-
-    @property
     def cut_offsets(self) -> google.protobuf.internal.containers.ScalarMap[builtins.int, builtins.int]:
         """Only after a failover: by partition, the offset at which it was cut. Later records of the source are missing. Output only."""
 
@@ -2434,7 +2427,6 @@ class MirrorTopic(google.protobuf.message.Message):
         former_source: global___FormerSource | None = ...,
         incomplete: builtins.bool = ...,
         kept_retention: collections.abc.Mapping[builtins.str, builtins.str] | None = ...,
-        sealed_partitions: collections.abc.Iterable[builtins.int] | None = ...,
         cut_offsets: collections.abc.Mapping[builtins.int, builtins.int] | None = ...,
         is_managed_by_terraform: builtins.bool = ...,
         copy_estimate: global___CopyEstimate | None = ...,
@@ -2448,7 +2440,7 @@ class MirrorTopic(google.protobuf.message.Message):
         link_retention_ms: builtins.int = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["_bytes_per_second", b"_bytes_per_second", "_size_bytes", b"_size_bytes", "bytes_per_second", b"bytes_per_second", "copy_estimate", b"copy_estimate", "former_source", b"former_source", "lag", b"lag", "last_write_at", b"last_write_at", "missing_at_failover", b"missing_at_failover", "problem", b"problem", "quiet_since", b"quiet_since", "restored_at", b"restored_at", "size_bytes", b"size_bytes", "state_since", b"state_since", "stop_options", b"stop_options"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["_bytes_per_second", b"_bytes_per_second", "_size_bytes", b"_size_bytes", "allowed_actions", b"allowed_actions", "auto_repair", b"auto_repair", "automatic", b"automatic", "bytes_per_second", b"bytes_per_second", "config", b"config", "consequences", b"consequences", "copy_estimate", b"copy_estimate", "cut_offsets", b"cut_offsets", "deletion_protection", b"deletion_protection", "direction", b"direction", "diverged_ranges", b"diverged_ranges", "error", b"error", "error_message", b"error_message", "former_source", b"former_source", "idle_log_ends", b"idle_log_ends", "incomplete", b"incomplete", "is_managed_by_terraform", b"is_managed_by_terraform", "kept_retention", b"kept_retention", "lag", b"lag", "last_write_at", b"last_write_at", "link", b"link", "link_retention_ms", b"link_retention_ms", "missing_at_failover", b"missing_at_failover", "name", b"name", "note", b"note", "partition_count", b"partition_count", "partitions", b"partitions", "paused", b"paused", "problem", b"problem", "producers_blocked", b"producers_blocked", "quiet_since", b"quiet_since", "replication_factor", b"replication_factor", "restored_at", b"restored_at", "retention_ms", b"retention_ms", "sealed_partitions", b"sealed_partitions", "size_bytes", b"size_bytes", "source_topic", b"source_topic", "source_topic_id", b"source_topic_id", "state", b"state", "state_detail", b"state_detail", "state_since", b"state_since", "stop", b"stop", "stop_options", b"stop_options", "topic_id", b"topic_id", "warnings", b"warnings"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["_bytes_per_second", b"_bytes_per_second", "_size_bytes", b"_size_bytes", "allowed_actions", b"allowed_actions", "auto_repair", b"auto_repair", "automatic", b"automatic", "bytes_per_second", b"bytes_per_second", "config", b"config", "consequences", b"consequences", "copy_estimate", b"copy_estimate", "cut_offsets", b"cut_offsets", "deletion_protection", b"deletion_protection", "direction", b"direction", "diverged_ranges", b"diverged_ranges", "error", b"error", "error_message", b"error_message", "former_source", b"former_source", "idle_log_ends", b"idle_log_ends", "incomplete", b"incomplete", "is_managed_by_terraform", b"is_managed_by_terraform", "kept_retention", b"kept_retention", "lag", b"lag", "last_write_at", b"last_write_at", "link", b"link", "link_retention_ms", b"link_retention_ms", "missing_at_failover", b"missing_at_failover", "name", b"name", "note", b"note", "partition_count", b"partition_count", "partitions", b"partitions", "paused", b"paused", "problem", b"problem", "producers_blocked", b"producers_blocked", "quiet_since", b"quiet_since", "replication_factor", b"replication_factor", "restored_at", b"restored_at", "retention_ms", b"retention_ms", "size_bytes", b"size_bytes", "source_topic", b"source_topic", "source_topic_id", b"source_topic_id", "state", b"state", "state_detail", b"state_detail", "state_since", b"state_since", "stop", b"stop", "stop_options", b"stop_options", "topic_id", b"topic_id", "warnings", b"warnings"]) -> None: ...
     @typing.overload
     def WhichOneof(self, oneof_group: typing.Literal["_bytes_per_second", b"_bytes_per_second"]) -> typing.Literal["bytes_per_second"] | None: ...
     @typing.overload

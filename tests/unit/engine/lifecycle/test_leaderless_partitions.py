@@ -10,7 +10,7 @@ from clusterlink_engine.admin.partitions import LogEnd
 from clusterlink_engine.admin.single_batches import LogOffset
 from clusterlink_engine.base.errors import Side
 from clusterlink_engine.core.batch_header import CONTROL_BIT, BatchHeader
-from clusterlink_engine.lifecycle.steps.late_seals import LateSeals, _end_of_writers, _Partition
+from clusterlink_engine.lifecycle.steps.leaderless_partitions import LeaderlessPartitions, _end_of_writers, _Partition
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from tests.support.stored import mirror_topic, parts_of
 
@@ -19,7 +19,7 @@ from tests.support.stored import mirror_topic, parts_of
     ("written", "log_end", "deleted", "trimmed_to"),
     [
         (range(100, 150), 150, 150, 0),
-        (range(100, 150), 900, 150, 0),  # producers were quicker than the seal
+        (range(100, 150), 900, 150, 0),  # producers were quicker than the engine
         (range(100, 130), 130, 130, 0),
         (range(100, 130), 140, 130, 60),
         (range(100, 101), 900, 101, 0),
@@ -54,8 +54,8 @@ async def test_exactly_the_fillers_that_were_written_are_deleted(
     monkeypatch.setattr(destruction, "delete_records", delete_records)
     state = SimpleNamespace(progress=lambda *_: SimpleNamespace(fillers=(100, 150), trimmed_to=trimmed_to))
     mirror = mirror_topic()
-    seals = LateSeals(parts_of(state))
-    await seals._delete_fillers(*cast("Any", (mirror, None, _Partition("t", 0, 1), log_end)))
+    step = LeaderlessPartitions(parts_of(state))
+    await step._delete_fillers(*cast("Any", (mirror, None, _Partition("t", 0, 1), log_end)))
     assert found == ([] if deleted is None else [deleted])
 
 
@@ -69,7 +69,7 @@ _OURS, _OTHERS = 7, 8
         ([(0, 9, _OURS), (10, 99, _OURS), (100, 149, _OTHERS), (150, 151, -1)], 0, 100),  # producers were quicker
         ([(0, 9, _OURS), (10, 99, _OTHERS)], 0, 10),
         ([(0, 0, _OTHERS)], 0, 0),  # the log came back empty
-        ([(0, 9, _OURS), (10, 99, _OURS), (100, 149, _OTHERS), (150, 150, _OURS)], 0, 100),  # an earlier seal
+        ([(0, 9, _OURS), (10, 99, _OURS), (100, 149, _OTHERS), (150, 150, _OURS)], 0, 100),  # a skipped offset
         ([(0, 9, _OURS), (10, 10, _OURS)], 0, 11),  # a marker of the source
         ([(50, 99, _OURS), (100, 149, _OTHERS)], 50, 100),
         ([], 100, 100),

@@ -1,11 +1,9 @@
-"""Late seals: seal partitions that had no leader when their mirror topic was stopped.
+"""Finish the partitions that had no leader when their mirror topic was stopped.
+
+The engine stores where their records from the source end, warns if the log has come back shorter, and deletes fillers.
 
 The topic is a normal topic by then, so producers may already write to such a partition when it has a
-leader again. The seal does not disturb them. It is a transaction marker in a new epoch, and takes one
-offset that no consumer sees. From then on, the broker rejects late batches of an earlier owner of the
-partition.
-
-A cursor must not write such a seal, because it would take the records of the producers for foreign writes.
+leader again. So a cursor cannot do this, because it would take the records of the producers for foreign writes.
 """
 
 import asyncio
@@ -13,17 +11,14 @@ import logging
 from collections.abc import Collection
 from dataclasses import dataclass
 
-from clusterlink_engine.admin import destruction, own_producer, partitions, single_batches
-from clusterlink_engine.admin.markers import offers_markers, write_marker
+from clusterlink_engine.admin import destruction, partitions, single_batches
 from clusterlink_engine.base.errors import BrokerRefusedError, KafkaError
-from clusterlink_engine.coordination.assignment import ASSIGNMENT
 from clusterlink_engine.core.batch_header import CONTROL_BIT, BatchHeader
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.model.mirrors import MirrorTopic
-from clusterlink_engine.model.states import MirrorWarning, describe_unsealed
+from clusterlink_engine.model.states import MirrorWarning, describe_leaderless
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error
-from clusterlink_engine.wire.protocol.write_txn_markers import Marker
 from clusterlink_engine.wire.records.batch import TornBatchError
 from clusterlink_engine.wire.records.record import FILLER_KEY
 
@@ -34,27 +29,24 @@ FILLERS_REMAIN = (
     f"{FILLER_KEY.hex()} (hexadecimal), which do not exist at the source, until the log cleaner of the cluster removes them."
 )
 
-# Highest producer epoch, which is a signed 16-bit number in the protocol.
-_LAST_EPOCH = 2**15 - 1
-
 
 @dataclass(frozen=True, slots=True)
 class _Partition:
-    """Partition to seal, and its leader."""
+    """Partition to finish, and its leader."""
 
     topic: str
     index: int
     leader: int
 
 
-class LateSeals:
-    """Step of STOPPED mirror topics with unsealed partitions."""
+class LeaderlessPartitions:
+    """Step of STOPPED mirror topics with partitions that had no leader."""
 
     def __init__(self, context: LeaderContext) -> None:
         self._state, self._local_worker, self._processes = context
 
-    async def write(self, mirror: MirrorTopic) -> str | None:
-        """Seal the partitions that have a leader again. A leader that does not respond does not delay the others.
+    async def finish(self, mirror: MirrorTopic) -> str | None:
+        """Finish the partitions that have a leader again. A leader that does not respond does not delay the others.
 
         Raises:
             KafkaError: The cluster does not respond.
@@ -63,64 +55,46 @@ class LateSeals:
         cluster = self._local_worker.flow(mirror).destination.cluster
         topic = await self._local_worker.flow(mirror).destination.topics.find(mirror.name)
         if topic is None or topic.topic_id != mirror.topic_id:
-            await self._store(
-                mirror, dict.fromkeys(mirror.stopping.unsealed, -1)
-            )  # The topic was deleted or re-created.
+            # The topic was deleted or re-created.
+            await self._store(mirror, dict.fromkeys(mirror.stopping.leaderless, -1))
             return None
         led = [
             _Partition(mirror.name, index, topic.partitions[index].leader)
-            for index in mirror.stopping.unsealed
+            for index in mirror.stopping.leaderless
             if index in topic.partitions and topic.partitions[index].leader >= 0
         ]
         results = await asyncio.gather(
-            *(self._seal(mirror, cluster, partition) for partition in led), return_exceptions=True
+            *(self._finish(mirror, cluster, partition) for partition in led), return_exceptions=True
         )
-        sealed: dict[int, int] = {}
+        finished: dict[int, int] = {}
         for partition, result in zip(led, results, strict=True):
             if isinstance(result, KafkaError):
-                log.info("%s-%d is not sealed yet: %s", partition.topic, partition.index, result)
+                log.info("%s-%d is not finished yet: %s", partition.topic, partition.index, result)
             elif isinstance(result, BaseException):
                 raise result
             else:
-                sealed[partition.index] = result
-        await self._store(mirror, sealed)
-        return describe_unsealed([index for index in mirror.stopping.unsealed if index not in sealed])
+                finished[partition.index] = result
+        await self._store(mirror, finished)
+        return describe_leaderless([index for index in mirror.stopping.leaderless if index not in finished])
 
-    async def _seal(self, mirror: MirrorTopic, cluster: Cluster, at: _Partition) -> int:
-        """Write the seal of one partition, and return the end of the records that came from the source.
+    async def _finish(self, mirror: MirrorTopic, cluster: Cluster, at: _Partition) -> int:
+        """Delete the fillers of one partition, and return the end of the records that came from the source.
 
         Raises:
-            KafkaError: The leader does not respond, or rejects a request. The seal may have been
-                written nevertheless, but a second one is harmless.
+            KafkaError: The leader does not respond, or rejects a request.
         """
         key = (at.topic, at.index)
         end = (await partitions.log_ends(cluster, at.leader, [key]))[key]
         if end.error:
             raise broker_error(end.error, f"Reading the log end of {at.topic}-{at.index}", cluster.side)
-        producer_id = self._state.links[mirror.link].producer_id_of(mirror.direction)
-        known = (await own_producer.producer_states(cluster, at.leader, {key: producer_id}))[key]
-        if isinstance(known, int):
-            raise broker_error(known, f"Reading the producers of {at.topic}-{at.index}", cluster.side)
-        # If the broker does not know the producer id, it was last used a day ago, or the log was
-        # restored. No old batch can arrive in either case.
-        epoch = min(known.epoch + 1, _LAST_EPOCH) if known is not None else 1
-        assignment = self._state.allocations.get(ASSIGNMENT)
-        generation = assignment.generation if assignment is not None else 0
         writers = self._state.writers_of(mirror)
         first = mirror.origin.start_offsets.get(at.index, 0)
         mirrored_until = await _end_of_writers(cluster, at, mirror.topic_id, writers, first, end.offset)
-        try:
-            if await offers_markers(cluster, at.leader):
-                await write_marker(cluster, at.leader, Marker(producer_id, epoch, generation, (key,)))
-        except BrokerRefusedError as error:
-            # The engine may not write markers, so it fills gaps with empty transactions. These need no seal.
-            if error.code != Code.CLUSTER_AUTHORIZATION_FAILED:
-                raise
         await self._delete_fillers(mirror, cluster, at, end.offset)
         return mirrored_until
 
     async def _delete_fillers(self, mirror: MirrorTopic, cluster: Cluster, at: _Partition, log_end: int) -> None:
-        """Delete the fillers at the start of a partition, which ended at `log_end` before its seal.
+        """Delete the fillers at the start of a partition, which ends at `log_end`.
 
         There may be fewer fillers than planned, and records of producers behind them. The engine may have
         stopped before it had written all, or the log may have come back shorter.
@@ -153,17 +127,17 @@ class LateSeals:
         elif deleted.error:
             raise broker_error(deleted.error, f"Deleting the fillers of {at.topic}-{at.index}", cluster.side)
 
-    async def _store(self, mirror: MirrorTopic, sealed: dict[int, int]) -> None:
-        """Store that partitions need no seal any more, and which of them lack records.
+    async def _store(self, mirror: MirrorTopic, finished: dict[int, int]) -> None:
+        """Store that partitions are finished, and which of them lack records.
 
-        `sealed` contains the ends of their records from the source, or -1 if unknown.
+        `finished` contains the ends of their records from the source, or -1 if unknown.
         """
-        if not sealed:
+        if not finished:
             return
 
         def change(stored: MirrorTopic) -> MirrorTopic:
             ends, warnings = dict(stored.end_offsets), dict(stored.warnings)
-            for index, end in sorted(sealed.items()):
+            for index, end in sorted(finished.items()):
                 if end < 0:
                     continue
                 missing = ends.get(index, end) - end
@@ -175,15 +149,15 @@ class LateSeals:
                     )
                     earlier = warnings.get(MirrorWarning.RECORDS_MAY_BE_MISSING, "")
                     warnings[MirrorWarning.RECORDS_MAY_BE_MISSING] = f"{earlier} {text}".strip()
-            left = tuple(index for index in stored.stopping.unsealed if index not in sealed)
-            stopping = stored.stopping.model_copy(update={"unsealed": left})
+            left = tuple(index for index in stored.stopping.leaderless if index not in finished)
+            stopping = stored.stopping.model_copy(update={"leaderless": left})
             return stored.changed(end_offsets=ends, stopping=stopping, warnings=warnings)
 
         stored = await self._state.change(self._state.mirrors, mirror.name, change)
         if stored is not None and stored.warnings != mirror.warnings:
             log.warning("mirror topic %s: %s", mirror.name, " ".join(stored.warnings.values()))
-        for index in sorted(sealed):
-            log.info("%s-%d is sealed", mirror.name, index)
+        for index in sorted(finished):
+            log.info("%s-%d is finished", mirror.name, index)
 
 
 async def _end_of_writers(
@@ -220,7 +194,7 @@ async def _end_of_writers(
     if last is None:  # It is not replicated yet.
         raise broker_error(Code.LEADER_NOT_AVAILABLE, f"Reading the last batch of {at.topic}-{at.index}", cluster.side)
     if last.producer_id in writers and not last.attributes & CONTROL_BIT:
-        return end  # Usually nothing else was written. A marker may be an earlier seal behind records of producers.
+        return end  # Usually nothing else was written. A marker may lie behind records of producers.
     while first < end:
         middle = (first + end) // 2
         found = await read(middle)

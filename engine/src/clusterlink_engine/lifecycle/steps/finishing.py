@@ -1,7 +1,8 @@
-"""End the mirroring of a topic after a promote, failover or reverse: the steps of the phases SEALING and RELEASING.
+"""End the mirroring of a topic after a promote, failover or reverse: the steps of the phases FINISHING and RELEASING.
 
-1. The engine stops fetching. A partition to which a late batch could still be appended gets a seal: a marker
-   in a new epoch, which takes one more offset. The others count as sealed without one. See `core.late_batches`.
+1. The engine stops fetching. Each partition waits for the responses to its writes. If one is in doubt, or an earlier
+   owner may have left one, it waits for the grace period too. Nothing is written to fence a later batch, because a
+   marker would make consumers skip records. See `lifecycle.status.late_records`.
 2. The topic gets its own values of the settings that mirroring had overridden.
 3. After this is stored, the write guard is removed, and other clients can write to the topic. No process
    may look at the partitions from then on, because it would take their records for foreign writes.
@@ -19,17 +20,18 @@ from clusterlink_engine.base.aio import all_of, both
 from clusterlink_engine.base.errors import BrokerRefusedError, is_retriable
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.status.log_ends import copied_ends
-from clusterlink_engine.lifecycle.steps.late_seals import FILLERS_REMAIN
+from clusterlink_engine.lifecycle.steps.leaderless_partitions import FILLERS_REMAIN
 from clusterlink_engine.lifecycle.steps.reversal import Reversal
 from clusterlink_engine.lifecycle.steps.side_change import note_side_change
 from clusterlink_engine.lifecycle.steps.skipped_offsets import advance_ends
-from clusterlink_engine.lifecycle.steps.storing import Change, store_step, store_steps
+from clusterlink_engine.lifecycle.steps.storing import Change, store_steps
 from clusterlink_engine.lifecycle.steps.wait_timers import WaitTimers
 from clusterlink_engine.lifecycle.write_guard import WriteGuard
 from clusterlink_engine.model import failovers, transitions
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.owner_settings import only_repeating, unadapted
+from clusterlink_engine.model.quotas import WRITE_QUOTA
 from clusterlink_engine.model.setting_limits import is_harmless
 from clusterlink_engine.model.states import MirrorError, MirrorWarning
 from clusterlink_engine.model.topic_settings import (
@@ -40,26 +42,30 @@ from clusterlink_engine.model.topic_settings import (
     own_settings,
     synced_names,
 )
+from clusterlink_engine.wire.connection import MAX_THROTTLE_SECONDS
 from clusterlink_proto.operations.table import Verb
 
 log = logging.getLogger(__name__)
 
-# Time limit for sealing all partitions. If a broker dies, another replica becomes the leader sooner.
-_SEAL_SECONDS = 15.0
+# Time limit for reaching the leaders of all partitions. If a broker dies, another replica becomes the leader sooner.
+_LEADER_SECONDS = 15.0
 
-# Time after which the ends of the partitions that are sealed already are stored. Usually all are by then.
-_SLOW_SEAL_SECONDS = 1.0
+# Time limit for the responses to the last writes. Their own time limits end earlier, also after a throttle time.
+_RESPONSE_SECONDS = MAX_THROTTLE_SECONDS + 60.0
+
+# Time limit for reading where the engine's batches end in failed partitions.
+_READ_SECONDS = 1.0
 
 # Time limit until each partition is assigned to an engine process. After a crash of the engine, its
 # session must end first.
 _OWNER_SECONDS = 60.0
 
-# Time for which one attempt waits for the news that the partitions are sealed.
+# Time for which one attempt waits for the news that the partitions have finished.
 _NEWS_SECONDS = 0.3
 
 
-class Sealing:
-    """Steps of mirror topics in the phases SEALING and RELEASING."""
+class Finishing:
+    """Steps of mirror topics in the phases FINISHING and RELEASING."""
 
     def __init__(self, context: LeaderContext, guard: WriteGuard, reversal: Reversal) -> None:
         self._state, self._local_worker, self._processes = context
@@ -68,28 +74,28 @@ class Sealing:
         self._reversal = reversal
         self._timers = WaitTimers()
 
-    async def seal(self, mirrors: Sequence[MirrorTopic]) -> str | None:
-        """Wait until the partitions are sealed, and give the topics their own settings.
+    async def finish(self, mirrors: Sequence[MirrorTopic]) -> str | None:
+        """Wait until the partitions have finished, and give the topics their own settings.
 
-        A partition that cannot be sealed does not delay the others, and is sealed later. Settings that
+        A partition without a leader does not delay the others, and is finished later. Settings that
         the cluster rejects are stored as a warning.
 
         Raises:
             KafkaError: The cluster of the mirror does not respond.
         """
-        await self._processes.wait_until(lambda: not any(map(self._unsealed, mirrors)), _NEWS_SECONDS)
-        unsealed = {mirror.name: self._unsealed(mirror) for mirror in mirrors}
-        obstacles = await all_of(self._obstacle(mirror, unsealed[mirror.name]) for mirror in mirrors)
+        await self._processes.wait_until(lambda: not any(map(self._unfinished, mirrors)), _NEWS_SECONDS)
+        unfinished = {mirror.name: self._unfinished(mirror) for mirror in mirrors}
+        obstacles = [self._obstacle(mirror, unfinished[mirror.name]) for mirror in mirrors]
         if any(obstacles):
             return next(filter(None, obstacles))
         flow = self._local_worker.flow(mirrors[0])
         await flow.config_sync.settle()
-        changes = await all_of(self._end_mirroring(mirror, unsealed[mirror.name]) for mirror in mirrors)
+        changes = await all_of(self._end_mirroring(mirror, unfinished[mirror.name]) for mirror in mirrors)
         await flow.offset_sync.settle()
         await note_side_change(self._state, mirrors[0].link, flow)
         await store_steps(self._state, list(zip(mirrors, changes, strict=True)))
         for mirror in mirrors:
-            self._timers.reset(mirror.name, "seals", "owners", "ends")
+            self._timers.reset(mirror.name, "owners", "responses", "leaders")
         return None
 
     async def release(self, mirrors: Sequence[MirrorTopic]) -> str | None:
@@ -120,43 +126,48 @@ class Sealing:
         """Skip the offsets that the user of a failover has asked for, and return the last transition."""
         problem = None
         if skip := mirror.stopping.options.skip_offsets:
-            may_retry = not self._timers.has_expired(mirror.name, "skip", _SEAL_SECONDS)
+            may_retry = not self._timers.has_expired(mirror.name, "skip", _LEADER_SECONDS)
             wanted = failovers.after_source(mirror, skip, {})
             problem = await advance_ends(self._context, mirror, wanted, may_retry=may_retry)
             self._timers.reset(mirror.name, "skip")
         return partial(transitions.released, warnings={MirrorWarning.OFFSETS_NOT_SKIPPED: problem} if problem else {})
 
-    async def _obstacle(self, mirror: MirrorTopic, unsealed: Sequence[int]) -> str | None:
-        """Return what a mirror topic with these unsealed partitions waits for. None if it does not wait for them."""
-        if not unsealed:
+    def _obstacle(self, mirror: MirrorTopic, unfinished: Sequence[int]) -> str | None:
+        """Return what a mirror topic with these unfinished partitions waits for. None if it does not wait for them."""
+        if not unfinished:
             return None
-        is_owned = self._processes.statuses(mirror.name).keys() >= set(unsealed)
-        what, seconds = ("seals", _SEAL_SECONDS) if is_owned else ("owners", _OWNER_SECONDS)
+        statuses = self._processes.statuses(mirror.name)
+        owned = [statuses[index] for index in unfinished if index in statuses]
+        awaited = [status for status in owned if status.awaits_responses and status.has_sink]
+        if awaited and not self._timers.has_expired(mirror.name, "responses", _RESPONSE_SECONDS):
+            self._timers.reset(mirror.name, "leaders")  # The grace period begins only when a request is given up.
+            is_throttled = any(status.quota == WRITE_QUOTA for status in awaited)
+            return f"its last writes wait for {'a quota of the brokers' if is_throttled else 'their responses'}"
+        grace = self._local_worker.flow(mirror).replication.grace_seconds
+        is_owned = len(owned) == len(unfinished)
+        what, seconds = ("leaders", _LEADER_SECONDS + grace) if is_owned else ("owners", _OWNER_SECONDS)
         if not self._timers.has_expired(mirror.name, what, seconds):
-            if self._timers.has_expired(mirror.name, "ends", _SLOW_SEAL_SECONDS):
-                await self._store_ends(mirror)
-            return "the partitions are being sealed"
+            return "the partitions are finishing their last writes"
         if mirror.is_being_reversed:
-            return f"{len(unsealed)} partitions of {mirror.name} reject writes; a failover would not wait for them"
+            return f"{len(unfinished)} partitions of {mirror.name} reject writes; a failover would not wait for them"
         return None
 
-    async def _end_mirroring(self, mirror: MirrorTopic, unsealed: Sequence[int]) -> Change:
+    async def _end_mirroring(self, mirror: MirrorTopic, unfinished: Sequence[int]) -> Change:
         warnings = await self._restore_settings(mirror)
         if mirror.seed.seeded_settings and mirror.seed.seed_until:
             warnings[MirrorWarning.FILLERS_MAY_REMAIN] = FILLERS_REMAIN
-        seals = {index for index, status in self._processes.statuses(mirror.name).items() if status.has_seal}
         ends = await self._ends(mirror)
-        return partial(transitions.sealed, ends=ends, unsealed=tuple(unsealed), warnings=warnings, seals=seals)
+        return partial(transitions.finished, ends=ends, leaderless=tuple(unfinished), warnings=warnings)
 
-    def _unsealed(self, mirror: MirrorTopic) -> list[int]:
-        """Return the partitions that still need a seal. Failed ones do not."""
+    def _unfinished(self, mirror: MirrorTopic) -> list[int]:
+        """Return the partitions that have not finished. Failed ones are left out."""
         if not mirror.is_being_reversed and self._guard.is_stuck(mirror.name):
             return []  # The guard cannot be removed, so it also rejects late batches of the engine.
         statuses, failures = self._processes.statuses(mirror.name), self._state.failures(mirror)
         return [
             index
             for index in range(mirror.partition_count)
-            if index not in failures and (index not in statuses or not statuses[index].is_sealed)
+            if index not in failures and (index not in statuses or not statuses[index].is_finished)
         ]
 
     async def _restore_settings(self, mirror: MirrorTopic) -> dict[MirrorWarning, str]:
@@ -224,20 +235,9 @@ class Sealing:
         values = unadapted(source, mirror.origin.former_settings, mirror.replication_factor)
         return {name: value for name, value in values.items() if name in synced}
 
-    async def _store_ends(self, mirror: MirrorTopic) -> None:
-        """Store the ends of the partitions that are sealed, while others are not.
-
-        If a process dies now, the next one seals its partitions again, and their logs do not show where the first
-        seal is.
-        """
-        sealed = {index for index, status in self._processes.statuses(mirror.name).items() if status.is_sealed}
-        if sealed - mirror.end_offsets.keys():
-            ends = {index: end for index, end in self._known_ends(mirror).items() if index in sealed}
-            await store_step(self._state, mirror, lambda stored: stored.changed(end_offsets=ends | stored.end_offsets))
-
     def _known_ends(self, mirror: MirrorTopic) -> dict[int, int]:
         statuses = self._processes.statuses(mirror.name)
-        read = {index: status.log_end - status.has_seal for index, status in statuses.items() if status.log_end >= 0}
+        read = {index: status.log_end for index, status in statuses.items() if status.log_end >= 0}
         return {**read, **mirror.end_offsets}
 
     async def _ends(self, mirror: MirrorTopic) -> dict[int, int]:
@@ -253,10 +253,10 @@ class Sealing:
         topic = await flow.destination.topics.find(mirror.name)
         if topic is None:
             return ends
-        # The log ends of unsealed partitions are read later.
+        # The log ends of unfinished partitions are read later.
         read = await flow.destination.topics.reachable_log_ends(topic)
         failed = {index: read[index] for index in self._state.failures(mirror) if index in read and index not in ends}
-        copied = await copied_ends(self._state, flow.destination.cluster, {mirror.name: failed}, _SLOW_SEAL_SECONDS)
+        copied = await copied_ends(self._state, flow.destination.cluster, {mirror.name: failed}, _READ_SECONDS)
         return read | copied.get(mirror.name, {}) | ends
 
 
