@@ -299,6 +299,7 @@ class Session:
                 failed=self._progress.failed,
                 memory_changed=self._progress.memory_changed,
                 overtaken=self._progress.overtaken,
+                marker_sent=self._progress.marker_sent,
                 warned=self._progress.warned,
                 finished=lambda _: self._local_worker.on_change(),
             ),

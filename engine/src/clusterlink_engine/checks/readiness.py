@@ -228,6 +228,7 @@ class Readiness:
             survey.known(side, "groups"),
             survey.known(side, "replicas"),
             survey.known(to, "replicas"),
+            survey.known(to, "markers"),
         )
 
     def _is_resuming(self, mirror: MirrorTopic, known: Collection[int]) -> bool:

@@ -1,5 +1,6 @@
 """Store the progress of mirror partitions in the state topic, many at a time."""
 
+import asyncio
 import logging
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
@@ -20,6 +21,9 @@ log = logging.getLogger(__name__)
 
 # Maximum number of partitions in one write.
 _MAX_TOGETHER = 10_000
+
+# Pause between two stores of a partition's last marker. A mirror that catches up sends hundreds a second.
+_MARKER_SECONDS = 5.0
 
 
 class ProgressKeeper:
@@ -45,6 +49,7 @@ class ProgressKeeper:
         self._lost: Counter[Cursor] = Counter()
         self._failures: dict[Cursor, PartitionFailure] = {}
         self._warnings: dict[Cursor, dict[MirrorWarning, str]] = {}
+        self._sending_markers: set[Cursor] = set()
         self._storing = False
         # Number of cursors that are stored together. It shrinks after a rejection, because one
         # partition that belongs to another process causes the whole write to be rejected.
@@ -84,6 +89,21 @@ class ProgressKeeper:
             log.warning("%s: %s", warning, text)
         self._warnings.setdefault(cursor, {})[warning] = text
         self._store_soon(cursor)
+
+    def marker_sent(self, cursor: Cursor) -> None:
+        """Store the last marker of a partition. No write waits for that, because only a warning depends on it."""
+        if cursor not in self._sending_markers:
+            self._sending_markers.add(cursor)
+            self._tasks.start(f"storing the last marker of {cursor.core.name}", self._follow_markers(cursor))
+
+    async def _follow_markers(self, cursor: Cursor) -> None:
+        last_marker = -1
+        # After the end of mirroring, a reverse or a restore may have deleted the record.
+        while last_marker != cursor.write.last_marker and not cursor.is_ending:
+            last_marker = cursor.write.last_marker
+            self._store_soon(cursor)
+            await asyncio.sleep(_MARKER_SECONDS)
+        self._sending_markers.remove(cursor)
 
     def _store_soon(self, cursor: Cursor) -> None:
         self._new[cursor] = None
@@ -154,6 +174,7 @@ class ProgressKeeper:
                 "complete_at": cursor.core.lost_tombstones.proven_at,
                 "last_batches": cursor.fetch.recent.saved if cursor.fetch.recent is not None else None,
                 "lost_offsets": present.lost_offsets + lost,
+                "last_marker": max(present.last_marker, cursor.write.last_marker),
                 "failure": present.failure or self._failures.get(cursor),
                 "warnings": {kind: text for kind, text in {**present.warnings, **warnings}.items() if text},
             }

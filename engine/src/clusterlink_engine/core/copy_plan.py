@@ -67,7 +67,7 @@ class Gap(NamedTuple):
         first: First offset.
         end: Offset after the last one.
         timestamp: Timestamp of the following batch at the source, in milliseconds. -1 if unknown.
-        is_hole: Whether compaction removed records there.
+        is_hole: Whether compaction or retention removed records there.
         since: Newest timestamp of the batch before the gap, in milliseconds. -1 if unknown.
     """
 

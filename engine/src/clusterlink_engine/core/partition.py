@@ -413,7 +413,7 @@ class Partition:
         lost = self._log_start.count_without_fillers(self.fetch_offset, log_start) if self.fetch_offset > 0 else 0
         if self._log_start.has_own_retention and not self.is_empty:
             # Fillers could only be deleted together with all older records. Markers take longer, but can stay.
-            gap = Gap(self.fetch_offset, log_start)
+            gap = Gap(self.fetch_offset, log_start, is_hole=True)
             self._source.skip(log_start)
             return PartitionStep(plan=[gap], lost=lost, must_store=self.unstored)
         return self._seed(log_start, lost=lost)

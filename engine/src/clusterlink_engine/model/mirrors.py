@@ -234,6 +234,7 @@ class MirrorTopicChanges(TypedDict, total=False):
     repairs_itself: bool
     diverged: dict[int, tuple[Diverged, ...]]
     secured: dict[str, dict[int, tuple[Span, ...]]]
+    last_markers: dict[str, dict[int, int]]
     desired: dict[str, str]
     warnings: dict[MirrorWarning, str]
     end_offsets: dict[int, int]
@@ -302,6 +303,9 @@ class MirrorTopic(Named):
     """Ranges in which both topics differ, by partition. Trimmed ones stay while the source has their offsets."""
     secured: dict[str, dict[int, tuple[Span, ...]]] = Field(default_factory=dict)
     """Parts of these ranges whose records are set aside or given up, by the id of each topic."""
+    last_markers: dict[str, dict[int, int]] = Field(default_factory=dict)
+    """Like `PartitionProgress.last_marker`, by the id of each topic and by partition. It has the markers that were
+    written on request, and those of progress records that were deleted while their topic stayed."""
     origin: Origin = Origin()
     replacement: Replacement = Replacement()
     end_offsets: dict[int, int] = Field(default_factory=dict)
@@ -358,6 +362,15 @@ class MirrorTopic(Named):
             for topic_id in (self.topic_id, self.source_topic_id)
         }
         return self.changed(secured={topic_id: some for topic_id, some in found.items() if some})
+
+    def with_markers(self, more: Mapping[str, Mapping[int, int]]) -> "MirrorTopic":
+        """Return the record with further `last_markers`, and without those of topics that were replaced."""
+        found: dict[str, dict[int, int]] = {}
+        for topic_id in (self.topic_id, self.source_topic_id):
+            for index, offset in [*self.last_markers.get(topic_id, {}).items(), *more.get(topic_id, {}).items()]:
+                of_topic = found.setdefault(topic_id, {})
+                of_topic[index] = max(offset, of_topic.get(index, -1))
+        return self.changed(last_markers=found)
 
     @property
     def follows_log_start(self) -> bool:
@@ -524,6 +537,8 @@ class PartitionProgress(Named):
     """Highest log start offset of the mirror that is explained: the engine moved it, or has reported a warning."""
     lost_offsets: int = 0
     """Number of offsets that the source deleted before they were mirrored."""
+    last_marker: int = -1
+    """Offset of the last marker that was written where the source has no batch, or -1. It may have been removed since."""
     failure: PartitionFailure | None = None
     """Permanent failure. Nothing is written to a failed partition again."""
     warnings: dict[MirrorWarning, str] = Field(default_factory=dict)

@@ -109,6 +109,7 @@ class Cursor:
             producer_id=producer_id,
             grant=grant,
             merging=merging,
+            on_marker=watcher.marker_sent,
         )
         self.prober: LogReader[Cursor] | None = None
         self.probe = ProbeSchedule(core.first_probe, self.write.backoff)

@@ -109,6 +109,7 @@ class Replicator:
             failed=watcher.failed,
             memory_changed=watcher.memory_changed,
             overtaken=self._overtaken,
+            marker_sent=watcher.marker_sent,
             warned=watcher.warned,
             holes_wait=self._find_deleted_keys,
             finished=watcher.finished,

@@ -85,6 +85,7 @@ class Watcher(Generic[C]):
         memory_changed: Callable[[C], None],
         overtaken: Callable[[C, int], None],
         warned: Callable[[C, MirrorWarning, str], None] = lambda *_: None,
+        marker_sent: Callable[[C], None] = lambda _: None,
         holes_wait: Callable[[C], None] = lambda _: None,
         finished: Callable[[C], None] = lambda _: None,
     ) -> None:
@@ -98,6 +99,7 @@ class Watcher(Generic[C]):
                 number. `core.memory` has to be stored, too.
             warned: Called with a message when the partition may differ from its source. An empty message
                 withdraws the warning.
+            marker_sent: Called when `write.last_marker` has changed.
             holes_wait: Called after each fetch while holes wait for lost tombstones.
             finished: Called when the mirroring of a partition has ended.
         """
@@ -105,5 +107,6 @@ class Watcher(Generic[C]):
         self.memory_changed = memory_changed
         self.overtaken = overtaken
         self.warned = warned
+        self.marker_sent = marker_sent
         self.holes_wait = holes_wait
         self.finished = finished

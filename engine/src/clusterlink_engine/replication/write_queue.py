@@ -230,9 +230,9 @@ class WriteQueue:
         """Remove and return at most `most` offsets of the next gap. The next item must be a gap."""
         piece = self._pop()
         assert isinstance(piece, Gap)  # noqa: S101 - the caller looked at `next_gap_end`
-        gap = Gap(piece.first, min(piece.end, piece.first + most))
+        gap = Gap(piece.first, min(piece.end, piece.first + most), is_hole=piece.is_hole)
         if gap.end < piece.end:
-            self._waiting.appendleft(Gap(gap.end, piece.end, piece.timestamp))
+            self._waiting.appendleft(Gap(gap.end, piece.end, piece.timestamp, piece.is_hole))
         return gap
 
     def _pop(self) -> Piece:

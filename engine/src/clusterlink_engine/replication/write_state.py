@@ -2,6 +2,7 @@
 
 import logging
 from collections import deque
+from collections.abc import Callable
 from time import monotonic
 from typing import Generic
 
@@ -45,6 +46,7 @@ class WriteState(Generic[C]):
         generation: Number that increases when all requests in flight are given up. Responses to
             requests of an older generation are ignored.
         refusal: Last refusal of a batch by the mirror's cluster.
+        last_marker: Offset of the last marker that was sent for a hole, or -1.
         is_stopping: Whether this process gives up the partition, and sends nothing more.
     """
 
@@ -59,8 +61,9 @@ class WriteState(Generic[C]):
         producer_id: int,
         grant: WriteGrant,
         merging: Merging,
+        on_marker: Callable[[C], None],
     ) -> None:
-        """Start without writers. See `Cursor` for the arguments."""
+        """Start without writers. `on_marker` is called when `last_marker` changes. See `Cursor` for the other arguments."""
         self.producer_id = producer_id
         self.grant = grant
         self.sink: BatchWriter[C] | None = None
@@ -76,7 +79,9 @@ class WriteState(Generic[C]):
         self.written = Written()
         self.refusal = WriteRefusal()
         self.backoff = Backoff(0.05, 5.0, topic=topic, activity="writing to the mirror")
+        self.last_marker = -1
         self.is_stopping = False
+        self._on_marker = on_marker
         self._cursor = cursor
         self._core = core
         self._topic, self._topic_id, self._index = topic, topic_id, index
@@ -227,7 +232,7 @@ class WriteState(Generic[C]):
         batches = []
         while self.queue.next_gap_end is None:
             batches.append(self.queue.pop_batch())
-        gap = self.queue.pop_gap(most)
+        gap = self._pop_gap(most)
         epoch, segment = self._core.begin_segment([each.batch.header for each in batches], gap)
         self._segments.append((len(batches), gap.end - gap.first))
         self.written.attempts += 1
@@ -260,10 +265,17 @@ class WriteState(Generic[C]):
         """Return at most `most` offsets of the next gap, and the epoch for its markers. Requires `may_fill`."""
         core, end = self._core, self.queue.next_end
         allowed = end if core.write_limit is None else min(end, core.write_limit)
-        gap = self.queue.pop_gap(1 if core.is_in_tail else min(most, allowed - core.next_offset))
+        gap = self._pop_gap(1 if core.is_in_tail else min(most, allowed - core.next_offset))
         self.written.attempts += 1
         self._filling = gap
         return gap, self._core.begin_fill(gap, end)
+
+    def _pop_gap(self, most: int) -> Gap:
+        gap = self.queue.pop_gap(most)
+        if gap.is_hole:
+            self.last_marker = gap.end - 1
+            self._on_marker(self._cursor)
+        return gap
 
     @property
     def is_drained(self) -> bool:

@@ -187,6 +187,15 @@ class View:
         """Return whether a partition may still contain fillers for records that its source deleted too early."""
         return any(progress.fillers[0] for _, progress in self._notable_of(mirror))
 
+    def last_markers(self, mirror: MirrorTopic) -> dict[str, dict[int, int]]:
+        """Return `MirrorTopic.last_markers`, together with those in the progress of its partitions."""
+        more: dict[str, dict[int, int]] = {}
+        for key in self.partition_keys(mirror.name):
+            progress = self.partitions[key.partition("/")[2]]
+            if progress.last_marker >= 0:
+                more.setdefault(progress.topic_id, {})[int(key.rpartition("/")[2])] = progress.last_marker
+        return mirror.with_markers(more).last_markers if more else mirror.last_markers
+
     def _notable_of(self, mirror: MirrorTopic) -> list[tuple[int, PartitionProgress]]:
         return [
             (index, progress)

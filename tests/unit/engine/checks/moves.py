@@ -10,6 +10,7 @@ from clusterlink_engine.checks.facts.move import (
     Coverage,
     Cutover,
     Failover,
+    Markers,
     Principals,
     SourceGroups,
     SourceTopics,
@@ -68,7 +69,8 @@ def facts(*, listed=None, **changes):
     names = {mirror.source_topic: mirror.name for mirror in mirrors}
     access = changed(Principals(Side.LOCAL, CLUSTER, CLUSTER, {"TOPIC": names}))
     coverage = Coverage(failover.link, Side.LOCAL, listed or source_topics(), set(names), failover.copied_groups)
-    cutover = changed(Cutover(access, coverage, mirrors, groups(), Known({"orders": 3}), Known({"orders": 3})))
+    replicas = Known({"orders": 3})
+    cutover = changed(Cutover(access, coverage, mirrors, groups(), replicas, replicas, Known(Markers())))
     assert not unused
     return failover, cutover, coverage, access
 

@@ -3,7 +3,7 @@
 import pytest
 
 from clusterlink_engine.checks.facts.known import MAX_AGE_SECONDS, Known
-from clusterlink_engine.checks.facts.move import Acls, MaxLag, SourceGroup
+from clusterlink_engine.checks.facts.move import Acls, Markers, MaxLag, SourceGroup
 from clusterlink_engine.checks.finding import Severity
 from clusterlink_engine.model.acls import denial
 from clusterlink_engine.model.affected_group import AffectedGroup
@@ -57,6 +57,10 @@ def _reader(*topics):
         ({"source": cluster(acl("orders"), users=["x"]), "target": cluster(acl("orders"))}, {"USERS": "WARNING"}),
         ({"target_replicas": Known({"orders": 1})}, {"REPLICAS": "WARNING"}),
         ({"target_replicas": Known({})}, {"REPLICAS": "UNKNOWN"}),
+        ({"markers": Known(Markers(present=frozenset({"orders"})))}, {"MARKERS": "WARNING"}),
+        ({"markers": Known(Markers(present=frozenset({"other"})))}, {}),
+        ({"markers": Known(Markers(unread=frozenset({"orders"})))}, {"MARKERS": "UNKNOWN"}),
+        ({"markers": Known(error="Down.")}, {"MARKERS": "UNKNOWN"}),
         ({"copied_groups": [AffectedGroup("g", True, 1, 1.0, True)]}, {"GROUP_OFFSETS": "ERROR"}),
         ({"groups": groups(SourceGroup("g", frozenset({"orders"}), True))}, {"UNSYNCED_GROUPS": "ERROR"}),
         ({"groups": groups(SourceGroup("g", frozenset({"other"}), True))}, {}),

@@ -24,6 +24,8 @@ class _Cursor:
     def __init__(self, index: int) -> None:
         self.index = index
         self.fetch = SimpleNamespace(recent=None, ask_again=self.ask_again)
+        self.write = SimpleNamespace(last_marker=-1)
+        self.is_ending = False
         self.core = Partition(f"orders-{index}", 7)
         self.settled = asyncio.Event()
         self.is_unstorable = False
@@ -71,3 +73,31 @@ def test_a_partition_that_moved_takes_nothing_from_those_that_did_not() -> None:
     assert sorted(stored) == ["orders/0", "orders/1", "orders/3", "orders/4"]
     assert all(record.warnings for record in stored.values())
     assert stored["orders/4"].failure is not None
+
+
+def test_the_first_marker_is_stored_at_once_and_later_ones_together_while_mirroring_lasts(monkeypatch) -> None:
+    monkeypatch.setattr("clusterlink_engine.coordination.progress._MARKER_SECONDS", 0.01)
+
+    async def run() -> list[int]:
+        stored: asyncio.Queue[int] = asyncio.Queue()
+        tasks, cursor = Tasks(lambda _: None), cast("Any", _Cursor(0))
+        keeper = ProgressKeeper(View, lambda records: stored.put(records[0].last_marker), tasks)
+
+        def send(*offsets: int) -> None:
+            for offset in offsets:
+                cursor.write.last_marker = offset
+                keeper.marker_sent(cursor)
+
+        async with asyncio.timeout(MAX_WAIT):
+            send(5)
+            found = [await stored.get()]
+            send(6, 7, 8)
+            found.append(await stored.get())
+        send(9)
+        cursor.is_ending = True
+        await asyncio.sleep(0.05)
+        await tasks.cancel()
+        assert stored.empty()
+        return found
+
+    assert asyncio.run(run()) == [5, 8]

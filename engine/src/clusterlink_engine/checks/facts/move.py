@@ -145,6 +145,18 @@ class SourceGroups(NamedTuple):
     gap: str | None = None
 
 
+class Markers(NamedTuple):
+    """Mirror topics with markers that no transaction of an application explains.
+
+    Attributes:
+        present: Those that have such markers now.
+        unread: Those that have had some, and cannot be read now.
+    """
+
+    present: frozenset[str] = frozenset()
+    unread: frozenset[str] = frozenset()
+
+
 @dataclass(frozen=True, slots=True)
 class Cutover:
     """What matters if applications move without a gateway, which would know what they use.
@@ -156,6 +168,7 @@ class Cutover:
         groups: Groups at the source.
         source_replicas: Replication factors by source topic.
         target_replicas: Replication factors by mirror topic.
+        markers: Markers in the mirror topics.
     """
 
     access: Principals
@@ -164,6 +177,7 @@ class Cutover:
     groups: Known[SourceGroups] = field(default_factory=Known)
     source_replicas: Known[Mapping[str, int]] = field(default_factory=Known)
     target_replicas: Known[Mapping[str, int]] = field(default_factory=Known)
+    markers: Known[Markers] = field(default_factory=Known)
 
 
 class Topic(NamedTuple):

@@ -21,6 +21,7 @@ from clusterlink_engine.base.errors import BrokerRefusedError, KafkaError, Side,
 from clusterlink_engine.base.printable import counted
 from clusterlink_engine.checks.facts.copy.source import CommitRates, ping
 from clusterlink_engine.checks.facts.known import Known
+from clusterlink_engine.checks.facts.markers import MarkerSearch
 from clusterlink_engine.checks.facts.move import Acls, ClusterAccess, Commits, SourceGroup, SourceGroups, SourceTopics
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.links import Direction, Link
@@ -72,6 +73,7 @@ class Survey:
         self.task: asyncio.Task[None] | None = None
         self._values: dict[_Part, tuple[Any, float]] = {}
         self._errors: dict[_Part, str] = {}
+        self._markers = MarkerSearch()
 
     def known(self, side: Side, name: str) -> Known[Any]:
         """Return the last result of a part."""
@@ -97,6 +99,7 @@ class Survey:
             parts[cluster.side, "replicas"] = partial(_replicas, cluster, topics)
         parts[source.side, "topics"] = partial(read_topics, view, link, flow)
         parts[source.side, "groups"] = partial(_groups, source, sources)
+        parts[target.side, "markers"] = partial(self._markers.read, view, target, mirrors)
         if runtime.outbound is not None:
             remote = runtime.inbound.source.cluster
             parts[Side.REMOTE, "failback"] = partial(_failback_needs, remote, link.link_id)

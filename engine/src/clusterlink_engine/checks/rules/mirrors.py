@@ -183,6 +183,26 @@ def replicas(facts: Cutover) -> Iterator[Finding]:
     yield dated(found, source, target)
 
 
+@rule(Cutover, "MARKERS")
+def markers(facts: Cutover) -> Iterator[Finding]:
+    """Warn of mirror topics with markers that are not from transactions, because some consumers skip records there."""
+    known, chosen = facts.markers, {mirror.name for mirror in facts.mirrors}
+    if known.value is None:
+        if chosen:
+            yield unchecked("MARKERS", "markers", known)
+        return
+    if names := sorted(chosen & known.value.present):
+        text = (
+            f"These topics have markers that are not from transactions: {some_of(names)}. A consumer of librdkafka "
+            "skips unread records before a marker when it closes. Set enable.auto.offset.store=false, and store the "
+            "offset of each processed record. kafka-go and kafka-python before 2.0.6 return markers as records."
+        )
+        yield dated(Finding("MARKERS", Severity.WARNING, text, subject=names), known)
+    if names := sorted(chosen & known.value.unread):
+        text = f"These topics have had markers, and cannot be read now: {some_of(names)}."
+        yield dated(Finding("MARKERS", Severity.UNKNOWN, text, subject=names), known)
+
+
 def _named(code: str, severity: Severity, text: str, names: Sequence[str], command: str = "") -> Iterator[Finding]:
     if names:
         yield Finding(code, severity, f"{text}: {some_of(names)}.", command, names)

@@ -256,6 +256,7 @@ class Restores:
         if isinstance(changed, Unchanged):
             return {}
         state, name = self._state, changed.name
+        changed = changed.changed(last_markers=state.last_markers(changed))
         # What they say of the source's log and of the engine's commits is no longer true for a topic that continues.
         gone = [*state.partition_keys(name), *state.group_keys({name})] if changed.topic_id else []
         if changed.link in state.older and not has_moved({**state.mirrors, name: changed}.values(), changed.link):

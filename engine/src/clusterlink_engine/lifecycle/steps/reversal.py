@@ -45,7 +45,8 @@ class Reversal:
         present, own = await source.admin.settings_and_own(mirror.source_topic)
         include = self._state.links[mirror.link].topic_config_sync.include
         other = await self._local_worker.flow(mirror).destination.admin.settings_and_own(mirror.name)
-        return partial(
+        last_markers = self._state.last_markers(mirror)  # The progress records are deleted.
+        turned = partial(
             transitions.turned,
             replication_factor=await source.topics.replication_factor(mirror.source_topic),
             source_config=own_config({**own, **mirror.producer_block}, include=include),
@@ -56,6 +57,7 @@ class Reversal:
             # No record is copied again, so warnings about records remain valid. The others were about the other topic.
             warnings=self._state.record_warnings(mirror),
         )
+        return lambda stored: turned(stored.with_markers(last_markers))
 
     async def _kept_retention(
         self, mirror: MirrorTopic, own: Mapping[str, str], present: Mapping[str, str]

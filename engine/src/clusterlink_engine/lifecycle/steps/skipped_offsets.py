@@ -45,6 +45,13 @@ async def _advance(context: LeaderContext, mirror: MirrorTopic, wanted: Mapping[
     producer_id = context.state.links[mirror.link].producer_id_of(mirror.direction)
     topic = await end.topics.visible(mirror.name)
 
+    async def missing_in(index: int) -> int:
+        key = (mirror.name, index)
+        found = (await partitions.log_ends(end.cluster, topic.partitions[index].leader, [key]))[key]
+        if found.error:
+            raise broker_error(found.error, f"Reading the log end of {mirror.name}-{index}", end.cluster.side)
+        return wanted[index] - found.offset
+
     async def advance(index: int) -> bool:
         key, leader = (mirror.name, index), topic.partitions[index].leader
         known = (await own_producer.producer_states(end.cluster, leader, {key: producer_id}))[key]
@@ -53,12 +60,15 @@ async def _advance(context: LeaderContext, mirror: MirrorTopic, wanted: Mapping[
         # Higher values would fence the process that mirrors to this topic again after a failback.
         epoch, generation = (known.epoch, max(known.coordinator_epoch, 0)) if known is not None else (0, 0)
         marker = Marker(producer_id, epoch, generation, (key,))
-        while True:
-            found = (await partitions.log_ends(end.cluster, leader, [key]))[key]
-            if found.error:
-                raise broker_error(found.error, f"Reading the log end of {mirror.name}-{index}", end.cluster.side)
-            if found.offset >= wanted[index] or monotonic() > until:
-                return found.offset >= wanted[index]
-            await write_marker(end.cluster, leader, marker, min(wanted[index] - found.offset, _MARKERS_IN_A_REQUEST))
+        while (missing := await missing_in(index)) > 0 and monotonic() <= until:
+            await write_marker(end.cluster, leader, marker, min(missing, _MARKERS_IN_A_REQUEST))
+        return missing <= 0
 
-    return all(await all_of(map(advance, wanted)))
+    lacking = dict(zip(wanted, await all_of(map(missing_in, wanted)), strict=True))
+    last_markers = {index: wanted[index] - 1 for index, missing in lacking.items() if missing > 0}
+    if last_markers:
+        state = context.state
+        await state.change(
+            state.mirrors, mirror.name, lambda stored: stored.with_markers({topic.topic_id: last_markers})
+        )
+    return all(await all_of(map(advance, last_markers)))
