@@ -16,12 +16,21 @@ from clusterlink_engine.wire.protocol.primitives import compact_string
 from tests.support.listening import listening
 
 PRODUCE, FETCH, LIST_OFFSETS, METADATA, API_VERSIONS = 0, 1, 2, 3, 18
+LOG_ENDS = 23  # OffsetForLeaderEpoch
 NODE = 1
 CLUSTER_ID = "fake-cluster"
 TOPIC = "orders"
 TOPIC_ID = "0123456789abcdef" * 2
 
-OFFERED = {PRODUCE: (3, 13), FETCH: (4, 13), LIST_OFFSETS: (1, 7), METADATA: (0, 12), API_VERSIONS: (0, 3), 61: (0, 0)}
+OFFERED = {
+    PRODUCE: (3, 13),
+    FETCH: (4, 13),
+    LIST_OFFSETS: (1, 7),
+    LOG_ENDS: (2, 4),
+    METADATA: (0, 12),
+    API_VERSIONS: (0, 3),
+    61: (0, 0),
+}
 
 # All other requests here are flexible.
 _FLEXIBLE_SINCE = {FETCH: 12, API_VERSIONS: 3}
@@ -87,6 +96,7 @@ class FakeBroker:
         self.offered = dict(OFFERED)
         self.cluster_id = CLUSTER_ID
         self.partitions = 2
+        self.leader_epoch = 0
         self.others: list[int] = []
         self.topic_id = TOPIC_ID
         self.topic_error = 0
@@ -158,7 +168,7 @@ async def metadata(broker: FakeBroker, request: Request, writer: asyncio.StreamW
             error_code=0,
             partition_index=index,
             leader_id=NODE,
-            leader_epoch=0,
+            leader_epoch=broker.leader_epoch,
             replica_nodes=[NODE],
             isr_nodes=[NODE],
             offline_replicas=[],

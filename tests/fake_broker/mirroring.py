@@ -6,7 +6,12 @@ from collections.abc import Callable
 from typing import Any
 
 from kafka.protocol.consumer.fetch import FetchRequest, FetchResponse
-from kafka.protocol.consumer.offsets import ListOffsetsRequest, ListOffsetsResponse
+from kafka.protocol.consumer.offsets import (
+    ListOffsetsRequest,
+    ListOffsetsResponse,
+    OffsetForLeaderEpochRequest,
+    OffsetForLeaderEpochResponse,
+)
 from kafka.protocol.producer.produce import ProduceRequest, ProduceResponse
 from kafka.record.default_records import DefaultRecordBatchBuilder
 from kafka.record.util import calc_crc32c
@@ -177,3 +182,32 @@ def offsets_response(request: Request, offsets: dict[int, int], error: int = 0) 
         for entry in asked.topics
     ]
     return b"\0" + bytes(ListOffsetsResponse(throttle_time_ms=0, topics=topics).encode(version=request.version))
+
+
+def ends_asked(request: Request) -> dict[int, int]:
+    """Return the leader epoch of each partition in a request for log ends."""
+    asked = OffsetForLeaderEpochRequest.decode(request.body, version=request.version)
+    return {p.partition: p.current_leader_epoch for topic in asked.topics for p in topic.partitions}
+
+
+def ends_response(request: Request, ends: dict[int, int], error: int = 0) -> bytes:
+    """Return the OffsetForLeaderEpoch response of a broker with these log ends by partition. The default is 0."""
+    asked = OffsetForLeaderEpochRequest.decode(request.body, version=request.version)
+    topic = OffsetForLeaderEpochResponse.OffsetForLeaderTopicResult
+    topics = [
+        topic(
+            topic=entry.topic,
+            partitions=[
+                topic.EpochEndOffset(
+                    error_code=error,
+                    partition=p.partition,
+                    leader_epoch=p.leader_epoch,
+                    end_offset=ends.get(p.partition, 0),
+                )
+                for p in entry.partitions
+            ],
+        )
+        for entry in asked.topics
+    ]
+    response = OffsetForLeaderEpochResponse(throttle_time_ms=0, topics=topics)
+    return b"\0" + bytes(response.encode(version=request.version))

@@ -6,7 +6,6 @@ from collections.abc import AsyncIterator, Iterator
 from unittest.mock import AsyncMock
 
 import pytest
-from kafka.protocol.consumer.offsets import ListOffsetsRequest
 from kafka.protocol.producer.transaction import (
     AddPartitionsToTxnResponse,
     WriteTxnMarkersRequest,
@@ -30,6 +29,7 @@ from clusterlink_engine.wire.protocol.fetch import FetchedPartition
 from tests.fake_broker.broker import (
     API_VERSIONS,
     LIST_OFFSETS,
+    LOG_ENDS,
     NODE,
     TOPIC,
     FakeBroker,
@@ -39,7 +39,14 @@ from tests.fake_broker.broker import (
     responding,
     sending,
 )
-from tests.fake_broker.mirroring import ABORTING, cursor, offsets_response, transactional_batch
+from tests.fake_broker.mirroring import (
+    ABORTING,
+    cursor,
+    ends_asked,
+    ends_response,
+    offsets_response,
+    transactional_batch,
+)
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.change
@@ -67,7 +74,7 @@ class Log:
         writer.write(frame(request.correlation, marked_response(request, self.error)))
 
     async def list_ends(self, _: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
-        writer.write(frame(request.correlation, offsets_response(request, self.ends)))
+        writer.write(frame(request.correlation, ends_response(request, self.ends)))
 
 
 def marked(request: Request) -> Partitions:
@@ -121,7 +128,7 @@ class Running:
 def log(broker: FakeBroker) -> Iterator[Log]:
     made = Log()
     broker.offered[MARKERS] = (0, 1)
-    broker.handlers |= {MARKERS: made.mark, LIST_OFFSETS: made.list_ends}
+    broker.handlers |= {MARKERS: made.mark, LOG_ENDS: made.list_ends}
     yield made
     made.go_on.set()
 
@@ -147,9 +154,8 @@ def asked(broker: FakeBroker) -> list[tuple[int, Partitions]]:
     for request in broker.requests:
         if request.api_key == MARKERS:
             found.append((MARKERS, marked(request)))
-        elif request.api_key == LIST_OFFSETS:
-            topics = ListOffsetsRequest.decode(request.body, version=request.version).topics
-            found.append((LIST_OFFSETS, [p.partition_index for topic in topics for p in topic.partitions]))
+        elif request.api_key == LOG_ENDS:
+            found.append((LOG_ENDS, list(ends_asked(request))))
     return found
 
 
@@ -168,9 +174,9 @@ async def test_the_log_end_is_asked_for_right_behind_the_markers(
     await until(lambda: [each.core.log_end for each in cursors] == [3, 1, 2, 3], "all gaps to be filled")
     assert asked(broker) == [
         (MARKERS, [0, 0, 0]),
-        (LIST_OFFSETS, [0]),
+        (LOG_ENDS, [0]),
         (MARKERS, [1, 2, 3, 2, 3, 3]),
-        (LIST_OFFSETS, [1, 2, 3]),
+        (LOG_ENDS, [1, 2, 3]),
     ]
     assert broker.opened == 2  # metadata, and one for all of these
 
@@ -190,7 +196,7 @@ async def test_a_gap_that_is_ready_when_a_response_arrives_waits_until_it_is_pro
         await log.list_ends(broker, request, writer)
         asyncio.get_running_loop().call_soon(make_ready)
 
-    broker.handlers[LIST_OFFSETS] = list_ends
+    broker.handlers[LOG_ENDS] = list_ends
     first = await running.begin(0)
     await until(lambda: other.write.written.attempts > 0 and not other.write.is_filling, "both responses")
     assert (first.core.log_end, other.core.log_end) == (1, 1)
@@ -220,10 +226,10 @@ async def test_nothing_lies_unread_behind_a_round_that_hangs(broker: FakeBroker,
         (MARKERS, responding(b"")),
         (MARKERS, responding(b"\0\x01\0")),
         (MARKERS, responding(b"\0\x02" + b"\xff" * 40)),
-        (LIST_OFFSETS, sending(lambda _: b"", then_close=True)),
-        (LIST_OFFSETS, responding(b"\0" * 6)),
-        (LIST_OFFSETS, responding(b"\xff" * 40)),
-        (LIST_OFFSETS, sending(lambda request: frame(request.correlation + 1, offsets_response(request, {0: 1})))),
+        (LOG_ENDS, sending(lambda _: b"", then_close=True)),
+        (LOG_ENDS, responding(b"\0" * 6)),
+        (LOG_ENDS, responding(b"\xff" * 40)),
+        (LOG_ENDS, sending(lambda request: frame(request.correlation + 1, ends_response(request, {0: 1})))),
     ],
 )
 async def test_a_gap_without_a_response_is_in_doubt(
@@ -238,7 +244,7 @@ async def test_a_gap_without_a_response_is_in_doubt(
     assert not gap.write.is_filling
     await until(lambda: running.moved > 0, "the leader to be looked for")
     # Later requests use a new connection.
-    broker.handlers |= {MARKERS: log.mark, LIST_OFFSETS: log.list_ends}
+    broker.handlers |= {MARKERS: log.mark, LOG_ENDS: log.list_ends}
     other = await running.begin(1, 2)
     await until(lambda: other.core.log_end == 2, "another partition's gap to be filled")
     assert [key for key, partitions in asked(broker) if key == MARKERS and 0 in partitions] == [MARKERS]
@@ -247,9 +253,9 @@ async def test_a_gap_without_a_response_is_in_doubt(
 @pytest.mark.parametrize("end", [0, 1, 3])
 async def test_a_good_response_proves_nothing(broker: FakeBroker, log: Log, running: Running, end: int) -> None:
     async def elsewhere(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
-        writer.write(frame(request.correlation, offsets_response(request, {0: end})))
+        writer.write(frame(request.correlation, ends_response(request, {0: end})))
 
-    broker.handlers[LIST_OFFSETS] = elsewhere
+    broker.handlers[LOG_ENDS] = elsewhere
     gap = await running.begin(0, 2)
     await until(lambda: gap.core.log_state is LogState.PROBING, "the log end to be doubted")
     assert gap.probe.wanted is not None
@@ -258,23 +264,23 @@ async def test_a_good_response_proves_nothing(broker: FakeBroker, log: Log, runn
     assert gap.write.written.offsets_filled == 0
 
 
-@pytest.mark.parametrize("key", [MARKERS, LIST_OFFSETS])
+@pytest.mark.parametrize("key", [MARKERS, LOG_ENDS])
 async def test_a_refusal_is_in_doubt(broker: FakeBroker, log: Log, running: Running, key: int) -> None:
     """That others of the same response were good does not change it; and the connection stays."""
 
     async def refused(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
-        writer.write(frame(request.correlation, offsets_response(request, log.ends, Code.NOT_LEADER_OR_FOLLOWER)))
+        writer.write(frame(request.correlation, ends_response(request, log.ends, Code.NOT_LEADER_OR_FOLLOWER)))
 
     if key == MARKERS:
         log.error = Code.CLUSTER_AUTHORIZATION_FAILED
     else:
-        broker.handlers[LIST_OFFSETS] = refused
+        broker.handlers[LOG_ENDS] = refused
     gap = await running.begin(0)
     await until(lambda: gap.core.log_state is LogState.PROBING, "the refusal to be taken")
     assert running.forbidden == (key == MARKERS)
     assert gap.write.written.offsets_filled == 0
     log.error = 0
-    broker.handlers[LIST_OFFSETS] = log.list_ends
+    broker.handlers[LOG_ENDS] = log.list_ends
     other = await running.begin(1)
     await until(lambda: other.core.log_end == 1, "another partition's gap to be filled")
     assert broker.opened == 2
@@ -368,12 +374,8 @@ async def test_a_partition_continues_only_when_its_transaction_is_complete(
         if ending.await_count > 1 and codes:
             raise broker_error(codes[0], "EndTxn", cluster.side)
 
-    async def list_ends(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
-        is_consumer = ListOffsetsRequest.decode(request.body, version=request.version).replica_id == -1
-        writer.write(frame(request.correlation, offsets_response(request, {0: 1} if is_consumer else log.ends)))
-
     ending, log.ends[0] = AsyncMock(side_effect=end), 1
-    broker.handlers[LIST_OFFSETS] = list_ends
+    broker.handlers[LIST_OFFSETS] = sending(lambda asked: frame(asked.correlation, offsets_response(asked, {0: 1})))
     monkeypatch.setattr(gap_writers, "_COMPLETION_SECONDS", 0.2 if outcome == "blocked" else 3600)
     monkeypatch.setattr(gap_writers, "add_partitions", AsyncMock(return_value={}))
     monkeypatch.setattr(gap_writers, "end_transaction", ending)
@@ -403,12 +405,10 @@ async def test_the_marker_of_a_transaction_counts_only_when_it_is_replicated(
 ) -> None:
     """A new leader could lack it. Later it releases the partition, also if that has a new cursor after a pause."""
     high_watermarks = {0: 0}
-
-    async def list_ends(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
-        is_consumer = ListOffsetsRequest.decode(request.body, version=request.version).replica_id == -1
-        writer.write(frame(request.correlation, offsets_response(request, high_watermarks if is_consumer else {0: 1})))
-
-    broker.handlers[LIST_OFFSETS] = list_ends
+    broker.handlers[LIST_OFFSETS] = sending(
+        lambda asked: frame(asked.correlation, offsets_response(asked, high_watermarks))
+    )
+    broker.handlers[LOG_ENDS] = sending(lambda asked: frame(asked.correlation, ends_response(asked, {0: 1})))
     monkeypatch.setattr(gap_writers, "_MARKER_SECONDS", 0.05)
     monkeypatch.setattr(gap_writers, "add_partitions", AsyncMock(return_value={}))
     monkeypatch.setattr(gap_writers, "end_transaction", AsyncMock())

@@ -8,7 +8,6 @@ import pytest
 from kafka.protocol.admin import DeleteRecordsResponse, DescribeConfigsRequest, DescribeConfigsResponse
 from kafka.protocol.admin.transactions import DescribeProducersRequest, DescribeProducersResponse
 from kafka.protocol.consumer.fetch import FetchRequest
-from kafka.protocol.consumer.offsets import ListOffsetsRequest
 
 from clusterlink_engine import replication
 from clusterlink_engine.admin.own_producer import producer_states
@@ -24,8 +23,16 @@ from clusterlink_engine.replication.prober import Prober
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_engine.wire.records.batch import patch
-from tests.fake_broker.broker import FETCH, LIST_OFFSETS, NODE, TOPIC, FakeBroker, Request, frame
-from tests.fake_broker.mirroring import PRODUCER_ID, batch, cursor, fetch_response, offsets_response
+from tests.fake_broker.broker import FETCH, LIST_OFFSETS, LOG_ENDS, NODE, TOPIC, FakeBroker, Request, frame, sending
+from tests.fake_broker.mirroring import (
+    PRODUCER_ID,
+    batch,
+    cursor,
+    ends_asked,
+    ends_response,
+    fetch_response,
+    offsets_response,
+)
 from tests.support.fetches import response
 from tests.support.waiting import until
 
@@ -81,6 +88,7 @@ async def prober(broker: FakeBroker, cluster: Cluster) -> AsyncIterator[Prober]:
     broker.handlers |= {
         _DESCRIBE_PRODUCERS: nothing_remembered,
         LIST_OFFSETS: list_offsets,
+        LOG_ENDS: sending(lambda asked: frame(asked.correlation, ends_response(asked, {0: 3, 1: 3}))),
         FETCH: damaged_partition_0,
     }
     await cluster.metadata([TOPIC])
@@ -156,15 +164,16 @@ async def test_partitions_whose_logs_do_not_exist_yet_share_all_requests(broker:
     refusals, sizes = 3, []
 
     async def creating(_: FakeBroker, request: Request, writer: asyncio.StreamWriter) -> None:
-        (topic,) = ListOffsetsRequest.decode(request.body, version=request.version).topics
-        sizes.append(len(topic.partitions))
+        sizes.append(len(ends_asked(request)))
         error = Code.NOT_LEADER_OR_FOLLOWER if len(sizes) <= refusals else 0
-        writer.write(frame(request.correlation, offsets_response(request, {}, error)))
+        writer.write(frame(request.correlation, ends_response(request, {}, error)))
 
-    broker.handlers[LIST_OFFSETS] = creating
+    broker.handlers[LOG_ENDS] = creating
+    broker.handlers[LIST_OFFSETS] = sending(lambda asked: frame(asked.correlation, offsets_response(asked, {})))
     cursors = [begun(index, prober) for index in range(200)]
     await until(lambda: all(one.core.log_state is LogState.COPYING for one in cursors), "all logs to be read")
-    assert sizes == [200] * (refusals + 4)
+    assert sizes == [200] * (refusals + 2)
+    assert broker.count(LIST_OFFSETS) == 2
     assert broker.count(_DESCRIBE_PRODUCERS) == 1
 
 

@@ -17,7 +17,7 @@ from clusterlink_engine.wire.error_codes import Code
 from clusterlink_engine.wire.protocol.fetch import FetchedPartition
 from clusterlink_engine.wire.records.batch import split
 from tests.fake_broker.broker import (
-    LIST_OFFSETS,
+    LOG_ENDS,
     NODE,
     PRODUCE,
     TOPIC,
@@ -28,7 +28,7 @@ from tests.fake_broker.broker import (
     responding,
     sending,
 )
-from tests.fake_broker.mirroring import PRODUCER_ID, batch, cursor, encode, offsets_response, produce_response, produced
+from tests.fake_broker.mirroring import PRODUCER_ID, batch, cursor, encode, ends_response, produce_response, produced
 from tests.support.waiting import until
 
 _LIMIT = 1 << 20
@@ -141,9 +141,7 @@ async def test_a_batch_without_a_response_is_in_doubt(broker: FakeBroker, runnin
     assert running.budget.room == _LIMIT
     # The log is read: the batch had been appended. Copying goes on over a new connection.
     broker.handlers[PRODUCE] = in_order(3)
-    broker.handlers[LIST_OFFSETS] = sending(
-        lambda request: frame(request.correlation, offsets_response(request, {0: 3}))
-    )
+    broker.handlers[LOG_ENDS] = sending(lambda request: frame(request.correlation, ends_response(request, {0: 3})))
     running.cursor.probed(ProbeResult(3, 3, 0, Producer(0, 2), None, True))
     await running.bring(3, 6)
     await until(lambda: core.log_end == 9, "the rest to be acknowledged")

@@ -19,7 +19,7 @@ from clusterlink_engine.wire.protocol.fetch import FetchedPartition
 from clusterlink_engine.wire.records.batch import split
 from tests.fake_broker.broker import (
     API_VERSIONS,
-    LIST_OFFSETS,
+    LOG_ENDS,
     NODE,
     PRODUCE,
     TOPIC,
@@ -32,7 +32,7 @@ from tests.fake_broker.mirroring import (
     ABORTING,
     batch,
     cursor,
-    offsets_response,
+    ends_response,
     produce_response,
     produced,
     transactional_batch,
@@ -85,7 +85,7 @@ async def writing(broker: FakeBroker, cluster: Cluster, monkeypatch: pytest.Monk
     monkeypatch.setattr(broker_writer, "_QUIET_SECONDS", 3600.0)
     made = Writing(cluster)
     broker.offered[MARKERS] = (0, 1)
-    broker.handlers |= {PRODUCE: made.append, MARKERS: made.mark, LIST_OFFSETS: made.list_ends}
+    broker.handlers |= {PRODUCE: made.append, MARKERS: made.mark, LOG_ENDS: made.list_ends}
     await cluster.metadata([TOPIC])
     task = asyncio.create_task(run_all([made.sink.run(), made.markers.run()]))
     await fetch(made.first, _SMALL)
@@ -171,8 +171,8 @@ async def test_a_new_connection_checks_all_log_ends_before_it_writes(
         writing.ends.clear()
     else:
         code = Code.NOT_LEADER_OR_FOLLOWER
-        broker.handlers[LIST_OFFSETS] = sending(
-            lambda asked: frame(asked.correlation, offsets_response(asked, writing.ends, code))
+        broker.handlers[LOG_ENDS] = sending(
+            lambda asked: frame(asked.correlation, ends_response(asked, writing.ends, code))
         )
     ends = dict(writing.ends)
     await fetch(writing.second, size)

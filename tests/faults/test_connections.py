@@ -22,6 +22,7 @@ from tests.support.proxy import (
     FETCH,
     INIT_PRODUCER_ID,
     LIST_OFFSETS,
+    LOG_ENDS,
     METADATA,
     PRODUCE,
     WRITE_MARKERS,
@@ -35,7 +36,7 @@ pytestmark = pytest.mark.change
 StartEngine = Callable[..., EngineProcess]
 
 _WRITING = frozenset({PRODUCE, WRITE_MARKERS})
-_READING = frozenset({FETCH, LIST_OFFSETS})
+_READING = frozenset({FETCH, LIST_OFFSETS, LOG_ENDS})
 # As many as bring the faults that a test is about: how many requests there are depends on how much goes into one.
 _ROUNDS, _MAX_ROUNDS, _FAULTS = 5, 25, 3
 

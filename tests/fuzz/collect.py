@@ -29,7 +29,25 @@ from tests.support import groups, produce, topics  # noqa: E402
 _ATTEMPTS = 40
 
 # The oldest versions that the engine takes, of those APIs of which it takes several, by API key.
-_OLDEST = {0: 9, 1: 12, 2: 4, 3: 10, 15: 3, 16: 3, 21: 1, 22: 3, 26: 3, 29: 1, 30: 1, 31: 1, 32: 1, 35: 1, 36: 0, 69: 0}
+_OLDEST = {
+    0: 9,
+    1: 12,
+    2: 4,
+    3: 10,
+    15: 3,
+    16: 3,
+    21: 1,
+    22: 3,
+    23: 3,
+    26: 3,
+    29: 1,
+    30: 1,
+    31: 1,
+    32: 1,
+    35: 1,
+    36: 0,
+    69: 0,
+}
 # InitProducerId is asked for in two ways, of which one takes older ones; who knows two protocols of groups tells which it is.
 _OLDEST_OF = {"producers": {22: 1}, "members": {16: 5}}
 

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.change
 
 
 _RECORDINGS = load()
-_FETCH, _PRODUCE, _LIST_OFFSETS = 1, 0, 2
+_BY_HAND = (0, 1, 2, 23)  # Produce, Fetch, ListOffsets, OffsetForLeaderEpoch
 
 
 def _decoded() -> set[int]:
@@ -29,7 +29,7 @@ def _decoded() -> set[int]:
         if not found.name.rpartition(".")[2].startswith("_")
     ]
     messages = [value for module in modules for name, value in vars(module).items() if name.endswith("Response")]
-    return {_FETCH, _PRODUCE, _LIST_OFFSETS, *(message.API_KEY for message in messages if hasattr(message, "API_KEY"))}
+    return {*_BY_HAND, *(message.API_KEY for message in messages if hasattr(message, "API_KEY"))}
 
 
 def test_every_response_that_is_decoded_is_recorded() -> None:

@@ -14,7 +14,7 @@ from clusterlink_engine.wire.error_codes import Code
 from clusterlink_engine.wire.protocol.api_names import API_NAMES
 from tests.profiles.profile import Profile
 from tests.support import topics
-from tests.support.proxy import FETCH, PRODUCE, Proxy, read_frame
+from tests.support.proxy import FETCH, PRODUCE, Proxy, acks_of, read_frame
 from tests.support.schemas import Codec
 
 _TOPIC = 2  # Resource type of IncrementalAlterConfigs.
@@ -55,7 +55,8 @@ class ProfileProxy(Proxy):
 
             try:
                 while True:
-                    request = (await read_frame(reader))[4:]
+                    frame = await read_frame(reader)
+                    request = frame[4:]
                     key, version = struct.unpack_from(">hh", request)
                     name = API_NAMES.get(key, "")
                     self.seen[name] += 1
@@ -63,6 +64,9 @@ class ProfileProxy(Proxy):
                     if name != "ApiVersions" and (highest is None or version > highest):
                         self.not_offered.add((name, version))
                         return
+                    if key == PRODUCE and acks_of(frame) == 0:
+                        broker.write(frame)
+                        continue
                     response = await self.respond(name, version, request, forward)
                     writer.write(struct.pack(">i", len(response)) + response)
             finally:

@@ -10,12 +10,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from kafka.protocol.consumer.fetch import FetchRequest, FetchResponse
-from kafka.protocol.consumer.offsets import ListOffsetsRequest, ListOffsetsResponse
+from kafka.protocol.consumer.offsets import ListOffsetsRequest, ListOffsetsResponse, OffsetForLeaderEpochResponse
 from kafka.protocol.producer.produce import ProduceRequest, ProduceResponse
 from kafka.protocol.producer.transaction import WriteTxnMarkersRequest, WriteTxnMarkersResponse
 from kio.serial import entity_reader
 
-from clusterlink_engine.wire.protocol import fetch, list_offsets, produce, write_txn_markers
+from clusterlink_engine.wire.protocol import epoch_ends, fetch, list_offsets, produce, write_txn_markers
 from clusterlink_engine.wire.protocol.primitives import (
     read_varint,
     varint,
@@ -240,6 +240,39 @@ def test_random_bytes_are_no_fetch_response_or_an_empty_one(version: int, data: 
     assert sum(len(entry.records) for entry in ours.partitions) <= len(data)
 
 
+# OffsetForLeaderEpoch.
+
+EPOCH_ENDS_VERSIONS = pytest.mark.parametrize("version", range(epoch_ends.LOWEST, epoch_ends.HIGHEST + 1))
+
+
+@EPOCH_ENDS_VERSIONS
+@given(epochs=st.dictionaries(st.tuples(NAMES, INDEXES), INT32, max_size=8))
+def test_a_request_for_log_ends_names_each_epoch_twice(version: int, epochs: dict[tuple[str, int], int]) -> None:
+    decoded = kio("OffsetForLeaderEpoch", version, "Request", epoch_ends.encode(version, epochs))
+    assert decoded.replica_id == -1
+    assert {
+        (topic.topic, p.partition): (p.current_leader_epoch, p.leader_epoch)
+        for topic in decoded.topics
+        for p in topic.partitions
+    } == {key: (epoch, epoch) for key, epoch in epochs.items()}
+
+
+@EPOCH_ENDS_VERSIONS
+@given(ends=st.lists(st.builds(epoch_ends.EpochEnd, NAMES, INDEXES, INT64, st.integers(-1, 130)), max_size=5))
+def test_log_ends_are_read_as_others_wrote_them(version: int, ends: list[epoch_ends.EpochEnd]) -> None:
+    result = OffsetForLeaderEpochResponse.OffsetForLeaderTopicResult
+    topics = [
+        result(
+            topic=topic,
+            partitions=[result.EpochEndOffset(error_code=error, partition=index, leader_epoch=7, end_offset=offset)],
+        )
+        for topic, index, offset, error in ends
+    ]
+    body = bytes(OffsetForLeaderEpochResponse(throttle_time_ms=0, topics=topics).encode(version=version))
+    tags = b"\0" if version >= epoch_ends.FLEXIBLE else b""
+    assert epoch_ends.decode(version, memoryview(tags + body), len(ends)) == ends
+
+
 # ListOffsets.
 
 LIST_OFFSETS_VERSIONS = pytest.mark.parametrize("version", range(list_offsets.LOWEST, list_offsets.HIGHEST + 1))
@@ -247,13 +280,13 @@ OFFSET_TOPICS = st.dictionaries(NAMES, st.lists(INDEXES, min_size=1, max_size=5)
 
 
 @LIST_OFFSETS_VERSIONS
-@given(topics=OFFSET_TOPICS, timestamp=INT64, replica_id=INT32, isolation=st.sampled_from([0, 1]))
+@given(topics=OFFSET_TOPICS, timestamp=INT64, isolation=st.sampled_from([0, 1]))
 def test_a_list_offsets_request_is_what_others_read(
-    version: int, topics: dict[str, list[int]], timestamp: int, replica_id: int, isolation: int
+    version: int, topics: dict[str, list[int]], timestamp: int, isolation: int
 ) -> None:
-    data = list_offsets.encode(version, topics, timestamp=timestamp, replica_id=replica_id, isolation=isolation)
+    data = list_offsets.encode(version, topics, timestamp=timestamp, isolation=isolation)
     for decoded in (ListOffsetsRequest.decode(data, version=version), kio("ListOffsets", version, "Request", data)):
-        assert (int(decoded.replica_id), int(decoded.isolation_level)) == (replica_id, isolation)
+        assert (int(decoded.replica_id), int(decoded.isolation_level)) == (-1, isolation)
         assert {topic.name: [p.partition_index for p in topic.partitions] for topic in decoded.topics} == topics
         assert {(p.current_leader_epoch, p.timestamp) for topic in decoded.topics for p in topic.partitions} <= {
             (-1, timestamp)

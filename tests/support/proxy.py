@@ -19,7 +19,7 @@ from tests.support.listening import listening
 from tests.support.waiting import MAX_WAIT
 
 PRODUCE, FETCH, LIST_OFFSETS, METADATA, WRITE_MARKERS = 0, 1, 2, 3, 27
-INIT_PRODUCER_ID, END_TRANSACTION = 22, 26
+INIT_PRODUCER_ID, LOG_ENDS, END_TRANSACTION = 22, 23, 26
 
 _SIZE = struct.Struct(">i")
 
@@ -229,3 +229,9 @@ class Proxy:
 async def read_frame(reader: asyncio.StreamReader) -> bytes:
     head = await reader.readexactly(_SIZE.size)
     return head + await reader.readexactly(_SIZE.unpack(head)[0])
+
+
+def acks_of(frame):
+    """Return `acks` of a flexible Produce request without a transactional id."""
+    (id_size,) = struct.unpack_from(">h", frame, 12)
+    return struct.unpack_from(">h", frame, 14 + max(id_size, 0) + 2)[0]

@@ -24,6 +24,7 @@ _READS = (
     "Find",
     "ApiVersions",
     "OffsetFetch",
+    "OffsetForLeaderEpoch",
     "ConsumerGroupDescribe",
     "Sasl",
     "Fetch",

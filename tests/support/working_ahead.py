@@ -4,7 +4,7 @@ import asyncio
 import struct
 from contextlib import suppress
 
-from tests.support.proxy import FETCH, PRODUCE, Proxy, read_frame
+from tests.support.proxy import FETCH, PRODUCE, Proxy, acks_of, read_frame
 
 
 class WorkingAheadProxy(Proxy):
@@ -52,7 +52,7 @@ class WorkingAheadProxy(Proxy):
                 due.put_nowait((key, started[-1]))
                 continue
             main[1].write(frame)
-            if key == PRODUCE and _acks(frame) == 0:
+            if key == PRODUCE and acks_of(frame) == 0:
                 is_behind_batch = True
                 started.append(asyncio.ensure_future(_sign_of_close(main[0])))
                 due.put_nowait((None, started[-1]))
@@ -84,9 +84,3 @@ async def _sign_of_close(reader):
         await asyncio.sleep(0.01)
         if reader.at_eof() or reader.exception():
             raise ConnectionResetError
-
-
-def _acks(frame):
-    """Return `acks` of a flexible Produce request without a transactional id."""
-    (id_size,) = struct.unpack_from(">h", frame, 12)
-    return struct.unpack_from(">h", frame, 14 + max(id_size, 0) + 2)[0]

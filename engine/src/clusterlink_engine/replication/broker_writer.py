@@ -7,7 +7,7 @@ from collections import OrderedDict
 from collections.abc import Callable, Iterable, Sequence
 from time import monotonic
 
-from clusterlink_engine.admin.partitions import ask_log_ends, read_offsets
+from clusterlink_engine.admin.partitions import ask_log_ends, read_log_ends
 from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.base.retries import Backoff
 from clusterlink_engine.replication.cursor import Cursor
@@ -194,7 +194,7 @@ class BrokerWriter(ReadyQueue, ABC):
         if not idle:
             return
         keys = [cursor.key for cursor in idle]
-        ends = read_offsets(connection, await ask_log_ends(connection, keys, timeout=self._timeout), keys)
+        ends = read_log_ends(connection, await ask_log_ends(self._cluster, connection, keys, self._timeout), keys)
         for cursor in list(self._possible_cursors()):
             if idle.get(cursor) == cursor.write.written.attempts:
                 if ends[cursor.key].error:

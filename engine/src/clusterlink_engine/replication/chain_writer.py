@@ -74,6 +74,7 @@ class Chains:
         self.guard_test = GuardTest.NOT_RUN
         self.obstacle = ""
         self._cluster, self._node, self._timeout, self._tasks = cluster, node, timeout, tasks
+        self._needs_test = True
         self._running = 0
         self._offered_at: dict[Cursor, float] = {}  # In the order of these times.
         self._not_before = self._refused_at = 0.0
@@ -86,7 +87,7 @@ class Chains:
             return
         if self._running >= CHAINS:
             self._refused_at = now
-        elif self.guard_test is GuardTest.PASSED:
+        elif not self._needs_test:
             self._running += 1
             self._tasks.start(f"writing a chain to {cursor.core.name}", self._run(_Chain(cursor, self._goes_on)))
         else:
@@ -123,6 +124,7 @@ class Chains:
             log.info("writes to broker %d of the %s cluster %s", self._node, self._cluster.side, way)
         self.guard_test = result
         self.obstacle = verdict.obstacle
+        self._needs_test = result is GuardTest.FAILED
         if verdict.is_final:
             self._not_before = math.inf
         elif result is GuardTest.FAILED:
@@ -135,6 +137,7 @@ class Chains:
             await chain.run(await self._cluster.open(self._node), self._timeout)
         except (KafkaError, _BrokenError) as error:
             log.info("%s: a chain has broken: %s", chain.cursor.core.name, error)
+            self._needs_test = True  # The broker may have been upgraded, and refuse the guard from now on.
             if chain.proven >= _ENOUGH_SEGMENTS:
                 self._delays.reset()
             self._not_before = max(self._not_before, monotonic() + self._delays.next())

@@ -179,7 +179,7 @@ class MarkerWriter(BrokerWriter):
             wire.API_KEY, version, [body], flexible=True, most=_MAX_RESPONSE_BYTES, timeout=self._timeout
         )
         keys = [filling.cursor.key for filling in fillings]
-        ends = logs.ask_log_ends(connection, keys, timeout=self._timeout)
+        ends = logs.ask_log_ends(self._cluster, connection, keys, self._timeout)
         self.pending = keys
         ends.add_done_callback(partial(self._responded, connection, fillings, marked))
 
@@ -199,7 +199,7 @@ class MarkerWriter(BrokerWriter):
             return
         try:
             codes = wire.decode(marked.result(), keys, sum(filling.gap.end - filling.gap.first for filling in fillings))
-            ends = logs.read_offsets(connection, asked.result(), keys)
+            ends = logs.read_log_ends(connection, asked.result(), keys)
         except Exception as error:
             log.warning("%s", connection.violated(f"sent an undecodable WriteTxnMarkers response ({error!r})"))
             self._lose(sent)
@@ -211,7 +211,7 @@ class MarkerWriter(BrokerWriter):
             key = filling.cursor.key
             code = codes[key] or ends[key].error
             if code:
-                filling.cursor.fill_failed(code, "WriteTxnMarkers" if codes[key] else "ListOffsets")
+                filling.cursor.fill_failed(code, "WriteTxnMarkers" if codes[key] else logs.LOG_END_REQUEST)
                 if code == Code.CLUSTER_AUTHORIZATION_FAILED:
                     self._on_forbidden()
             else:
@@ -298,7 +298,7 @@ class _Transaction:
 
     def _report(self, filling: _Filling, high_watermark: logs.LogEnd, end: logs.LogEnd) -> None:
         if code := high_watermark.error or end.error:
-            filling.cursor.fill_failed(code, "ListOffsets")
+            filling.cursor.fill_failed(code, "ListOffsets" if high_watermark.error else logs.LOG_END_REQUEST)
         elif high_watermark.offset < filling.gap.first:
             filling.cursor.filled(high_watermark.offset)  # The log has lost records.
         else:

@@ -14,6 +14,7 @@ from clusterlink_engine.admin import destruction, own_producer, partitions, sing
 from clusterlink_engine.admin.brokers import topic_settings
 from clusterlink_engine.admin.log_tails import headers_between
 from clusterlink_engine.admin.markers import marker_ids, run_starts
+from clusterlink_engine.admin.partitions import LOG_END_REQUEST
 from clusterlink_engine.base.aio import wait_for
 from clusterlink_engine.base.errors import BrokerRefusedError, KafkaError
 from clusterlink_engine.base.retries import Backoff
@@ -155,7 +156,7 @@ class Prober:
             return
         first = await partitions.log_ends(self._cluster, self.node, [cursor.key for cursor in cursors])
         self.is_reachable = True
-        readable = [cursor for cursor in cursors if self._readable(cursor, first[cursor.key])]
+        readable = [cursor for cursor in cursors if self._readable(cursor, first[cursor.key], LOG_END_REQUEST)]
         # A cursor may have moved to another broker in the meantime.
         refused = [cursor.probe for cursor in cursors if is_moved(first[cursor.key].error) and cursor.prober is self]
         self._retry.responded([cursor.probe for cursor in cursors], refused, loop.time())
@@ -177,7 +178,7 @@ class Prober:
             key = cursor.key
             state = producers[key]
             if error := second[key].error or watermarks[key].error or starts[key].error:
-                self._retry_later(cursor, error, "ListOffsets")
+                self._retry_later(cursor, error, LOG_END_REQUEST if second[key].error else "ListOffsets")
                 continue
             if isinstance(state, int) and state:
                 self._retry_later(cursor, state, "DescribeProducers")
@@ -317,7 +318,7 @@ class Prober:
             end = ends[cursor.key]
             if end.error:
                 cursor.troubled(
-                    "checking the mirror", f"ListOffsets for {cursor.core.name} ends with {name_of(end.error)}."
+                    "checking the mirror", f"{LOG_END_REQUEST} for {cursor.core.name} ends with {name_of(end.error)}."
                 )
                 if is_moved(end.error):
                     self._on_moved()
@@ -353,9 +354,9 @@ class Prober:
                     cursor.troubled(_TRIMMING, f"DeleteRecords for {cursor.core.name} {result}.")
                 loop.call_later(_TRIM_AGAIN_SECONDS, cursor.trimmed, None)
 
-    def _readable(self, cursor: Cursor, end: partitions.LogEnd) -> bool:
+    def _readable(self, cursor: Cursor, end: partitions.LogEnd, request: str = "ListOffsets") -> bool:
         if end.error:
-            self._retry_later(cursor, end.error, "ListOffsets")
+            self._retry_later(cursor, end.error, request)
         return not end.error
 
     def _retry_later(self, cursor: Cursor, code: int, request: str) -> None:

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from enum import Enum
 
 from clusterlink_engine.base.errors import Side, UnsupportedClusterError
-from clusterlink_engine.wire.protocol import fetch, list_offsets, produce
+from clusterlink_engine.wire.protocol import epoch_ends, fetch, list_offsets, produce
 from clusterlink_engine.wire.protocol.api_names import API_NAMES
 
 # Version 7 added leader epochs (KIP-320), and version 10 topic ids (KIP-516).
@@ -42,6 +42,7 @@ _WRITING = {
     **_READING,
     "Fetch": (fetch.FLEXIBLE, fetch.HIGHEST),
     "Metadata": (10, METADATA_VERSIONS[1]),
+    "OffsetForLeaderEpoch": (epoch_ends.LOWEST, epoch_ends.HIGHEST),
     "CreateTopics": (7, 7),
     "DeleteTopics": (6, 6),
     "CreatePartitions": (1, 3),

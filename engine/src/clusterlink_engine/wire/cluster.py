@@ -83,6 +83,7 @@ class Cluster:
         timeout: Timeout of a request in seconds.
         avoided_id: Id of a cluster that is probably the wrong one. A connector that leads there is passed over.
         refusal: Error that each new connection gets, because the cluster must not be used. None if it may.
+        leader_epochs: Epochs with which `admin.partitions` reads log ends, by topic and partition. They can be stale.
         turns: Share of the event loop for processing the records of all brokers together.
     """
 
@@ -100,6 +101,7 @@ class Cluster:
         self.last_responder = ""
         self.avoided_id = ""
         self.refusal: KafkaError | None = None
+        self.leader_epochs: dict[tuple[str, int], int] = {}
         self.turns = Turns()
         self._bootstrap = _bootstrap(bootstrap_servers, security.security_protocol)
         self._authenticator = Authenticator(security.sasl, side, security.via) if security.sasl is not None else None

@@ -9,8 +9,9 @@ from collections.abc import Awaitable, Callable, Collection
 
 from clusterlink_engine.wire.connection import Connection
 
-# ListOffsets, Fetch, Metadata, DeleteRecords, Produce, WriteTxnMarkers, DescribeProducers, DescribeConfigs; DescribeLogDirs
-_ROLES = dict.fromkeys((2, 1, 3, 21, 0, 27, 61, 32), "partitions") | {35: "disks"}
+# ListOffsets, OffsetForLeaderEpoch, Fetch, Metadata, DeleteRecords, Produce, WriteTxnMarkers, DescribeProducers,
+# DescribeConfigs; DescribeLogDirs
+_ROLES = dict.fromkeys((2, 23, 1, 3, 21, 0, 27, 61, 32), "partitions") | {35: "disks"}
 
 
 class ControlConnections:

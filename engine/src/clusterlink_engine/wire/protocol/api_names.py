@@ -24,6 +24,7 @@ API_NAMES: Final[dict[int, str]] = {
     20: "DeleteTopics",
     21: "DeleteRecords",
     22: "InitProducerId",
+    23: "OffsetForLeaderEpoch",
     24: "AddPartitionsToTxn",
     25: "AddOffsetsToTxn",
     26: "EndTxn",

@@ -7,7 +7,7 @@ import struct
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from clusterlink_engine.wire.protocol.primitives import compact_string, varint
+from clusterlink_engine.wire.protocol.primitives import array_length, string
 from clusterlink_engine.wire.protocol.reader import Reader
 
 API_KEY = 2
@@ -15,10 +15,11 @@ LOWEST = 4
 HIGHEST = 7
 FLEXIBLE = 6  # Versions from this one on have tagged fields.
 
+_CONSUMER = -1  # Since Kafka 4.5, any other replica id needs CLUSTER_ACTION.
 _HEAD = struct.Struct(">ib")  # Replica id, isolation level.
 _ASKED = struct.Struct(">iiq")  # Index, leader epoch, timestamp.
 _PARTITION_RESPONSE = struct.Struct(">ihqqi")  # Index, error code, timestamp, offset, leader epoch.
-_INT16, _INT32 = struct.Struct(">h"), struct.Struct(">i")
+_INT32 = struct.Struct(">i")
 
 
 class ListedOffset(NamedTuple):
@@ -30,35 +31,26 @@ class ListedOffset(NamedTuple):
     error: int
 
 
-def encode(
-    version: int, topics: Mapping[str, Sequence[int]], *, timestamp: int, replica_id: int, isolation: int
-) -> bytes:
+def encode(version: int, topics: Mapping[str, Sequence[int]], *, timestamp: int, isolation: int) -> bytes:
     """Encode the body of a request for the first offset at a time, or for the start or end of the log.
 
     Args:
         version: Version of the request.
         topics: Partition indexes by topic.
-        timestamp: Time in milliseconds, or -1 for the end of the log, or -2 for its start.
-        replica_id: With -1 the result is limited to the high watermark, as for consumers. Below -2,
-            only the leader responds.
+        timestamp: Time in milliseconds, or -1 for the end that consumers see, or -2 for its start.
         isolation: Isolation level, as in Fetch.
     """
     flexible = version >= FLEXIBLE
     tags = b"\0" if flexible else b""
     rest = _ASKED.pack(0, -1, timestamp)[_INT32.size :] + tags
-    parts = [_HEAD.pack(replica_id, isolation), _count(len(topics), flexible)]
+    parts = [_HEAD.pack(_CONSUMER, isolation), array_length(len(topics), flexible)]
     for topic, partitions in topics.items():
-        name = topic.encode()
-        parts.append(compact_string(topic) if flexible else _INT16.pack(len(name)) + name)
-        parts.append(_count(len(partitions), flexible))
+        parts.append(string(topic, flexible))
+        parts.append(array_length(len(partitions), flexible))
         parts.extend(_INT32.pack(partition) + rest for partition in partitions)
         parts.append(tags)
     parts.append(tags)
     return b"".join(parts)
-
-
-def _count(count: int, flexible: bool) -> bytes:
-    return varint(count + 1) if flexible else _INT32.pack(count)
 
 
 def decode(version: int, body: memoryview, asked: int) -> list[ListedOffset]:

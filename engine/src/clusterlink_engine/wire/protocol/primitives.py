@@ -76,3 +76,16 @@ def compact_string(value: str) -> bytes:
     """Encode a string, preceded by its length + 1."""
     data = value.encode()
     return varint(len(data) + 1) + data
+
+
+def string(text: str, flexible: bool) -> bytes:
+    """Encode a string in the compact format if a version is flexible, and otherwise in the one before KIP-482."""
+    if flexible:
+        return compact_string(text)
+    data = text.encode()
+    return len(data).to_bytes(2) + data
+
+
+def array_length(count: int, flexible: bool) -> bytes:
+    """Encode the length of an array. See `string`."""
+    return varint(count + 1) if flexible else count.to_bytes(4)
