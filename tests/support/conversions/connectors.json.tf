@@ -56,6 +56,7 @@ resource "clusterlink_link" "msk_to_new" {
       "file.delete.delay.ms",
       "index.interval.bytes",
       "max.compaction.lag.ms",
+      "max.decompressed.message.bytes",
       "max.message.bytes",
       "message.timestamp.difference.max.ms",
       "message.timestamp.type",

@@ -9,6 +9,7 @@ from clusterlink_engine.admin.topic_admin import TopicAdmin
 from clusterlink_engine.admin.topic_offsets import read_offsets
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.base.errors import KafkaError
+from clusterlink_engine.model.topic_settings import FORCED, MAX_DECOMPRESSED
 from clusterlink_engine.wire.metadata import TopicInfo
 
 log = logging.getLogger(__name__)
@@ -70,6 +71,9 @@ class OwnTopic:
         if int(present.get(_MAX_SIZE, 0)) < int(self.settings[_MAX_SIZE]):
             names.append(_MAX_SIZE)
         changes = {name: self.settings[name] for name in names if present.get(name) != self.settings[name]}
+        # Older clusters refuse this setting, so the topic is created without it.
+        if present.get(MAX_DECOMPRESSED, FORCED[MAX_DECOMPRESSED]) != FORCED[MAX_DECOMPRESSED]:
+            changes[MAX_DECOMPRESSED] = FORCED[MAX_DECOMPRESSED]
         if not changes:
             return present
         try:

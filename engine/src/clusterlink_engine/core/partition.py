@@ -486,11 +486,12 @@ class Partition:
 
     # Writes to the mirror.
 
-    def begin_send(self, batch: BatchHeader) -> tuple[int, int]:
-        """Register that the next batch is being sent. Return its producer epoch and first sequence."""
+    def begin_send(self, batch: BatchHeader, *, was_idle: bool = False) -> tuple[int, int]:
+        """Register that the next batch is being sent, alone if `was_idle`. Return its producer epoch and first sequence."""
         assert self.may_send(batch.last_offset + 1), self
         assert batch.base_offset == self.next_offset, (self, batch)
         self.next_offset = batch.last_offset + 1
+        self._window.may_have_expired = was_idle
         return self._window.add(batch)
 
     def begin_fill(self, gap: Gap, gap_end: int = 0) -> int:
@@ -575,7 +576,7 @@ class Partition:
     def _appended(self, flight: Flight, base_offset: int) -> PartitionStep | None:
         if base_offset != flight.base_offset:
             return self._fail(failures.batch_displaced(self.name, flight.base_offset, flight.end_offset, base_offset))
-        self._window.is_remembered = True
+        self._window.is_remembered, self._window.may_have_expired = True, False
         self.batch_refusal = None
         if flight.end_offset > self.log_end:
             self.log_end = flight.end_offset

@@ -57,6 +57,7 @@ class SendWindow:
         is_remembered: Whether the broker remembers the link's producer id. If not, it accepts any
             sequence, so only one batch may be in flight. Of two, it could refuse the first and accept
             the second in its place. Set by the first successful response or by a probe.
+        may_have_expired: Whether the broker may have forgotten it since then, which has the same effect.
     """
 
     def __init__(self) -> None:
@@ -65,6 +66,7 @@ class SendWindow:
         self.next_sequence = 0
         self.marker_epoch = 0
         self.is_remembered = False
+        self.may_have_expired = False
         self._stale_at = (-1, -1)
         self._times_stale = 0
 
@@ -73,7 +75,7 @@ class SendWindow:
         """Whether one more batch may be in flight."""
         # A broker that forgot the producer may refuse all batches except the one with sequence 0. That
         # batch would then be appended before the others, so it is sent only when none is in flight.
-        may_follow = self.is_remembered and self.next_sequence != 0
+        may_follow = self.is_remembered and not self.may_have_expired and self.next_sequence != 0
         return len(self.flights) < (MAX_IN_FLIGHT if may_follow else 1)
 
     def add(self, batch: BatchHeader) -> tuple[int, int]:

@@ -13,9 +13,12 @@ from math import inf
 from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.model.numbers import whole_number
 
+MAX_DECOMPRESSED = "max.decompressed.message.bytes"
+
 ALWAYS = frozenset(
     {
         "cleanup.policy",
+        MAX_DECOMPRESSED,
         "max.message.bytes",
         "message.timestamp.type",
         "message.timestamp.difference.max.ms",
@@ -48,9 +51,10 @@ CONFIGURABLE = frozenset(
     }
 )
 
-# Settings that every Kafka version from 3.3 to 4.3 has. The others were added in 3.6 or removed in
+# Settings that every Kafka version from 3.3 to 4.3 has. The others were added in 3.6 or 4.2.2, or removed in
 # 4.0.
 COMMON = (ALWAYS | CONFIGURABLE) - {
+    MAX_DECOMPRESSED,
     "message.downconversion.enable",
     "message.timestamp.after.max.ms",
     "message.timestamp.before.max.ms",
@@ -75,6 +79,7 @@ FORCED: Mapping[str, str] = {
     "retention.ms": "-1",
     "retention.bytes": "-1",
     "max.message.bytes": "2147483647",
+    MAX_DECOMPRESSED: "2147483639",  # The highest value that Kafka accepts, and its default.
     "unclean.leader.election.enable": "false",
 }
 
@@ -126,6 +131,7 @@ ALLOWING: Mapping[str, str] = {
     CLEANUP_POLICY: "delete",
     "segment.bytes": "1073741824",
     "max.message.bytes": FORCED["max.message.bytes"],
+    MAX_DECOMPRESSED: FORCED[MAX_DECOMPRESSED],
     "message.timestamp.type": FORCED["message.timestamp.type"],
     "message.timestamp.before.max.ms": _UNLIMITED,
     "message.timestamp.after.max.ms": _UNLIMITED,

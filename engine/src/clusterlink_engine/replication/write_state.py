@@ -30,6 +30,11 @@ log = logging.getLogger(__name__)
 # each one costs a round trip.
 _MAX_QUEUED_PIECES = 4096
 
+# Time without an append after which the broker may have forgotten the link's producer. Kafka's default is a day, but it
+# counts from the timestamp of the last record, and `producer.id.expiration.ms` can be short. A wrong guess costs only one
+# round trip.
+_IDLE_SECONDS = 1.0
+
 
 class WriteState(Generic[C]):
     """State of the writes to one partition.
@@ -87,6 +92,7 @@ class WriteState(Generic[C]):
         self._topic, self._topic_id, self._index = topic, topic_id, index
         self._usage = BufferUsage()
         self._in_flight: deque[Waiting] = deque()
+        self._appended_at = monotonic()
         self._filling: Gap | None = None
         self._segments: deque[tuple[int, int]] = deque()  # Batches and markers of each one in flight.
 
@@ -225,7 +231,8 @@ class WriteState(Generic[C]):
     def next_batch(self) -> ProducePartition:
         """Return the next batch to send, with the link's producer id, epoch and sequence. Requires `may_send`."""
         waiting = self.queue.pop_batch()
-        return self._sent(waiting, *self._core.begin_send(waiting.batch.header))
+        was_idle = not self._in_flight and monotonic() - self._appended_at > _IDLE_SECONDS
+        return self._sent(waiting, *self._core.begin_send(waiting.batch.header, was_idle=was_idle))
 
     def next_segment(self, most: int) -> tuple[list[ProducePartition], Gap, int]:
         """Return the next batches, at most `most` offsets of their gap, and the epoch. Requires `has_segment`."""
@@ -290,6 +297,7 @@ class WriteState(Generic[C]):
         """Count a batch that the broker has appended."""
         self.written.records += sent.batch.header.records - sent.fillers
         self.written.size += len(sent.batch.view)
+        self._appended_at = monotonic()
         if self.refusal.code:
             self.refusal.clear()
 

@@ -89,13 +89,13 @@ _TIMESTAMPS = (
 
 # Error codes with which a broker rejects a batch permanently, and the topic settings that can be
 # the cause. The batch itself is intact, because its checksum was verified. INVALID_RECORD: a
-# compacted topic accepts no record without a key.
+# compacted topic accepts no record without a key, and a compressed record can be too large.
 _REFUSED: Mapping[int, tuple[str, ...]] = {
     Code.MESSAGE_TOO_LARGE: ("max.message.bytes",),
     Code.RECORD_LIST_TOO_LARGE: ("segment.bytes",),
     Code.INVALID_TIMESTAMP: _TIMESTAMPS,
     Code.UNSUPPORTED_COMPRESSION_TYPE: (),
-    Code.INVALID_RECORD: ("cleanup.policy", *_TIMESTAMPS),
+    Code.INVALID_RECORD: ("cleanup.policy", "max.decompressed.message.bytes", *_TIMESTAMPS),
 }
 _OUT_OF_SEQUENCE = frozenset({Code.OUT_OF_ORDER_SEQUENCE_NUMBER, Code.UNKNOWN_PRODUCER_ID})
 

@@ -168,6 +168,7 @@ def test_a_mirror_has_the_sources_settings_and_what_mirroring_needs() -> None:
     assert mirrored() == {
         "cleanup.policy": "compact",
         "compression.type": "producer",
+        "max.decompressed.message.bytes": "2147483639",
         "max.message.bytes": "2147483647",
         "message.timestamp.after.max.ms": str(
             2**63 - 2 - 1009 * 60_001
