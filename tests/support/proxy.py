@@ -56,6 +56,7 @@ class Proxy:
         self._target = port
         self._replaced = {**(others or {}), port: self.port}
         self._stalled: frozenset[int] = frozenset()
+        self._stalled_bytes = b""
         self._random = random.Random(seed)
         self._cut_request = self._cut_response = self._lose_response = 0.0
         self._keys: frozenset[int] = frozenset()
@@ -103,9 +104,9 @@ class Proxy:
         """Damages a part of all responses from now on."""
         self._damage, self._damaged = part, damaged
 
-    def stall(self, keys: frozenset[int]) -> None:
+    def stall(self, keys: frozenset[int], containing: bytes = b"") -> None:
         """Keep requests of these API keys back from now on, and whatever comes after them on the same connection."""
-        self._stalled = keys
+        self._stalled_bytes, self._stalled = containing, keys
 
     def replay_metadata(self, is_stale: bool = True) -> None:
         """Respond to requests for metadata as before from now on, like a broker that hears nothing new from its controller."""
@@ -165,8 +166,9 @@ class Proxy:
             while True:
                 frame = await read_frame(reader)
                 (key,) = struct.unpack_from(">h", frame, 4)
-                self.held += key in self._stalled
-                while key in self._stalled:  # noqa: ASYNC110 - another thread ends it
+                is_held = key in self._stalled and self._stalled_bytes in frame
+                self.held += is_held
+                while is_held and key in self._stalled:  # noqa: ASYNC110 - another thread ends it
                     await asyncio.sleep(0.01)
                 if self._happens(key, self._cut_request):
                     writer.write(frame[: self._random.randrange(1, len(frame))])

@@ -208,6 +208,10 @@ def stand_ins(world):
     async def copied_ends(_view, _cluster, ends, *_):
         return ends
 
+    async def only_markers_written(cluster, _node, partitions):
+        await cluster.ask()
+        return dict.fromkeys(partitions, own_producer.ProducerState(epoch=1, last_sequence=-1))
+
     async def unseen_registry(_cluster, name):
         return world.script.registry_doubts.get(name, "")
 
@@ -237,6 +241,7 @@ def stand_ins(world):
         sees_all_transactions: returning(True),
         may_fill_gaps: returning(True),
         own_producer.init_producer_id: returning(8),
+        own_producer.producer_states: only_markers_written,  # So no story has a late batch.
     }
 
 

@@ -101,8 +101,9 @@ class LastCopies:
         evidence = OtherCopies(own.topic.topic_id, found.source_id, ends, found.elsewhere, given_up=given_up)
         # A topic is deleted only once. It continues or is trimmed each time at other log ends.
         key = str(sum(log.end for log in found.logs.values())) if cause in (Cause.TRIM, Cause.OLDER) else ""
-        lost = found.tails if cause is Cause.RESTORE else _kept_tails(mirror, own.topic.topic_id)
-        aside = await self.sets.fill(Occasion(mirror, self._log(mirror, own), cause, key, lost), evidence.last_copies)
+        lost = found.lost if cause is Cause.RESTORE else _kept_tails(mirror, own.topic.topic_id)
+        occasion = Occasion(mirror, self._log(mirror, own), cause, key, lost, found.late_copies)
+        aside = await self.sets.fill(occasion, evidence.last_copies)
         return replace(evidence, set_aside=aside)
 
     async def secure_tails(self, mirror: MirrorTopic, own: ClusterTopic, found: Continuation) -> bool:
@@ -115,8 +116,9 @@ class LastCopies:
         if await self.sets.topic.obstacle():
             return True  # The restore says so.
         # An open transaction may still be decided by then.
-        due = spans.common(found.tails, spans.below(await own.site.topics.stable_ends(own.topic)))
-        aside = await self.sets.fill(Occasion(mirror, self._log(mirror, own), Cause.RESTORE, "", found.tails), due)
+        due = spans.common(found.lost, spans.below(await own.site.topics.stable_ends(own.topic)))
+        occasion = Occasion(mirror, self._log(mirror, own), Cause.RESTORE, "", found.lost, found.late_copies)
+        aside = await self.sets.fill(occasion, due)
         return not spans.without(due, aside)
 
     async def withdraw_tails(self, mirror: MirrorTopic, source_starts: Mapping[int, int]) -> None:

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from clusterlink_engine.model import diverged, spans
 from clusterlink_engine.model.common_end import Common
 from clusterlink_engine.model.diverged import Diverged, Ranges
-from clusterlink_engine.model.spans import Spans
+from clusterlink_engine.model.spans import Span, Spans
 
 
 class Truncation(NamedTuple):
@@ -28,6 +28,18 @@ class Truncation(NamedTuple):
 def offsets_of(truncations: Iterable[Truncation]) -> Spans:
     """Return the offsets of truncations."""
     return spans.union(*({cut.partition: [(cut.offset, cut.offset + cut.size)]} for cut in truncations))
+
+
+class LateRecords(NamedTuple):
+    """Records in the tail of a former source that late batches have brought to the other topic after its failover.
+
+    Attributes:
+        originals: Their offsets in the tail.
+        copies: Offsets of these batches in the other topic.
+    """
+
+    originals: tuple[Span, ...] = ()
+    copies: tuple[Span, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,6 +58,7 @@ class LogPair:
         common: Where they part.
         expired: Offset below which the retention that the owners of both topics have chosen has ended.
         source_expired: The same in the log of the source, if that starts earlier.
+        late: Records of its tail that the source has at other offsets.
     """
 
     start: int
@@ -56,6 +69,7 @@ class LogPair:
     common: Common
     expired: int = 0
     source_expired: int = 0
+    late: LateRecords = LateRecords()  # noqa: RUF009 - immutable
 
     def __post_init__(self) -> None:
         """Assert the order of the offsets of its own log. A wrong one would decide which records are deleted."""
@@ -179,7 +193,23 @@ class Continuation(NamedTuple):
     @property
     def elsewhere(self) -> Spans:
         """Offsets that need no further copy, because the source has their records, or they are gone or have expired."""
-        return spans.union(self.equal, spans.below({index: log.first_kept for index, log in self.logs.items()}))
+        gone = spans.below({index: log.first_kept for index, log in self.logs.items()})
+        return spans.union(self.equal, self.late, gone)
+
+    @property
+    def late(self) -> Spans:
+        """Offsets in the tails whose records the source has got from late batches."""
+        return spans.union({index: log.late.originals for index, log in self.partitions.items()})
+
+    @property
+    def late_copies(self) -> Spans:
+        """Offsets of the source that have late batches."""
+        return spans.union({index: log.late.copies for index, log in self.partitions.items()})
+
+    @property
+    def lost(self) -> Spans:
+        """Offsets in the tails whose records the source has nowhere."""
+        return spans.without(self.tails, self.late)
 
     @property
     def tails(self) -> Spans:

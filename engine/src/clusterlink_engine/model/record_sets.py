@@ -103,6 +103,8 @@ class Census(Stored):
     """Number of the partitions among which their producers have spread the keys."""
     cuts: dict[int, int] = Field(default_factory=dict)
     """Ends of the mirror at the failover. Records from there on are newer than the lost ones."""
+    late_copies: dict[int, tuple[Span, ...]] = Field(default_factory=dict)
+    """Offsets behind `cuts` that have late batches of the link. Their records are older than the lost ones."""
 
 
 class Landing(Stored):

@@ -324,7 +324,8 @@ def restoring(mirror: MirrorTopic, found: Continuation, given_up: Spans, now: in
     changes = {
         "end_offsets": {index: log.read_until for index, log in found.partitions.items()},
         "restored_at": now if mirror.is_managed_by_terraform else 0,
-        "replacement": mirror.replacement.model_copy(update={"given_up": spans.union(given_up)}),
+        # Applications have got the late records, so later steps must not set them aside for a replay.
+        "replacement": mirror.replacement.model_copy(update={"given_up": spans.union(given_up, found.late)}),
     }
     return mirror.model_copy(update=changes)
 

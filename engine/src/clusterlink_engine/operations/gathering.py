@@ -238,8 +238,8 @@ class Gatherer:
         if pair.own is None:
             return _LastCopyCounts()
         topic = ClusterTopic(pair.site, pair.own)
-        deleted = offsets_of(self._request.treatment(pair.found).losses)
-        tails = pair.found.tails
+        deleted = spans.without(offsets_of(self._request.treatment(pair.found).losses), pair.found.late)
+        tails = pair.found.lost
         parts = (spans.common(deleted, tails), spans.without(deleted, tails), spans.without(tails, deleted))
         newer, older, kept = await all_of(self._services.last_copies.tally(mirror, topic, part) for part in parts)
         return _LastCopyCounts(total([newer, older]), older, kept)

@@ -64,6 +64,7 @@ class NewestValues:
         self._sets = sets
         self._set = record_set
         self._cuts = {index: record_set.cuts[index] for index in record_set.loss.offsets}
+        self._late_copies = record_set.loss.census.late_copies if record_set.loss.census else {}
         self._may_lack_tombstones = now_ms() - record_set.loss.at >= delete_retention_ms
         self._position: int | None = 0
         self._last_lost: dict[bytes, int] = {}  # Old offset by key, until the topic has a newer record.
@@ -129,7 +130,8 @@ class NewestValues:
             key = _digest(index, record.key or b"")
             if record.offset >= self._cuts[index]:
                 self._newer_records[index] += 1
-                self._last_lost.pop(key, None)
+                if not spans.contains(self._late_copies, index, record.offset):
+                    self._last_lost.pop(key, None)
             elif key in self._last_lost:
                 self._older_keys.add(key)
 

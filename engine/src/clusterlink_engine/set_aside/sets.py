@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from secrets import token_hex
+from types import MappingProxyType
 from typing import NamedTuple
 
 from clusterlink_engine.base.aio import now_ms
@@ -68,6 +69,7 @@ class Occasion(NamedTuple):
 
     Attributes:
         lost: Offsets whose records applications lack, because they have left this topic.
+        late_copies: See `Census`.
     """
 
     mirror: MirrorTopic
@@ -75,6 +77,7 @@ class Occasion(NamedTuple):
     cause: Cause
     key: str
     lost: Spans
+    late_copies: Spans = MappingProxyType({})
 
 
 class RecordSets:
@@ -141,7 +144,7 @@ class RecordSets:
 
     async def _open(self, occasion: Occasion) -> RecordSet:
         """Return the set that an earlier attempt has begun, or a new one."""
-        mirror, (end, topic, _), cause, key, _ = occasion
+        mirror, (end, topic, _), cause, key, *_ = occasion
         since = now_ms() - self.topic.retention_ms // _RESUME_SHARE if self.topic.retention_ms >= 0 else 0
         for found in reversed([*self._state.sets.values()]):
             is_same = (found.topic_id, found.cause, found.occasion) == (topic.topic_id, cause, key)
@@ -404,7 +407,8 @@ def _with_loss(record_set: RecordSet, occasion: Occasion) -> RecordSet:
         drill_ends = source.drill_ends if source else {}
         cuts = mirror.end_offsets | drill_ends if mirror.stop is not None else {}
         # Producers have spread their keys over the partitions of either topic.
-        census = Census(partition_count=min(len(occasion.log.topic.partitions), mirror.partition_count), cuts=cuts)
+        count = min(len(occasion.log.topic.partitions), mirror.partition_count)
+        census = Census(partition_count=count, cuts=cuts, late_copies=spans.union(occasion.late_copies))
     changes = {"offsets": offsets, "at": loss.at or mirror.failed_over_at, "census": census}
     return record_set.with_loss(loss.model_copy(update=changes))
 

@@ -12,6 +12,7 @@ from clusterlink_engine.admin.topic_offsets import read_offsets
 from clusterlink_engine.base.aio import all_of, both, now_ms
 from clusterlink_engine.base.errors import ClusterUnavailableError
 from clusterlink_engine.lifecycle.context import LeaderContext
+from clusterlink_engine.lifecycle.status.late_records import LateBatchSearch
 from clusterlink_engine.lifecycle.status.log_ends import copied_ends
 from clusterlink_engine.model.admission import replaced_topic
 from clusterlink_engine.model.common_end import Common
@@ -22,6 +23,7 @@ from clusterlink_engine.model.numbers import whole_number
 from clusterlink_engine.model.states import MirrorError, MirrorWarning
 from clusterlink_engine.model.topic_settings import has_policy, is_only_compacted, retention_of
 from clusterlink_engine.runtime.flow import ClusterHandle
+from clusterlink_engine.set_aside.reading import TopicLog
 from clusterlink_engine.wire.metadata import TopicInfo
 from clusterlink_proto.operations.table import Verb
 
@@ -66,6 +68,7 @@ class Continuations:
         self._state, self._local_worker = context.state, context.local_worker
         self._slots = asyncio.Semaphore(_AT_ONCE)
         self._known: dict[Hashable, Common] = {}
+        self._late_batches = LateBatchSearch()
 
     async def of(self, mirror: MirrorTopic, verb: Verb) -> TopicPair:
         """Compare both topics of a STOPPED mirror topic, or for a repair its failed partitions.
@@ -92,6 +95,9 @@ class Continuations:
         else:
             expected = {index: mirror.end_offsets.get(index, 0) for index in own.partitions}
         found = await self.between(mirror, ClusterTopic(end, own), source, expected, mirror.visible_ranges)
+        if verb is Verb.RESTORE and mirror.is_failed_over:
+            producer_id = self._state.links[mirror.link].producer_id_of(mirror.direction)
+            found = await self._late_batches.added_to(found, TopicLog(end, own), TopicLog(*source), producer_id)
         if verb is not Verb.RESTORE and self._has_fillers(mirror, found):
             found = self._behind_fillers(mirror, found)._replace(
                 obstacle="its first copy is not complete, or has fillers"
