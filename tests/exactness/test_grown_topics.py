@@ -22,7 +22,7 @@ _SHAPES = {
     "small": Shape(records=6000, batch=15),
     "append-time": Shape(records=3000, batch=15, has_append_time=True),
     "compacted": Shape(records=4000, batch=20, stride=50),
-    # One batch covers the whole tail, whose portions must still close segments.
+    # The last batch has holes, so its last record must close the segment.
     "sparse": Shape(records=200, stride=1000),
     "changelog": Shape(records=5000, batch=2, stride=40, is_transactional=True, abort_every=700),
 }
@@ -50,12 +50,11 @@ def test_each_shape_is_copied_exactly_in_large_batches(
     for name, shape in shapes.items():
         assert_exact(source, destination_cluster, engine, name, shape.records - 8 * shape.is_transactional)
         leader = raw.leaders(destination_cluster.bootstrap_servers, name)[0]
-        end = shape.end - 10_000 * (shape.stride > 1)
-        batches = [batch for base, batch in raw.batches(leader, name, 0, 0, end) if base < end]
+        batches = [batch for _, batch in raw.batches(leader, name, 0, 0, shape.end)]
         assert max(map(len, batches)) <= _MAX_BYTES
-        # A segment for each marker of the tail would use up the broker's open files.
+        assert shape.is_transactional or not any(raw.attributes(batch) & raw.CONTROL for batch in batches)
         log = destination_cluster.nodes[0].log_file.read_text()
-        assert 2 * (shape.stride > 1) <= len(re.findall(rf"={name}-0,.*Rolled new log segment", log)) < 30, name
+        assert len(re.findall(rf"={name}-0,.*Rolled new log segment", log)) == (shape.stride > 1), name
         assert len(batches) < max(shape.batches / 3, 40), name
         with_records = [batch for batch in batches if b"key-" in bytes(raw.uncompressed(batch))]
         assert {raw.attributes(batch) & raw.CODEC for batch in with_records} == {list(CODECS).index(codec)}

@@ -10,7 +10,6 @@ import pytest
 from clusterlink_engine.wire.records.batch import TornBatchError, crc32c, split
 from clusterlink_engine.wire.records.compression import SNAPPY, CompressionError
 from clusterlink_engine.wire.records.encoding import encode, rewrite_compiled
-from clusterlink_engine.wire.records.record import FILLER_KEY
 from clusterlink_engine.wire.records.rewriting import Rules, rewrite_in_python
 from clusterlink_engine.wire.records.splitting import IS_COMPILED
 from tests.property.test_records import APPEND_TIME, DELETE_HORIZON, TRANSACTIONAL, Record, compressed, plain, seen
@@ -105,30 +104,49 @@ def test_records_stay_what_and_where_they_are_and_fillers_take_the_short_gaps() 
         log = drawn_log(draw)
         rules, data, codec = _drawn_rules(draw, log), b"".join(log.batches), draw.randrange(5)
         assert compare_forms(data, rules) == compare_forms(data, rules._replace(divides=True)) == IS_COMPILED
-        expected, found, position = [], [], rules.first
-        for record in log.records:
-            if rules.first <= record.offset < rules.end:
-                gap = range(position, record.offset) if record.offset - position <= rules.max_gap else ()
-                expected += [*(Record(offset, record.timestamp, FILLER_KEY, None, []) for offset in gap), record]
-                position = record.offset + 1
+        expected = [record for record in log.records if rules.first <= record.offset < rules.end]
+        found, offsets = [], {record.offset for record in expected}
         while rules.first < rules.end:
             result = encode(data, codec, rules, _SCRATCH[: draw.choice([50_000, 1 << 21])])
             assert result.end > rules.first
-            last_filler = -1
+            position = rules.first
             for batch, count in result.batches:
                 records = seen(batch.view, batch.header.base_offset)
-                fillers = [record.offset for record in records if record.key == FILLER_KEY]
-                assert (len(fillers), split(batch.view)[0].header.attributes) == (count, codec)
+                real = [record for record in records if record.offset in offsets]
+                assert records == with_fillers(real, records[0].offset), "a filler is in the batch of its record"
+                assert (len(records) - len(real), split(batch.view)[0].header.attributes) == (count, codec)
                 assert len(batch.view) <= rules.max_bytes or len(records) == 1
                 assert batch.header.max_timestamp == max(record.timestamp for record in records)
-                found, last_filler = found + records, max([last_filler, *fillers])
-            assert result.last_filler == last_filler
+                if hole := records[0].offset - position:
+                    assert records[0] == real[0], "a gap is filled as a whole or not at all"
+                    assert hole > rules.max_gap or rules.max_bytes < 10**6, "only a gap that does not fit stays"
+                found, position = found + real, records[-1].offset + 1
             rules = rules._replace(first=result.end)
-            if result.batches and result.end > found[-1].offset + 1:  # The caller fills the gap up to the next record.
-                following = min((each.offset for each in log.records if each.offset >= result.end), default=rules.end)
-                expected = [each for each in expected if not found[-1].offset < each.offset < following]
-                rules = rules._replace(first=following)
         assert found == expected
+
+
+def with_fillers(records, first):
+    """Return records with a tombstone in each gap from an offset on, which has the key and timestamp of the next one."""
+    filled = []
+    for record in records:
+        filled += [
+            Record(at, record.timestamp, record.key, None, []) for at in range(first + len(filled), record.offset)
+        ]
+        filled.append(record)
+    return filled
+
+
+@pytest.mark.parametrize("compiled", [False, True])
+@pytest.mark.parametrize(
+    ("key", "gap", "fillers"),
+    [(bytes(64), 5000, 5000), (bytes(1024), 32, 32), (bytes(1024), 33, 0), (b"", 9, 9), (None, 9, 9)],
+    ids=["short", "long", "long-and-often", "empty", "none"],
+)
+def test_a_long_key_is_repeated_only_in_a_short_gap(compiled, key, gap, fillers):
+    records = [Record(0, 5, b"first", b"", []), Record(gap + 1, 7, key, b"value", [("name", b"header")])]
+    result = encode(encoded(records), 0, Rules(0, gap + 2, 10**6, 10**6, 6000), _SCRATCH, compiled=compiled)
+    found = [record for batch, _ in result.batches for record in seen(batch.view, batch.header.base_offset)]
+    assert found == (with_fillers(records, 0) if fillers else records)
 
 
 def test_fillers_across_the_lengths_of_an_offset_delta() -> None:

@@ -16,7 +16,7 @@ from clusterlink_engine.wire.records.spans import TINY_BYTES
 from tests.fake_broker.mirroring import cursor
 from tests.property.test_encoding import drawn_log, draws
 from tests.property.test_records import seen
-from tests.support.raw import CODEC, attributes, base_offset, last_offset
+from tests.support.raw import CODEC, DELETE_HORIZON, attributes, base_offset, last_offset
 
 
 class _Play:
@@ -31,7 +31,9 @@ class _Play:
         self.core.lost_tombstones.update_settings(2**62, None)
         if draw.random() < 0.6:
             self.core.write_limit = self.core.gaps.bulk_until = draw.randint(self.log.end // 2, self.log.end)
-        self.records, self.in_flight, self.end, self.last_filler = [], deque(), 0, None
+            self.core.gaps.fills_holes = draw.random() < 0.5
+        self.records, self.in_flight, self.end = [], deque(), 0
+        self.offsets, self.fillers_end, self.expiring = {record.offset for record in self.log.records}, 0, set()
 
     async def fetch(self) -> None:
         offset, log = self.core.fetch_offset, self.log
@@ -47,7 +49,15 @@ class _Play:
         if self.write.may_send:
             batch = self.write.next_batch().batch
             records = seen(batch, self.end)
-            if sum(record.key != FILLER_KEY for record in records) > 1:
+            fillers = {record.offset for record in records} - self.offsets
+            if fillers:
+                self.fillers_end = self.end + len(records)
+            if attributes(batch) & DELETE_HORIZON:
+                assert len(fillers) == len(records), "a tombstone of the source would expire"
+                self.expiring |= fillers
+            else:
+                assert records[-1].offset not in fillers, "nothing might replace it"
+            if len(records) - len(fillers) > 1:
                 assert len(batch) <= max(self.write.merging.topic_bytes, *map(len, self.log.batches))
             self._check_lone_batch(batch, len(records))
             self.in_flight.append(self.end)
@@ -58,7 +68,6 @@ class _Play:
             self.end = gap.end
             self.cursor.filled(gap.end)
         elif self.write.waits_at is not None:  # As seeding does.
-            self.last_filler = self.core.gaps.last_filler if self.last_filler is None else self.last_filler
             self.cursor.limit_writes(self.write.waits_at)
 
     def _check_lone_batch(self, batch, count) -> None:
@@ -97,9 +106,15 @@ async def test_the_mirror_gets_each_record_at_its_offset() -> None:
             encoding = group.create_task(play.write.encoder.run())
             await play.run()
             encoding.cancel()
-        assert [record for record in play.records if record.key != FILLER_KEY] == play.log.records
-        fillers = [record.offset for record in play.records if record.key == FILLER_KEY]
-        assert max(fillers, default=-1) == play.core.gaps.last_filler < play.core.gaps.bulk_until
-        assert play.last_filler in (None, play.core.gaps.last_filler), "seeding would not wait for a later filler"
+        assert [record for record in play.records if record.offset in play.offsets] == play.log.records
+        key = None
+        for record in reversed(play.records):
+            if record.offset in play.offsets:
+                key = record.key
+            else:
+                assert record.value is None
+                assert record.key == key or (record.key == FILLER_KEY and record.offset in play.expiring)
+                assert play.core.gaps.fills_holes or record.offset < play.core.gaps.bulk_until
+        assert play.fillers_end == play.core.gaps.fillers_end
         assert play.write.written.records == len(play.log.records)
         assert (play.end, play.budget.used) == (play.log.end, 0)

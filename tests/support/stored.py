@@ -8,7 +8,8 @@ from unittest.mock import Mock
 
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.model.links import Link, RemoteCluster
-from clusterlink_engine.model.mirrors import MirrorTopic, Origin, Replacement, Seed, Stopping
+from clusterlink_engine.model.mirrors import MirrorTopic, Origin, Replacement, Stopping
+from clusterlink_engine.model.seeds import Seed
 from clusterlink_engine.state.store import StateStore
 
 LINK = Link(name="l", link_id="id", remote=RemoteCluster(bootstrap_servers=("a:1",), cluster_id="c"), producer_id=7)

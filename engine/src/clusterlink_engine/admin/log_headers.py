@@ -1,6 +1,9 @@
 """Read the headers of a partition's batches backward, independently of the data path."""
 
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from contextlib import aclosing
+from operator import attrgetter
+from typing import TypeVar
 
 from clusterlink_engine.admin.partitions import high_watermarks, log_starts
 from clusterlink_engine.admin.single_batches import LogOffset, records_at
@@ -10,10 +13,12 @@ from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.protocol.types import TopicPartition
 from clusterlink_engine.wire.records import batch
 
+T = TypeVar("T")
+
 _FETCH_BYTES = 256 * 1024
 
-# A broker reads only forward. So each stretch of offsets ends where the last one began, and is twice as long.
-_FIRST_OFFSETS = 32
+# A broker reads only forward. So each stretch of offsets ends where the last one began, and is longer.
+_GROWTH = 4
 _MAX_OFFSETS = 32 * 1024
 
 
@@ -40,20 +45,52 @@ async def headers_backward(
     start, top = [(await ask(cluster, node, [partition]))[partition] for ask in (log_starts, high_watermarks)]
     if code := start.error or top.error:
         raise broker_error(code, action, cluster.side)
-    end, length = top.offset if end is None else min(end, top.offset), _FIRST_OFFSETS
+    end = top.offset if end is None else min(end, top.offset)
     connection = await cluster.open(node)
+
+    async def read(offset: int) -> memoryview:
+        return (await records_at(connection, LogOffset(name, topic.topic_id, index, offset), _FETCH_BYTES)).records
+
     try:
-        while end > start.offset and max_bytes > 0:
-            offset = low = max(end - length, start.offset)
-            headers: list[BatchHeader] = []
-            while offset < end and max_bytes > 0:
-                fetched = await records_at(connection, LogOffset(name, topic.topic_id, index, offset), _FETCH_BYTES)
-                found = [each.header for each in batch.split(fetched.records)]
-                if not found or found[-1].last_offset < offset:
-                    break  # The log ends in a gap, or a quota is exceeded.
-                headers += [header for header in found if header.base_offset < end]
-                offset, max_bytes = found[-1].last_offset + 1, max_bytes - len(fetched.records)
-            yield headers[::-1]
-            end, length = min([low, *(header.base_offset for header in headers[:1])]), min(2 * length, _MAX_OFFSETS)
+        async with aclosing(read_backward(read, attrgetter("header"), start.offset, end, max_bytes)) as stretches:
+            async for headers in stretches:
+                yield headers
     finally:
         connection.close()
+
+
+async def read_backward(
+    read: Callable[[int], Awaitable[memoryview]],
+    note: Callable[[batch.Batch], T],
+    start: int,
+    end: int,
+    max_bytes: int,
+) -> AsyncGenerator[list[T], None]:
+    """Yield a note on each batch between two offsets, a stretch at a time, the newest first.
+
+    Args:
+        read: Function that fetches records from an offset on.
+        note: Function that returns what is kept of a batch, because a stretch can be large.
+        start: Offset to stop at.
+        end: Offset to begin before.
+        max_bytes: Number of bytes after which it stops. The last stretch then lacks its newest batches. The first
+            one is only the last batch, so it is complete.
+
+    Raises:
+        TornBatchError: A batch is damaged.
+    """
+    length = 1
+    while end > start and max_bytes > 0:
+        offset = low = max(end - length, start)
+        notes: list[T] = []
+        while offset < end and max_bytes > 0:
+            records = await read(offset)
+            found = batch.split(records)
+            if not found or found[-1].header.last_offset < offset:
+                break  # The log ends in a gap, or a quota is exceeded.
+            notes += [note(each) for each in found if each.header.base_offset < end]
+            low = min(low, found[0].header.base_offset)
+            offset, max_bytes = found[-1].header.last_offset + 1, max_bytes - len(records)
+        yield notes[::-1]
+        # An empty stretch costs one fetch, however long it is.
+        end, length = low, min(_GROWTH * length, _MAX_OFFSETS) if notes else _GROWTH * length

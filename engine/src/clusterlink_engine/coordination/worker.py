@@ -351,8 +351,12 @@ class LocalWorker:
                 cursor.finish()
         for cursor in runtime.cursors(mirror.name):
             before, write_limit = cursor.core.write_limit, mirror.write_limit(cursor.index)
-            if before is not None and cursor.index in grants and (write_limit is None or write_limit > before):
-                cursor.limit_writes(write_limit)  # The head is deleted, or seeding has ended.
+            if cursor.index not in grants:
+                continue
+            if mirror.phase is Phase.SEEDING:
+                cursor.fill_gaps(mirror.seed.seed_until.get(cursor.index, 0), fills_holes=mirror.seed.fills_holes)
+            if before is not None and (write_limit is None or write_limit > before):
+                cursor.limit_writes(write_limit)  # Seeding has taken a step.
         if grants:
             runtime.flow(mirror.direction).config_sync.run_now_for(mirror.name)
 

@@ -103,13 +103,16 @@ class Filler(NamedTuple):
     Attributes:
         first: First offset.
         end: Offset after the last one.
-        timestamp: Timestamp of the records, in milliseconds. It is -1 among records that have none, because brokers
-            would never close a segment that begins with a timestamp and continues without.
+        timestamp: Timestamp of the records, in milliseconds.
+        is_gap: Whether the log cleaner removes them. Otherwise they are below the source's log start.
+        key: Key of the records. None until the first of them is sent.
     """
 
     first: int
     end: int
     timestamp: int = 0
+    is_gap: bool = False
+    key: bytes | None = None
 
 
 PlanStep = Copy | Recode | Gap | Filler | Tombstones

@@ -10,12 +10,14 @@ class GapDivision:
     Attributes:
         bulk_until: Gaps below this offset are filled with records instead of markers. The cleaner
             of the mirror's cluster removes these records. Set by the owner of the partition.
-        last_filler: Offset of the last filler that was planned below `bulk_until`. -1 if there was none.
+        fills_holes: Whether holes get such records at any offset. Set by the owner of the partition.
+        fillers_end: Offset after the last batch with such records that was sent. 0 if there was none.
     """
 
     def __init__(self, lost_tombstones: LostTombstones) -> None:
         self.bulk_until = 0
-        self.last_filler = -1
+        self.fills_holes = False
+        self.fillers_end = 0
         self._lost_tombstones = lost_tombstones
 
     def divide(self, gap: Gap) -> list[Gap | Filler | Tombstones]:
@@ -28,18 +30,16 @@ class GapDivision:
 
     def takes_fillers(self, holes: Gap) -> bool:
         """Return whether `divide` would choose fillers for each gap in a range, so that the encoder can write them."""
-        return holes.end <= self.bulk_until and self._lost_tombstones.leaves_alone(holes)
+        return self._fillers_until(holes) == holes.end and self._lost_tombstones.leaves_alone(holes)
 
-    def note_filler(self, offset: int) -> None:
-        """Register a filler. The holes inside a batch are found after the gaps behind it."""
-        self.last_filler = max(self.last_filler, offset)
+    def _fillers_until(self, gap: Gap) -> int:
+        return gap.end if gap.is_hole and self.fills_holes else min(gap.end, self.bulk_until)
 
     def _filled_in_bulk(self, gap: Gap) -> list[Gap | Filler]:
         if self._lost_tombstones.is_sought:
             return [gap]  # The gap waits, and is planned again later.
-        end = min(gap.end, self.bulk_until)
+        end = self._fillers_until(gap)
         if end <= gap.first:
             return [gap]
-        self.note_filler(end - 1)
-        filler = Filler(gap.first, end, gap.timestamp)
+        filler = Filler(gap.first, end, gap.timestamp, is_gap=True)
         return [filler] if end == gap.end else [filler, gap._replace(first=end)]

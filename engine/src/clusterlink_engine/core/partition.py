@@ -203,7 +203,7 @@ class Partition:
         """
         window = self._window
         is_fenced = 0 < window.epoch == window.marker_epoch < LAST_EPOCH and self._ownership.filling.leaves_producer
-        is_usual = not (self.is_finishing or self.is_in_tail or self.lost_tombstones.is_sought)
+        is_usual = not (self.is_finishing or self.lost_tombstones.is_sought)
         return is_fenced and is_usual and self._may_enter(WriteMode.CHAIN) and self._is_writable(end)
 
     def _may_enter(self, mode: WriteMode) -> bool:
@@ -217,11 +217,6 @@ class Partition:
     def must_wait(self, end: int) -> bool:
         """Return whether `write_limit` delays what ends at the offset `end` (exclusive)."""
         return self.write_limit is not None and end > self.write_limit
-
-    @property
-    def is_in_tail(self) -> bool:
-        """Whether a compacted topic is written in portions while its fillers are removed. Each marker closes a segment."""
-        return self.write_limit is not None and self.next_offset >= self.gaps.bulk_until > 0 and not self.is_finishing
 
     @property
     def may_fetch(self) -> bool:
@@ -600,9 +595,6 @@ class Partition:
         self.log_end = log_end
         self._window.continue_after_gap(self._ownership.filling, fill.epoch)
         self._ownership.certain = Certainty(log_end, self._window.epoch, self._window.next_sequence)
-        if self.is_in_tail and self.write_limit != log_end:
-            self.write_limit = log_end
-            return self._probe()  # The rest of the portion is fetched again, so it needs no memory while it waits.
         return self._settle_refusal() or self._trim_if_due()
 
     def lost(self) -> PartitionStep | None:

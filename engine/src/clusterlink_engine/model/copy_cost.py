@@ -23,7 +23,7 @@ _TOPIC_SECONDS, _TOPICS_TOGETHER = (
     0.012,
     250,
 )  # Own time of each topic in such a pass, and topics that share its requests.
-_HEAD_CLEANUP_SECONDS, _GAP_CLEANUP_SECONDS = 15.0, 30.0  # Time until brokers have removed fillers.
+_HEAD_CLEANUP_SECONDS, _GAP_CLEANUP_SECONDS = 15.0, 15.0  # Time until brokers have removed fillers.
 _CLEANED_FILLERS = 1e6  # The log cleaner of a broker has one thread by default, and reads each filler twice.
 
 # Sizes of the data path, which this package may not import. A test compares them.

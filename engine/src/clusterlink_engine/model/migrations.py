@@ -164,6 +164,19 @@ def _valid_form(server: str, protocol: str) -> str | None:
 # Format 17.
 
 
+def _mirror_to_17(stored: Json) -> Json:
+    mirror = _with_gap_stage(_without_seals(stored))
+    if mirror.get("before"):
+        mirror["before"] = _mirror_to_17(mirror["before"])
+    return mirror
+
+
+def _with_gap_stage(mirror: Json) -> Json:
+    """Let a first copy with fillers in its gaps begin again. Its cleaner removes the source's tombstones with them."""
+    seed = mirror.get("seed", {})
+    return {**mirror, "seed": {**seed, "stage": "ABANDONED"}} if seed.get("seed_until") else mirror
+
+
 def _without_seals(stored: Json) -> Json:
     """Forget which partitions end with a fencing marker. Such a marker is an ordinary gap behind `end_offsets`."""
     mirror = _without(stored, "seals")
@@ -171,8 +184,6 @@ def _without_seals(stored: Json) -> Json:
         mirror["stopping"] = _renamed(mirror["stopping"], {"unsealed": "leaderless"})
     if mirror.get("phase") == "SEALING":
         mirror["phase"] = "FINISHING"
-    if mirror.get("before"):
-        mirror["before"] = _without_seals(mirror["before"])
     return mirror
 
 
@@ -197,5 +208,5 @@ _STEPS: Mapping[int, Mapping[str, Callable[[Json], Json]]] = {
         "operation": _operation_to_16,
         "route": _route_to_16,
     },
-    17: {"mirror": _without_seals},
+    17: {"mirror": _mirror_to_17},
 }

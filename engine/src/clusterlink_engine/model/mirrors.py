@@ -12,6 +12,7 @@ from clusterlink_engine.model.doubts import LastBatches
 from clusterlink_engine.model.lag import TopicLag, missing
 from clusterlink_engine.model.links import EARLIEST, Direction, Link
 from clusterlink_engine.model.owner_settings import FormerSettings, SourceSettings
+from clusterlink_engine.model.seeds import GapStage, Seed
 from clusterlink_engine.model.spans import Span, Spans
 from clusterlink_engine.model.states import MirrorError, MirrorWarning
 from clusterlink_engine.model.stored import Named, Stored
@@ -140,18 +141,6 @@ class Origin(Stored):
         """Return the origin of a topic that is created again."""
         emptied = {"start_offsets": {}, "own_until": {}, "repairs": {}, "has_stale_groups": False}
         return self.model_copy(update={"first_offsets": dict(first_offsets), **emptied})
-
-
-class Seed(Stored):
-    """Fillers of a mirror topic that is being seeded."""
-
-    has_head: bool = False
-    """Whether fillers may exist below `Origin.first_offsets`. Nothing is copied before they are deleted."""
-    seed_until: dict[int, int] = Field(default_factory=dict)
-    """Offset by partition below which gaps of a compacted topic are filled with records."""
-    seeded_settings: dict[str, str] = Field(default_factory=dict)
-    """Settings that the mirror topic gets after seeding. They are stored so that a failover can
-    apply them without the source."""
 
 
 class StopOptions(Stored):
@@ -477,10 +466,14 @@ class MirrorTopic(Named):
         if self.phase is not Phase.SEEDING:
             return None
         first = self.origin.first_offsets.get(index, 0)
-        if self.seed.has_head:
+        if self.seed.has_head or self.seed.stage is GapStage.ABANDONED:
             return first
-        # A partition without fillers has one too, because each append can close a segment while the others are cleaned.
-        return self.seed.seed_until.get(index, first) if self.seed.seed_until else None
+        return self.seed.seed_until.get(index, first) if self.seed.stage is GapStage.FILLING else None
+
+    @property
+    def seeded_offsets(self) -> int:
+        """Number of offsets whose gaps get fillers."""
+        return sum(end - self.origin.first_offsets.get(index, 0) for index, end in self.seed.seed_until.items())
 
     def missing_of(self, source: SourceAtFailover) -> TopicLag:
         """Return the records that it lacked at its failover."""

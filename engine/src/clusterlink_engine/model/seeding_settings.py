@@ -20,22 +20,32 @@ HEAD_SETTINGS: Mapping[str, str] = {
     "min.cleanable.dirty.ratio": "1",
 }
 
-# Settings while a compacted topic has fillers in its gaps.
+_NEVER = str(2**63 - 1)
+
+# Settings while a compacted topic has fillers in its gaps. Only its size closes a segment. A segment draws its jitter
+# when it is created, and the broker subtracts it from `segment.ms`. So with ROLL_AT_ONCE, a batch closes the segment
+# also if its timestamp is no newer than that of the segment's first batch.
 COMPACTED_SETTINGS: Mapping[str, str] = {
     **NO_RETENTION,
     CLEANUP_POLICY: _BOTH,
-    "delete.retention.ms": "0",
-    "min.compaction.lag.ms": "0",
-    "min.cleanable.dirty.ratio": "0",
-    "segment.ms": "3600000",
-    "segment.jitter.ms": "0",
+    "max.compaction.lag.ms": _NEVER,
+    "min.cleanable.dirty.ratio": "0.5",
+    "segment.ms": _NEVER,
+    "segment.bytes": str(1 << 30),
+    "segment.jitter.ms": "600000",
 }
 
-# Close segments as early as possible. 1 MiB is the minimum that Kafka 4 allows.
+# Settings with which the next append closes a segment. 1 MiB is the minimum that Kafka 4 allows.
 ROLL_AT_ONCE: Mapping[str, str] = {"segment.ms": "1", "segment.bytes": str(1 << 20)}
 
+# Settings with which the cleaner takes each closed segment.
+CLEAN_AT_ONCE: Mapping[str, str] = {"min.compaction.lag.ms": "0", "min.cleanable.dirty.ratio": "0"}
+
 # A cluster that does not allow these settings would never remove fillers from gaps.
-NEEDED_FOR_GAPS: Mapping[str, str] = {**COMPACTED_SETTINGS, **ROLL_AT_ONCE}
+NEEDED_FOR_GAPS: Mapping[str, str] = {**COMPACTED_SETTINGS, **ROLL_AT_ONCE, **CLEAN_AT_ONCE}
+
+# Settings that return to the cluster's defaults after seeding, unless the link synchronizes them.
+TEMPORARY = frozenset(HEAD_SETTINGS.keys() | NEEDED_FOR_GAPS.keys()) - {CLEANUP_POLICY, *NO_RETENTION}
 
 
 def trimmable(settings: Mapping[str, str]) -> dict[str, str]:

@@ -21,13 +21,13 @@ from clusterlink_engine.model.mirrors import (
     PartitionProgress,
     Phase,
     Replacement,
-    Seed,
     SourceAtFailover,
     StopOptions,
     Stopping,
     TopicDisposal,
 )
 from clusterlink_engine.model.owner_settings import FormerSettings, SourceSettings
+from clusterlink_engine.model.seeds import Seed
 from clusterlink_engine.model.setting_limits import TIERING
 from clusterlink_engine.model.spans import NO_END, Spans
 from clusterlink_engine.model.states import MirrorWarning

@@ -281,6 +281,14 @@ class Cursor:
             self.core.retain(by_itself=by_itself)
             self.fetch.ask_again()
 
+    def fill_gaps(self, until: int, *, fills_holes: bool) -> None:
+        """Set which gaps get fillers. See `GapDivision`."""
+        gaps = self.core.gaps
+        has_grown = until > gaps.bulk_until
+        gaps.bulk_until, gaps.fills_holes = until, fills_holes
+        if has_grown:
+            self._carry_out(self.core.refetch(later=False))  # The queue may have markers for these gaps.
+
     def limit_writes(self, offset: int | None) -> None:
         """Write no batch that ends above this offset, and fill gaps only up to it. None removes the limit."""
         self.core.write_limit = offset

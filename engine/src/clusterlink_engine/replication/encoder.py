@@ -166,7 +166,6 @@ def _replace(cursor: Cursor, job: Job, encoded: Encoded) -> None:
         position = waiting.end
     if position < encoded.end:
         pieces += core.gaps.divide(Gap(position, encoded.end, timestamp, is_hole=True, since=job.since))
-    core.gaps.note_filler(encoded.last_filler)
     write.queue.replace(encoded.end, pieces, core.write_limit)
 
 

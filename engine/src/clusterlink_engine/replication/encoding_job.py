@@ -57,11 +57,11 @@ def job_at(index: int, queue: WriteQueue, core: Partition, merging: Merging, now
     if not limit or not _may_join(waiting, core, job.max_bytes):
         return job
     job.max_gap = max_embedded_gap(limit, is_compressed=bool(job.codec))
-    if isinstance(before, Filler) and _is_short_gap(before, job, core):
+    if isinstance(before, Filler) and _is_short_gap(before, job):
         job.first = before.first
     records = waiting.batch.header.records
     for piece in pieces if job.max_bytes == limit else ():
-        if isinstance(piece, Filler) and piece.first == job.end and _is_short_gap(piece, job, core):
+        if isinstance(piece, Filler) and piece.first == job.end and _is_short_gap(piece, job):
             continue
         if not isinstance(piece, Waiting) or not _may_join(piece, core, limit):
             break
@@ -110,9 +110,9 @@ def _may_join(waiting: Waiting, core: Partition, max_bytes: int) -> bool:
     return not has_holes(header) or core.gaps.takes_fillers(Gap(waiting.first, waiting.end, -1, True, _since(waiting)))
 
 
-def _is_short_gap(filler: Filler, job: Job, core: Partition) -> bool:
+def _is_short_gap(filler: Filler, job: Job) -> bool:
     """Return whether fillers take a short gap. Those below the source's log start keep their own batches and timestamps."""
-    return filler.end - filler.first <= job.max_gap and filler.first >= core.deletable[0]
+    return filler.end - filler.first <= job.max_gap and filler.is_gap
 
 
 def _since(waiting: Waiting) -> int:

@@ -9,9 +9,6 @@ from clusterlink_engine.replication.memory_budget import Part
 from clusterlink_engine.replication.write_queue import MERGEABLE, READY, UNENCODED, Postponed, Waiting, WriteQueue
 from clusterlink_engine.wire.records.batch import Batch
 
-# A postponed batch with more offsets is released in halves if it has holes, because it can be the whole tail of a log.
-_MAX_PORTION = 1000
-
 
 def enqueue(
     plan: Iterable[PlanStep],
@@ -35,7 +32,7 @@ def enqueue(
     for item in plan:
         if isinstance(item, Copy):
             if core.must_wait(item.end):
-                queue.add(Postponed(item.end, item.end, item.end))
+                queue.add(Postponed(item.end, item.end))
             else:
                 part.retain(item.batch.size)
                 stage = MERGEABLE if is_mergeable(item.batch) else READY
@@ -49,8 +46,7 @@ def enqueue(
 def _add_unencoded(queue: WriteQueue, item: Recode, waiting: Waiting, part: Part, core: Partition) -> None:
     """Add as much of a batch as the write limit allows, and postpone the rest.
 
-    A batch with holes is cut at the limit. Seeding waits for the removal of the last filler below the limit, so no filler
-    may be written later.
+    A batch with holes is cut at the limit. Seeding closes the segment there, which can be inside the last batch of a log.
     """
     end, is_divisible = item.end, has_holes(item.batch)
     if core.write_limit is not None and core.must_wait(end):
@@ -60,7 +56,4 @@ def _add_unencoded(queue: WriteQueue, item: Recode, waiting: Waiting, part: Part
         waiting.first, waiting.end = item.first, end
         queue.add(waiting)
     if end < item.end:
-        is_long = is_divisible and item.end - end > _MAX_PORTION
-        queue.add(
-            Postponed(item.end, (end + item.end) // 2 if is_long else item.end, end + 1 if is_divisible else item.end)
-        )
+        queue.add(Postponed(item.end, end + 1 if is_divisible else item.end))

@@ -187,6 +187,7 @@ class Replicator:
             self._cursors.setdefault(mirror.name, {})[index] = cursor
             cursor.repairs = mirror.origin.repairs.get(index, 0)
             cursor.write.encoder, cursor.write.throttle = self._encoder, self._throttle
+            cursor.write.queue.can_expire = mirror.seed.can_expire
             cursor.write.may_chain = bool(value_of(self._link.config, CHAINED_WRITES))
             self._destination.add(cursor)
             progress = self._progress(mirror.name, mirror.topic_id, index)
@@ -229,6 +230,7 @@ class Replicator:
         )
         if mirror.phase is Phase.SEEDING:
             core.gaps.bulk_until = mirror.seed.seed_until.get(index, 0)
+            core.gaps.fills_holes = mirror.seed.fills_holes
             core.write_limit = mirror.write_limit(index)
         return core
 

@@ -54,7 +54,8 @@ class PartitionStatus(NamedTuple):
         offsets_filled: Number of offsets that this process has filled with markers or empty transactions.
         is_settled: Whether both logs have been read, or the failure of the partition is stored.
         bulk_until: Offset below which the gaps of a compacted topic are filled with records.
-        last_filler: Offset of the last of these records, or -1 if this process wrote none.
+        fills_holes: Whether holes are filled with such records at any offset.
+        gap_fillers_end: Offset after the last batch with such records, or 0 if this process wrote none.
         write_limit: No batch or gap that ends above this offset is written. -1 means no limit.
         waits_at: End offset of the next portion if only `write_limit` prevents its writing. Otherwise -1.
         is_finished: Whether the mirroring has ended, after which the link never writes again.
@@ -92,7 +93,8 @@ class PartitionStatus(NamedTuple):
     offsets_filled: int
     is_settled: bool
     bulk_until: int
-    last_filler: int
+    fills_holes: bool
+    gap_fillers_end: int
     write_limit: int
     waits_at: int
     is_finished: bool
@@ -322,7 +324,8 @@ def status_of(cursor: Cursor) -> PartitionStatus:
         offsets_filled=cursor.write.written.offsets_filled,
         is_settled=cursor.settled.is_set(),
         bulk_until=core.gaps.bulk_until,
-        last_filler=core.gaps.last_filler,
+        fills_holes=core.gaps.fills_holes,
+        gap_fillers_end=core.gaps.fillers_end,
         write_limit=-1 if core.write_limit is None else core.write_limit,
         waits_at=-1 if waits_at is None else waits_at,
         is_finished=cursor.finishing.is_done,

@@ -9,9 +9,10 @@ from clusterlink_engine.core.copy_plan import Filler, Gap, Tombstones
 from clusterlink_engine.replication.memory_budget import Part
 from clusterlink_engine.wire.records import record
 from clusterlink_engine.wire.records.batch import Batch
+from clusterlink_engine.wire.records.fillers import is_worth_repeating, next_key
 
-# Maximum number of records in a filler batch. Larger batches need more time and memory in the broker.
-_FILLER_RECORDS = 100_000
+# Most bytes of keys in a batch of fillers, before compression.
+_FILLER_KEY_BYTES = 8 << 20
 
 # Up to this size, the overhead of a request costs a broker more than appending the batch.
 _SMALL_BATCH_BYTES = 16 * 1024
@@ -37,17 +38,19 @@ class Waiting:
     Attributes:
         part: Holder of its bytes, or None if the batch has its own buffer.
         fillers: Number of its records that are fillers.
+        expires: Whether all are fillers of a gap, so that it is sent with a delete horizon.
         first: First offset. Of an unencoded batch, only a range may be needed.
         end: Offset after the last one.
     """
 
-    __slots__ = ("batch", "end", "fillers", "first", "part", "stage")
+    __slots__ = ("batch", "end", "expires", "fillers", "first", "part", "stage")
 
     def __init__(self, batch: Batch, part: Part | None, stage: int = READY, fillers: int = 0) -> None:
         self.batch = batch
         self.part = part
         self.stage = stage
         self.fillers = fillers
+        self.expires = False
         self.first: int = batch.header.base_offset
         self.end: int = batch.header.last_offset + 1
 
@@ -62,12 +65,10 @@ class Postponed(NamedTuple):
 
     Attributes:
         end: Offset after the records.
-        portion_end: Offset after the part of them that should be written next.
         min_end: Offset after the smallest part that can be written.
     """
 
     end: int
-    portion_end: int
     min_end: int
 
 
@@ -79,10 +80,12 @@ class WriteQueue:
 
     Attributes:
         drops: Number of times that the queue was discarded.
+        can_expire: See `Seed.can_expire`. Set by the replicator.
     """
 
     def __init__(self) -> None:
         self.drops = 0
+        self.can_expire = True
         self._waiting: deque[Piece] = deque()
         self._claimed = _UNCLAIMED  # Offset from which items are being encoded.
         self._passed = 0  # Number of items at the front that are known not to be for the encoder.
@@ -100,7 +103,7 @@ class WriteQueue:
     def next_end(self) -> int:
         """Offset after the next batch or gap. The queue must not be empty."""
         piece = self._waiting[0]
-        return piece.portion_end if isinstance(piece, Postponed) else piece.end
+        return piece.min_end if isinstance(piece, Postponed) else piece.end
 
     @property
     def next_batch_end(self) -> int | None:
@@ -109,8 +112,14 @@ class WriteQueue:
         if isinstance(piece, Waiting):
             return piece.end if piece.stage != UNENCODED and piece.first != self._claimed else None
         if isinstance(piece, Filler) and piece.first != self._claimed:
-            return min(piece.first + _FILLER_RECORDS, piece.end)
+            return min(piece.first + record.MAX_TOMBSTONES, piece.end)
         return None
+
+    @property
+    def lacks_key(self) -> bool:
+        """Whether the fillers of a gap are next, and the record with their key is not queued yet."""
+        piece = self._waiting[0] if len(self._waiting) == 1 else None
+        return isinstance(piece, Filler) and piece.is_gap and piece.key is None
 
     @property
     def is_next_mergeable(self) -> bool:
@@ -208,7 +217,7 @@ class WriteQueue:
             if isinstance(rest, Waiting) and rest.first < end:
                 rest.first, rest.stage = end, UNENCODED
             elif isinstance(rest, Filler) and rest.first < end:
-                rest = Filler(end, rest.end, rest.timestamp)
+                rest = rest._replace(first=end)
             _append(front, rest, write_limit)
         self._waiting.extendleft(reversed(front))
         self._claimed, self._passed = _UNCLAIMED, 0
@@ -217,14 +226,28 @@ class WriteQueue:
         """Remove and return the next batch. The next item must be a batch or a filler."""
         piece = self._pop()
         if isinstance(piece, Filler):
-            count = min(piece.end - piece.first, _FILLER_RECORDS)
-            if piece.first + count < piece.end:
-                self._waiting.appendleft(Filler(piece.first + count, piece.end, piece.timestamp))
-            return Waiting(
-                record.tombstones(piece.first, count, record.FILLER_KEY, piece.timestamp), None, READY, count
-            )
+            return self._fillers(self._with_key(piece) if piece.is_gap and piece.key is None else piece)
         assert isinstance(piece, Waiting)  # noqa: S101 - the caller looked at `next_batch_end`
         return piece
+
+    def _with_key(self, gap: Filler) -> Filler:
+        """Give the fillers of a gap the key of the next item's record, if possible."""
+        following = self._waiting[0] if self._waiting else None
+        key = next_key(following.batch, following.first) if isinstance(following, Waiting) else None
+        if key is not None and (is_worth_repeating(len(key), gap.end - gap.first) or not self.can_expire):
+            return gap._replace(key=key)
+        # No record replaces these. Their timestamp is their delete horizon, so it must not lie in the future.
+        return gap._replace(key=record.FILLER_KEY, timestamp=0)
+
+    def _fillers(self, filler: Filler) -> Waiting:
+        """Return the first batch of fillers, and put the rest back."""
+        key = record.FILLER_KEY if filler.key is None else filler.key
+        count = min(filler.end - filler.first, record.MAX_TOMBSTONES, _FILLER_KEY_BYTES // (len(key) + 1) + 1)
+        if filler.first + count < filler.end:
+            self._waiting.appendleft(filler._replace(first=filler.first + count))
+        waiting = Waiting(record.tombstones(filler.first, count, key, filler.timestamp), None, READY, count)
+        waiting.expires = filler.is_gap
+        return waiting
 
     def pop_gap(self, most: int) -> Gap:
         """Remove and return at most `most` offsets of the next gap. The next item must be a gap."""
@@ -255,12 +278,21 @@ def _append(pieces: deque[Piece], piece: Piece | Tombstones, write_limit: int | 
     last = pieces[-1] if pieces else None
     if isinstance(piece, Tombstones):
         pieces.append(Waiting(record.deletions(piece.first, piece.keys, max(piece.timestamp, 0)), None))
-    elif isinstance(piece, Gap | Filler) and type(last) is type(piece) and piece.first != write_limit:
-        pieces[-1] = piece._replace(first=last.first)
+    elif isinstance(piece, Gap | Filler) and piece.first != write_limit and (joined := _joined(last, piece)):
+        pieces[-1] = joined
     else:
         if isinstance(piece, Gap) and isinstance(last, Waiting) and last.stage == MERGEABLE and _is_alone(pieces):
             last.stage = READY  # This spares the encoder a look at each transaction.
         pieces.append(piece)
+
+
+def _joined(last: Piece | None, piece: Gap | Filler) -> Gap | Filler | None:
+    """Return one item for both, if they are of the same kind."""
+    if isinstance(last, Gap) and isinstance(piece, Gap):
+        return piece._replace(first=last.first)
+    if isinstance(last, Filler) and isinstance(piece, Filler) and last.is_gap == piece.is_gap:
+        return piece._replace(first=last.first)
+    return None
 
 
 def _is_alone(pieces: deque[Piece]) -> bool:

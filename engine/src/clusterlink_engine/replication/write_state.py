@@ -23,6 +23,7 @@ from clusterlink_engine.replication.write_refusal import WriteRefusal
 from clusterlink_engine.wire.error_codes import append_error, is_moved
 from clusterlink_engine.wire.protocol.produce import ProducePartition
 from clusterlink_engine.wire.records.batch import patch
+from clusterlink_engine.wire.records.fillers import expire
 
 log = logging.getLogger(__name__)
 
@@ -156,7 +157,13 @@ class WriteState(Generic[C]):
         end = self.queue.next_batch_end
         if end is None or self.is_stopping or self._is_lent_to_chain:
             return False
-        return self._core.may_send(end) and not self._waits_for_merge
+        return self._core.may_send(end) and not self._waits_for_merge and not self._waits_for_key
+
+    @property
+    def _waits_for_key(self) -> bool:
+        """Whether fillers are next, and a fetch will bring the record that gives them their key."""
+        core = self._core
+        return self.queue.lacks_key and core.may_fetch and core.fetch_offset < core.source_last_stable
 
     @property
     def _is_lent_to_chain(self) -> bool:
@@ -193,8 +200,7 @@ class WriteState(Generic[C]):
     def waits_at(self) -> int | None:
         """End offset of the next portion if only `core.write_limit` prevents its writing. Otherwise None.
 
-        A portion is a batch, or one offset of a gap. The whole tail of a compacted topic can be one gap, and
-        seeding needs several portions. See `lifecycle.steps.tail_release`.
+        A portion is a batch, or one offset of a gap. Seeding closes a segment with it.
         """
         if not self.queue or not self._core.is_idle or self._core.waits_for_store:
             return None
@@ -257,6 +263,10 @@ class WriteState(Generic[C]):
     def _sent(self, waiting: Waiting, epoch: int, sequence: int) -> ProducePartition:
         batch = waiting.batch
         patch(batch.view, self.producer_id, epoch, sequence)
+        if waiting.expires:
+            expire(batch.view)
+        if waiting.fillers and waiting.end > self._core.fillers_until:
+            self._core.gaps.fillers_end = waiting.end
         self._in_flight.append(waiting)
         if self.disks is not None:
             self.disks.written(batch.header.size)
@@ -272,7 +282,7 @@ class WriteState(Generic[C]):
         """Return at most `most` offsets of the next gap, and the epoch for its markers. Requires `may_fill`."""
         core, end = self._core, self.queue.next_end
         allowed = end if core.write_limit is None else min(end, core.write_limit)
-        gap = self._pop_gap(1 if core.is_in_tail else min(most, allowed - core.next_offset))
+        gap = self._pop_gap(min(most, allowed - core.next_offset))
         self.written.attempts += 1
         self._filling = gap
         return gap, self._core.begin_fill(gap, end)

@@ -96,6 +96,11 @@ class Capabilities:
         """Use without which no link works."""
         return ClusterRole.SOURCE if self.side is Side.REMOTE else ClusterRole.DESTINATION
 
+    @property
+    def has_delete_horizons(self) -> bool:
+        """Whether its log cleaner knows delete horizons (KIP-534). Kafka 3.1 added them, and Fetch by topic id."""
+        return self.versions.get(fetch.API_KEY, (0, 0))[1] >= fetch.BY_ID
+
     def refusal(self, use: ClusterRole) -> str | None:
         """Return why the cluster cannot be used in this way, as sentences for users. None if it can."""
         needs: _Needs = use.value

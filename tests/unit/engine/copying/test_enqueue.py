@@ -12,6 +12,7 @@ from clusterlink_engine.replication.enqueue import enqueue
 from clusterlink_engine.replication.memory_budget import Budget, BufferUsage, Frame
 from clusterlink_engine.wire.error_codes import Code
 from clusterlink_engine.wire.records.batch import split
+from clusterlink_engine.wire.records.record import keys
 from tests.fake_broker.mirroring import cursor, encode
 from tests.property.test_records import ZSTD, made
 from tests.support.fetches import response
@@ -138,7 +139,9 @@ async def test_fillers_go_inside_a_batch_unless_the_gap_is_long() -> None:
     scene.core.gaps.bulk_until = 3000
     await scene.enqueue(Recode(scene.batches[10].header, 10))
     assert scene.ranges == [(10, 16), (16, 2000), (2000, 2003)]
-    assert scene.core.gaps.last_filler == 2001
+    batches = [scene.cursor.write.queue.pop_batch() for _ in range(3)]
+    assert [(each.fillers, each.expires) for each in batches] == [(3, False), (1984, True), (1, False)]
+    assert {key for each in batches for _, key, _ in keys(each.batch)} == {b"key"}
 
 
 async def test_a_hole_that_may_hide_a_tombstone_gets_no_filler() -> None:
@@ -147,7 +150,9 @@ async def test_a_hole_that_may_hide_a_tombstone_gets_no_filler() -> None:
     scene.core.lost_tombstones.update_settings(10**9, 1000)
     await scene.enqueue(Recode(scene.batches[10].header, 10))
     assert scene.core.lost_tombstones.is_sought
-    assert (scene.ranges, scene.core.gaps.last_filler) == ([(10, 11), (11, 12), (12, 13)], -1)
+    assert scene.ranges == [(10, 11), (11, 12), (12, 13)]
+    scene.queue.pop_batch()
+    assert scene.queue.next_gap_end == 12
 
 
 async def test_a_batch_that_expands_far_more_than_expected_gets_more_memory() -> None:

@@ -13,11 +13,13 @@ from clusterlink_engine.core.events import ProbeResult, Producer
 from clusterlink_engine.core.gap_filling import TransactionFilling
 from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.model.seeds import GapStage
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.intake import process_response
 from clusterlink_engine.replication.memory_budget import Budget, Frame
 from clusterlink_engine.wire.protocol.fetch import FetchedPartition
 from clusterlink_engine.wire.protocol.produce import Acknowledgement
+from clusterlink_engine.wire.records.record import keys
 from tests.fake_broker.mirroring import PRODUCER_ID, batch, cursor, encode
 from tests.support.fetches import response
 from tests.support.logs import Record, encoded
@@ -112,6 +114,16 @@ async def test_a_hole_behind_the_head_does_not_delay_it() -> None:
     assert mirrored.write.waits_at == _FIRST + 50
 
 
+async def test_the_fillers_at_the_end_of_a_response_wait_for_the_key_of_their_record() -> None:
+    mirrored = cursor(0)
+    mirrored.core.gaps.bulk_until = _END
+    await _fetch(mirrored, encoded([Record(0, 0, b"first", b"", ())], last_delta=9))
+    assert _write(mirrored) == 1
+    await _fetch(mirrored, encoded([Record(10, 0, b"next", b"", ())]))
+    assert mirrored.write.may_send
+    assert [key for _, key, _ in keys(mirrored.write.queue.pop_batch().batch)] == [b"next"] * 9
+
+
 async def test_a_head_grows_if_the_source_deletes_more_records() -> None:
     """The topic stayed in the phase SEEDING, because the additional fillers waited for the deletion of the head."""
     mirrored = _with_head()
@@ -155,7 +167,13 @@ async def test_a_lost_tombstone_takes_a_hole_inside_a_batch_before_a_later_gap()
 # partition when the head was deleted.
 
 _SEEDED = with_fields(
-    MIRROR, paused=False, phase=Phase.SEEDING, has_head=True, first_offsets={0: _FIRST}, seed_until={0: _END - 10_000}
+    MIRROR,
+    paused=False,
+    phase=Phase.SEEDING,
+    has_head=True,
+    stage=GapStage.FILLING,
+    first_offsets={0: _FIRST},
+    seed_until={0: _END - 10_000},
 )
 
 
@@ -171,8 +189,13 @@ def _apply(mirror: MirrorTopic, mirrored: Cursor) -> None:
 
 @pytest.mark.parametrize(
     ("changes", "write_limit"),
-    [({}, _FIRST), ({"has_head": False}, _END - 10_000), ({"phase": Phase.ACTIVE, "has_head": False}, None)],
-    ids=["head", "no-head", "active"],
+    [
+        ({}, _FIRST),
+        ({"has_head": False}, _END - 10_000),
+        ({"stage": GapStage.FOLLOWING, "has_head": False}, None),
+        ({"phase": Phase.ACTIVE, "has_head": False}, None),
+    ],
+    ids=["head", "no-head", "following", "active"],
 )
 async def test_a_process_continues_when_the_record_says_so(changes: dict[str, object], write_limit: int | None) -> None:
     mirrored = _with_head()

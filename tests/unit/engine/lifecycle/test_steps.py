@@ -26,9 +26,11 @@ from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
 from clusterlink_engine.lifecycle.commands.stopping import StopCommands
 from clusterlink_engine.lifecycle.steps.clearing import Clearing
 from clusterlink_engine.lifecycle.steps.creation import Creation
+from clusterlink_engine.lifecycle.steps.gap_seeding import GapSeeding
 from clusterlink_engine.lifecycle.steps.producer_blocks import ProducerBlocks
 from clusterlink_engine.lifecycle.steps.removal import Removal
 from clusterlink_engine.lifecycle.steps.reversal import Reversal
+from clusterlink_engine.lifecycle.steps.seeded_topic import SeededTopic
 from clusterlink_engine.lifecycle.steps.seeding import Seeding
 from clusterlink_engine.lifecycle.steps.storing import store_steps
 from clusterlink_engine.model import transitions
@@ -37,6 +39,7 @@ from clusterlink_engine.model.lag import AskedEnds, total
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import DetachedMirror, Phase, StopOptions, TopicDisposal
 from clusterlink_engine.model.operations import Operation
+from clusterlink_engine.model.seeds import GapStage
 from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.model.synced import SavedOffsets
 from clusterlink_engine.runtime.link import LinkRuntime
@@ -101,7 +104,7 @@ def _make(mirror, error=None):
     """Return the parts of a step for one mirror topic, on a cluster that responds to deletions with an error."""
     state, _ = state_of(mirror)
     destination = SimpleNamespace(topics=_Topics(error), cluster=None, admin=None)
-    flow = SimpleNamespace(source=SimpleNamespace(admin=_Admin()), destination=destination)
+    flow = SimpleNamespace(source=SimpleNamespace(admin=_Admin(), topics=None), destination=destination)
     return parts_of(state, SimpleNamespace(flow=lambda _: flow), Mock(wait_until_stopped=AsyncMock())), state, flow
 
 
@@ -188,8 +191,8 @@ async def test_a_reverse_that_waits_for_a_dead_cluster_delays_no_failover(monkey
 class _Seedings:
     """Makes seedings that end at once, and counts them."""
 
-    waits_for = None
-    is_overdue = False
+    topic = SimpleNamespace(waits_for=None)
+    gaps = SimpleNamespace(is_overdue=False)
 
     def __init__(self) -> None:
         self.count = 0
@@ -238,9 +241,10 @@ async def test_a_seeding_survives_a_state_topic_that_is_away(monkeypatch: pytest
         return True
 
     monkeypatch.setattr(state, "change", refuse_once)
-    seeding = Seeding("t", cast("Any", None), cast("Any", None), state, cast("Any", None))
-    for name in ("_wait_until", "_are_heads_gone", "_alter_and_wait"):
-        monkeypatch.setattr(seeding, name, nothing)
+    seeding = Seeding(SeededTopic("t", None, None, state, None), None)
+    monkeypatch.setattr(seeding, "_has_heads", lambda: True)
+    monkeypatch.setattr(seeding, "_are_heads_gone", nothing)
+    monkeypatch.setattr(seeding.topic, "apply", nothing)
     await seeding._remove_heads()
     assert not errors
     assert not state.mirrors["t"].seed.has_head
@@ -249,9 +253,9 @@ async def test_a_seeding_survives_a_state_topic_that_is_away(monkeypatch: pytest
 async def test_a_seeding_survives_the_deletion_of_its_mirror_topic() -> None:
     _, state, _ = _make(mirror_topic(phase=Phase.SEEDING))
     processes = SimpleNamespace(statuses=lambda _: {})
-    seeding = Seeding("t", cast("Any", None), cast("Any", None), state, cast("Any", processes))
+    topic = SeededTopic("t", None, None, state, processes)
     await state.write(gone=[key_of("mirror", "t")])
-    assert not seeding._is_copied()
+    assert topic.working() is None
 
 
 @pytest.mark.parametrize(("write_limit", "is_copied"), [(100, False), (5000, True)])
@@ -259,11 +263,10 @@ async def test_a_process_that_still_writes_the_head_has_not_copied_anything(
     write_limit: int, *, is_copied: bool
 ) -> None:
     """The topic became ACTIVE at once if another process had its partitions. Consumers then saw fillers in its gaps."""
-    _, state, _ = _make(mirror_topic(phase=Phase.SEEDING))
-    status = STATUS._replace(log_start=100, log_end=write_limit, write_limit=write_limit, bulk_until=5000)
-    processes = SimpleNamespace(statuses=lambda _: dict.fromkeys(range(state.mirrors["t"].partition_count), status))
-    seeding = Seeding("t", cast("Any", None), cast("Any", None), state, cast("Any", processes))
-    assert seeding._is_copied() is is_copied
+    _, state, _ = _make(mirror_topic(phase=Phase.SEEDING, stage=GapStage.FILLING, seed_until={0: 5000}))
+    status = STATUS._replace(log_start=100, log_end=write_limit, write_limit=write_limit, bulk_until=write_limit)
+    gaps = GapSeeding(SeededTopic("t", None, None, state, None), None, None)
+    assert gaps._are_at_limits({0: status}) is is_copied
 
 
 async def test_a_seeding_that_an_earlier_version_began_can_be_failed_over(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -14,11 +14,11 @@ from clusterlink_engine.model.mirrors import (
     MirrorTopic,
     PartitionProgress,
     Phase,
-    Seed,
     SourceAtFailover,
     StopOptions,
     TopicDisposal,
 )
+from clusterlink_engine.model.seeds import Seed
 from clusterlink_engine.model.transition_table import TABLE, VALID_IN, Edit, StepResult, Unchanged
 from clusterlink_engine.model.treatment import Treatment
 from clusterlink_engine.state import records

@@ -10,9 +10,9 @@ from clusterlink_engine.model import copy_cost
 from clusterlink_engine.model.copy_cost import CopyPath, Density, Limit, SourceLog, estimate
 from clusterlink_engine.model.copy_text import estimate_text
 from clusterlink_engine.model.filler_sizes import SEPARATE_FILLER_BYTES
-from clusterlink_engine.replication import gap_writers, memory_budget, merging, write_queue
+from clusterlink_engine.replication import gap_writers, memory_budget, merging
 from clusterlink_engine.wire.records import batch
-from clusterlink_engine.wire.records.record import FILLER_KEY, tombstones
+from clusterlink_engine.wire.records.record import FILLER_KEY, MAX_TOMBSTONES, tombstones
 from tests.support.segments import Shape, batches
 
 _FAR = CopyPath(destination_round_trip=0.06)
@@ -122,7 +122,7 @@ def test_the_sizes_are_those_of_the_data_path() -> None:
     assert copy_cost._MERGED_BYTES == merging.MAX_BYTES
     shares = memory_budget._PARTITION_SHARE, memory_budget._BROKER_SHARE  # Of what is still free.
     assert [share / (1 + share) for share in shares] == [copy_cost._PARTITION_BUFFER, copy_cost._BROKER_BUFFER]
-    assert copy_cost._BATCH_FILLERS == write_queue._FILLER_RECORDS
+    assert copy_cost._BATCH_FILLERS == MAX_TOMBSTONES
     assert copy_cost._ROUND_TRIP_MARKERS == gap_writers._PARTITION_MARKERS
     packed = len(tombstones(0, 100_000, FILLER_KEY, 0).view) / 100_000
     assert packed == pytest.approx(SEPARATE_FILLER_BYTES, rel=0.3)

@@ -94,7 +94,7 @@ async def test_the_wait_for_a_log_start_begins_again_after_a_crash_of_the_leader
     now = [0.0]
     monkeypatch.setattr(asyncio.get_running_loop(), "time", lambda: now[0])
     monkeypatch.setattr(seeding, "log_start_interval", AsyncMock(return_value=62.0))
-    step = seeding.Seeding("t", None, None, SimpleNamespace(mirrors={"t": None}), None)
+    step = seeding.Seeding(SimpleNamespace(cluster=None), None)
     monkeypatch.setattr(step, "_has_heads", lambda: True)
     for now[0], epoch, expected in ((0, 0, False), (61, 0, False), (63, 2, False), (124, 2, False), (126, 2, True)):
         assert await step._is_start_on_disk({0: PartitionInfo(1, epoch, (1,))}, [1]) is expected

@@ -60,7 +60,7 @@ def fast_copy(facts: AllowedSettings) -> Iterator[Finding]:
     """Check that the local cluster allows the settings for a fast first copy of compacted topics."""
     drawback = (
         "the cluster does not allow the settings with which it removes fillers, so the first copy of a compacted topic "
-        "fills each gap offset by offset, which is slow for millions of offsets"
+        "gets a marker for each missing offset, which is slow and makes consumers of librdkafka skip records"
     )
     return _if_tried("FAST_COPY", "fast copy of compacted topics", facts.allows_gaps, drawback)
 

@@ -17,12 +17,15 @@ from clusterlink_engine.base.errors import (
 )
 from clusterlink_engine.core.topic_rules import MAX_PARTITIONS
 from clusterlink_engine.lifecycle.context import LeaderContext
+from clusterlink_engine.lifecycle.steps.gap_seeding import MAX_SEARCHES, GapSeeding
+from clusterlink_engine.lifecycle.steps.seeded_topic import SeededTopic
 from clusterlink_engine.lifecycle.steps.seeding import Seeding, hasten_deletion
 from clusterlink_engine.lifecycle.steps.start_plan import plan_start, source_is_gone
 from clusterlink_engine.lifecycle.steps.storing import Change, link_of, store_step
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.acls import AclOperation, AclResourceType
-from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Replacement, Seed
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Replacement
+from clusterlink_engine.model.seeds import GapStage, Seed
 from clusterlink_engine.model.setting_limits import tiering
 from clusterlink_engine.model.topic_settings import mirror_settings, retention_of
 from clusterlink_engine.runtime.flow import ClusterHandle, ReplicationFlow
@@ -52,6 +55,7 @@ class Creation:
         self._state, self._local_worker, self._processes = context
         self._tasks = tasks
         self._seedings: dict[str, tuple[Seeding, asyncio.Future[None]]] = {}  # By topic id.
+        self._searches = asyncio.Semaphore(MAX_SEARCHES)
         self._uncleaned: set[str] = set()  # Ids of source topics whose fillers stayed. A new engine leader tries again.
 
     async def create(self, mirror: MirrorTopic) -> str | None:
@@ -128,7 +132,10 @@ class Creation:
         topic = await topics.create(mirror, initial, first=is_new)
         if begin.first_offsets:
             await hasten_deletion(flow.destination.admin, mirror, initial)
-        seed = Seed(has_head=bool(begin.first_offsets), seed_until=begin.seed_until, seeded_settings=settings)
+        can_expire = (await flow.destination.cluster.capabilities()).has_delete_horizons
+        seed = Seed(
+            has_head=bool(begin.first_offsets), stage=begin.stage, can_expire=can_expire, seeded_settings=settings
+        )
         created = partial(
             transitions.created,
             topic_id=topic.topic_id,
@@ -161,13 +168,17 @@ class Creation:
             KafkaError: A cluster does not respond.
         """
         name, flow = mirror.name, self._local_worker.flow(mirror)
+        if mirror.seed.stage is GapStage.ABANDONED:
+            return await self._copy_again(mirror, flow)
         if mirror.topic_id not in self._seedings:
             end = flow.destination
-            seeding = Seeding(name, end.cluster, end.admin, self._state, self._processes)
+            topic = SeededTopic(name, end.cluster, end.admin, self._state, self._processes)
+            seeding = Seeding(topic, GapSeeding(topic, flow.source.topics, self._searches))
             self._seedings[mirror.topic_id] = seeding, asyncio.ensure_future(seeding.run())
             self._tasks.start(f"seed {name}", self._watch(mirror))
         seeding, running = self._seedings[mirror.topic_id]
-        if seeding.is_overdue:
+        if seeding.gaps.is_overdue:
+            self._uncleaned.add(mirror.source_topic_id)
             return await self._copy_again(mirror, flow)
         if running.done() and mirror.seed.seeded_settings:
             running.result()  # An error in the engine itself must not look as if the fillers were gone.
@@ -179,16 +190,15 @@ class Creation:
             return None
         if not mirror.seed.seeded_settings:
             await self._store_settings(mirror, flow)
-        return seeding.waits_for
+        return seeding.topic.waits_for
 
     async def _copy_again(self, mirror: MirrorTopic, flow: ReplicationFlow) -> str | None:
-        """Start again without fillers in the gaps, which takes longer but needs no log cleaner."""
+        """Give up a copy whose fillers stay, and start again."""
         await require_creation(flow.destination, mirror.name)
         if (await source_of(flow.source, mirror.source_topic)).topic_id != mirror.source_topic_id:
             raise source_is_gone(mirror)  # The copy is all that is left of the records.
-        self._uncleaned.add(mirror.source_topic_id)
         if await store_step(self._state, mirror, transitions.fillers_stayed):
-            log.warning("the brokers do not remove the fillers of %s, so it is copied again without them", mirror.name)
+            log.warning("the brokers do not remove the fillers of %s, so it is copied again", mirror.name)
         return None
 
     async def _store_settings(self, mirror: MirrorTopic, flow: ReplicationFlow) -> None:

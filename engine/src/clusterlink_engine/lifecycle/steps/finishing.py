@@ -32,6 +32,7 @@ from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.owner_settings import only_repeating, unadapted
 from clusterlink_engine.model.quotas import WRITE_QUOTA
+from clusterlink_engine.model.seeding_settings import TEMPORARY
 from clusterlink_engine.model.setting_limits import is_harmless
 from clusterlink_engine.model.states import MirrorError, MirrorWarning
 from clusterlink_engine.model.topic_settings import (
@@ -215,6 +216,8 @@ class Finishing:
         # `desired` is only renewed while the source responds, and the user may have changed the mirror topic since.
         latest = {name: value for name, value in mirror.overrides.items() if name in FORCED}
         wanted = own_settings({**following, **mirror.desired, **latest, **self._unadapted(mirror)}, present)
+        if mirror.seed.seeded_settings:
+            wanted = dict.fromkeys(TEMPORARY & explicit.keys()) | wanted
         kept = await self._retention_of_source(mirror, [name for name in RETENTION if wanted.get(name, "") is None])
         wanted |= dict.fromkeys(only_repeating({**explicit, **wanted}, defaults, chosen))
         changes = {name: value for name, value in (wanted | kept).items() if explicit.get(name) != value}

@@ -25,8 +25,8 @@ from clusterlink_engine.wire.records.record import FILLER_KEY
 log = logging.getLogger(__name__)
 
 FILLERS_REMAIN = (
-    "The mirror topic was failed over during its first copy. Consumers may see tombstones with the key "
-    f"{FILLER_KEY.hex()} (hexadecimal), which do not exist at the source, until the log cleaner of the cluster removes them."
+    "The mirror topic was failed over during its first copy. Until the log cleaner of the cluster removes them, consumers "
+    "may see tombstones that the source does not have."
 )
 
 

@@ -8,7 +8,8 @@ from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Phase, Seed
+from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Phase
+from clusterlink_engine.model.seeds import Seed
 from clusterlink_engine.model.topic_settings import FORCED, retention_while_mirrored, shortens_retention
 from clusterlink_engine.model.transition_table import Unchanged
 

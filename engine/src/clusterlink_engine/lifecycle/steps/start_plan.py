@@ -10,12 +10,13 @@ from clusterlink_engine.admin.topic_limits import Candidate, TopicLimits
 from clusterlink_engine.admin.topic_offsets import read_offsets
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.base.errors import BrokerRefusedError, FailedPreconditionError
-from clusterlink_engine.lifecycle.steps.tail_release import LIVE_TAIL, bulk_offsets
 from clusterlink_engine.model.links import EARLIEST, LATEST
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.seeding_settings import COMPACTED_SETTINGS, NEEDED_FOR_GAPS, trimmable
+from clusterlink_engine.model.seeds import GapStage
 from clusterlink_engine.model.topic_settings import has_policy
 from clusterlink_engine.wire.error_codes import Code
+from clusterlink_engine.wire.metadata import TopicInfo
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,12 +25,12 @@ class StartPlan:
 
     Attributes:
         first_offsets: First offset of each partition that does not start at 0.
-        seed_until: Offset by partition below which gaps are filled with records.
+        stage: FILLING if gaps get fillers.
         settings: Settings with which the topic is created for its seeding. Empty if no seeding is necessary.
     """
 
     first_offsets: dict[int, int] = field(default_factory=dict)
-    seed_until: dict[int, int] = field(default_factory=dict)
+    stage: GapStage = GapStage.NONE
     settings: Mapping[str, str] = field(default_factory=dict)
 
 
@@ -40,6 +41,11 @@ def source_is_gone(mirror: MirrorTopic) -> FailedPreconditionError:
         field="mirror_topic.source_topic",
         reason="SOURCE_TOPIC_NOT_FOUND",
     )
+
+
+def with_leaders(topic: TopicInfo) -> TopicInfo:
+    """Return a topic without its partitions that have no leader."""
+    return replace(topic, partitions={index: each for index, each in topic.partitions.items() if each.leader >= 0})
 
 
 async def plan_start(
@@ -71,13 +77,13 @@ async def plan_start(
     if topic is None or topic.topic_id != mirror.source_topic_id:
         raise source_is_gone(mirror)
     cluster, is_compacted = source.cluster, has_policy(settings, "compact")
-    led = {index: partition for index, partition in topic.partitions.items() if partition.leader >= 0}
-    if led and start == EARLIEST:
+    led = with_leaders(topic)
+    if led.partitions and start == EARLIEST:
         # The others start at offset 0, like partitions that are added later. They follow the log start of their source
         # when it has a leader again. Any other start needs an offset of each partition.
-        topic = replace(topic, partitions=led)
+        topic = led
     starts = await source.log_starts(topic)
-    # The end matters only if mirroring starts there, or if seeding stops before it.
+    # The end matters only if mirroring starts there, or for an empty compacted topic, which needs no seeding.
     needs_ends = is_compacted or start != EARLIEST
     ends = await read_offsets(cluster, topic, logs.last_stable_offsets) if needs_ends else {}
     wanted = dict(starts)
@@ -90,16 +96,12 @@ async def plan_start(
         )
         wanted = {index: offset if offset >= 0 else ends[index] for index, offset in found.items()}
     first = {index: max(offset, starts[index]) for index, offset in wanted.items() if max(offset, starts[index]) > 0}
-    bulk: dict[int, int] = {}
-    if is_compacted and has_cleaner:
-        bulk = {index: end - LIVE_TAIL for index, end in ends.items() if bulk_offsets(end - first.get(index, 0))}
+    has_records = any(end > first.get(index, 0) for index, end in ends.items())
     new = Candidate(mirror.name, mirror.partition_count, mirror.replication_factor)
-    if bulk and not await removes_fillers(limits, new):
-        bulk = {}  # All gaps are filled like those of a topic that is already mirrored.
-    if first:
-        # Some clusters never change the policy of a topic, and tiered storage allows only `delete`.
-        return StartPlan(first, bulk, trimmable(settings))
-    return StartPlan({}, bulk, COMPACTED_SETTINGS) if bulk else StartPlan()
+    if is_compacted and has_records and has_cleaner and await removes_fillers(limits, new):
+        return StartPlan(first, GapStage.FILLING, COMPACTED_SETTINGS)
+    # Some clusters never change the policy of a topic, and tiered storage allows only `delete`.
+    return StartPlan(first, settings=trimmable(settings)) if first else StartPlan()
 
 
 async def removes_fillers(limits: TopicLimits, new: Candidate) -> bool:

@@ -4,10 +4,12 @@
 
 #include <stdlib.h>
 
-/* As in rewriting.py and record.py. */
+/* As in rewriting.py, record.py and fillers.py. */
 #define RECORD_OVERHEAD 21
 #define RUN_BYTES 1024
 #define MAX_RECORDS 1000000
+#define SHORT_KEY_BYTES 64
+#define MAX_REPEATED_BYTES 32768
 
 #define LONGEST_VARINT 10
 
@@ -139,13 +141,12 @@ PyObject *gather(PyObject *module, PyObject *args) {
 /* Same as rewriting.py. */
 
 typedef struct {
-    long long first, count, base_timestamp, newest, fillers, last_filler, size;
+    long long first, count, base_timestamp, newest, fillers, size;
 } Run;
 
 typedef struct {
     long long first, end, max_bytes, max_output, max_gap, max_records, max_span;
     int divides;
-    Reader filler;
     long long offset, output, room;
     uint8_t *at, *limit;
     Run *runs, *open;
@@ -171,13 +172,16 @@ static Writing begin_run(Writer *writer, int64_t timestamp) {
         writer->runs = more;
     }
     writer->open = writer->runs + writer->count++;
-    *writer->open = (Run){writer->offset, 0, timestamp, timestamp, 0, -1, 0};
+    *writer->open = (Run){writer->offset, 0, timestamp, timestamp, 0, 0};
     return WRITTEN;
 }
 
+/* The end of a filler, behind its key: no value and no headers. */
+static const uint8_t NO_CONTENT[] = {1, 0};
+
+/* Of a filler, `rest` is only the key. */
 static inline Writing add(Writer *writer, uint8_t attributes, int64_t timestamp, Reader rest, int is_filler) {
-    size_t size = left(&rest);
-    if (writer->open != NULL && (is_filler || writer->open->fillers || writer->divides)) make_room(writer, size + RECORD_OVERHEAD);
+    size_t size = left(&rest) + (is_filler ? sizeof NO_CONTENT : 0);
     Writing result = writer->open == NULL ? begin_run(writer, timestamp) : WRITTEN;
     if (result != WRITTEN) return result;
     if ((size_t)(writer->limit - writer->at) < 3 * LONGEST_VARINT + 1 + size) return UNUSUAL;
@@ -186,28 +190,25 @@ static inline Writing add(Writer *writer, uint8_t attributes, int64_t timestamp,
     uint8_t *at = write_unsigned(writer->at, zigzag(1 + varint_size(delay) + varint_size(delta) + size));
     *at++ = attributes;
     at = write_unsigned(write_unsigned(at, delay), delta);
-    memcpy(at, rest.at, size);
+    memcpy(at, rest.at, left(&rest));
+    if (is_filler) memcpy(at + left(&rest), NO_CONTENT, sizeof NO_CONTENT);
     run->size += at + size - writer->at;
     writer->at = at + size;
     if (timestamp > run->newest) run->newest = timestamp;
-    if (is_filler) {
-        run->fillers++;
-        run->last_filler = writer->offset;
-    }
+    run->fillers += is_filler;
     writer->offset++;
     return WRITTEN;
 }
 
 /* Adds a filler, and further ones before the offset `end` as long as they differ only in their offset deltas. */
-static Writing add_fillers(Writer *writer, int64_t timestamp, int64_t end) {
+static Writing add_fillers(Writer *writer, int64_t timestamp, Reader key, int64_t end) {
     const uint8_t *first = writer->at;
-    Writing result = add(writer, 0, timestamp, writer->filler, 1);
+    Writing result = add(writer, 0, timestamp, key, 1);
     if (result != WRITTEN) return result;
     Run *run = writer->open;
-    long long size = writer->at - first, rest = (long long)left(&writer->filler);
+    long long size = writer->at - first, rest = (long long)(left(&key) + sizeof NO_CONTENT);
     long long width = (long long)varint_size(zigzag((uint64_t)run->count - 1));
-    long long space = least(writer->room - run->size - rest - RECORD_OVERHEAD, writer->limit - writer->at);
-    long long count = least(least(end - writer->offset, space / size), (1LL << (7 * width - 1)) - run->count);
+    long long count = least(least(end - writer->offset, (writer->limit - writer->at) / size), (1LL << (7 * width - 1)) - run->count);
     if (count <= 0) return WRITTEN;
     for (long long done = 1; done <= count; done *= 2)
         memcpy(writer->at + (done - 1) * size, first, (size_t)(least(done, count + 1 - done) * size));
@@ -219,8 +220,32 @@ static Writing add_fillers(Writer *writer, int64_t timestamp, int64_t end) {
     run->size += count * size;
     run->count += count;
     run->fillers += count;
-    run->last_filler += count;
     return WRITTEN;
+}
+
+/* Fills the gap before a record, or leaves it a hole. */
+static Writing fill(Writer *writer, int64_t offset, int64_t timestamp, Reader record) {
+    Reader behind = record, name;
+    uint64_t length;
+    if (!read_signed(&behind, &length)) return UNUSUAL;
+    if (length == UINT64_MAX) length = 0;
+    if (!take(&behind, length, &name)) return UNUSUAL;
+    Reader key = {record.at, behind.at};
+    long long gap = offset - writer->offset, size = 0;
+    int fits = gap <= writer->max_gap;
+    if (fits) {
+        if (gap > INT32_MAX) return UNUSUAL;
+        size = gap * (long long)(left(&key) + sizeof NO_CONTENT + RECORD_OVERHEAD) + (long long)left(&record) + RECORD_OVERHEAD;
+        fits = size <= writer->room && (length <= SHORT_KEY_BYTES || (uint64_t)gap * length <= MAX_REPEATED_BYTES);
+    }
+    if (!fits) {
+        writer->open = NULL;
+        writer->offset = offset;
+    }
+    make_room(writer, (size_t)size);
+    Writing result = WRITTEN;
+    while (result == WRITTEN && writer->offset < offset) result = add_fillers(writer, timestamp, key, offset);
+    return result;
 }
 
 static inline int next_record(Reader *records, Reader *record) {
@@ -250,12 +275,9 @@ static Writing add_batch(Writer *writer, const Batch *batch, Reader records) {
         last = offset;
         if (offset < writer->first || offset >= writer->end) continue;
         int64_t timestamp = batch->attributes & APPEND_TIME ? batch->newest : (int64_t)((uint64_t)batch->base_timestamp + delay);
-        if (offset - writer->offset > writer->max_gap) {
-            writer->open = NULL;
-            writer->offset = offset;
-        }
         Writing result = WRITTEN;
-        while (result == WRITTEN && writer->offset < offset) result = add_fillers(writer, timestamp, offset);
+        if (offset > writer->offset) result = fill(writer, offset, timestamp, record);
+        else if (writer->open != NULL && (writer->open->fillers || writer->divides)) make_room(writer, left(&record) + RECORD_OVERHEAD);
         if (result == WRITTEN) result = add(writer, attributes, timestamp, record, 0);
         if (result != WRITTEN) return result;
     }
@@ -286,8 +308,7 @@ static PyObject *described(const Writer *writer, long long end) {
     PyObject *list = PyList_New((Py_ssize_t)writer->count);
     for (size_t number = 0; list != NULL && number < writer->count; number++) {
         const Run *run = writer->runs + number;
-        PyObject *entry = Py_BuildValue(
-            "LLLLLLL", run->first, run->count, run->base_timestamp, run->newest, run->fillers, run->last_filler, run->size);
+        PyObject *entry = Py_BuildValue("LLLLLL", run->first, run->count, run->base_timestamp, run->newest, run->fillers, run->size);
         if (entry == NULL || PyList_SetItem(list, (Py_ssize_t)number, entry) < 0) Py_CLEAR(list);
     }
     return list != NULL ? Py_BuildValue("NL", list, end) : NULL;
@@ -296,15 +317,14 @@ static PyObject *described(const Writer *writer, long long end) {
 PyObject *rewrite(PyObject *module, PyObject *args) {
     (void)module;
     const uint8_t *data;
-    Py_ssize_t size, filler_size, ends[LAST_CODEC + 1] = {0};
+    Py_ssize_t size, ends[LAST_CODEC + 1] = {0};
     Py_buffer plain, out;
     Writer writer = {0};
     if (!PyArg_ParseTuple(
-            args, "y#y*(nnnn)w*(LLLLLpLL)y#:rewrite", &data, &size, &plain, ends + 1, ends + 2, ends + 3, ends + 4, &out,
+            args, "y#y*(nnnn)w*(LLLLLpLL):rewrite", &data, &size, &plain, ends + 1, ends + 2, ends + 3, ends + 4, &out,
             &writer.first, &writer.end, &writer.max_bytes, &writer.max_output, &writer.max_gap, &writer.divides,
-            &writer.max_records, &writer.max_span, &writer.filler.at, &filler_size))
+            &writer.max_records, &writer.max_span))
         return NULL;
-    writer.filler.end = writer.filler.at + filler_size;
     writer.offset = writer.first;
     writer.room = writer.max_bytes - writer.max_bytes / 64 - 2 * HEADER_BYTES;
     writer.at = out.buf;

@@ -11,8 +11,8 @@ def gather(data: bytes, first: int, /) -> list[bytes] | None:
     """Join the compressed records of the batches that reach the offset `first`, to one stream for each codec."""
 
 def rewrite(
-    data: bytes, plain: memoryview, ends: tuple[int, ...], out: memoryview, rules: tuple[int, ...], filler: bytes, /
-) -> tuple[list[tuple[int, int, int, int, int, int, int]], int] | None:
+    data: bytes, plain: memoryview, ends: tuple[int, ...], out: memoryview, rules: tuple[int, ...], /
+) -> tuple[list[tuple[int, int, int, int, int, int]], int] | None:
     """Do what `rewriting.rewrite_in_python` does, without the GIL.
 
     `plain` has the decompressed streams of the four codecs, which end at `ends`. The records of the runs are written to

@@ -22,7 +22,7 @@ from clusterlink_engine.wire.records.compression import (
 )
 from clusterlink_engine.wire.records.native import module as _compiled
 from clusterlink_engine.wire.records.record import Run
-from clusterlink_engine.wire.records.rewriting import FILLER, Rewritten, Rules, rewrite_in_python
+from clusterlink_engine.wire.records.rewriting import Rewritten, Rules, rewrite_in_python
 
 
 class Encoded(NamedTuple):
@@ -31,13 +31,11 @@ class Encoded(NamedTuple):
     Attributes:
         batches: Batches in order, each with its number of fillers. The offsets between them are holes.
         end: Offset up to which they and their holes replace the source's batches.
-        last_filler: Offset of the last filler, or -1.
         expansion: Factor by which the source's batches grew when they were decompressed.
     """
 
     batches: list[tuple[Batch, int]]
     end: int
-    last_filler: int
     expansion: float
 
 
@@ -66,7 +64,7 @@ def encode(data: bytes, codec: int, rules: Rules, scratch: memoryview, *, compil
             if batch.header.size > largest and run.count > 1
         ]
         if not excess:
-            return Encoded(batches, end, max((run.last_filler for run in runs), default=-1), expansion)
+            return Encoded(batches, end, expansion)
         rules = rules._replace(max_bytes=min(excess) * 2 // 3, divides=True)
 
 
@@ -86,7 +84,7 @@ def rewrite_compiled(data: bytes, rules: Rules, plain: memoryview, out: memoryvi
             ends.append(ends[-1] + (decompress_into(codec, stream, plain[ends[-1] :]) if stream else 0))
         except CompressionError:
             return None
-    found = _compiled.rewrite(data, plain, tuple(ends[1:]), out, rules, FILLER)
+    found = _compiled.rewrite(data, plain, tuple(ends[1:]), out, rules)
     if found is None:
         return None
     runs: list[Run] = []

@@ -6,9 +6,8 @@ copied unchanged.
 """
 
 import struct
-from array import array
 from collections.abc import Iterator, Sequence
-from functools import lru_cache
+from functools import cache, lru_cache
 
 from clusterlink_engine.core.batch_header import BatchHeader
 from clusterlink_engine.wire.protocol.primitives import int64, read_signed_varint, signed_varint
@@ -22,12 +21,18 @@ _HEADER = struct.Struct(">qiibIhiqqqhii")  # All fields from the base offset to 
 # memory and 10 microseconds, and a small compressed batch can contain very many.
 MAX_RECORDS = 1_000_000
 
-_NO_VALUE_NO_HEADERS = signed_varint(-1) + signed_varint(0)
+NO_CONTENT = signed_varint(-1) + signed_varint(0)
+"""End of a tombstone, behind its key: no value and no headers."""
+
+MAX_TOMBSTONES = 100_000
+"""Most records in a batch of equal tombstones. Larger batches need more time and memory in the broker."""
+
+# Offset deltas that take one, two and three bytes.
+_DELTA_RANGES = ((0, 64), (64, 8192), (8192, MAX_TOMBSTONES))
 
 FILLER_KEY = bytes.fromhex("c1a5f0d2e37b4986a0c4d85e1f92b763")
-"""Key of filler records. It was chosen at random, so that it differs from the keys of all applications.
-
-Fillers are temporary, because the engine or the broker's cleaner deletes them.
+"""Key of the fillers that cannot have the key of the next record. It was chosen at random, so that it differs from the
+keys of all applications.
 """
 
 
@@ -100,21 +105,12 @@ class Run:
         base_timestamp: Timestamp in milliseconds to which those of the records are relative.
         newest: Largest timestamp of the records.
         fillers: Number of records that are fillers.
-        last_filler: Offset of the last of them, or -1.
     """
 
-    def __init__(
-        self,
-        first: int,
-        count: int = 0,
-        base_timestamp: int = 0,
-        newest: int = 0,
-        fillers: int = 0,
-        last_filler: int = -1,
-    ) -> None:
+    def __init__(self, first: int, count: int = 0, base_timestamp: int = 0, newest: int = 0, fillers: int = 0) -> None:
         self.first, self.count = first, count
         self.base_timestamp, self.newest = base_timestamp, newest
-        self.fillers, self.last_filler = fillers, last_filler
+        self.fillers = fillers
         self.records: bytearray | memoryview = bytearray()
 
     @property
@@ -140,7 +136,7 @@ class Run:
 
 def tombstone(key: bytes) -> bytes:
     """Return everything after the deltas of a record that has only a key."""
-    return signed_varint(len(key)) + key + _NO_VALUE_NO_HEADERS
+    return signed_varint(len(key)) + key + NO_CONTENT
 
 
 def tombstones(first: int, count: int, key: bytes, timestamp: int) -> Batch:
@@ -148,7 +144,7 @@ def tombstones(first: int, count: int, key: bytes, timestamp: int) -> Batch:
 
     Args:
         first: Offset of the first record.
-        count: Number of records.
+        count: Number of records, at most MAX_TOMBSTONES.
         key: Key of each record.
         timestamp: Timestamp of each record in milliseconds.
     """
@@ -183,18 +179,19 @@ def messages(records: Sequence[tuple[int, bytes]]) -> Batch:
 
 @lru_cache(maxsize=16)
 def _packed_tombstones(count: int, key: bytes) -> bytes:
-    """Compress the first tombstones of a run that all counts share, because each gap has another length."""
-    (run, sizes), rest = _shared_tombstones(key), tombstone(key)
-    while run.count < count:
-        run.add(b"\0", 0, rest)
-        sizes.append(len(run.records))
-    return compress(ZSTD, run.records[: sizes[count]], level=3)  # Less than half the size of level 1.
+    """Compress equal tombstones. Only their offset deltas differ, so joining those is 100 times faster than `Run.add`."""
+    rest = tombstone(key)
+    parts: list[bytes] = []
+    for first, end in _DELTA_RANGES:
+        if deltas := _offset_deltas()[first : min(end, count)]:
+            head = signed_varint(2 + len(deltas[0]) + len(rest)) + b"\0\0"  # The attributes and the timestamp delta.
+            parts += (head, (rest + head).join(deltas), rest)
+    return compress(ZSTD, b"".join(parts), level=3)  # Less than half the size of level 1.
 
 
-@lru_cache(maxsize=1)
-def _shared_tombstones(_key: bytes) -> tuple[Run, "array[int]"]:
-    """Return a run of tombstones, and its size after each number of records."""
-    return Run(0), array("I", [0])
+@cache
+def _offset_deltas() -> list[bytes]:
+    return [signed_varint(delta) for delta in range(MAX_TOMBSTONES)]
 
 
 def _batch(run: Run, codec: int, packed: bytes | bytearray | memoryview) -> Batch:

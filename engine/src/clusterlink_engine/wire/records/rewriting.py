@@ -11,10 +11,9 @@ from clusterlink_engine.core.batch_header import TIMESTAMP_TYPE_BIT, has_records
 from clusterlink_engine.wire.protocol.primitives import int64, read_signed_varint
 from clusterlink_engine.wire.records.batch import CODEC_BITS, Batch, TornBatchError, split
 from clusterlink_engine.wire.records.compression import CompressionError, decompress_into
+from clusterlink_engine.wire.records.fillers import is_worth_repeating
 from clusterlink_engine.wire.records.layout import BASE_TIMESTAMP_AT, HEADER_BYTES
-from clusterlink_engine.wire.records.record import FILLER_KEY, MAX_RECORDS, Run, tombstone
-
-FILLER = tombstone(FILLER_KEY)
+from clusterlink_engine.wire.records.record import MAX_RECORDS, NO_CONTENT, Run
 
 RECORD_OVERHEAD = 21
 """Most bytes before the key of a record: its length, its attributes and its deltas."""
@@ -31,7 +30,8 @@ class Rules(NamedTuple):
         end: Offset after the last one.
         max_bytes: Size of a batch. A source batch begins a new run if it might not fit without compression.
         max_output: No further run begins after so many bytes, because fillers can multiply the size.
-        max_gap: Longest gap before a record that gets fillers. They have the timestamp of this record.
+        max_gap: Longest gap before a record that gets fillers. They have the key and the timestamp of this
+            record, and share its batch. So the mirror never has them without the record that replaces them.
         divides: Whether a full run ends inside a source batch. Otherwise only one with fillers does, so that a mirror has
             all or nothing of a producer's batch. The failover of a route relies on that.
         max_records: A source batch begins a new run if the run would have more records with it, apart from fillers.
@@ -104,22 +104,32 @@ class _Writer:
         for offset, attributes, timestamp, rest in _read(batch, records):
             if not rules.first <= offset < rules.end:
                 continue
-            if offset - self.offset > rules.max_gap:
-                self._open, self.offset = None, offset
-            while self.offset < offset:
-                if not self._add(b"\0", timestamp, FILLER, is_filler=True):
+            if offset > self.offset:
+                if not self._fill(offset, timestamp, rest):
                     return False
+            elif self._open is not None and (self._open.fillers or rules.divides):
+                self._make_room(len(rest) + RECORD_OVERHEAD)
             if not self._add(attributes, timestamp, rest):
                 return False
         return True
+
+    def _fill(self, offset: int, timestamp: int, rest: bytes) -> bool:
+        """Fill the gap before a record, or leave it a hole."""
+        key_bytes, key_end = _key_in(rest, offset)
+        filler = rest[:key_end] + NO_CONTENT
+        gap = offset - self.offset
+        size = gap * (len(filler) + RECORD_OVERHEAD) + len(rest) + RECORD_OVERHEAD
+        if gap > self._rules.max_gap or size > self._room or not is_worth_repeating(key_bytes, gap):
+            self._open, self.offset = None, offset
+            return True
+        self._make_room(size)
+        return all(self._add(b"\0", timestamp, filler, is_filler=True) for _ in range(gap))
 
     def _make_room(self, size: int) -> None:
         if self._open is not None and len(self._open.records) + size > self._room:
             self._open = None
 
     def _add(self, attributes: bytes, timestamp: int, rest: bytes, *, is_filler: bool = False) -> bool:
-        if self._open is not None and (is_filler or self._open.fillers or self._rules.divides):
-            self._make_room(len(rest) + RECORD_OVERHEAD)
         if self._open is None:
             if self.runs:
                 self._output += len(self.runs[-1].records) + _RUN_BYTES
@@ -128,10 +138,20 @@ class _Writer:
             self._open = Run(self.offset)
             self.runs.append(self._open)
         self._open.add(attributes, timestamp, rest)
-        if is_filler:
-            self._open.fillers, self._open.last_filler = self._open.fillers + 1, self.offset
+        self._open.fillers += is_filler
         self.offset += 1
         return True
+
+
+def _key_in(rest: bytes, offset: int) -> tuple[int, int]:
+    """Return the size of a record's key, and the position behind it. `rest` is everything after the record's deltas."""
+    try:
+        size, start = read_signed_varint(rest, 0)
+    except (IndexError, ValueError) as error:
+        raise TornBatchError(f"the record at offset {offset} has no key field") from error
+    if not -1 <= size <= len(rest) - start:
+        raise TornBatchError(f"the key of the record at offset {offset} has an impossible size")
+    return max(size, 0), start + max(size, 0)
 
 
 def _read(batch: Batch, data: bytes) -> Iterator[tuple[int, bytes, int, bytes]]:

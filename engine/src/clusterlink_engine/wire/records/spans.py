@@ -19,7 +19,7 @@ from clusterlink_engine.wire.records.batch import CODEC_BITS, Batch
 
 TINY_BYTES = 2048
 
-# Spans stay small, because seeding releases the tail of a compacted topic span by span.
+# Spans stay small, because one that the encoder takes only in part is decompressed again.
 MAX_BYTES = 64 * 1024
 MAX_RECORDS = 1000
 

@@ -19,7 +19,6 @@ from clusterlink_engine.base.aio import all_of, now_ms, run_all
 from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.checks.facts.copy.density import density_of, mean
-from clusterlink_engine.lifecycle.steps.tail_release import bulk_offsets
 from clusterlink_engine.model.active_side import OlderTopics
 from clusterlink_engine.model.copy_cost import UNSAMPLED, Density, SourceLog
 from clusterlink_engine.model.links import EARLIEST, LATEST
@@ -142,7 +141,7 @@ class SourceFacts:
                     offsets,
                     sampled.get(name, usual[is_compacted]),
                     head=each.first if is_first else 0,
-                    bulk=bulk_offsets(offsets) if is_compacted and is_first else 0,
+                    bulk=offsets if is_compacted and is_first else 0,
                     size=self._size(each),
                     rate=self._rate(each, new),
                     new_density=new.density if new else usual[False],
