@@ -1,5 +1,6 @@
 """Chains to a destination that is 60 ms away stay exact, whatever breaks them."""
 
+import re
 from contextlib import contextmanager
 
 import pytest
@@ -97,6 +98,8 @@ def test_a_foreign_write_into_a_chain_fails_the_partition_at_its_offset(start_cl
         mirrored = _log(destination, topic_name, _end(destination, topic_name))
         (foreign,) = (base for base, batch in mirrored if b"foreign" in batch)
         assert offset <= foreign < offset + _STEP
+        named = re.search(r"those of the source's offsets \d+ to (\d+)", engine.mirror(topic_name).error_message)
+        assert int(named[1]) + 1 == mirrored[-1][0] + 4, "the last batch, which is shifted by one, ends the range"
         _assert_beginning(source, topic_name, [each for each in mirrored if each[0] < offset])
 
 

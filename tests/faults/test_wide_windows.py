@@ -9,9 +9,10 @@ import pytest
 from benchmarks import delay_line
 from clusterlink_engine.core.send_window import MAX_IN_FLIGHT
 from clusterlink_engine.devkit.settings import Listener
-from tests.support import produce, topics
+from tests.support import produce, raw, topics
 from tests.support.clusters import DESTINATION
 from tests.support.compare import assert_mirrors
+from tests.support.proxy import PRODUCE, Proxy
 from tests.support.segments import Shape, plant
 from tests.support.waiting import wait_until
 
@@ -93,7 +94,7 @@ def test_the_leader_of_three_replicas_is_killed_and_stopped(start_cluster, start
         copy.assert_exact()
 
 
-@pytest.mark.nightly
+@pytest.mark.change
 def test_a_foreign_write_shifts_one_window_at_most(start_cluster, start_engine, topic_name):
     with _copy(start_cluster, start_engine, topic_name) as copy:
         copy.wait_for_full_window()
@@ -103,3 +104,32 @@ def test_a_foreign_write_shifts_one_window_at_most(start_cluster, start_engine, 
         assert mirror.error == "FOREIGN_WRITE"
         exact_end = int(re.search(r"exact below offset (\d+)", mirror.error_message)[1])
         assert 0 <= copy.end - exact_end - 1 <= MAX_IN_FLIGHT * _BATCH
+        assert f"to {copy.end - 1}. That shifts {copy.end - exact_end - 1:,} records." in mirror.error_message
+        (problem,) = copy.engine.status().problems
+        assert (problem.code, problem.actions[0].code) == ("WRONG_RECORDS", "REBUILD")
+
+
+@pytest.mark.change
+def test_a_shift_whose_responses_were_lost_is_found_in_the_log(
+    source_cluster, destination_cluster, start_engine, topic_name
+):
+    """The producer state shows one offset too many, but not that it lies before the link's last batches."""
+    there, here = source_cluster.bootstrap_servers, destination_cluster.bootstrap_servers
+    topics.create(there, topic_name, is_empty=True)
+    produce.write(there, topic_name, produce.random_bytes(100))
+    with Proxy(destination_cluster.nodes[0].port, 0) as proxy:
+        engine = start_engine(proxy.bootstrap_servers, settings={"replication": {"watch_interval_ms": 600_000}})
+        engine.create_link("link", there)
+        engine.create_mirror("link", topic_name)
+        engine.wait_until_caught_up(topic_name, source_cluster)
+        produce.write(here, topic_name, produce.varied(1))
+        proxy.make_faults(frozenset({PRODUCE}), lose_response=1)
+        raw.write(there, topic_name, raw.repeated(50, b"key", b"value", int(time.time() * 1000)), 1)
+        wait_until(lambda: topics.log_ends(here, topic_name)[0] == 151, "the shifted batch")
+        proxy.heal()
+        wait_until(lambda: engine.state(topic_name) == "FAILED", "the failure")
+        assert (
+            "the source's offsets 100 to 149 went to later ones, up to 150. That shifts 50 records. The mirror is exact "
+            "below offset 100."
+        ) in engine.mirror(topic_name).error_message
+        engine.kill()

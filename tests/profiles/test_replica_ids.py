@@ -128,13 +128,14 @@ def test_only_the_leader_tells_the_log_end_also_above_the_high_watermark(log_dir
 
         return asyncio.run(call())
 
-    settings = {"zookeeper.session.timeout.ms": 18_000, "replica.lag.time.max.ms": 30_000}
+    settings = {"zookeeper.session.timeout.ms": 10_000, "replica.lag.time.max.ms": 30_000}
     with ZooKeeperCluster(version, 2, settings, name="ends", log_directory=log_directory) as kafka:
         bootstrap = kafka.bootstrap_servers
         topics.create(bootstrap, topic_name, replicas=2, config=config, is_empty=True)
-        first, second = sorted(kafka.nodes, key=lambda node: node.node_id != topics.leaders(bootstrap, topic_name)[0])
-        assert ask(first) == (0, 0)
-        assert ask(second).error == Code.NOT_LEADER_OR_FOLLOWER
+        leader = wait_until(lambda: topics.leaders(bootstrap, topic_name), "the leader")[0]
+        first, second = sorted(kafka.nodes, key=lambda node: node.node_id != leader)
+        wait_until(lambda: ask(first) == (0, 0), "the end of the empty log")
+        wait_until(lambda: ask(second).error == Code.NOT_LEADER_OR_FOLLOWER, "the refusal of the follower")
         raw.write(bootstrap, topic_name, raw.keyed([b"a", b"b", b"c"], 1), 1)
         wait_until(lambda: ask(first, high_watermarks) == (3, 0), "the replication")
 
@@ -142,8 +143,8 @@ def test_only_the_leader_tells_the_log_end_also_above_the_high_watermark(log_dir
         produce.write(first.address, topic_name, [produce.Record(b"d", b"v")], settings={"acks": 1})
         assert (ask(first, high_watermarks), ask(first)) == ((3, 0), (4, 0))
 
+        wait_until(lambda: ask(first, high_watermarks) == (4, 0), "the end of the follower's session")
         second.start()
-        wait_until(lambda: ask(first, high_watermarks) == (4, 0), "the follower")
         admin = topics.admin(first.address)
         wait_until(lambda: len(admin.list_topics(topic_name, 10).topics[topic_name].partitions[0].isrs) == 2, "the ISR")
         first.stop()

@@ -1,6 +1,6 @@
 """Find out from batch headers what the end of a log consists of, independently of the data path."""
 
-from collections.abc import AsyncGenerator, Container, Mapping
+from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import aclosing, closing
 
 from clusterlink_engine.admin.single_batches import LogOffset, records_at, records_jointly
@@ -57,7 +57,7 @@ async def written_between(
     return False
 
 
-async def own_end(cluster: Cluster, node: int, at: LogOffset, end: int, own_ids: Container[int]) -> int:
+async def own_end(cluster: Cluster, node: int, at: LogOffset, end: int, is_own: Callable[[BatchHeader], bool]) -> int:
     """Return the offset between `at` and `end` at which the batches of other clients begin. No own batch may follow them.
 
     This takes one request if there are none, and a binary search otherwise.
@@ -73,7 +73,7 @@ async def own_end(cluster: Cluster, node: int, at: LogOffset, end: int, own_ids:
             )
             if header is None:  # It is not replicated yet.
                 raise broker_error(Code.LEADER_NOT_AVAILABLE, f"Fetch of {at.topic}-{at.partition}", cluster.side)
-            is_below = header.producer_id in own_ids
+            is_below = is_own(header)
         except BrokerRefusedError as error:
             if error.code != Code.OFFSET_OUT_OF_RANGE:
                 raise

@@ -163,6 +163,11 @@ KINDS: Mapping[str, ProblemKind] = {
         "Stop the other client first, or the mirror topic fails again. A rebuild deletes what that client has written.",
         (Remedy.REPAIR, Remedy.REBUILD, Remedy.FAILOVER),
     ),
+    "WRONG_RECORDS": _failed(
+        "Consumers get wrong records from the named offset on. A rebuild ends that, and a repair keeps them. If another client "
+        "writes to the topic, stop it first.",
+        (Remedy.REBUILD, Remedy.REPAIR, Remedy.FAILOVER),
+    ),
     "MIRROR_CHANGED": _failed(
         "Find out who has changed the topic. If it was re-created, it may have the only copy of its records, so the engine "
         "does not rebuild it. Save them with a consumer before you free its name.",
@@ -317,7 +322,7 @@ _RUNBOOKS: Mapping[str, tuple[str, ...]] = {
     "sync-has-errors": ("TASK_FAILING", "PERMISSION_MISSING", "LINK_RETRYING", "TOPICS_NOT_COPIED", "EXCLUDED_TOPICS"),
     "mirror-has-failed": (
         *("MAY_BE_ONLY_COPY", "FOREIGN_WRITE", "MIRROR_CHANGED", "RECORDS_NOT_COPYABLE", "MAY_DIFFER"),
-        *("DIVERGED", "STARTS_LATER", EXTRA_PARTITIONS),
+        *("WRONG_RECORDS", "DIVERGED", "STARTS_LATER", EXTRA_PARTITIONS),
     ),
     "lag-grows": ("WAITING", RETRYING, "STALLED", "LATE", "RECORDS_LOST", "QUOTA_EXCEEDED", "DISK_FULL"),
     "route-needs-attention": (

@@ -58,8 +58,10 @@ class FailureReason(NamedTuple):
     """Reason why a partition cannot continue, as an error code and a message.
 
     If the logs of source and mirror differ, `exact_below` is an offset below which they are known to be equal.
+    `has_wrong_records` says that the engine itself has appended records that the source lacks at their offsets.
     """
 
     error: MirrorError
     message: str
     exact_below: int | None = None
+    has_wrong_records: bool = False

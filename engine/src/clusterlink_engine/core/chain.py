@@ -61,6 +61,21 @@ class Chain:
             for each in found
         )
 
+    def batches_in_flight(self) -> list[BatchHeader]:
+        """Return the batches of all segments that wait for their response."""
+        return [batch for segment in self.in_flight for batch in segment.batches]
+
+    def appended_behind(self, offset: int, log: Iterable[BatchHeader]) -> list[BatchHeader]:
+        """Return the batches of the chain in doubt that the log has from an offset on, with the offsets of the source."""
+        own = [each for each in log if each.base_offset >= offset and each.producer_id == self._producer_id]
+        sequences = {each.base_sequence for each in own if not each.attributes & CONTROL_BIT}
+        return [
+            batch
+            for segment in self.in_doubt
+            for batch in segment.batches
+            if segment.sequence_at(batch.base_offset) in sequences
+        ]
+
     def give_up(self) -> None:
         """Register that no further response will arrive."""
         self.in_doubt += self.in_flight

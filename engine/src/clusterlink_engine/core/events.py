@@ -83,6 +83,7 @@ class ProbeResult(NamedTuple):
         run_start: First of the consecutive markers at the log end, but at least `Partition.run_from`. None if that is None.
         is_still: Whether the log was replicated when the grace period began, and has not grown since.
         chained: Batches from `Partition.chain_from` to `log_end`. None if they were not read.
+        exact_end: Offset at which the batches of `Partition.expected_run` really end. None if there is no such run.
     """
 
     log_end: int
@@ -96,6 +97,7 @@ class ProbeResult(NamedTuple):
     run_start: int | None = None
     is_still: bool = True
     chained: Sequence[BatchHeader] | None = None
+    exact_end: int | None = None
 
 
 class Fetched(NamedTuple):

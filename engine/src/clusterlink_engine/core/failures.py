@@ -1,9 +1,10 @@
 """Reasons why a partition fails, in the words that users read."""
 
 import re
+from collections.abc import Sequence
 
-from clusterlink_engine.base.printable import command_line
-from clusterlink_engine.core.batch_header import FailureReason
+from clusterlink_engine.base.printable import command_line, counted
+from clusterlink_engine.core.batch_header import BatchHeader, FailureReason
 from clusterlink_engine.model.states import MirrorError
 
 
@@ -24,13 +25,37 @@ def epoch_refused(name: str, epoch: int) -> FailureReason:
     )
 
 
-def batch_displaced(name: str, first: int, end: int, offset: int) -> FailureReason:
-    """Return the reason for a batch that was appended at another offset than `first`."""
+def batches_displaced(name: str, first: int, end: int, offset: int) -> FailureReason:
+    """Return the reason for the batches in flight, from `first` to `end`, which are appended from another offset on."""
+    count, exact_below = end - first, min(first, offset)
     return FailureReason(
         MirrorError.FOREIGN_WRITE,
-        f"Another client wrote to {name}, so the source's batch at {_offsets(first, end)} was appended at offset {offset}. The "
-        f"mirror is exact below offset {min(first, offset)}. {_repair(name)}",
-        min(first, offset),
+        f"Another client wrote to {name}, so the source's {_offsets(first, end)} went to {_offsets(offset, offset + count)}. "
+        f"That shifts {counted(count, 'record')}. The mirror is exact below offset {exact_below}. {_rebuild(name)}",
+        exact_below,
+        has_wrong_records=True,
+    )
+
+
+def records_shifted(name: str, first: int, end: int, log_end: int) -> FailureReason:
+    """Return the reason for the source's offsets from `first` to `end`, which a probe has found behind a foreign record."""
+    return FailureReason(
+        MirrorError.FOREIGN_WRITE,
+        f"Another client wrote to {name}, so the source's {_offsets(first, end)} went to later ones, up to {log_end - 1}. "
+        f"That shifts {counted(end - first, 'record')}. The mirror is exact below offset {first}. {_rebuild(name)}",
+        first,
+        has_wrong_records=True,
+    )
+
+
+def last_batch_shifted(name: str, exact_below: int, log_end: int) -> FailureReason:
+    """Return the reason for a shifted batch at the log end, if the broker has forgotten the link's producer."""
+    return FailureReason(
+        MirrorError.FOREIGN_WRITE,
+        f"Another client wrote to {name}, so the source's records are shifted, up to offset {log_end - 1}. The mirror is "
+        f"exact below offset {exact_below}, and perhaps further. {_rebuild(name)}",
+        exact_below,
+        has_wrong_records=True,
     )
 
 
@@ -38,6 +63,15 @@ def foreign_records(name: str, first: int, end: int) -> FailureReason:
     """Return the reason for offsets that this link did not write."""
     return FailureReason(
         MirrorError.FOREIGN_WRITE, f"Another client wrote {_offsets(first, end)} of {name}. {_repair(name)}", first
+    )
+
+
+def foreign_records_among_markers(name: str, first: int, end: int) -> FailureReason:
+    """Return the reason for foreign records that can lie before, between or behind the markers of a gap."""
+    return FailureReason(
+        MirrorError.FOREIGN_WRITE,
+        f"Another client wrote to {name} within {_offsets(first, end)}, while the link filled a gap. {_repair(name)}",
+        first,
     )
 
 
@@ -50,14 +84,18 @@ def foreign_records_in_gap(name: str, first: int, end: int) -> FailureReason:
     )
 
 
-def chain_displaced(name: str, offset: int) -> FailureReason:
-    """Return the reason for an offset that has something else than a chain has sent for it."""
-    return FailureReason(
-        MirrorError.FOREIGN_WRITE,
+def chain_displaced(name: str, offset: int, shifted: Sequence[BatchHeader]) -> FailureReason:
+    """Return the reason for an offset that has something else than a chain has sent for it, and for the batches behind it."""
+    text = (
         f"{name} has a batch at offset {offset} or later that the link has not sent for it. Another client wrote, or the "
-        f"broker went on after it had refused a chained write. The mirror is exact below that offset. {_repair(name)}",
-        offset,
+        "broker went on after it had refused a chained write. The mirror is exact below that offset."
     )
+    if not shifted:
+        return FailureReason(MirrorError.FOREIGN_WRITE, f"{text} {_repair(name)}", offset)
+    records = counted(sum(batch.records for batch in shifted), "record")
+    offsets = _offsets(shifted[0].base_offset, shifted[-1].last_offset + 1)
+    text += f" That shifts up to {records}, those of the source's {offsets}. {_rebuild(name)}"
+    return FailureReason(MirrorError.FOREIGN_WRITE, text, offset, has_wrong_records=True)
 
 
 def or_marker_written_twice(foreign: FailureReason) -> FailureReason:

@@ -33,6 +33,23 @@ class Fill(NamedTuple):
     epoch: int
 
 
+class Run(NamedTuple):
+    """Offsets from `first` to `end` (exclusive) that have consecutive batches of the link, unless they were shifted.
+
+    The sequence that follows them is `next_sequence`.
+    """
+
+    first: int
+    end: int
+    producer_id: int
+    next_sequence: int
+
+    def has(self, batch: BatchHeader) -> bool:
+        """Return whether a batch is one of them, and has its right offset."""
+        sequence = (self.next_sequence - (self.end - batch.base_offset)) & SEQUENCE_MASK
+        return batch.producer_id == self.producer_id and batch.base_sequence == sequence
+
+
 @dataclass(init=False, slots=True)  # mypyc does not compile a generated constructor.
 class Certainty:
     """Log end that was read or acknowledged, with the producer state of the partition at this offset."""
@@ -130,7 +147,7 @@ class LogOwnership:
         if (first := self.markers_from(producer, result.log_start, end)) is not None:
             return self._judge_markers(result, first, in_doubt=in_doubt)
         if explained is not None and not self.needs_last_batch(explained, end):
-            return failures.foreign_records(self._name, explained, end)
+            return self._foreign(result, explained)
         if result.last_batch is None and end > result.log_start:
             # The writer of the last batch is not known yet.
             return Probe(settle=in_doubt or producer is None, later=True)
@@ -139,9 +156,19 @@ class LogOwnership:
         if self.is_ours(result.last_batch):
             return self.position_after(result.last_batch, producer, end)
         foreign = result.last_batch.base_offset if result.last_batch is not None else result.log_start
+        if explained is None and result.last_batch is not None and result.last_batch.producer_id == self._producer_id:
+            return failures.last_batch_shifted(self._name, min(self.own_end, foreign), end)
         if explained is None:  # The batches before the last one may be foreign, too.
             return failures.foreign_records(self._name, foreign, end)._replace(exact_below=min(self.own_end, foreign))
-        return failures.foreign_records(self._name, explained, end)
+        return self._foreign(result, explained)
+
+    def _foreign(self, result: ProbeResult, explained: int) -> FailureReason:
+        """Return the reason for a log that is longer than the writes of this link explain."""
+        if result.exact_end is not None and result.exact_end < explained:
+            return failures.records_shifted(self._name, result.exact_end, explained, result.log_end)
+        if self.doubtful_fill is not None and self.doubtful_fill.first < explained:
+            return failures.foreign_records_among_markers(self._name, self.doubtful_fill.first, result.log_end)
+        return failures.foreign_records(self._name, explained, result.log_end)
 
     def _judge_markers(self, result: ProbeResult, first: int, *, in_doubt: bool) -> Certainty | Probe | FailureReason:
         """Decide about a log that is too long, but may have only harmless markers from `first` on. See `judge`."""
@@ -182,6 +209,27 @@ class LogOwnership:
         if doubtful is not None and producer.epoch == doubtful.epoch and producer.last_sequence < 0:
             return min(doubtful.end, log_end)
         return None  # Another owner used this epoch.
+
+    def expected_run(self, producer: Producer | None, log_start: int, log_end: int) -> Run | None:
+        """Return the batches of this link that no response has confirmed, if the log also has those of another client.
+
+        The producer state shows how many records are foreign, but not whether they lie behind these batches.
+        """
+        explained, first = self.explained(producer, log_end), max(self.own_end, log_start)
+        if producer is None or explained is None or self.doubtful_fill is not None or not first < explained < log_end:
+            return None
+        return Run(first, explained, self._producer_id, producer.next_sequence)
+
+    def judge_moving(
+        self, producer: Producer | None, first_end: int, last_end: int, exact_end: int | None
+    ) -> FailureReason:
+        """Return the reason for a log end that another client keeps moving. See `ProbeResult` for `exact_end`."""
+        explained = self.explained(producer, last_end)
+        if explained is not None and exact_end is not None and exact_end < explained:
+            return failures.records_shifted(self._name, exact_end, explained, last_end)
+        return failures.foreign_writer(
+            self._name, first_end, last_end, self.own_end if exact_end is None else exact_end
+        )
 
     def _explained_in_epoch_0(self, producer: Producer, log_end: int) -> int | None:
         written = max(self._end_in_epoch_0(producer, log_end), self._start_offset)

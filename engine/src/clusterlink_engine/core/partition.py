@@ -51,7 +51,7 @@ from clusterlink_engine.core.events import (
 )
 from clusterlink_engine.core.gap_division import GapDivision
 from clusterlink_engine.core.gap_filling import MarkerFilling
-from clusterlink_engine.core.log_ownership import LAST_EPOCH, Certainty, Fill, LogOwnership
+from clusterlink_engine.core.log_ownership import LAST_EPOCH, Certainty, Fill, LogOwnership, Run
 from clusterlink_engine.core.log_start import LogStart
 from clusterlink_engine.core.lost_tombstones import LostTombstones
 from clusterlink_engine.core.memory import Epochs, Memory, StoreRequest
@@ -517,8 +517,10 @@ class Partition:
 
     def unproven(self, found: Sequence[BatchHeader]) -> PartitionStep | None:
         """Process such a response that proves nothing. A shift fails at once, because the next owner could not see it."""
-        is_shifted = self._chain.is_refuted_by(found)
-        return self.condemn(failures.chain_displaced(self.name, self._chain.in_flight[0].first)) if is_shifted else None
+        chain = self._chain
+        if not chain.is_refuted_by(found):
+            return None
+        return self.condemn(failures.chain_displaced(self.name, chain.in_flight[0].first, chain.batches_in_flight()))
 
     def proven(self) -> PartitionStep | None:
         """Process the proof of the oldest segment."""
@@ -570,7 +572,8 @@ class Partition:
 
     def _appended(self, flight: Flight, base_offset: int) -> PartitionStep | None:
         if base_offset != flight.base_offset:
-            return self._fail(failures.batch_displaced(self.name, flight.base_offset, flight.end_offset, base_offset))
+            # The sequences of the other batches in flight follow this one, so the broker appends them too.
+            return self._fail(failures.batches_displaced(self.name, flight.base_offset, self.next_offset, base_offset))
         self._window.is_remembered, self._window.may_have_expired = True, False
         self.batch_refusal = None
         if flight.end_offset > self.log_end:
@@ -616,7 +619,7 @@ class Partition:
         return None
 
     def unsteady(
-        self, first_end: int, last_end: int, producer: Producer | None, *, may_retry: bool
+        self, first_end: int, last_end: int, producer: Producer | None, *, may_retry: bool, exact_end: int | None = None
     ) -> PartitionStep | None:
         """Process a log end that moved during a probe, because another process or client is writing.
 
@@ -629,8 +632,11 @@ class Partition:
         explained = self._ownership.explained(producer, last_end)
         if may_retry or (explained is not None and explained >= first_end):
             return PartitionStep(probe=Probe(settle=self.in_doubt, later=True))
-        own_end = self._ownership.own_end if explained is None else explained
-        return self._fail(failures.foreign_writer(self.name, first_end, last_end, own_end))
+        return self._fail(self._ownership.judge_moving(producer, first_end, last_end, exact_end))
+
+    def expected_run(self, producer: Producer | None, log_start: int, log_end: int) -> Run | None:
+        """Return the batches whose real end a probe has to search, or None. See `LogOwnership`."""
+        return None if self._chain.in_doubt else self._ownership.expected_run(producer, log_start, log_end)
 
     def needs_last_batch(self, producer: Producer | None, log_end: int) -> bool:
         """Return whether a probe has to read the last batch, because the producer state does not show who wrote it."""
@@ -667,10 +673,12 @@ class Partition:
             return Probe(settle=True, later=True)
         differing = self._chain.first_difference(result.chained)
         if differing is not None:
-            return failures.chain_displaced(self.name, differing)
+            return failures.chain_displaced(
+                self.name, differing, self._chain.appended_behind(differing, result.chained)
+            )
         sequence = self._chain.sequence_at(end)
         if sequence is None:
-            return failures.chain_displaced(self.name, self._chain.in_doubt[0].first)
+            return failures.chain_displaced(self.name, self._chain.in_doubt[0].first, ())
         if producer is not None and producer.epoch != self._window.epoch:
             return self._ownership.judge(result, in_doubt=True)  # Another owner has continued it.
         return Certainty(end, self._window.epoch, sequence)

@@ -86,6 +86,8 @@ class PartitionFailure(Stored):
     message: str
     exact_below: int | None = None
     """If the logs of source and mirror differ, an offset below which they are known to be equal."""
+    has_wrong_records: bool = False
+    """Whether the engine itself has appended records that the source lacks at their offsets."""
 
     @property
     def exact_end(self) -> int | None:

@@ -214,7 +214,11 @@ class _Chain:
             if not self._is_mine:
                 return
             self._wake.clear()
-            self._receive(requests)
+            try:
+                self._receive(requests)
+            except _BrokenError:
+                await self._finish_shifted()
+                raise
             if lease.is_in_doubt and lease.is_valid():
                 await lease.confirmed()
                 continue
@@ -229,6 +233,14 @@ class _Chain:
                 await self._wake.wait()
             elif not may_come or not await wait_for(self._wake, _IDLE_SECONDS):
                 return
+
+    async def _finish_shifted(self) -> None:
+        """Let the broker append what it has received, because the failure names that as shifted.
+
+        A reset of the connection would arrive behind most of it, and drop an unknown rest.
+        """
+        if self.cursor.core.failure is not None and self._sent:
+            await asyncio.wait([self._sent[-1].guarded], timeout=_round_trip(self.cursor) + _HELD_SECONDS)
 
     def _send(self, requests: ChainRequests) -> None:
         write = self.cursor.write

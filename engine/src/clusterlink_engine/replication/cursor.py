@@ -387,9 +387,11 @@ class Cursor:
             self.fetch.ask_again()
         self._carry_out(step)
 
-    def unsteady(self, first_end: int, last_end: int, producer: Producer | None) -> None:
+    def unsteady(self, first_end: int, last_end: int, producer: Producer | None, exact_end: int | None) -> None:
         """Process a probe during which the mirror's log end moved, although nothing was in flight."""
-        self._carry_out(self.core.unsteady(first_end, last_end, producer, may_retry=self.probe.moved()))
+        self._carry_out(
+            self.core.unsteady(first_end, last_end, producer, may_retry=self.probe.moved(), exact_end=exact_end)
+        )
 
     def troubled(self, activity: str, cause: str) -> None:
         """Register a failure that does not end with the next successful write, and may recur within seconds."""

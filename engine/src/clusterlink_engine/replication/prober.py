@@ -12,7 +12,7 @@ from time import monotonic
 
 from clusterlink_engine.admin import destruction, own_producer, partitions, single_batches
 from clusterlink_engine.admin.brokers import topic_settings
-from clusterlink_engine.admin.log_tails import headers_between
+from clusterlink_engine.admin.log_tails import headers_between, own_end
 from clusterlink_engine.admin.markers import marker_ids, run_starts
 from clusterlink_engine.admin.partitions import LOG_END_REQUEST
 from clusterlink_engine.base.aio import wait_for
@@ -188,13 +188,26 @@ class Prober:
                 producer = Producer(state.epoch, state.last_sequence)
                 cursor.write.grant.saw(state.coordinator_epoch)
             end = second[key].offset
+            try:
+                exact_end = await self._exact_end(cursor, producer, starts[key].offset, end)
+            except BrokerRefusedError as error:
+                self._retry_later(cursor, error.code, "Fetch")
+                continue
             if first[key].offset != end:
-                cursor.unsteady(first[key].offset, end, producer)
+                cursor.unsteady(first[key].offset, end, producer, exact_end)
             else:
                 is_settled = cursor.probe.settled_at is not None
                 result = ProbeResult(end, watermarks[key].offset, starts[key].offset, producer, None, is_settled)
-                steady.append((cursor, result._replace(is_still=not is_settled or cursor.probe.replicated_to == end)))
+                is_still = not is_settled or cursor.probe.replicated_to == end
+                steady.append((cursor, result._replace(is_still=is_still, exact_end=exact_end)))
         await self._read(steady)
+
+    async def _exact_end(self, cursor: Cursor, producer: Producer | None, log_start: int, log_end: int) -> int | None:
+        """Return where a foreign write has begun to shift the batches of the link. See `ProbeResult.exact_end`."""
+        run = cursor.core.expected_run(producer, log_start, log_end)
+        if run is None:
+            return None
+        return await own_end(self._cluster, self.node, _at(cursor, run.first), run.end, run.has)
 
     async def _begin_grace(self, loop: asyncio.AbstractEventLoop, cursors: Collection[Cursor]) -> None:
         keys = [cursor.key for cursor in cursors]

@@ -182,6 +182,12 @@ def test_no_advice_deletes_the_only_copy_of_records(error: MirrorError) -> None:
     assert any(action.code == "REBUILD" for action in found.actions) is not has_only_copy
 
 
+def test_shifted_records_are_rebuilt_first_because_a_repair_keeps_them() -> None:
+    failed = replace(topic("t", "FAILED"), errors={MirrorError.FOREIGN_WRITE}, has_wrong_records=True)
+    (found,) = seen(link(failed))
+    assert (found.code, found.actions[0].code) == ("WRONG_RECORDS", "REBUILD")
+
+
 def test_one_partition_whose_source_has_lost_records_decides() -> None:
     mixed = replace(topic("t", "FAILED"), errors={MirrorError.FOREIGN_WRITE, MirrorError.UNEXPECTED_TRUNCATION})
     assert [problem.code for problem in seen(link(mixed))] == ["MAY_BE_ONLY_COPY"]

@@ -50,7 +50,7 @@ _OF_ERRORS: Mapping[MirrorError, str] = {
 }
 
 
-@rule(TopicStatus, *dict.fromkeys(_OF_ERRORS.values()), "SOURCE_UNREADABLE", "WAITING")
+@rule(TopicStatus, *dict.fromkeys(_OF_ERRORS.values()), "WRONG_RECORDS", "SOURCE_UNREADABLE", "WAITING")
 def state_is_normal(facts: TopicStatus) -> Iterator[Finding]:
     """Check that a mirror topic has not failed, can read its source, and is not stuck in an operation."""
     topic, now, is_source_down, described = facts
@@ -61,6 +61,8 @@ def state_is_normal(facts: TopicStatus) -> Iterator[Finding]:
     if state is MirrorTopicState.FAILED and topic.errors:
         codes = (code for error, code in _OF_ERRORS.items() if error in topic.errors)
         code = "MAY_BE_ONLY_COPY" if topic.mirror.own_retention else next(codes)
+        if code == "FOREIGN_WRITE" and topic.has_wrong_records:
+            code = "WRONG_RECORDS"
         caveat = f" {ONLY_COPY}" if code == "MAY_BE_ONLY_COPY" else ""
         yield _found(topic, code, Severity.ERROR, f"{described.error}: {described.error_message}{caveat}")
     elif state is MirrorTopicState.SOURCE_UNAVAILABLE:

@@ -14,6 +14,7 @@ from clusterlink_engine.admin.log_tails import own_end
 from clusterlink_engine.admin.single_batches import LogOffset
 from clusterlink_engine.base.aio import all_of
 from clusterlink_engine.base.errors import KafkaError
+from clusterlink_engine.core.batch_header import BatchHeader
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.replication.metadata import MetadataWatch
 from clusterlink_engine.state.view import View
@@ -76,10 +77,13 @@ async def copied_ends(
         {each for some in by_leader.values() for mirror, _ in some for each in view.writers_of(mirror)},
     )
 
+    def is_own(batch: BatchHeader) -> bool:
+        return batch.producer_id in own
+
     async def ask(leader: int, mirror: MirrorTopic, index: int) -> None:
         at = LogOffset(mirror.name, mirror.topic_id, index, mirror.origin.start_offsets.get(index, 0))
         with suppress(KafkaError, TimeoutError):
-            end = await asyncio.wait_for(own_end(cluster, leader, at, log_ends[mirror.name][index], own), seconds)
+            end = await asyncio.wait_for(own_end(cluster, leader, at, log_ends[mirror.name][index], is_own), seconds)
             found.setdefault(mirror.name, {})[index] = end
 
     await asyncio.gather(*(ask(leader, *each) for leader, some in by_leader.items() if leader >= 0 for each in some))

@@ -77,6 +77,7 @@ class TopicNow:
         quotas: Quotas of brokers that delay it.
         without_room: Number of partitions that wait because a disk is nearly full.
         is_block_lifted: Whether its former source accepts records, although the engine has left it blocked.
+        has_wrong_records: See `PartitionFailure`.
     """
 
     mirror: MirrorTopic
@@ -93,6 +94,7 @@ class TopicNow:
     quotas: Collection[str] = ()
     without_room: int = 0
     is_block_lifted: bool = False
+    has_wrong_records: bool = False
 
     @property
     def is_held_by_quota(self) -> bool:
@@ -223,6 +225,7 @@ class Overview:
             mirror=mirror,
             has_warnings=self._has_warnings(mirror, entered),
             errors=self._errors(mirror, entered),
+            has_wrong_records=self._has_wrong_records(mirror, entered),
             former_source=self._former_sources.of(mirror),
             is_block_lifted=self._former_sources.is_block_lifted(mirror),
         )
@@ -233,6 +236,10 @@ class Overview:
 
     def _has_warnings(self, mirror: MirrorTopic, entered: Entered[MirrorTopicState]) -> bool:
         return entered.state is not MirrorTopicState.ACTIVE and bool(self._view.warnings(mirror))
+
+    def _has_wrong_records(self, mirror: MirrorTopic, entered: Entered[MirrorTopicState]) -> bool:
+        has_failed = entered.state is MirrorTopicState.FAILED
+        return has_failed and any(failure.has_wrong_records for failure in self._view.failures(mirror).values())
 
     def _errors(self, mirror: MirrorTopic, entered: Entered[MirrorTopicState]) -> Collection[MirrorError]:
         has_failed = entered.state is MirrorTopicState.FAILED
@@ -297,6 +304,7 @@ class Overview:
                     {quota for copy in copies.values() for quota in copy.quotas},
                     sum(copy.without_room for copy in copies.values()),
                     self._former_sources.is_block_lifted(mirror),
+                    self._has_wrong_records(mirror, entered),
                 )
             )
         self._topics = {topic.mirror.name: topic for some in topics.values() for topic in some}
