@@ -34,7 +34,7 @@ _MODULES = {
     "roles sink source throttle write_queue write_refusal write_state",
     "wire": "arrivals connection frames framing output validation",
     "wire/protocol": "*",
-    "wire/records": "batch layout portions splitting",
+    "wire/records": "batch layout portions splitting transactions",
 }
 
 # Files that stay Python. `key_set.py` runs long loops in a thread. Compiled code would keep the interpreter lock,

@@ -13,6 +13,7 @@ from clusterlink_engine.wire.error_codes import broker_error
 from clusterlink_engine.wire.protocol import fetch
 from clusterlink_engine.wire.records import batch, old_formats
 from clusterlink_engine.wire.records.portions import Portions
+from clusterlink_engine.wire.records.transactions import OpenTransactions, Review, has_transactions
 
 _BYTES, _FIRST_BYTES = 1024 * 1024, 64 * 1024
 
@@ -61,12 +62,17 @@ async def portions_between(
         TornBatchError: A batch is damaged.
     """
     loop = asyncio.get_running_loop()
+    known = OpenTransactions()
+
+    async def completed(entry: fetch.FetchedPartition, offset: int) -> fetch.FetchedPartition:
+        return await _with_all_aborted(entry, offset, known) if isolation == fetch.READ_COMMITTED else entry
+
     # Most spans are short. So the first page comes with those of other callers, and only the rest needs a connection.
     if at.offset < end:
         code, entry = await fetch_jointly(cluster, node, at, _FIRST_BYTES, isolation)
         if not code and entry is not None and not batch.is_old(entry.records):
             await obey(len(entry.records), 0)
-            for batches, offset in committed_in(entry, at.offset):
+            for batches, offset in committed_in(await completed(entry, at.offset), at.offset):
                 yield batches, offset
                 at = at._replace(offset=offset)
     if at.offset >= end:
@@ -83,7 +89,7 @@ async def portions_between(
                 raise broker_error(code, f"Fetch of {at.topic}-{at.partition} at offset {at.offset}", connection.side)
             if entry is not None and batch.is_old(entry.records):
                 entry = entry._replace(records=await asyncio.to_thread(old_formats.converted, entry.records))
-            portions = committed_in(entry, at.offset)
+            portions = committed_in(None if entry is None else await completed(entry, at.offset), at.offset)
             first = next(portions, None)
             if first is None:
                 empty += entry is not None and not response.throttle_ms and entry.last_stable_offset >= end
@@ -101,6 +107,20 @@ async def portions_between(
                 at = at._replace(offset=offset)
     finally:
         connection.close()
+
+
+async def _with_all_aborted(
+    entry: fetch.FetchedPartition, offset: int, known: OpenTransactions
+) -> fetch.FetchedPartition:
+    """Return the records of a fetch at an offset that are certain. See `wire.records.transactions`."""
+    if not known.by_producer and not has_transactions(entry.records):
+        return entry
+    review = Review(known, entry, offset)
+    for _ in review.steps():
+        await asyncio.sleep(0)
+    if review.miscounted is not None:
+        raise batch.TornBatchError(f"an aborted transaction at offset {review.miscounted[0]} was returned as committed")
+    return review.result()
 
 
 def committed_in(entry: fetch.FetchedPartition | None, offset: int) -> Iterator[tuple[list[batch.Batch], int]]:

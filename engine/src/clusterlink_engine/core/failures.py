@@ -128,6 +128,17 @@ def marker_displaced(offset: int) -> FailureReason:
     )
 
 
+def aborted_records(name: str, first: int, end: int, log_end: int) -> FailureReason:
+    """Return the reason for records from `first` to `end` that the source has returned as committed, and has aborted."""
+    return FailureReason(
+        MirrorError.ABORTED_RECORDS_COPIED,
+        f"{name}: the source has returned the records of an aborted transaction as committed, within {_offsets(first, end)}. "
+        f"The mirror is exact below offset {first}. {_rebuild(name)}",
+        min(first, log_end),
+        has_wrong_records=True,
+    )
+
+
 def mirror_lost_records(name: str, log_end: int, start_offset: int) -> FailureReason:
     """Return the reason for a mirror that ends before the offset at which this link started to write."""
     return FailureReason(

@@ -97,6 +97,8 @@ class MirrorError(StrEnum):
     """The source topic has fewer partitions than the mirror topic."""
     UNEXPECTED_TRUNCATION = "UNEXPECTED_TRUNCATION"
     """The source lost records that the mirror has: its log ends earlier, or has other leader epochs there."""
+    ABORTED_RECORDS_COPIED = "ABORTED_RECORDS_COPIED"
+    """The source returned records as committed, and their abort marker later. Rebuild the mirror topic."""
     UNSUPPORTED_MESSAGE_FORMAT = "UNSUPPORTED_MESSAGE_FORMAT"
     """Messages of format 0 or 1 were not converted. Rebuild the mirror topic."""
     RECORDS_REFUSED = "RECORDS_REFUSED"

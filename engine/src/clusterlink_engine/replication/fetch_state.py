@@ -13,6 +13,7 @@ from clusterlink_engine.replication.recent_batches import RecentBatches
 from clusterlink_engine.replication.roles import C, FetchLoop
 from clusterlink_engine.wire.error_codes import name_of
 from clusterlink_engine.wire.records.splitting import Splitter
+from clusterlink_engine.wire.records.transactions import OpenTransactions
 
 log = logging.getLogger(__name__)
 
@@ -24,6 +25,7 @@ class FetchState(Generic[C]):
         source: Loop that fetches the partition. Set by the loop itself. None if there is no leader.
         splitter: Function that splits fetched records into batches.
         recent: Last batches of the source's producers, if a route may fail over to this mirror. Set by the worker.
+        transactions: Transactions of the source that are open behind the fetched records.
         is_awaited: Whether clients wait for the mirror. Set by the replicator.
         is_final: Whether a promote waits for its last records. Set by the replicator.
         follower: State of the read, if `source` is a follower. See `Followers`.
@@ -37,6 +39,7 @@ class FetchState(Generic[C]):
         self.retry = FetchRetry(topic)
         self.lag = Lag()
         self.recent: RecentBatches | None = None
+        self.transactions = OpenTransactions()
         self.is_awaited = False
         self.is_final = False
         self.follower: FollowerRead | None = None

@@ -190,8 +190,8 @@ class Prober:
             end = second[key].offset
             try:
                 exact_end = await self._exact_end(cursor, producer, starts[key].offset, end)
-            except BrokerRefusedError as error:
-                self._retry_later(cursor, error.code, "Fetch")
+            except BrokerRefusedError as refusal:
+                self._retry_later(cursor, refusal.code, "Fetch")
                 continue
             if first[key].offset != end:
                 cursor.unsteady(first[key].offset, end, producer, exact_end)

@@ -16,6 +16,7 @@ from clusterlink_engine.admin import single_batches
 from clusterlink_engine.base.aio import wait_for
 from clusterlink_engine.base.errors import ClusterTimeoutError, KafkaError, ProtocolViolationError
 from clusterlink_engine.base.retries import Backoff, Delays
+from clusterlink_engine.replication.aborted import Transactional, completed
 from clusterlink_engine.replication.continuity import Continuity
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.fetch_sizes import FetchLimits, FetchSizes
@@ -32,6 +33,7 @@ from clusterlink_engine.wire.protocol import fetch
 from clusterlink_engine.wire.protocol.fetch_session import FetchRequest, FetchSession
 from clusterlink_engine.wire.records import batch, old_formats
 from clusterlink_engine.wire.records.portions import extra_bytes
+from clusterlink_engine.wire.records.transactions import has_transactions
 
 log = logging.getLogger(__name__)
 
@@ -375,9 +377,8 @@ class Source:
                 has_moved = False
             else:
                 session.responded(response.session_id)
-                has_moved = await self._process_response(
-                    self._screened(response), frame, min(delay, max_wait_ms / 1000)
-                )
+                usable = await self._with_all_aborted(connection, self._screened(response))
+                has_moved = await self._process_response(usable, frame, min(delay, max_wait_ms / 1000))
                 # Afterwards, because a partition with an error has not been heard.
                 if _confirms_the_rest(request, response):
                     self._contact.responded()
@@ -434,6 +435,38 @@ class Source:
 
     def _screened(self, response: fetch.FetchResponse) -> fetch.FetchResponse:
         """Return what the cursors may see of a response. For a leader, that is all of it."""
+        return response
+
+    async def _with_all_aborted(self, connection: Connection, response: fetch.FetchResponse) -> fetch.FetchResponse:
+        """Return a response that lists all aborted transactions of its records. See `aborted`."""
+        transactional: list[Transactional] = []
+        for place, entry in enumerate(response.partitions):
+            asked = self._session.asked((entry.topic, entry.partition)) if entry.records else None
+            if asked is None or entry.error:
+                continue
+            cursor = asked.owner
+            is_plain = not cursor.fetch.transactions.by_producer and not has_transactions(entry.records)
+            if not is_plain and cursor.fetch.is_served_by(self) and cursor.core.fetch_offset == asked.partition.offset:
+                transactional.append(Transactional(cursor, asked.partition, place))
+        if not transactional:
+            return response
+        fetch_more = partial(self._fetch_lists, connection)
+        return await completed(response, transactional, self._version, fetch_more, self._cluster.turns)
+
+    async def _fetch_lists(self, connection: Connection, wanted: list[fetch.FetchPartition]) -> fetch.FetchResponse:
+        """Fetch single batches outside of the session, for their lists of aborted transactions."""
+        size = sum(each.max_bytes for each in wanted)
+        body = fetch.encode(self._version, wanted, max_wait_ms=REMOTE_WAIT_MS, min_bytes=1, max_bytes=size)
+        await connection.drain()
+        flexible, most = self._version >= fetch.FLEXIBLE, fetch.largest_response(size)
+        view = await connection.send(fetch.API_KEY, self._version, [body], flexible=flexible, most=most)
+        self._throttle.consume(len(view), is_limited=not self._is_awaited)
+        try:
+            response = fetch.decode(self._version, view, len(wanted), size)
+        except Exception as error:
+            raise connection.violated(f"sent an undecodable Fetch response ({error})") from error
+        if response.throttle_ms > 0:
+            self._throttled(connection, response)
         return response
 
     async def _unproven(self, response: fetch.FetchResponse, waited: float) -> set[Cursor]:

@@ -41,6 +41,9 @@ _POLL_SECONDS = 0.1
 # Number of times that keys with different last records are read again. Compaction can disturb each of these reads.
 _CONFIRMATIONS = 2
 
+# Number of missing records of a partition that have to be confirmed. After them, it differs in any case.
+_CONFIRMED_MISSING = 3
+
 
 class Options(NamedTuple):
     """Options of a verification.
@@ -215,6 +218,8 @@ class _Verification:
         self._found: list[Difference] = []
         self._gone = 0  # Offset below which one side has deleted its records.
         self._is_full = False  # Whether further differences are only counted.
+        self._invisible = range(0)  # Offsets at which the last recheck has found no committed record.
+        self._missing = 0
 
     def compare_bounds(
         self, first_offset: int, diverged: Sequence[tuple[int, int]], *, keeps_purged: bool, has_own_retention: bool
@@ -241,6 +246,8 @@ class _Verification:
         is_counted = isolation == COMMITTED
         compared = reported = 0
         for offset, theirs, ours in _aligned(left, right):
+            if ours is None and not both_only and self._is_aborted(offset, end):
+                continue
             if theirs is not None:
                 compared += 1
                 theirs = as_mirrored(theirs)  # noqa: PLW2901 - the expected record on the mirror
@@ -253,6 +260,16 @@ class _Verification:
                 reported = compared
         self._progress(partition, compared - reported if is_counted else 0)
         self._report.records += compared if is_counted else 0
+
+    def _is_aborted(self, offset: int, end: int) -> bool:
+        """Return whether a record that only the source has returned is gone when a fetch begins at its offset.
+
+        A tiered source can omit an aborted transaction from a response, unless it has begun at the fetch offset (KAFKA-17801).
+        """
+        if offset not in self._invisible and self._missing < _CONFIRMED_MISSING:
+            self._invisible = range(offset, self._source.next_committed(self._report.partition, offset, end))
+            self._missing += not self._invisible
+        return offset in self._invisible
 
     def compare_keys(self, isolation: str, start: int, end: int) -> None:
         """Compare the last record of each key. Newer source records count too, because they replace earlier ones."""

@@ -190,6 +190,15 @@ class Topic:
         with self.clients.consumer(isolation, [TopicPartition(self.name, partition, start)]) as consumer:
             yield from self._consumed(consumer, partition, end)
 
+    def next_committed(self, partition: int, start: int, end: int) -> int:
+        """Return the offset of the first committed record from `start` on, or `end`. It always asks the broker.
+
+        Raises:
+            UnreadableError: See `records`.
+        """
+        with self.clients.consumer(COMMITTED, [TopicPartition(self.name, partition, start)]) as consumer:
+            return next((offset for offset, _ in self._consumed(consumer, partition, end)), end)
+
     def _consumed(self, consumer: Consumer, partition: int, end: int) -> Iterator[tuple[int, Content]]:
         heard_at = time.monotonic()
         limit = self.bytes_per_second

@@ -28,6 +28,9 @@ class Log:
             if offset >= self.start and offset in self.content:
                 yield offset, (*self.content[offset], (), 1, 1)
 
+    def next_committed(self, partition: int, start: int, end: int) -> int:
+        return next((offset for offset, _ in self.records(partition, "", start, end)), end)
+
     def append(self, key: bytes, value: bytes | None) -> None:
         self.content[self.end] = key, value
         self.end += 1

@@ -45,12 +45,13 @@ _OF_ERRORS: Mapping[MirrorError, str] = {
     **dict.fromkeys(LOST_AT_SOURCE, "MAY_BE_ONLY_COPY"),
     MirrorError.FOREIGN_WRITE: "FOREIGN_WRITE",
     MirrorError.MIRROR_TOPIC_CHANGED: "MIRROR_CHANGED",
+    MirrorError.ABORTED_RECORDS_COPIED: "WRONG_RECORDS",
     MirrorError.UNSUPPORTED_MESSAGE_FORMAT: "RECORDS_NOT_COPYABLE",
     MirrorError.RECORDS_REFUSED: "RECORDS_NOT_COPYABLE",
 }
 
 
-@rule(TopicStatus, *dict.fromkeys(_OF_ERRORS.values()), "WRONG_RECORDS", "SOURCE_UNREADABLE", "WAITING")
+@rule(TopicStatus, *dict.fromkeys(_OF_ERRORS.values()), "SOURCE_UNREADABLE", "WAITING")
 def state_is_normal(facts: TopicStatus) -> Iterator[Finding]:
     """Check that a mirror topic has not failed, can read its source, and is not stuck in an operation."""
     topic, now, is_source_down, described = facts

@@ -29,7 +29,12 @@ _SAME_OF_MIRRORS = (
     MirrorError.UNEXPECTED_TRUNCATION,
     MirrorError.UNSUPPORTED_MESSAGE_FORMAT,
 )
-_ILLEGAL_STATES = (MirrorError.FOREIGN_WRITE, MirrorError.MIRROR_TOPIC_CHANGED, MirrorError.RECORDS_REFUSED)
+_ILLEGAL_STATES = (
+    MirrorError.FOREIGN_WRITE,
+    MirrorError.MIRROR_TOPIC_CHANGED,
+    MirrorError.RECORDS_REFUSED,
+    MirrorError.ABORTED_RECORDS_COPIED,
+)
 _LINK_ERRORS = {"": "NO_ERROR", **{name: name for name in _SAME_OF_LINKS}}
 _MIRROR_ERRORS: dict[str, str] = {
     "": "NO_ERROR",

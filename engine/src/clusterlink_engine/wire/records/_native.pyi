@@ -22,6 +22,9 @@ def rewrite(
 def skip(records: memoryview, position: int, most: int, /) -> int:
     """Do what `portions.skip_in_python` does."""
 
+def has_transactions(records: memoryview, /) -> bool:
+    """Do what `transactions.has_transactions_in_python` does."""
+
 def patch(view: memoryview, producer_id: int, epoch: int, sequence: int, /) -> None:
     """Do what `batch.patch_in_python` does."""
 

@@ -288,6 +288,24 @@ static PyObject *skip(PyObject *module, PyObject *args) {
     return PyLong_FromSsize_t((Py_ssize_t)position);
 }
 
+/* Same as `has_transactions_in_python` in transactions.py. */
+static PyObject *has_transactions(PyObject *module, PyObject *records) {
+    (void)module;
+    Py_buffer view;
+    if (PyObject_GetBuffer(records, &view, PyBUF_SIMPLE) < 0) return NULL;
+    const uint8_t *data = view.buf;
+    size_t end = (size_t)view.len, position = 0;
+    int found = 0;
+    while (!found && end - position >= HEADER_BYTES && data[position + CRC_AT - 1] == MAGIC) {
+        int32_t length = (int32_t)get32(data + position + 8);
+        if (length < HEADER_BYTES - PREFIX_BYTES || (size_t)length + PREFIX_BYTES > end - position) break;
+        found = data[position + ATTRIBUTES_AT + 1] & TRANSACTIONAL;
+        position += (size_t)length + PREFIX_BYTES;
+    }
+    PyBuffer_Release(&view);
+    return PyBool_FromLong(found);
+}
+
 /* For the tests: the checksum by tables, and by the method for this processor. */
 static PyObject *checksums(PyObject *module, PyObject *data) {
     (void)module;
@@ -301,6 +319,7 @@ static PyObject *checksums(PyObject *module, PyObject *data) {
 static PyMethodDef methods[] = {
     {"cut", cut, METH_VARARGS, "Split, verify and group batches."},
     {"skip", skip, METH_VARARGS, "Skip batches."},
+    {"has_transactions", has_transactions, METH_O, "Look for a batch of a transaction."},
     {"patch", patch, METH_VARARGS, "Patch a batch for the link."},
     {"gather", gather, METH_VARARGS, "Join the compressed records of batches."},
     {"rewrite", rewrite, METH_VARARGS, "Write the records of batches as those of other batches."},

@@ -36,7 +36,7 @@ crc32c = fastcrc.crc32.iscsi
 # Largest possible offset of a record, because the offset after it must also fit into the protocol.
 LAST_OFFSET = 2**63 - 2
 
-_ENDS_OF_TRANSACTIONS = (b"\0\0", b"\0\1")
+ABORT, COMMIT = b"\0\0", b"\0\1"  # Types of control records.
 _CONTROL_KEY_WITHIN = 64  # Maximum number of bytes of a control record to search for its key.
 
 _MAGIC = 2
@@ -151,16 +151,20 @@ def without_owner(batch: Batch) -> BatchHeader:
     header = batch.header
     if not header.attributes & CONTROL_BIT or not header.records:
         return header
-    record = bytes(batch.view[HEADER_BYTES : HEADER_BYTES + _CONTROL_KEY_WITHIN])
+    return header if control_type(batch.view) in (ABORT, COMMIT) else header._replace(producer_id=-1)
+
+
+def control_type(view: memoryview) -> bytes:
+    """Return the bytes of the type in a control batch. They are empty if it has no readable record."""
+    record = bytes(view[HEADER_BYTES : HEADER_BYTES + _CONTROL_KEY_WITHIN])
     try:
         _, position = read_signed_varint(record, 0)  # Length of the record, followed by its attributes.
         _, position = read_signed_varint(record, position + 1)  # Timestamp delta.
         _, position = read_signed_varint(record, position)  # Offset delta.
         _, position = read_signed_varint(record, position)  # Length of the key.
     except (ValueError, IndexError):
-        return header._replace(producer_id=-1)
-    is_end = record[position + 2 : position + 4] in _ENDS_OF_TRANSACTIONS
-    return header if is_end else header._replace(producer_id=-1)
+        return b""
+    return record[position + 2 : position + 4]
 
 
 def patch_in_python(view: memoryview, producer_id: int, epoch: int, sequence: int) -> None:
