@@ -1,6 +1,7 @@
 """Sources that omit aborted transactions from the list in a response."""
 
 import asyncio
+import random
 import struct
 from contextlib import closing
 from unittest.mock import AsyncMock
@@ -10,13 +11,14 @@ from confluent_kafka import Producer
 
 from clusterlink_engine.admin.log_reader import committed_batches
 from clusterlink_engine.admin.single_batches import LogOffset
+from clusterlink_engine.base.aio import now_ms
 from clusterlink_engine.base.errors import Side
 from clusterlink_engine.security.connection import Security
 from clusterlink_engine.wire.cluster import Cluster
 from tests.profiles.profile import REMOTE, Profile
 from tests.profiles.proxy import ProfileProxy, limited
 from tests.profiles.tiered import TieredSource
-from tests.support import reading, topics
+from tests.support import raw, reading, topics
 from tests.support.compare import assert_mirrors
 from tests.support.schemas import Codec
 from tests.support.waiting import MAX_WAIT, wait_until
@@ -120,7 +122,12 @@ def test_a_tiered_source_before_kafka_3_9_1(start_cluster, destination_cluster, 
     source.set_speed(1000, latency_ms=0)
     there = source.cluster.bootstrap_servers
     topics.create(there, topic_name, config={"remote.storage.enable": "true"}, is_empty=True)
-    visible = _write(there, topic_name, [200, 9000], 20) + _write(there, topic_name, [15_000], 20)
+    visible = 0
+    for sizes in ([200], [9000] * 3):
+        # The broker measures a response from the index entry before its first batch. That is the large one here.
+        raw.write(there, topic_name, raw.keyed([b"committed"], now_ms(), random.Random(0).randbytes(25_000)), 1)
+        raw.write(there, topic_name, raw.keyed([b"committed"] * 2, now_ms()), 1)
+        visible += 3 + _write(there, topic_name, sizes, 2)
     end = wait_until(lambda: topics.log_ends(there, topic_name), "the log end")[0]
     topics.alter(there, topic_name, {"local.retention.ms": "1"})
     wait_until(
