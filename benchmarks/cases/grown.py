@@ -25,6 +25,8 @@ SHAPES: Mapping[str, tuple[str, Shape]] = {
     "append-time": ("LogAppendTime", Shape(records=1_000_000, has_append_time=True)),
     "half": ("compacted to a half", Shape(records=400_000, stride=2)),
     "sparse": ("compacted to a thousandth", Shape(records=80_000, stride=1000, batch=5)),
+    "long-keys": ("compacted to a hundredth, keys of 300 B", Shape(records=80_000, stride=100, batch=5, key_bytes=300)),
+    "long-gaps": ("gaps of a million, keys of 1 KB", Shape(records=40, stride=1_000_000, batch=1, key_bytes=1000)),
     "old": ("starts at 5 billion", Shape(records=200_000, start=5_000_000_000)),
     "transactions": ("transactions of five", Shape(records=400_000, batch=5, is_transactional=True)),
     "narrow": ("the same in one partition", Shape(records=100_000, batch=5, is_transactional=True, partitions=1)),

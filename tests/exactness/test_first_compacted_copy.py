@@ -10,6 +10,7 @@ from tests.exactness.test_kinds_of_source import assert_exact
 from tests.support import produce, raw, reading, topics
 from tests.support.clusters import DESTINATION
 from tests.support.waiting import wait_until
+from tests.support.zookeeper import ZooKeeperCluster
 
 _CLEANING = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0", "segment.ms": "1"}
 _DEFAULTS = {"min.cleanable.dirty.ratio": "0.5", "segment.ms": "604800000", "min.compaction.lag.ms": "0"}
@@ -116,13 +117,22 @@ def _never_cleaned(cluster, topic):
     ("version", "nodes"),
     [
         (None, 1),
-        pytest.param("2.8.2", 1, marks=pytest.mark.nightly),
         pytest.param("3.9.2", 3, marks=pytest.mark.nightly),
         pytest.param("4.4.0", 1, marks=pytest.mark.nightly),
     ],
 )
 def test_unusual_logs(source_cluster, destination_cluster, start_cluster, start_engine, topic_name, version, nodes):
     destination = start_cluster(version, nodes=nodes, past=DESTINATION) if version else destination_cluster
+    _copy_unusual_logs(source_cluster, destination, start_engine, topic_name)
+
+
+@pytest.mark.nightly
+def test_unusual_logs_on_a_cluster_without_delete_horizons(source_cluster, start_engine, log_directory, topic_name):
+    with ZooKeeperCluster("2.8.2", name="no-horizons", log_directory=log_directory) as destination:
+        _copy_unusual_logs(source_cluster, destination, start_engine, topic_name)
+
+
+def _copy_unusual_logs(source_cluster, destination, start_engine, topic_name):
     kinds = (_with_equal_timestamps, _with_a_head, _never_cleaned)
     visible = {topic_name + kind.__name__: kind(source_cluster, topic_name + kind.__name__) for kind in kinds}
     for name, shape in {"long-keys": {"key_bytes": 1000, "gap": 20_000}, "long-gaps": {"gap": 20_000}}.items():

@@ -50,6 +50,7 @@ class Shape:
         batch: Number of records in a batch.
         start: Offset at which each log starts.
         stride: Offsets from one record to the next. Above 1, compaction has removed the others.
+        key_bytes: Size to which each key is padded.
         is_transactional: Whether each batch is a transaction.
         abort_every: Every so many transactions, one is aborted. 0 means never.
         pace_ms: Time from one batch of a partition to the next. The last one is new.
@@ -61,6 +62,7 @@ class Shape:
     codec: str = "lz4"
     start: int = 0
     stride: int = 1
+    key_bytes: int = 0
     has_append_time: bool = False
     is_transactional: bool = False
     abort_every: int = 0
@@ -112,7 +114,12 @@ def batches(shape: Shape) -> Iterator[bytes]:
     @cache
     def body(first: int) -> bytes:
         records = (
-            _record((n + 1) * shape.stride - 1, n % 3, b"key-%d" % (first + n), _value((first + n) % _DISTINCT))
+            _record(
+                (n + 1) * shape.stride - 1,
+                n % 3,
+                (b"key-%d" % (first + n)).rjust(shape.key_bytes),
+                _value((first + n) % _DISTINCT),
+            )
             for n in range(shape.batch)
         )
         return bytes(CODECS[shape.codec](b"".join(records)))
