@@ -106,12 +106,15 @@ class GapSeeding:
         """Store the closing point of each partition. One whose source has no leader does not delay the copy of others."""
         topic = self._topic
         searched: set[int] = set()
-        while waiting := {i: each for i, each in (await self._until(_have_heads)).items() if i not in searched}:
+        while True:
+            statuses = await self._until(_have_heads)
+            waiting = {index: status for index, status in statuses.items() if index not in searched}
+            if not waiting:
+                return
             points = await topic.retry(partial(self._closing_points, waiting))
             searched |= points.keys()
-            if raised := {
-                index: point for index, point in points.items() if point > self._limit(index, waiting[index])
-            }:
+            raised = {index: point for index, point in points.items() if point > self._limit(index, waiting[index])}
+            if raised:
                 await topic.store(seed_until=topic.mirror.seed.seed_until | raised)
             if points.keys() != waiting.keys():
                 topic.waits_for = "seeding: some partitions of the source have no leader"
