@@ -42,6 +42,6 @@ def test_late_batches_of_a_paused_process_are_refused(
             released = network.responses[PRODUCE]
             network.heal()
             wait_until(lambda: network.responses[PRODUCE] > released, "the broker to respond to the late batch")
-        assert sleeper.wait() == 1
+        wait_until(lambda: "joins the engine again" in sleeper.log(), "the sleeper to give up its session")
         assert topics.log_ends(there, topic_name) == topics.log_ends(here, topic_name)
         assert_mirrors(here, there, topic_name, raw=False)
