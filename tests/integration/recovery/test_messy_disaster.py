@@ -95,26 +95,34 @@ class _Shop:
             self.aborted.update(values)
 
     def consume(self, cluster, group, *, most=None):
-        """Let a group read. One that stays behind stops after `most` records, and keeps its membership."""
+        """Start the two members of a group. One that stays behind stops after `most` records, and keeps its members."""
         settings = {"bootstrap.servers": cluster.bootstrap_servers, "group.id": group, "log_level": 0}
         settings |= {"auto.offset.reset": "earliest", "auto.commit.interval.ms": 300, "session.timeout.ms": _SESSION_MS}
-        settings["enable.auto.offset.store"] = False  # Or librdkafka skips transactions: see `test_closing.py`.
-        consumer = Consumer(settings | {"socket.timeout.ms": 1000, "fetch.wait.max.ms": 100})
-        consumer.subscribe(list(READS[group]))
+        settings |= {"socket.timeout.ms": 1000, "fetch.wait.max.ms": 100}
+        # By default, librdkafka skips transactions, also at the source: see `test_closing.py`.
+        of_payments, of_others = Consumer(settings | {"enable.auto.offset.store": False}), Consumer(settings)
+        of_payments.subscribe([PAYMENTS])
+        of_others.subscribe([topic for topic in READS[group] if topic != PAYMENTS])
+        has_joined = set()  # A member that stops polling earlier would block the rebalance.
 
-        def read():
-            if most is not None and len(self.seen[group]) >= most:
+        def read(consumer):
+            if most is not None and len(self.seen[group]) >= most and has_joined == {of_payments, of_others}:
                 return
-            messages = consumer.consume(most or 500, 0.05)
-            for message in messages:
+            for message in consumer.consume(most or 500, 0.05):
                 if message.error() is None:
                     self.seen[group].add(message.value())
-                    with suppress(KafkaException):  # The member has lost the partition.
-                        consumer.store_offsets(message)
+                    if consumer is of_payments:
+                        with suppress(KafkaException):  # The member has lost the partition.
+                            consumer.store_offsets(message)
+            if consumer.assignment():
+                has_joined.add(consumer)
+            else:
+                has_joined.discard(consumer)
 
-        application = _Application(read, consumer.close)
-        self._stack.callback(application.stop)
-        return application
+        applications = [_Application(partial(read, consumer), consumer.close) for consumer in (of_payments, of_others)]
+        for application in applications:
+            self._stack.callback(application.stop)
+        return applications
 
     def unseen(self, group):
         """Return the acknowledged records that a group lacks. Of a compacted topic, it needs the last of each key."""
@@ -160,7 +168,7 @@ def test_a_messy_disaster_fits_on_one_screen(start_cluster, start_engine, shop):
         consumer_offset_sync=v1.ConsumerOffsetSync(enable=True, group_filters=every, interval_ms=1000),
     )
     producers = {name: shop.produce(source, name) for name in TOPICS}
-    consumers = [shop.consume(source, "billing"), shop.consume(source, "analytics", most=20)]
+    consumers = [*shop.consume(source, "billing"), *shop.consume(source, "analytics", most=20)]
     wait_until(lambda: all(groups.offsets(standby.bootstrap_servers, group) for group in READS), "the copied offsets")
     wait_until(lambda: _link(engine).mirror_topics == {"ACTIVE": len(TOPICS)}, "all mirror topics")
     engine.run("link", "pause", "shop")
@@ -175,7 +183,7 @@ def test_a_messy_disaster_fits_on_one_screen(start_cluster, start_engine, shop):
     assert "SOURCE DOWN" in terminal.run("status", code=1)
     assert "what analytics and billing have read since" in terminal.paste()
     _stop(consumers)
-    applications = [shop.consume(standby, group) for group in READS]
+    applications = [member for group in READS for member in shop.consume(standby, group)]
     applications += [shop.produce(standby, name) for name in (ORDERS, PAYMENTS)]
     assert "is DOWN" in terminal.run("status", code=1)
 
