@@ -1,4 +1,4 @@
-"""Write the segment files of a source directly, so that logs with years of history take seconds.
+"""Read segment files, and write those of a source directly, so that logs with years of history take seconds.
 
 Nothing of the engine encodes these logs. The broker rebuilds their indexes and producer state when it starts.
 """
@@ -17,6 +17,7 @@ import cramjam
 from fastcrc import crc32
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
+from tests.support import raw
 
 _APPEND_TIME, _TRANSACTIONAL, _CONTROL = 8, 16, 32
 _PRODUCER = 900_000
@@ -99,6 +100,16 @@ def plant(cluster: KafkaCluster, shapes: Mapping[str, Shape]) -> dict[str, int]:
         sizes[topic] = len(log) * shape.partitions
     node.start()
     return sizes
+
+
+def control_batches(cluster: KafkaCluster, topic: str) -> list[int]:
+    """Return the offsets of the control batches in the files of all replicas of a topic, also of empty ones."""
+    files = [
+        file for file in cluster.directory.glob("node-*/data/*/*.log") if file.parent.name.rpartition("-")[0] == topic
+    ]
+    assert files, f"{topic} has no segment files"
+    batches = (batch for file in sorted(files) for batch in raw.split(file.read_bytes()))
+    return [offset for offset, batch in batches if raw.attributes(batch) & _CONTROL]
 
 
 def _replace(folder: Path, start: int, log: bytes) -> None:

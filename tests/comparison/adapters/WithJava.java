@@ -38,6 +38,7 @@ public final class WithJava implements ConsumerRebalanceListener {
     private static final int ABORTS_EVERY = 5;
     private static final long PAUSE_MILLISECONDS = 100;
     private static final long CHANGE_MILLISECONDS = 1000;
+    private static final long WORK_MILLISECONDS = 1000;
     private static final Duration POLL = Duration.ofMillis(300);
     private static final String RETENTION = "retention.ms";
     private static final Map<String, Map<String, Object>> MODES = Map.of(
@@ -89,6 +90,7 @@ public final class WithJava implements ConsumerRebalanceListener {
             switch (work) {
                 case "produce" -> produce();
                 case "consume" -> consume();
+                case "read" -> read();
                 case "copy" -> copy();
                 case "admin" -> administer();
                 default -> throw new IllegalArgumentException(work);
@@ -158,6 +160,25 @@ public final class WithJava implements ConsumerRebalanceListener {
                     say("position", "partition", place.partition(), "offset", consumer.position(place));
                 }
             }
+        }
+    }
+
+    private void read() throws InterruptedException {
+        Map<String, Object> settings = Map.of(
+            "bootstrap.servers", task.get("address"), "group.id", task.get("group"), "auto.offset.reset", "earliest");
+        long wanted = Long.parseLong(task.get("most"));
+        try (KafkaConsumer<byte[], byte[]> consumer =
+                new KafkaConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer())) {
+            consumer.subscribe(List.of(task.get("topic")));
+            while (wanted > 0) {
+                for (ConsumerRecord<byte[], byte[]> record : consumer.poll(POLL)) {
+                    String key = record.key() == null ? null : text(record.key());
+                    String value = record.value() == null ? null : text(record.value());
+                    say("record", "offset", record.offset(), "key", key, "value", value, "timestamp", record.timestamp());
+                    wanted = record.offset() < Long.parseLong(task.get("last")) ? wanted - 1 : 0;
+                }
+            }
+            Thread.sleep(WORK_MILLISECONDS);
         }
     }
 

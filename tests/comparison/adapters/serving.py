@@ -12,6 +12,7 @@ PAUSE_SECONDS = 0.1
 RECORDS_IN_TRANSACTION = 3
 ABORTS_EVERY = 5
 CHANGE_SECONDS = 1
+WORK_SECONDS = 1
 CREATED, ALTERED, INCREMENTED = "1000000000", "2000000000", "3000000000"  # Values of retention.ms.
 
 _CHANGES = ("create_topic", "alter_configs", "incremental_alter_configs")
@@ -40,6 +41,12 @@ class Member:
     def say_record(self, event, partition, offset, value):
         offset = -1 if offset is None else offset
         self.say(event, partition=partition, offset=offset, value=(value or b"").decode("latin-1"))
+
+    def take(self, offset, key, value, timestamp):
+        """Report a record of the command `read`, and return whether more are wanted."""
+        key, value = (None if part is None else part.decode("latin-1") for part in (key, value))
+        self.say("record", offset=offset, key=key, value=value, timestamp=timestamp)
+        return next(self._numbers) + 1 < int(self.task["most"]) and offset < int(self.task["last"])
 
     def next_record(self):
         """Return the partition and the value of the next record to send."""

@@ -40,6 +40,17 @@ async def consume(member):
                 member.say("position", partition=place.partition, offset=await consumer.position(place))
 
 
+async def read(member):
+    task = member.task
+    async with AIOKafkaConsumer(
+        task["topic"], bootstrap_servers=task["address"], group_id=task["group"], auto_offset_reset="earliest"
+    ) as consumer:
+        async for message in consumer:
+            if not member.take(message.offset, message.key, message.value, message.timestamp):
+                break
+        await asyncio.sleep(serving.WORK_SECONDS)
+
+
 async def copy(member):
     async with (
         AIOKafkaProducer(transactional_id=member.name, **_settings(member)) as producer,
@@ -166,4 +177,6 @@ def _in_loop(work):
 
 if __name__ == "__main__":
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(threadName)s %(name)s %(message)s")
-    serving.serve(produce=_in_loop(produce), consume=_in_loop(consume), copy=_in_loop(copy), admin=administer)
+    serving.serve(
+        produce=_in_loop(produce), consume=_in_loop(consume), read=_in_loop(read), copy=_in_loop(copy), admin=administer
+    )

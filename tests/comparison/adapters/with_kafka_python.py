@@ -43,6 +43,18 @@ def consume(member):
     consumer.close()
 
 
+def read(member):
+    task = member.task
+    consumer = kafka.KafkaConsumer(
+        task["topic"], bootstrap_servers=task["address"], group_id=task["group"], auto_offset_reset="earliest"
+    )
+    for message in consumer:
+        if not member.take(message.offset, message.key, message.value, message.timestamp):
+            break
+    time.sleep(serving.WORK_SECONDS)
+    consumer.close()
+
+
 def copy(member):
     producer = _transactional(member)
     consumer = _subscribed(member, isolation_level="read_committed", enable_auto_commit=False)
@@ -198,4 +210,4 @@ def _say_read(member, polled):
 
 if __name__ == "__main__":
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(threadName)s %(name)s %(message)s")
-    serving.serve(produce=produce, consume=consume, copy=copy, admin=administer)
+    serving.serve(produce=produce, consume=consume, read=read, copy=copy, admin=administer)

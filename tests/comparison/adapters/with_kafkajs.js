@@ -9,6 +9,7 @@ const PAUSE_MS = 100;
 const RECORDS_IN_TRANSACTION = 3;
 const ABORTS_EVERY = 5;
 const CHANGE_MS = 1000;
+const WORK_MS = 1000;
 const [CREATED, ALTERED] = ["1000000000", "2000000000"]; // Values of retention.ms.
 
 const [bootstrap, username, password] = process.argv.slice(2);
@@ -17,11 +18,12 @@ class Member {
   constructor(name, task) {
     Object.assign(this, { name, task, isOpen: true, number: 0 });
     this.closing = new Promise((resolve) => (this.close = resolve)).then(() => (this.isOpen = false));
+    this.logCreator = () => (entry) => console.error(name, JSON.stringify(entry.log));
     this.kafka = new Kafka({
       clientId: name,
       brokers: [bootstrap],
       sasl: { mechanism: "plain", username, password },
-      logCreator: () => (entry) => console.error(name, JSON.stringify(entry.log)),
+      logCreator: this.logCreator,
     });
   }
 
@@ -31,6 +33,13 @@ class Member {
 
   sayRead(partition, { offset, value }) {
     this.say("read", { partition, offset: Number(offset), value: value?.toString("latin1") ?? "" });
+  }
+
+  // Reports a record of the command read, and returns whether more are wanted.
+  take({ offset, key, value, timestamp }) {
+    const text = (bytes) => bytes?.toString("latin1") ?? null;
+    this.say("record", { offset: Number(offset), key: text(key), value: text(value), timestamp: Number(timestamp) });
+    return ++this.number < Number(this.task.most) && Number(offset) < Number(this.task.last);
   }
 
   sayAcknowledged(message, [{ baseOffset }]) {
@@ -98,6 +107,20 @@ async function transact(member) {
 
 function consume(member) {
   return subscribe(member, { eachMessage: async ({ partition, message }) => member.sayRead(partition, message) });
+}
+
+async function read(member) {
+  const { address, topic, group } = member.task;
+  const consumer = await connected(new Kafka({ brokers: [address], logCreator: member.logCreator }).consumer({ groupId: group }));
+  await consumer.subscribe({ topic, fromBeginning: true });
+  await new Promise((resolve, reject) => {
+    const eachMessage = async ({ message }) => {
+      if (member.take(message)) return;
+      await sleep(WORK_MS);
+      resolve(consumer.disconnect()); // It waits for this handler, so the handler must not wait for it.
+    };
+    consumer.run({ eachMessage }).catch(reject);
+  });
 }
 
 async function copy(member) {
@@ -180,7 +203,7 @@ commands.on("line", (line) => {
   if (work === "close") return members.get(name).close();
   const member = new Member(name, Object.fromEntries(pairs.map((pair) => pair.split("="))));
   members.set(name, member);
-  ({ produce, consume, copy, admin })[work](member).then(
+  ({ produce, consume, read, copy, admin })[work](member).then(
     () => member.say("closed"),
     (error) => member.say("closed", { error: String(error) }),
   );

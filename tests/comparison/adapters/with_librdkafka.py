@@ -54,6 +54,18 @@ def consume(member):
     consumer.close()
 
 
+def read(member):
+    address, group = member.task["address"], member.task["group"]
+    consumer = Consumer({"bootstrap.servers": address, "group.id": group, "auto.offset.reset": "earliest"})
+    consumer.subscribe([member.task["topic"]])
+    wants_more = True
+    while wants_more:
+        for message in _records(member, [consumer.poll(0.3)]):
+            wants_more = member.take(message.offset(), message.key(), message.value(), message.timestamp()[1])
+    time.sleep(serving.WORK_SECONDS)
+    consumer.close()
+
+
 def copy(member):
     producer = _transactional(member)
     consumer = _subscribed(member, {"enable.auto.commit": False})
@@ -206,4 +218,4 @@ def _positions(consumer, messages):
 
 
 if __name__ == "__main__":
-    serving.serve(produce=produce, consume=consume, copy=copy, admin=administer)
+    serving.serve(produce=produce, consume=consume, read=read, copy=copy, admin=administer)

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -18,6 +19,7 @@ const (
 	recordsInTransaction = 3
 	abortsEvery          = 5
 	changeTime           = time.Second
+	workTime             = time.Second
 
 	retention                     = "retention.ms"
 	created, altered, incremented = "1000000000", "2000000000", "3000000000"
@@ -90,11 +92,29 @@ func (m *member) say(event string, all fields) {
 }
 
 func (m *member) sayRecord(event string, partition int32, offset int64, value []byte) {
-	latin1 := make([]rune, len(value))
-	for i, each := range value {
-		latin1[i] = rune(each)
+	m.say(event, fields{"partition": partition, "offset": offset, "value": latin1(value)})
+}
+
+// Reports a record of the command read, and returns whether more are wanted.
+func (m *member) take(offset int64, key, value []byte, timestamp time.Time) bool {
+	record := fields{"offset": offset, "key": nil, "value": nil, "timestamp": timestamp.UnixMilli()}
+	if key != nil {
+		record["key"] = latin1(key)
 	}
-	m.say(event, fields{"partition": partition, "offset": offset, "value": string(latin1)})
+	if value != nil {
+		record["value"] = latin1(value)
+	}
+	m.say("record", record)
+	m.number++
+	return m.number < must(strconv.Atoi(m.task["most"])) && int(offset) < must(strconv.Atoi(m.task["last"]))
+}
+
+func latin1(bytes []byte) string {
+	runes := make([]rune, len(bytes))
+	for i, each := range bytes {
+		runes[i] = rune(each)
+	}
+	return string(runes)
 }
 
 // Reports what has become of a record that was sent.

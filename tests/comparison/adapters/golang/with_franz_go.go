@@ -18,7 +18,7 @@ import (
 var readCommitted = kgo.FetchIsolationLevel(kgo.ReadCommitted())
 
 func main() {
-	serve(map[string]func(*member){"produce": produce, "consume": consume, "copy": copyRecords, "admin": administer})
+	serve(map[string]func(*member){"produce": produce, "consume": consume, "read": readPart, "copy": copyRecords, "admin": administer})
 }
 
 func produce(m *member) {
@@ -77,6 +77,20 @@ func consume(m *member) {
 	if m.task["mode"] != "marks" {
 		m.isFine(client.CommitUncommittedOffsets(background)) // Close does not commit the last poll.
 	}
+}
+
+func readPart(m *member) {
+	client := must(kgo.NewClient(
+		kgo.SeedBrokers(m.task["address"]), kgo.ConsumerGroup(m.task["group"]), kgo.ConsumeTopics(m.task["topic"]),
+	))
+	defer client.Close()
+	for wantsMore := true; wantsMore; {
+		for _, record := range client.PollRecords(background, 1).Records() {
+			wantsMore = m.take(record.Offset, record.Key, record.Value, record.Timestamp)
+		}
+	}
+	time.Sleep(workTime)
+	check(client.CommitUncommittedOffsets(background)) // Close does not commit the last poll.
 }
 
 func copyRecords(m *member) {

@@ -20,7 +20,7 @@ import (
 var login = plain.Mechanism{Username: user, Password: password}
 
 func main() {
-	serve(map[string]func(*member){"produce": produce, "consume": consume, "admin": administer})
+	serve(map[string]func(*member){"produce": produce, "consume": consume, "read": readPart, "admin": administer})
 }
 
 func produce(m *member) {
@@ -72,6 +72,18 @@ func consume(m *member) {
 			m.isFine(reader.CommitMessages(background, message))
 		}
 	}
+	check(reader.Close())
+}
+
+func readPart(m *member) {
+	reader := kafka.NewReader(kafka.ReaderConfig{
+		Brokers: []string{m.task["address"]}, Topic: m.task["topic"], GroupID: m.task["group"],
+	})
+	for wantsMore := true; wantsMore; {
+		message := must(reader.ReadMessage(background))
+		wantsMore = m.take(message.Offset, message.Key, message.Value, message.Time)
+	}
+	time.Sleep(workTime)
 	check(reader.Close())
 }
 

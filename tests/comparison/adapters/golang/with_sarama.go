@@ -4,6 +4,7 @@
 package main
 
 import (
+	"io"
 	"log"
 	"os"
 	"sync"
@@ -14,7 +15,7 @@ import (
 
 func main() {
 	sarama.Logger = log.New(os.Stderr, "", log.Lmicroseconds)
-	serve(map[string]func(*member){"produce": produce, "consume": consume, "copy": copyRecords, "admin": administer})
+	serve(map[string]func(*member){"produce": produce, "consume": consume, "read": readPart, "copy": copyRecords, "admin": administer})
 }
 
 func produce(m *member) {
@@ -75,6 +76,25 @@ func consume(m *member) {
 		session.MarkMessage(message, "")
 		return nil
 	})
+}
+
+func readPart(m *member) {
+	config := sarama.NewConfig()
+	config.Consumer.Offsets.Initial = sarama.OffsetOldest
+	group := must(sarama.NewConsumerGroup([]string{m.task["address"]}, m.task["group"], config))
+	wantsMore := true
+	handle := handler(func(session sarama.ConsumerGroupSession, message *sarama.ConsumerMessage) error {
+		session.MarkMessage(message, "")
+		if wantsMore = m.take(message.Offset, message.Key, message.Value, message.Timestamp); wantsMore {
+			return nil
+		}
+		time.Sleep(workTime)
+		return io.EOF
+	})
+	for wantsMore {
+		check(group.Consume(background, []string{m.task["topic"]}, handle))
+	}
+	check(group.Close())
 }
 
 func copyRecords(m *member) {
