@@ -100,11 +100,16 @@ def test_a_failover_after_a_crash_shows_no_library_a_marker(source_cluster, dest
         assert _read(library, destination_cluster, topic_name) == written, library
 
 
-def test_the_markers_of_a_compacted_mirror_are_returned_until_new_records_let_the_cleaner_remove_them(
+def test_the_markers_of_a_mirror_that_fell_behind_are_returned_until_new_records_let_the_cleaner_remove_them(
     source_cluster, destination_cluster, start_engine, topic_name
 ):
     source, mirror = source_cluster.bootstrap_servers, destination_cluster.bootstrap_servers
-    topics.create(source, topic_name, config=sources.COMPACTED)
+    topics.create(source, topic_name, config={**sources.COMPACTED, **_KAFKA_DEFAULTS})
+    engine = start_engine()
+    endings.mirror(engine, source_cluster, topic_name)
+    engine.pause(topic_name)
+    wait_until(lambda: engine.state(topic_name) == "PAUSED", "the pause")
+    topics.alter(source, topic_name, sources.COMPACTED)
     produce.write(source, topic_name, [produce.Record(b"%d" % (number % 100), b"value") for number in range(400)])
 
     def is_compacted():
@@ -113,11 +118,11 @@ def test_the_markers_of_a_compacted_mirror_are_returned_until_new_records_let_th
 
     wait_until(is_compacted, "the cleaner of the source", pause=0.5)
     topics.alter(source, topic_name, _KAFKA_DEFAULTS)
-    engine = start_engine()
-    endings.mirror(engine, source_cluster, topic_name)
+    engine.resume(topic_name)
+    engine.wait_until_caught_up(topic_name, source_cluster)
     written = _records(source_cluster, topic_name)
     assert _read(_FIRST_CORRECT, destination_cluster, topic_name) == written
-    for library in _AFFECTED:
+    for library in (*_AFFECTED, _LAST_AFFECTED):
         found = _read(library, destination_cluster, topic_name)
         assert len(found) == len(written) + 300, library
         assert _without_markers(found) == written, library

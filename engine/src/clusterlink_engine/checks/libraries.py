@@ -71,8 +71,8 @@ _UNFENCED = Library("a library without KIP-447", software=".*")
 _TXN_OFFSET_COMMIT, _FENCED_SINCE = 28, 3
 
 _SHOWS_MARKERS = (
-    "returns markers as records, with a key of four zero bytes and a value of six bytes. The other cluster has markers "
-    "in compacted topics, and where a write was in doubt in the switchover"
+    "returns markers as records, with a key of four zero bytes and a value of six bytes. The other cluster can have "
+    "markers that this one lacks, in the topics that the readiness of the link names"
 )
 
 FLAWS = (
