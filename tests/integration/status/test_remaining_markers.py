@@ -126,3 +126,17 @@ def test_markers_are_named_after_reverses_a_drill_and_a_failback(
     engine.run("failback", "link", "--yes")
     _wait_until_named(engine, former, skipping)
     assert not cutover.logged_errors(engine)
+
+
+@pytest.mark.nightly
+def test_a_first_copy_on_a_cluster_that_cannot_clean_is_named(source_cluster, start_cluster, start_engine, topic_name):
+    source = source_cluster.bootstrap_servers
+    destination = start_cluster(settings={"log.cleaner.enable": False}, past=clusters.DESTINATION)
+    topics.create(source, topic_name, config=sources.COMPACTED)
+    _add_holes(source, topic_name)
+    engine = start_engine(destination.bootstrap_servers)
+    engine.create_link("link", source)
+    engine.create_mirror("link", topic_name)
+    # The engine waits for the cleaner before it copies again with markers.
+    wait_until(lambda: engine.is_caught_up(topic_name, source_cluster), "the second copy", deadline=300)
+    _wait_until_named(engine, topic_name)
