@@ -9,6 +9,9 @@ A transactional log is compared in the same way, with three differences that the
   records before the source's last marker, but no others.
 * Most libraries read uncommitted records by default. They get the aborted ones at the source, but not on the mirror.
 * kafka-go and kafka-python 2.0.2 return markers as records on both clusters. These are left out.
+
+kafka-go also has two flaws at any source. It returns an empty value as null. And it ignores LogAppendTime, and returns
+the producer's timestamp, which the mirror does not have. So its timestamps of that log are not compared.
 """
 
 import json
@@ -32,7 +35,7 @@ pytestmark = pytest.mark.empty_topics
 _PART = 5
 _SIDE_BY_SIDE = 3
 _CODEC = "gzip"  # kafkajs has no other one by default.
-_TRANSACTIONAL = "transactional"
+_APPEND_TIME, _TRANSACTIONAL = "append-time", "transactional"
 _SHOW_MARKERS = ("kafka-go-0.4.51", "kafka-python-2.0.2")
 _KAFKA_DEFAULTS = {"segment.ms": "604800000", "delete.retention.ms": "86400000", "min.cleanable.dirty.ratio": "0.5"}
 
@@ -95,11 +98,11 @@ def _create_logs(cluster):
     topics.delete_records(bootstrap, "starts-above-0", {0: 3_217})
     _compacted(cluster, "compacted-small", keys=100, writes=400)
     _compacted(cluster, "compacted-large", keys=2_000, writes=60_000)
-    topics.create(bootstrap, "append-time", config={"message.timestamp.type": "LogAppendTime"})
+    topics.create(bootstrap, _APPEND_TIME, config={"message.timestamp.type": "LogAppendTime"})
     topics.create(bootstrap, _TRANSACTIONAL)
     sources.write_transactions(bootstrap, _TRANSACTIONAL, partitions=1, rounds=20, seed=7)
     sources.abort(bootstrap, _TRANSACTIONAL, partitions=1, records=3)
-    names = ["plain", "starts-above-0", "compacted-small", "compacted-large", "append-time", _TRANSACTIONAL]
+    names = ["plain", "starts-above-0", "compacted-small", "compacted-large", _APPEND_TIME, _TRANSACTIONAL]
     for name in names:
         _write(cluster, name, 600)  # Java's consumer takes 500 records in one poll.
     return names
@@ -174,8 +177,12 @@ def _faults(libraries, source, mirror, names, directory):
                     found = [record for record in found if record.offset in offsets]
                 elif library.id in _SHOW_MARKERS:
                     found = [record for record in found if record.key != "\0" * 4]
+            if library.name == "kafka-go":
+                expected = [record._replace(value=record.value or None) for record in expected]
+                if name == _APPEND_TIME:
+                    found, expected = ([record._replace(timestamp=0) for record in some] for some in (found, expected))
             if text := _difference(found, expected):
-                yield f"{name}: {library.id} reads at the {roles[cluster]} {text}"
+                yield f"{name}: {library.id} reads from the {roles[cluster]} {text}"
 
 
 def _groups_of_libraries():
