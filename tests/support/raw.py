@@ -175,7 +175,7 @@ def plain(codec: int, data: bytes) -> bytes:
             position += 4 + length
         return b"".join(parts)
     unpackers = bytes, gzip.decompress, cramjam.snappy.decompress_raw, cramjam.lz4.decompress, cramjam.zstd.decompress
-    return bytes(unpackers[codec](data))  # type: ignore[operator]
+    return bytes(unpackers[codec](data))
 
 
 def base_offset(batch: memoryview) -> int:
