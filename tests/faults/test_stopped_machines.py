@@ -61,7 +61,8 @@ def test_a_process_whose_machine_was_stopped_sends_nothing_to_brokers_that_forgo
             other.wait_for_shares()
             other.wait_until_caught_up(topic_name, source_cluster)
             wait_until(lambda: not asyncio.run(_producers(there, topic_name)), "the producers to be forgotten")
-        assert sleeper.wait() == 1, number
+        wait_until(lambda sleeper=sleeper: "joins the engine again" in sleeper.log(), f"sleeper {number} to rejoin")
+        assert sleeper.stop() == 0
         assert_mirrors(here, there, topic_name, raw=False)
         assert other.state(topic_name) == "ACTIVE"
     assert other.stop() == 0

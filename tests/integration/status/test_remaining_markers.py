@@ -137,6 +137,6 @@ def test_a_first_copy_on_a_cluster_that_cannot_clean_is_named(source_cluster, st
     engine = start_engine(destination.bootstrap_servers)
     engine.create_link("link", source)
     engine.create_mirror("link", topic_name)
-    # The engine waits for the cleaner before it copies again with markers.
-    wait_until(lambda: engine.is_caught_up(topic_name, source_cluster), "the second copy", deadline=300)
+    engine.wait_until_caught_up(topic_name, source_cluster)
+    assert "copied again" not in engine.log()
     _wait_until_named(engine, topic_name)

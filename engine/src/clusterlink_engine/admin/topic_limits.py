@@ -6,10 +6,11 @@ from math import inf
 from typing import NamedTuple
 
 from clusterlink_engine.admin import topic_creation
+from clusterlink_engine.admin.brokers import broker_settings
 from clusterlink_engine.admin.destruction import Changes
-from clusterlink_engine.admin.joint_requests import JointRequests
+from clusterlink_engine.admin.joint_requests import JointRequests, shared
 from clusterlink_engine.admin.topic_admin import Settings, TopicAdmin, apply_allowed
-from clusterlink_engine.base.errors import BrokerRefusedError
+from clusterlink_engine.base.errors import BrokerRefusedError, KafkaError
 from clusterlink_engine.model.names import unused_name_like
 from clusterlink_engine.model.setting_limits import MAX_BYTES
 from clusterlink_engine.model.topic_settings import differing
@@ -21,6 +22,9 @@ NO_CEILING = 2**31 - 1
 
 HIDDEN_DEFAULTS = frozenset({"segment.ms", "segment.jitter.ms", "flush.ms"})
 """Settings whose defaults brokers do not show for a topic that sets them."""
+
+# Each of these broker settings turns the log cleaner off.
+_NO_CLEANER = {"log.cleaner.enable": "false", "log.cleaner.threads": "0"}
 
 # A cluster that rejects even this size does not allow to change the setting.
 _MIN_CEILING = 1 << 16
@@ -51,6 +55,10 @@ class TopicLimits:
     async def defaults(self, new: Candidate) -> Settings:
         """Return the settings that a new topic would have. Empty if the cluster does not show them."""
         return await self._shown(new, {})
+
+    async def has_cleaner(self) -> bool:
+        """Return False if a broker shows that its log cleaner is off."""
+        return await shared(_has_cleaner, self._cluster)
 
     async def hidden_defaults(self, topic: str) -> Settings:
         """Return the defaults of `HIDDEN_DEFAULTS` for an existing topic. Empty if the cluster refuses to tell."""
@@ -126,3 +134,12 @@ class TopicLimits:
     async def _shown(self, new: Candidate, settings: Settings) -> Settings:
         topic = topic_creation.NewTopic(new.partitions, new.replication_factor, settings)
         return await topic_creation.settings_of_new(self._cluster, new.name, topic)
+
+
+async def _has_cleaner(cluster: Cluster) -> bool:
+    try:
+        node = min((await cluster.metadata([])).brokers)
+        settings = await broker_settings(cluster, node, _NO_CLEANER) or {}
+    except KafkaError:
+        return True  # One broker that is down must not stop a copy, and seeding notices a cleaner that is off.
+    return settings.items().isdisjoint(_NO_CLEANER.items())

@@ -105,7 +105,9 @@ async def plan_start(
 
 
 async def removes_fillers(limits: TopicLimits, new: Candidate) -> bool:
-    """Return whether the destination allows the settings with which it removes fillers from gaps."""
+    """Return whether the destination has a log cleaner, and allows the settings with which it removes fillers."""
+    if not await limits.has_cleaner():
+        return False
     try:
         return await limits.allows(new, NEEDED_FOR_GAPS)
     except BrokerRefusedError as error:
