@@ -1,6 +1,7 @@
 """The first copy of a compacted topic has the records of its source, its tombstones too, and no control batch."""
 
 import itertools
+import random
 import time
 
 import pytest
@@ -106,6 +107,17 @@ def _with_a_head(cluster, topic):
     return _KEYS + 6
 
 
+def _with_a_last_batch_of_two_megabytes(cluster, topic):
+    """Create a log whose only batch that can close the segment is larger than the smallest segment."""
+    bootstrap = cluster.bootstrap_servers
+    topics.create(bootstrap, topic, config=_CLEANING | {"max.message.bytes": "3000000"}, is_empty=True)
+    raw.write(bootstrap, topic, raw.repeated(100, b"again", b"value", _now() - 1000), 1)
+    raw.write(bootstrap, topic, raw.repeated(1, b"large", random.Random(0).randbytes(2_000_000), _now()), 1)
+    wait_until(lambda: len(reading.visible(bootstrap, topic)) == 2, "the cleaner of the source")
+    topics.alter(bootstrap, topic, _DEFAULTS)
+    return 2
+
+
 def _never_cleaned(cluster, topic):
     topics.create(cluster.bootstrap_servers, topic, config={"cleanup.policy": "compact"}, is_empty=True)
     raw.write(cluster.bootstrap_servers, topic, raw.repeated(10, b"again", b"value", _now()), 5)
@@ -133,7 +145,7 @@ def test_unusual_logs_on_a_cluster_without_delete_horizons(source_cluster, start
 
 
 def _copy_unusual_logs(source_cluster, destination, start_engine, topic_name):
-    kinds = (_with_equal_timestamps, _with_a_head, _never_cleaned)
+    kinds = (_with_equal_timestamps, _with_a_head, _with_a_last_batch_of_two_megabytes, _never_cleaned)
     visible = {topic_name + kind.__name__: kind(source_cluster, topic_name + kind.__name__) for kind in kinds}
     for name, shape in {"long-keys": {"key_bytes": 1000, "gap": 20_000}, "long-gaps": {"gap": 20_000}}.items():
         _source(source_cluster, f"{topic_name}-{name}", **shape)

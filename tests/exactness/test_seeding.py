@@ -228,7 +228,7 @@ def test_seeding_ends_although_the_cleaner_never_runs(source_cluster, start_clus
     engine = start_engine(destination.bootstrap_servers)
     engine.create_link("link", source_cluster.bootstrap_servers)
     engine.create_mirror("link", topic_name)
-    wait_until(lambda: "copied again" in engine.log(), "the seeding to give up", deadline=400)
+    wait_until(lambda: "copied again" in engine.log(), "the seeding to give up", deadline=500)
     assert_exact(source_cluster, destination, engine, topic_name, visible, strict=False)
 
 

@@ -23,8 +23,8 @@ _MAX_MARKERS = 10_000
 async def find_closing_point(cluster: Cluster, node: int, start: LogOffset, end: int, max_bytes: int) -> int:
     """Return the offset behind the last hole of a source. See `core.closing_point`.
 
-    If it has no hole in its last `max_bytes`, holes are assumed directly before these. `start.offset` means that it has
-    none.
+    If it has no hole in its last `max_bytes`, holes are assumed directly before these. Return `start.offset` if it
+    has none at all.
 
     Raises:
         KafkaError: A request failed.
@@ -33,7 +33,7 @@ async def find_closing_point(cluster: Cluster, node: int, start: LogOffset, end:
     tail: list[BatchHeader] = []
     following, markers = end, 0
     read = partial(_records, cluster, node, start)
-    async with aclosing(read_backward(read, _kept, start.offset, end, max_bytes)) as stretches:
+    async with aclosing(read_backward(read, _whole, start.offset, end, max_bytes)) as stretches:
         async for batches in stretches:
             for batch in batches:
                 header = batch.header
@@ -55,7 +55,7 @@ async def find_fillers_end(cluster: Cluster, node: int, start: LogOffset, end: i
     """
     following = end
     read = partial(_records, cluster, node, start)
-    async with aclosing(read_backward(read, _noted, start.offset, end, maxsize)) as stretches:
+    async with aclosing(read_backward(read, _header_and_fillers, start.offset, end, maxsize)) as stretches:
         async for batches in stretches:
             for header, has_fillers in batches:
                 if has_fillers or ends_holes(header, following):
@@ -85,11 +85,11 @@ async def _records(cluster: Cluster, node: int, start: LogOffset, offset: int) -
     return await asyncio.to_thread(old_formats.converted, records) if is_old(records) else records
 
 
-def _kept(batch: Batch) -> Batch:
+def _whole(batch: Batch) -> Batch:
     return batch
 
 
-def _noted(batch: Batch) -> tuple[BatchHeader, bool]:
+def _header_and_fillers(batch: Batch) -> tuple[BatchHeader, bool]:
     return batch.header, fillers.has_fillers(batch)
 
 

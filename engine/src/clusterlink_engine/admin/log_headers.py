@@ -1,5 +1,6 @@
 """Read the headers of a partition's batches backward, independently of the data path."""
 
+import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing
 from operator import attrgetter
@@ -70,11 +71,11 @@ async def read_backward(
 
     Args:
         read: Function that fetches records from an offset on.
-        note: Function that returns what is kept of a batch, because a stretch can be large.
+        note: Function that returns what is kept of a batch, because a stretch can be large. It runs in a thread.
         start: Offset to stop at.
         end: Offset to begin before.
-        max_bytes: Number of bytes after which it stops. The last stretch then lacks its newest batches. The first
-            one is only the last batch, so it is complete.
+        max_bytes: Size of the batches after which it stops. The last stretch can then lack its newest batches. The
+            first one is only the last batch, so it is complete.
 
     Raises:
         TornBatchError: A batch is damaged.
@@ -83,14 +84,20 @@ async def read_backward(
     while end > start and max_bytes > 0:
         offset = low = max(end - length, start)
         notes: list[T] = []
-        while offset < end and max_bytes > 0:
-            records = await read(offset)
-            found = batch.split(records)
+        size = 0
+        while offset < end and size < max_bytes:
+            found = batch.split(await read(offset))
             if not found or found[-1].header.last_offset < offset:
                 break  # The log ends in a gap, or a quota is exceeded.
-            notes += [note(each) for each in found if each.header.base_offset < end]
+            wanted = [each for each in found if each.header.base_offset < end]
+            notes += await asyncio.to_thread(list, map(note, wanted))
+            size += sum(each.header.size for each in wanted)
             low = min(low, found[0].header.base_offset)
-            offset, max_bytes = found[-1].header.last_offset + 1, max_bytes - len(records)
+            offset = found[-1].header.last_offset + 1
         yield notes[::-1]
-        # An empty stretch costs one fetch, however long it is.
-        end, length = low, min(_GROWTH * length, _MAX_OFFSETS) if notes else _GROWTH * length
+        max_bytes -= size
+        length *= _GROWTH
+        if size:  # An empty stretch costs one fetch, however long it is.
+            affordable = (end - low) * max_bytes // size
+            length = max(min(length, _MAX_OFFSETS, affordable * 3 // 4), 1)
+        end = low

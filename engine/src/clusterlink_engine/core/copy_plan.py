@@ -98,7 +98,7 @@ class Tombstones(NamedTuple):
 
 
 class Filler(NamedTuple):
-    """Range of offsets that is filled with records, which are deleted before consumers can read the mirror.
+    """Range of offsets that is filled with temporary records.
 
     Attributes:
         first: First offset.

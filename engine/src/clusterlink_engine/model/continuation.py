@@ -198,12 +198,12 @@ class Continuation(NamedTuple):
 
     @property
     def late(self) -> Spans:
-        """Offsets in the tails whose records the source has got from late batches."""
+        """Offsets in the tails whose records the active topic has got from late batches."""
         return spans.union({index: log.late.originals for index, log in self.partitions.items()})
 
     @property
     def late_copies(self) -> Spans:
-        """Offsets of the source that have late batches."""
+        """Offsets of the active topic that have late batches."""
         return spans.union({index: log.late.copies for index, log in self.partitions.items()})
 
     @property

@@ -1,4 +1,4 @@
-"""Settings that a mirror topic has while it contains fillers. `lifecycle.steps.seeding` explains them."""
+"""Settings that a mirror topic has while it contains fillers. `lifecycle.steps.seeding` and `gap_seeding` explain them."""
 
 from collections.abc import Mapping
 

@@ -1,4 +1,4 @@
-"""Stored progress of a first copy that has fillers. `lifecycle.steps.seeding` explains them."""
+"""Stored progress of a first copy that has fillers. `lifecycle.steps.seeding` and `gap_seeding` explain them."""
 
 from enum import StrEnum
 

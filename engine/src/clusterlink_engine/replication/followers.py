@@ -59,7 +59,7 @@ class Followers:
         fetch = cursor.fetch
         if fetch.is_awaited or fetch.is_final or monotonic() < fetch.leader_until:
             return -1
-        # Only the leader's first response bounds what an earlier owner can have read. See `LateBatches`.
+        # The first response comes from the leader, because only it shows where the source's log starts and ends.
         if cursor.core.source_last_stable < 0 or cursor.source_topic_id == NO_TOPIC_ID:
             return -1
         partition = metadata.partition(cursor.source_topic, cursor.source_topic_id, cursor.index)

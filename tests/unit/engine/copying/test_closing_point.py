@@ -62,6 +62,14 @@ async def test_no_hole_lies_above_the_closing_point_however_little_is_read(serve
     assert (points[0], points[-1]) == (99, 82)
 
 
+@pytest.mark.parametrize("size", [400, 2000, 6000])
+async def test_the_tail_of_a_log_without_holes_has_the_size_of_the_search(serve, size):
+    batches = [_batch(offset, size=size) for offset in range(3_000_000 // size)]
+    end, _ = serve(*batches)
+    point = await log_gaps.find_closing_point(None, 1, _START, end, 1 << 20)
+    assert sum(map(len, batches[point:])) == pytest.approx(1 << 20, rel=0.02)
+
+
 async def test_a_gap_of_billions_takes_few_fetches(serve):
     end, fetches = serve(_batch(0), _batch(5 * 10**9), _batch(5 * 10**9 + 1))
     assert await log_gaps.find_closing_point(None, 1, _START, end, 1 << 20) == 5 * 10**9 + 1

@@ -24,6 +24,7 @@ from clusterlink_engine.lifecycle.commands.attachment import Attachment
 from clusterlink_engine.lifecycle.commands.links import Links
 from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
 from clusterlink_engine.lifecycle.commands.stopping import StopCommands
+from clusterlink_engine.lifecycle.steps import gap_seeding
 from clusterlink_engine.lifecycle.steps.clearing import Clearing
 from clusterlink_engine.lifecycle.steps.creation import Creation
 from clusterlink_engine.lifecycle.steps.gap_seeding import GapSeeding
@@ -45,6 +46,7 @@ from clusterlink_engine.model.synced import SavedOffsets
 from clusterlink_engine.runtime.link import LinkRuntime
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.wire.error_codes import Code, broker_error
+from clusterlink_engine.wire.records.batch import TornBatchError
 from clusterlink_proto.operations.table import Verb
 from tests.support.statuses import STATUS
 from tests.support.stored import LINK, mirror_topic, parts_of, state_of
@@ -267,6 +269,23 @@ async def test_a_process_that_still_writes_the_head_has_not_copied_anything(
     status = STATUS._replace(log_start=100, log_end=write_limit, write_limit=write_limit, bulk_until=write_limit)
     gaps = GapSeeding(SeededTopic("t", None, None, state, None), None, None)
     assert gaps._are_at_limits({0: status}) is is_copied
+
+
+async def test_a_partition_that_cannot_be_searched_does_not_stop_the_others(monkeypatch):
+    async def search(_cluster, _node, start, _end, _max_bytes):
+        if error := {0: TornBatchError("wrong checksum"), 1: _AWAY}.get(start.partition):
+            raise error
+        return 70
+
+    _, state, _ = _make(mirror_topic(phase=Phase.SEEDING, stage=GapStage.FILLING))
+    partitions = dict.fromkeys(range(3), SimpleNamespace(leader=1))
+    source = SimpleNamespace(cluster=None, log_starts=AsyncMock(return_value=dict.fromkeys(partitions, 0)))
+    gaps = GapSeeding(SeededTopic("t", None, None, state, None), source, asyncio.Semaphore())
+    described = SimpleNamespace(name="t", topic_id="s", partitions=partitions)
+    monkeypatch.setattr(gaps, "_source_topic", AsyncMock(return_value=described))
+    monkeypatch.setattr(gap_seeding, "read_offsets", AsyncMock(return_value=dict.fromkeys(partitions, 100)))
+    monkeypatch.setattr(gap_seeding.log_gaps, "find_closing_point", search)
+    assert await gaps._closing_points(dict.fromkeys(partitions, STATUS)) == {0: 99, 2: 70}
 
 
 async def test_a_seeding_that_an_earlier_version_began_can_be_failed_over(monkeypatch: pytest.MonkeyPatch) -> None:

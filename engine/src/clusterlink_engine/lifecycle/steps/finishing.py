@@ -1,7 +1,7 @@
 """End the mirroring of a topic after a promote, failover or reverse: the steps of the phases FINISHING and RELEASING.
 
 1. The engine stops fetching. Each partition waits for the responses to its writes. If one is in doubt, or an earlier
-   owner may have left one, it waits for the grace period too. Nothing is written to fence a later batch, because a
+   owner may have left one, it waits for the grace period too. Nothing is written to fence a late batch, because a
    marker would make consumers skip records. See `lifecycle.status.late_records`.
 2. The topic gets its own values of the settings that mirroring had overridden.
 3. After this is stored, the write guard is removed, and other clients can write to the topic. No process
@@ -33,6 +33,7 @@ from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.owner_settings import only_repeating, unadapted
 from clusterlink_engine.model.quotas import WRITE_QUOTA
 from clusterlink_engine.model.seeding_settings import TEMPORARY
+from clusterlink_engine.model.seeds import GapStage
 from clusterlink_engine.model.setting_limits import is_harmless
 from clusterlink_engine.model.states import MirrorError, MirrorWarning
 from clusterlink_engine.model.topic_settings import (
@@ -155,7 +156,7 @@ class Finishing:
 
     async def _end_mirroring(self, mirror: MirrorTopic, unfinished: Sequence[int]) -> Change:
         warnings = await self._restore_settings(mirror)
-        if mirror.seed.seeded_settings and mirror.seed.seed_until:
+        if mirror.seed.seed_until or mirror.seed.stage is GapStage.FOLLOWING:
             warnings[MirrorWarning.FILLERS_MAY_REMAIN] = FILLERS_REMAIN
         ends = await self._ends(mirror)
         return partial(transitions.finished, ends=ends, leaderless=tuple(unfinished), warnings=warnings)

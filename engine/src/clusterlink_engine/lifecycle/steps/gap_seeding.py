@@ -23,7 +23,7 @@ from clusterlink_engine.admin.topic_offsets import read_offsets
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.base.aio import all_of, both
 from clusterlink_engine.base.errors import KafkaError
-from clusterlink_engine.lifecycle.steps.seeded_topic import POLL_SECONDS, SeededTopic
+from clusterlink_engine.lifecycle.steps.seeded_topic import POLL_SECONDS, SeededTopic, are_past_heads
 from clusterlink_engine.lifecycle.steps.start_plan import source_is_gone, with_leaders
 from clusterlink_engine.model.seeding_settings import CLEAN_AT_ONCE, COMPACTED_SETTINGS, ROLL_AT_ONCE
 from clusterlink_engine.model.seeds import GapStage
@@ -31,6 +31,7 @@ from clusterlink_engine.model.topic_settings import CLEANUP_POLICY
 from clusterlink_engine.replication.status import PartitionStatus
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.metadata import TopicInfo
+from clusterlink_engine.wire.records.batch import TornBatchError
 
 Statuses = Mapping[int, PartitionStatus]
 
@@ -48,8 +49,9 @@ _ROUNDS = 2
 # Interval at which replicas are checked for fillers.
 _LOOK_SECONDS = 1.0
 
-# Shortest time for which the cleaner may make no progress. It runs every 15 s by default.
-_CLEANER_SECONDS = 90.0
+# Shortest time for which the cleaner may make no progress. It runs every 15 s by default, but has one thread, which
+# another topic can occupy for minutes.
+_CLEANER_SECONDS = 300.0
 _LATE_SECONDS = 30.0
 _MARKERS_PER_SECOND = 10_000
 
@@ -83,13 +85,15 @@ class GapSeeding:
             ends = await topic.retry(self._fillers_ends)
             await self._close_segments(ends)
             await topic.store(stage=GapStage.FOLLOWING, seed_until=ends)
-        closed = topic.mirror.seed.seed_until
+        closed_until = topic.mirror.seed.seed_until
         if topic.mirror.seed.stage is GapStage.FOLLOWING:
             await self._catch_up()
-            await topic.store(stage=GapStage.CLEANING, seed_until=self._with_late_fillers(closed))
+            await topic.store(stage=GapStage.CLEANING, seed_until=self._with_late_fillers(closed_until))
         if topic.mirror.seed.stage is GapStage.CLEANING:
-            await self._until(lambda statuses: not any(each.fills_holes for each in statuses.values()))
-            await self._wait_for_cleaner(closed, copy_seconds=_now() - began_at)
+            statuses = await self._until(lambda statuses: not any(each.fills_holes for each in statuses.values()))
+            fetched = {index: each.fetch_offset for index, each in statuses.items()}
+            await self._until(partial(_have_reached, fetched))  # Their queues may still have fillers.
+            await self._wait_for_cleaner(closed_until, copy_seconds=_now() - began_at)
 
     # FILLING.
 
@@ -103,11 +107,11 @@ class GapSeeding:
                 return
 
     async def _raise_limits(self) -> None:
-        """Store the closing point of each partition. One whose source has no leader does not delay the copy of others."""
+        """Store the closing point of each partition. One whose source cannot be read does not delay the copy of others."""
         topic = self._topic
         searched: set[int] = set()
         while True:
-            statuses = await self._until(_have_heads)
+            statuses = await self._until(are_past_heads)
             waiting = {index: status for index, status in statuses.items() if index not in searched}
             if not waiting:
                 return
@@ -117,23 +121,31 @@ class GapSeeding:
             if raised:
                 await topic.store(seed_until=topic.mirror.seed.seed_until | raised)
             if points.keys() != waiting.keys():
-                topic.waits_for = "seeding: some partitions of the source have no leader"
+                topic.waits_for = f"seeding: {len(waiting) - len(points)} partitions of the source cannot be read"
                 await asyncio.sleep(_LOOK_SECONDS)
 
     async def _closing_points(self, statuses: Statuses) -> dict[int, int]:
-        """Return the closing points of those partitions whose sources have a leader."""
+        """Return the closing points of those partitions whose sources can be read."""
         source, cluster = await self._source_topic(), self._source.cluster
         starts, ends = await both(self._source.log_starts(source), read_offsets(cluster, source, last_stable_offsets))
         max_bytes = max(_TOPIC_TAIL_BYTES // len(statuses), _PARTITION_TAIL_BYTES)
 
-        async def search(index: int) -> tuple[int, int]:
+        points: dict[int, int] = {}
+
+        async def search(index: int) -> None:
             limit = self._limit(index, statuses[index])
             start = LogOffset(source.name, source.topic_id, index, max(limit, starts[index]))
             leader = source.partitions[index].leader
-            async with self._searches:
-                return index, await log_gaps.find_closing_point(cluster, leader, start, ends[index], max_bytes)
+            try:
+                async with self._searches:
+                    points[index] = await log_gaps.find_closing_point(cluster, leader, start, ends[index], max_bytes)
+            except TornBatchError:
+                points[index] = ends[index] - 1  # The copy reports the batch when it gets there.
+            except KafkaError as error:
+                self._topic.failed(error)
 
-        return dict(await all_of(map(search, statuses.keys() & source.partitions.keys())))
+        await all_of(map(search, statuses.keys() & source.partitions.keys()))
+        return points
 
     def _limit(self, index: int, status: PartitionStatus) -> int:
         return max(self._topic.mirror.write_limit(index) or 0, status.log_end)
@@ -143,11 +155,11 @@ class GapSeeding:
         if any(each.bulk_until < limits.get(index, 0) for index, each in statuses.items()):
             return False  # Its process does not know the new limit yet.
         at_limits = all(each.log_end >= each.write_limit or each.waits_at >= 0 for each in statuses.values())
-        return at_limits and _have_heads(statuses)
+        return at_limits and are_past_heads(statuses)
 
     async def _fillers_ends(self) -> dict[int, int]:
         """Return the offset after the last batch with fillers, for the partitions that have any."""
-        topic, statuses = self._topic, await self._until(_have_heads)
+        topic, statuses = self._topic, await self._until(are_past_heads)
 
         async def end_of(index: int) -> tuple[int, int]:
             status = statuses[index]
@@ -156,7 +168,8 @@ class GapSeeding:
             # An earlier owner has written up to `began_at`, before a restart or a pause.
             start = LogOffset(topic.name, topic.mirror.topic_id, index, status.log_start)
             leader = (await self._mirror_topic()).partitions[index].leader
-            return index, await log_gaps.find_fillers_end(topic.cluster, leader, start, status.began_at)
+            async with self._searches:
+                return index, await log_gaps.find_fillers_end(topic.cluster, leader, start, status.began_at)
 
         return {index: end for index, end in await all_of(map(end_of, statuses)) if end}
 
@@ -166,16 +179,21 @@ class GapSeeding:
             return
         topic = self._topic
         await topic.apply(ROLL_AT_ONCE)
-        ends = {index: each.log_end for index, each in (await self._until(_have_heads)).items() if index in partitions}
+        ends = {
+            index: each.log_end for index, each in (await self._until(are_past_heads)).items() if index in partitions
+        }
 
         def release(statuses: Statuses) -> bool:
-            unmoved = {index: each for index, each in statuses.items() if each.log_end <= ends.get(index, -2)}
+            unmoved = {index: each for index, each in statuses.items() if index in ends and each.log_end <= ends[index]}
             portions = {(topic.name, index): each.waits_at for index, each in unmoved.items() if each.waits_at >= 0}
             topic.processes.limit_writes(portions)
-            # Only an earlier engine leader can have used up the last batch.
+            # A partition with nothing left to copy has closed its segment before a restart.
             return all(each.log_end >= each.source_last_stable >= 0 for each in unmoved.values())
 
-        await self._until(release)
+        statuses = await self._until(lambda statuses: release(statuses) or _has_oversized_batch(statuses))
+        if _has_oversized_batch(statuses):
+            await topic.apply({"segment.bytes": COMPACTED_SETTINGS["segment.bytes"]})
+            await self._until(release)
         await topic.apply({name: COMPACTED_SETTINGS[name] for name in ROLL_AT_ONCE})
 
     # FOLLOWING.
@@ -190,33 +208,33 @@ class GapSeeding:
 
     def _with_late_fillers(self, ends: Mapping[int, int]) -> dict[int, int]:
         """Add the fillers that were written after the segments were closed."""
-        statuses = self._topic.processes.statuses(self._topic.name)
-        late = {
-            index: each.gap_fillers_end for index, each in statuses.items() if each.gap_fillers_end > ends.get(index, 0)
-        }
+        written = {index: each.gap_fillers_end for index, each in (self._topic.working() or {}).items()}
+        late = {index: end for index, end in written.items() if end > ends.get(index, 0)}
         return {**ends, **late}
 
     # CLEANING.
 
-    async def _wait_for_cleaner(self, closed: Mapping[int, int], copy_seconds: float) -> None:
-        """Wait until no replica has a filler. Those below the offsets `closed` are in closed segments."""
+    async def _wait_for_cleaner(self, closed_until: Mapping[int, int], copy_seconds: float) -> None:
+        """Wait until no replica has a filler. Those below `closed_until` are in closed segments."""
         topic, began_at = self._topic, _now()
         remaining = self._with_late_fillers(topic.mirror.seed.seed_until)
         if not remaining:
             return
         await topic.apply(CLEAN_AT_ONCE)
-        has_late_fillers = remaining != closed
+        has_late_fillers = remaining != closed_until
         # It waits for as long as giving up would cost. The topics of the engine share the cleaner, so all count.
         offsets = sum(mirror.seeded_offsets for mirror in topic.state.mirrors.values())
         timeout = max(_CLEANER_SECONDS, copy_seconds + offsets / _MARKERS_PER_SECOND)
         progress_at = began_at
         while remaining:
             await self._allow_keyless(self._is_keyless_rejected())
-            uncleaned = await self._uncleaned(remaining)
-            # A replica that could not be checked says nothing about its cleaner.
-            if uncleaned != remaining:
+            looked_at = _now()
+            uncleaned = await topic.retry(partial(self._uncleaned, remaining))
+            progress_at += _now() - looked_at  # A replica that is down does not clean.
+            is_paused = topic.working() is None  # No record can close a segment then.
+            if uncleaned != remaining or is_paused:
                 progress_at = _now()
-            remaining = remaining if uncleaned is None else uncleaned
+            remaining = uncleaned
             is_late = _now() - progress_at > _LATE_SECONDS
             if remaining and (has_late_fillers or is_late):
                 await topic.apply({"segment.ms": str(_segment_ms(_now() - began_at))})
@@ -224,8 +242,8 @@ class GapSeeding:
             topic.waits_for = _CLEANER_IS_LATE if is_late else None
             await asyncio.sleep(_LOOK_SECONDS if remaining else 0)
 
-    async def _uncleaned(self, ends: Mapping[int, int]) -> dict[int, int] | None:
-        """Return those of `ends` below which a replica still has fillers. None if a replica cannot be checked."""
+    async def _uncleaned(self, ends: Mapping[int, int]) -> dict[int, int]:
+        """Return those of `ends` below which a replica still has fillers."""
         topic = self._topic
         statuses = topic.processes.statuses(topic.name)
 
@@ -236,12 +254,8 @@ class GapSeeding:
             replicas = mirror.partitions[index].replicas
             return all(await all_of(log_gaps.is_cleaned(topic.cluster, replica, at) for replica in replicas))
 
-        try:
-            mirror = await self._mirror_topic()
-            results = await all_of(is_cleaned(mirror, index) for index in ends)
-        except KafkaError as error:
-            topic.failed(error)
-            return None
+        mirror = await self._mirror_topic()
+        results = await all_of(is_cleaned(mirror, index) for index in ends)
         return {index: ends[index] for index, is_done in zip(ends, results, strict=True) if not is_done}
 
     # Common functions.
@@ -289,8 +303,9 @@ def _segment_ms(seconds: float) -> int:
     return 1000 << max(int(seconds).bit_length() - 2, 0)
 
 
-def _have_heads(statuses: Statuses) -> bool:
-    return all(each.is_copying and not each.is_seeding for each in statuses.values())
+def _has_oversized_batch(statuses: Statuses) -> bool:
+    """Return whether a broker has refused a batch because it is larger than a segment."""
+    return any(each.write_error == Code.RECORD_LIST_TOO_LARGE for each in statuses.values())
 
 
 def _have_reached(ends: Mapping[int, int], statuses: Statuses) -> bool:

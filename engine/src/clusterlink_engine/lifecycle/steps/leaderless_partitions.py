@@ -26,7 +26,7 @@ log = logging.getLogger(__name__)
 
 FILLERS_REMAIN = (
     "The mirror topic was failed over during its first copy. Until the log cleaner of the cluster removes them, consumers "
-    "may see tombstones that the source does not have."
+    "may see tombstones that the source does not have. A key whose next record was not copied may be deleted."
 )
 
 

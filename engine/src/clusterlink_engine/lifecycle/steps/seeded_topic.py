@@ -33,6 +33,11 @@ _SETTING_SECONDS = 1.0
 _KNOWN_SECONDS = 10.0
 
 
+def are_past_heads(statuses: Mapping[int, PartitionStatus]) -> bool:
+    """Return whether each partition is being copied, and has written and deleted its head if it needs one."""
+    return all(each.is_copying and not each.is_seeding for each in statuses.values())
+
+
 class SeededTopic:
     """Mirror topic in phase SEEDING.
 

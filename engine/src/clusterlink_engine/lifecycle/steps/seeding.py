@@ -22,7 +22,7 @@ from clusterlink_engine.admin.topic_admin import TopicAdmin
 from clusterlink_engine.base.errors import BrokerRefusedError, KafkaError, is_retriable
 from clusterlink_engine.base.retries import Delays
 from clusterlink_engine.lifecycle.steps.gap_seeding import GapSeeding
-from clusterlink_engine.lifecycle.steps.seeded_topic import POLL_SECONDS, SeededTopic
+from clusterlink_engine.lifecycle.steps.seeded_topic import POLL_SECONDS, SeededTopic, are_past_heads
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.seeding_settings import (
     COMPACTED_SETTINGS,
@@ -102,7 +102,7 @@ class Seeding:
     def _has_heads(self) -> bool:
         """Return whether the head of each partition is written, except for failed partitions."""
         statuses = self.topic.working()
-        return statuses is not None and all(each.is_copying and not each.is_seeding for each in statuses.values())
+        return statuses is not None and are_past_heads(statuses)
 
     async def _are_heads_gone(self) -> bool:
         """Return whether no replica has files of a head any more, or all have written the new log start to disk."""
