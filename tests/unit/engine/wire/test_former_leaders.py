@@ -131,7 +131,7 @@ class _Destination(Destination):
     def __init__(self, cluster: _Cluster, cursor: Cursor) -> None:
         self.written_at: list[int] = []
         self.kept: set[int] = set()  # brokers whose loops were not ended the last time
-        anything = cast("Any", SimpleNamespace(end_others=self._keep, min_free_disk_bytes=0))
+        anything = cast("Any", SimpleNamespace(end_others=self._keep, min_free_disk_bytes=0, grace_ms=0))
         super().__init__(cast("Any", cluster), anything, anything, anything, lambda _: None)
         self._cursors = {cursor.key: cursor}
 
