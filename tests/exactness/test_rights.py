@@ -100,6 +100,7 @@ def test_least_rights_at_the_source(
     engine.links.CreateLink(v1.CreateLinkRequest(link=link), timeout=30)
     engine.create_mirror("link", f"{topic_name}-may")
     assert_exact(secured, destination_cluster, engine, f"{topic_name}-may", 1)
+    engine.run("verify", "link")  # No permission on a group is needed.
     with pytest.raises(grpc.RpcError) as refused:
         engine.create_mirror("link", f"{topic_name}-no")
     assert "no permission to describe it" in (refused.value.details() or "")

@@ -15,7 +15,7 @@ _SETTING = "enable.auto.offset.store=false"
 
 def _finding(engine):
     found = engine.links.GetLinkReadiness(v1.GetLinkReadinessRequest(link="link"), timeout=30)
-    return next((finding for finding in found.findings if finding.code == "MARKERS"), None)
+    return next((finding for finding in found.findings if finding.code == "VISIBLE_MARKERS"), None)
 
 
 def _wait_until_named(engine, *names, meanwhile=lambda: None):
@@ -121,7 +121,8 @@ def test_markers_are_named_after_reverses_a_drill_and_a_failback(
     engine.wait_until_caught_up(former, source_cluster)
     _wait_until_named(engine, former)
 
-    engine.run("mirror", "failover", skipping, "--skip-offsets", "5", "--yes")
+    said = engine.run("mirror", "failover", skipping, "--skip-offsets", "5", "--yes")
+    assert "enable.auto.offset.store=false" in said.stdout + said.stderr
     engine.run("mirror", "failover", plain, former, "--yes")
     engine.run("failback", "link", "--yes")
     _wait_until_named(engine, former, skipping)

@@ -369,10 +369,14 @@ def test_the_plan_warns_of_what_is_not_ready(client: Client, engine: FakeEngine,
     engine.findings = [
         v1.ReadinessFinding(code="USERS", status=v1.READINESS_STATUS_NOT_READY, text="ann cannot log in."),
         v1.ReadinessFinding(code="QUOTAS", status=v1.READINESS_STATUS_WARNING, text="A quota differs."),
+        v1.ReadinessFinding(
+            code="VISIBLE_MARKERS", status=v1.READINESS_STATUS_WARNING, text="t has markers.", names=["t"]
+        ),
     ]
     planned = client.plan(action, **config)
     assert f"Not ready for a {action} on the link dr" in planned
     assert "USERS: ann cannot log in." in planned
+    assert "t has markers." in planned
     assert "quota" not in planned
 
 

@@ -65,7 +65,9 @@ def with_texts(
         return preview
     if changed:
         preview = preview._replace(
-            consequences=severe_first(CutoverRequest(change.kind, changed, links, change.options.is_drill))
+            consequences=severe_first(
+                CutoverRequest(change.kind, changed, links, change.options.is_drill, bool(change.options.skip_offsets))
+            )
         )
     if live := [mirror for mirror in possible if not mirror.is_stopped]:
         facts = Applications(change, live, preview.groups, preview.groups_error, now_ms())

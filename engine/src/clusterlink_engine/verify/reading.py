@@ -221,6 +221,8 @@ class Topic:
                     yield offset, content_of(message)
                 elif error.code() == KafkaError._PARTITION_EOF:  # noqa: SLF001 - the library's public constant
                     return
+                elif error.code() == KafkaError.GROUP_AUTHORIZATION_FAILED:
+                    continue  # The library looks for the coordinator of its group, but reads without it.
                 elif not error.retriable():
                     raise self._unreadable(partition, error)
 

@@ -134,7 +134,7 @@ IGNORE_TRANSACTIONS = Option(
 SKIP_OFFSETS = Option(
     "skip_offsets",
     "Let each partition go on this many offsets after the last one known of its source, so that applications that store "
-    "offsets skip no new record.",
+    "offsets skip no new record. These offsets get markers, before which librdkafka can skip records by default.",
     "Offsets to skip",
     type=OptionType.COUNT,
 )

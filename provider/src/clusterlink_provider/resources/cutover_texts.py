@@ -30,6 +30,13 @@ def not_ready(preview: v1.ChangeMirrorTopicsResponse) -> str:
     )
 
 
+def markers(preview: v1.ChangeMirrorTopicsResponse) -> str:
+    """Return which topics have markers that make some consumers skip records. Empty if there are none."""
+    return " ".join(
+        finding.text for finding in preview.readiness if finding.code == "VISIBLE_MARKERS" and finding.names
+    )
+
+
 def report_warnings(diagnostics: Diagnostics, topics: Iterable[v1.MirrorTopic]) -> None:
     """Show the engine's warnings of mirror topics that an operation has just stopped or reversed."""
     names: dict[tuple[str, str], list[str]] = {}

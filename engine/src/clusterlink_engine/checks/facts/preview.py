@@ -24,6 +24,7 @@ class CutoverRequest(NamedTuple):
     mirrors: Mirrors
     links: Links
     is_drill: bool = False
+    skips_offsets: bool = False
 
 
 class LiveSource(NamedTuple):

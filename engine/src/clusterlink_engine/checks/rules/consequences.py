@@ -131,7 +131,7 @@ def routes_are_untouched(facts: RoutedFailover) -> Iterator[Finding]:
 @rule(CutoverRequest, "GROUPS_NOT_COPIED")
 def offsets_are_copied(facts: CutoverRequest) -> Iterator[Finding]:
     """Check that the link of a promote or failover copies the offsets of consumer groups."""
-    action, mirrors, links, _ = facts
+    action, mirrors, links, *_ = facts
     inbound = sorted({mirror.link for mirror in mirrors if action in _STOPS and not mirror.is_remote})
     if unsynced := [name for name in inbound if not links[name].consumer_offset_sync.enable]:
         who = f"link {unsynced[0]} does" if len(unsynced) == 1 else f"links {some_of(unsynced)} do"

@@ -6,6 +6,7 @@ from clusterlink_engine.base.errors import AuthenticationFailedError, WrongClust
 from clusterlink_engine.base.printable import command_line, counted, duration, some_of
 from clusterlink_engine.checks.facts.known import dated, unchecked
 from clusterlink_engine.checks.facts.move import Cutover, Failover
+from clusterlink_engine.checks.facts.preview import CutoverRequest
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
 from clusterlink_engine.model.filters import select
@@ -15,6 +16,11 @@ from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MIRRORED, Phase
 from clusterlink_engine.model.names import holds_schemas
 from clusterlink_proto.operations.table import Verb
+
+_MARKER_FLAWS = (
+    "A consumer of librdkafka skips unread records before a marker when it closes. Set enable.auto.offset.store=false, and "
+    "store the offset of each processed record. kafka-go and kafka-python before 2.0.6 return markers as records."
+)
 
 
 @rule(Failover, "MIRROR_TOPICS")
@@ -183,24 +189,27 @@ def replicas(facts: Cutover) -> Iterator[Finding]:
     yield dated(found, source, target)
 
 
-@rule(Cutover, "MARKERS")
+@rule(CutoverRequest, "SKIPS_WITH_MARKERS")
+def skipped_offsets(facts: CutoverRequest) -> Iterator[Finding]:
+    """Warn that the offsets that a failover skips on request get markers."""
+    if facts.skips_offsets:
+        yield Finding("SKIPS_WITH_MARKERS", Severity.WARNING, f"The skipped offsets get markers. {_MARKER_FLAWS}")
+
+
+@rule(Cutover, "VISIBLE_MARKERS")
 def markers(facts: Cutover) -> Iterator[Finding]:
     """Warn of mirror topics with markers that are not from transactions, because some consumers skip records there."""
     known, chosen = facts.markers, {mirror.name for mirror in facts.mirrors}
     if known.value is None:
         if chosen:
-            yield unchecked("MARKERS", "markers", known)
+            yield unchecked("VISIBLE_MARKERS", "markers", known)
         return
     if names := sorted(chosen & known.value.present):
-        text = (
-            f"These topics have markers that are not from transactions: {some_of(names)}. A consumer of librdkafka "
-            "skips unread records before a marker when it closes. Set enable.auto.offset.store=false, and store the "
-            "offset of each processed record. kafka-go and kafka-python before 2.0.6 return markers as records."
-        )
-        yield dated(Finding("MARKERS", Severity.WARNING, text, subject=names), known)
+        text = f"These topics have markers that are not from transactions: {some_of(names)}. {_MARKER_FLAWS}"
+        yield dated(Finding("VISIBLE_MARKERS", Severity.WARNING, text, subject=names), known)
     if names := sorted(chosen & known.value.unread):
         text = f"These topics have had markers, and cannot be read now: {some_of(names)}."
-        yield dated(Finding("MARKERS", Severity.UNKNOWN, text, subject=names), known)
+        yield dated(Finding("VISIBLE_MARKERS", Severity.UNKNOWN, text, subject=names), known)
 
 
 def _named(code: str, severity: Severity, text: str, names: Sequence[str], command: str = "") -> Iterator[Finding]:

@@ -56,7 +56,7 @@ class Creation:
         self._tasks = tasks
         self._seedings: dict[str, tuple[Seeding, asyncio.Future[None]]] = {}  # By topic id.
         self._searches = asyncio.Semaphore(MAX_SEARCHES)
-        self._uncleaned: set[str] = set()  # Ids of source topics whose fillers stayed. A new engine leader tries again.
+        self._uncleaned: set[str] = set()  # Ids of source topics whose next copy gets markers, because fillers stayed.
 
     async def create(self, mirror: MirrorTopic) -> str | None:
         """Create the topic. If the cluster rejects it, remove a new mirror topic, and try again for a rebuilt one.
@@ -130,6 +130,7 @@ class Creation:
         flow.config_sync.source_seen(mirror, source)
         initial = {**settings, **begin.settings, **tiering(source, mirror.overrides)}
         topic = await topics.create(mirror, initial, first=is_new)
+        self._uncleaned.discard(mirror.source_topic_id)  # A later copy tries fillers again.
         if begin.first_offsets:
             await hasten_deletion(flow.destination.admin, mirror, initial)
         can_expire = (await flow.destination.cluster.capabilities()).has_delete_horizons

@@ -57,7 +57,7 @@ _MARKERS_PER_SECOND = 10_000
 
 _CLEANER_IS_LATE = (
     "seeding: the brokers have not removed all fillers yet. They do when their log cleaner runs, and may need a new record "
-    "at the source for that. If they stay, the topic is copied again without fillers"
+    "at the source for that. If they stay, the topic is copied again with markers, which some consumers mishandle"
 )
 
 

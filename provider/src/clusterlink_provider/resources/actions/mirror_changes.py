@@ -116,6 +116,8 @@ class MirrorTopicAction(WithoutRules):
             )
             if findings := cutover_texts.not_ready(changes):
                 diagnostics.warning(f"Not ready for a {self.noun.lower()} on the link {link}", findings)
+            if markers := cutover_texts.markers(changes):
+                diagnostics.warning(f"Consumers may skip records on the link {link}", markers)
         elif running:
             diagnostics.warning(f"{self.noun} is in progress", f"The action waits for {some_of(running)}.")
         elif not (refused or preview.preview):

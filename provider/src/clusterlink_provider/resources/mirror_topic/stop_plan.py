@@ -134,4 +134,6 @@ def _preview(
     if text := cutover_texts.not_ready(preview):
         noun = "promote" if is_promote else "failover"
         context.diagnostics.warning(f"Not ready for a {noun} of {subject}", text, ("status",))
+    if text := cutover_texts.markers(preview):
+        context.diagnostics.warning(f"Consumers may skip records before the markers of {subject}", text, ("status",))
     return preview
