@@ -22,17 +22,17 @@ def _now():
     return time.time_ns() // 1_000_000
 
 
-def _write_and_clean(bootstrap, topic, *, gap=50, key_bytes=8, timestamp=None, name=b"key"):
+def _write_and_clean(bootstrap, topic, *, gap=50, key_bytes=8, name=b"key"):
     """Add keys that are each written `gap` times. Every fifth ends as a tombstone. The cleaner leaves one record of each."""
     topics.alter(bootstrap, topic, _CLEANING | {"min.compaction.lag.ms": "0"})
     first = topics.log_ends(bootstrap, topic)[0]
     keys = [(b"%s-%d" % (name, number)).ljust(key_bytes) for number in range(_KEYS)]
-    at = timestamp or _now()
+    at = _now() - 10
     for number, key in enumerate(keys):
         # Each record is replaced by the next one, but only the last needs the key, so that the source is cleaned quickly.
         raw.write(bootstrap, topic, raw.repeated(min(gap, 10_000), b"again", b"old", at), max(gap // 10_000, 1))
         raw.write(bootstrap, topic, raw.repeated(1, key, None if number % 5 == 0 else b"new", at), 1)
-    raw.write(bootstrap, topic, raw.repeated(1, b"again", b"last", at), 1)
+    raw.write(bootstrap, topic, raw.repeated(1, b"again", b"last", at + 5), 1)
     raw.write(bootstrap, topic, raw.repeated(1, b"closer", b"new", _now() + 2), 1)
     end = topics.log_ends(bootstrap, topic)[0]
     wait_until(lambda: _records_in(bootstrap, topic, first, end) == _KEYS + 2, "the cleaner of the source")
@@ -207,6 +207,46 @@ def test_the_engine_is_killed(source_cluster, destination_cluster, start_engine,
     engine.kill()
     engine.start()
     _assert_equal(source_cluster, destination_cluster, engine, topic_name)
+
+
+@pytest.mark.change
+def test_a_source_that_is_cleaned_while_segments_close_and_then_idle(
+    source_cluster, destination_cluster, start_engine, topic_name
+):
+    mirror = destination_cluster.bootstrap_servers
+    _source(source_cluster, topic_name)
+    engine = start_engine()
+    _mirror(engine, source_cluster, topic_name)
+    wait_until(lambda: topics.settings(mirror, topic_name)["segment.ms"] == "1", "the closing")
+    engine.pause(topic_name)
+    _write_and_clean(source_cluster.bootstrap_servers, topic_name, name=b"later")
+    engine.resume(topic_name)
+    _assert_equal(source_cluster, destination_cluster, engine, topic_name, 2 * _KEYS + 2)
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("stage", ["filling", "closing"])
+def test_each_replica_is_cleaned_although_its_broker_was_away(
+    source_cluster, start_cluster, start_engine, topic_name, stage
+):
+    """A follower got the cleaned log behind its own fillers, or got the closing batch too late to close its segment."""
+    destination = start_cluster(nodes=3, past=DESTINATION, settings={"default.replication.factor": 3})
+    mirror = destination.bootstrap_servers
+    _source(source_cluster, topic_name, gap=100_000)
+    engine = start_engine(mirror)
+    _mirror(engine, source_cluster, topic_name)
+    wait_until(lambda: topics.log_ends(mirror, topic_name)[0], "the first fillers")
+    follower = next(node for node in destination.nodes if node.node_id != topics.leaders(mirror, topic_name)[0])
+    if stage == "closing":
+        wait_until(lambda: topics.settings(mirror, topic_name)["segment.ms"] == "1", "the closing")
+    follower.kill()
+    wait_until(lambda: f"broker {follower.node_id}" in engine.mirror(topic_name).state_detail.lower(), "the reason")
+    follower.start()
+    _assert_equal(source_cluster, destination, engine, topic_name)
+    for folder in destination.directory.glob(f"node-*/data/{topic_name}-0"):
+        batches = [batch for log in folder.glob("*.log") for _, batch in raw.split(log.read_bytes())]
+        assert sum(int.from_bytes(batch[57:61]) for batch in batches) == _KEYS + 8, folder
+    assert len(list(destination.directory.glob(f"node-*/data/{topic_name}-0"))) == 3
 
 
 @pytest.mark.change

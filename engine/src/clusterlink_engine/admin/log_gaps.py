@@ -10,7 +10,7 @@ from clusterlink_engine.admin.single_batches import LogOffset, batches_at, recor
 from clusterlink_engine.core.batch_header import CONTROL_BIT, BatchHeader, has_holes, has_records
 from clusterlink_engine.core.closing_point import SourceBatch, closing_point, ends_holes
 from clusterlink_engine.wire.cluster import Cluster
-from clusterlink_engine.wire.error_codes import broker_error
+from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.records import fillers, old_formats, record
 from clusterlink_engine.wire.records.batch import Batch, is_old
 
@@ -72,12 +72,30 @@ async def is_cleaned(cluster: Cluster, node: int, at: LogOffset) -> bool:
     Raises:
         KafkaError: The request failed.
     """
-    found = (await batches_at(cluster, node, [at]))[at.topic, at.partition]
-    if isinstance(found, int):
-        raise broker_error(found, f"Fetch of {at.topic}-{at.partition} at offset {at.offset}", cluster.side)
+    found = await _header_at(cluster, node, at)
     if found is None:
-        return False  # The replica has not got that far.
+        return False
     return found.base_offset > at.offset or has_holes(found) or not has_records(found)
+
+
+async def has_offset(cluster: Cluster, node: int, at: LogOffset) -> bool:
+    """Return whether the log of a replica reaches beyond an offset.
+
+    Raises:
+        KafkaError: The request failed.
+    """
+    return await _header_at(cluster, node, at) is not None
+
+
+async def _header_at(cluster: Cluster, node: int, at: LogOffset) -> BatchHeader | None:
+    """Return the batch of a replica at an offset, or the next one. None if the replica has not got that far."""
+    found = (await batches_at(cluster, node, [at]))[at.topic, at.partition]
+    if found == Code.OFFSET_NOT_AVAILABLE:
+        return None  # It learns the high watermark with its next fetch.
+    if isinstance(found, int):
+        action = f"Fetch of {at.topic}-{at.partition} at offset {at.offset} from broker {node}"
+        raise broker_error(found, action, cluster.side)
+    return found
 
 
 async def _records(cluster: Cluster, node: int, start: LogOffset, offset: int) -> memoryview:

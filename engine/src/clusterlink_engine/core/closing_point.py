@@ -40,5 +40,5 @@ def closing_point(last_holed: SourceBatch | None, tail: Sequence[BatchHeader], e
             return last_holed.last_record
         if last_holed.last_record + 1 == after_holes:
             return after_holes
-    # The last batch is needed for the append. Fillers directly before it expire instead.
-    return next((batch.last_offset + 1 for batch in tail[:-1] if has_records(batch)), after_holes)
+    # The last batch is needed for the append, and a batch behind a marker may be uncleaned. The last fillers expire then.
+    return tail[0].last_offset + 1 if len(tail) > 1 and has_records(tail[0]) else after_holes

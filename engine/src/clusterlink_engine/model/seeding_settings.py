@@ -24,7 +24,7 @@ _NEVER = str(2**63 - 1)
 
 # Settings while a compacted topic has fillers in its gaps. Only its size closes a segment. A segment draws its jitter
 # when it is created, and the broker subtracts it from `segment.ms`. So with ROLL_AT_ONCE, a batch closes the segment
-# also if its timestamp is no newer than that of the segment's first batch.
+# also if its timestamp is older than that of the segment's first batch, usually by hours.
 COMPACTED_SETTINGS: Mapping[str, str] = {
     **NO_RETENTION,
     CLEANUP_POLICY: _BOTH,
@@ -32,7 +32,7 @@ COMPACTED_SETTINGS: Mapping[str, str] = {
     "min.cleanable.dirty.ratio": "0.5",
     "segment.ms": _NEVER,
     "segment.bytes": str(1 << 30),
-    "segment.jitter.ms": "600000",
+    "segment.jitter.ms": str(24 * 3600 * 1000),
 }
 
 # Settings with which the next append closes a segment. 1 MiB is the minimum that Kafka 4 allows.

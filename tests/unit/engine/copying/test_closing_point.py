@@ -47,7 +47,7 @@ def serve(monkeypatch):
         pytest.param([_batch(0, until=4), _batch(5), _batch(6), _batch(7)], 6, id="at-the-end-of-a-batch"),
         pytest.param([_batch(0), _batch(5, 6)], 5, id="before-the-last-batch"),
         pytest.param([_batch(0), _batch(1, 3, 5)], 5, id="inside-the-last-batch"),
-        pytest.param([_batch(0), _batch(5, attributes=0x30), _batch(6), _batch(7)], 7, id="before-a-marker"),
+        pytest.param([_batch(0), _batch(5, attributes=0x30), _batch(6), _batch(7)], 5, id="before-a-marker"),
     ],
 )
 async def test_the_segment_closes_behind_the_record_that_replaces_the_last_fillers(serve, batches, expected):

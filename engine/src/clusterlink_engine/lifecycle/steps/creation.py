@@ -55,6 +55,7 @@ class Creation:
         self._state, self._local_worker, self._processes = context
         self._tasks = tasks
         self._seedings: dict[str, tuple[Seeding, asyncio.Future[None]]] = {}  # By topic id.
+        self._repeated: set[str] = set()  # Ids of source topics whose copy is being repeated with fillers.
         self._searches = asyncio.Semaphore(MAX_SEARCHES)
         self._uncleaned: set[str] = set()  # Ids of source topics whose next copy gets markers, because fillers stayed.
 
@@ -179,13 +180,16 @@ class Creation:
             self._tasks.start(f"seed {name}", self._watch(mirror))
         seeding, running = self._seedings[mirror.topic_id]
         if seeding.gaps.is_overdue:
-            self._uncleaned.add(mirror.source_topic_id)
-            return await self._copy_again(mirror, flow)
+            waits_for = await self._copy_again(mirror, flow)
+            may_succeed = seeding.gaps.may_succeed and mirror.source_topic_id not in self._repeated
+            (self._repeated if may_succeed else self._uncleaned).add(mirror.source_topic_id)
+            return waits_for
         if running.done() and mirror.seed.seeded_settings:
             running.result()  # An error in the engine itself must not look as if the fillers were gone.
             source = await flow.source.admin.settings([mirror.source_topic])
             await seeding.end(await self._settings(mirror, flow, source[mirror.source_topic]))
             await store_step(self._state, mirror, transitions.seeded)
+            self._repeated.discard(mirror.source_topic_id)
             flow.config_sync.run_now_for(name)
             log.info("mirror topic %s is seeded", name)
             return None

@@ -9,11 +9,11 @@ Markers would be simpler, but a consumer of librdkafka that closes skips the rec
    fillers, because the source may have been cleaned in the meantime.
 3. CLEANING. The mirror works like any other, until no replica has a filler.
 
-If fillers stay, `creation` copies the topic again with markers.
+If fillers stay, `creation` copies the topic again. It uses markers only if no replica was cleaned, or for a third copy.
 """
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from functools import partial
 
 from clusterlink_engine.admin import log_gaps
@@ -29,11 +29,13 @@ from clusterlink_engine.model.seeding_settings import CLEAN_AT_ONCE, COMPACTED_S
 from clusterlink_engine.model.seeds import GapStage
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY
 from clusterlink_engine.replication.status import PartitionStatus
+from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.metadata import TopicInfo
 from clusterlink_engine.wire.records.batch import TornBatchError
 
 Statuses = Mapping[int, PartitionStatus]
+ReplicaCheck = Callable[[Cluster, int, LogOffset], Awaitable[bool]]
 
 # Bytes at the end of a source that are searched for its last hole, and so are read twice: of a topic, and at least of
 # each partition.
@@ -57,7 +59,7 @@ _MARKERS_PER_SECOND = 10_000
 
 _CLEANER_IS_LATE = (
     "seeding: the brokers have not removed all fillers yet. They do when their log cleaner runs, and may need a new record "
-    "at the source for that. If they stay, the topic is copied again with markers, which some consumers mishandle"
+    "at the source for that. If they stay, the topic is copied again, possibly with markers"
 )
 
 
@@ -66,11 +68,13 @@ class GapSeeding:
 
     Attributes:
         is_overdue: Whether the fillers have stayed for so long that another copy would be faster.
+        may_succeed: Whether such a copy may succeed with fillers, because the cleaner works or was not to blame.
     """
 
     def __init__(self, topic: SeededTopic, source: Topics, searches: asyncio.Semaphore) -> None:
         """Configure the seeding. All topics share `searches`, which has MAX_SEARCHES places."""
         self.is_overdue = False
+        self.may_succeed = False
         self._topic = topic
         self._source = source
         self._searches = searches
@@ -81,10 +85,7 @@ class GapSeeding:
         topic, began_at = self._topic, _now()
         if topic.mirror.seed.stage is GapStage.FILLING:
             await topic.apply(COMPACTED_SETTINGS)  # An earlier engine leader may have ended while it closed segments.
-            await self._fill()
-            ends = await topic.retry(self._fillers_ends)
-            await self._close_segments(ends)
-            await topic.store(stage=GapStage.FOLLOWING, seed_until=ends)
+            await topic.store(stage=GapStage.FOLLOWING, seed_until=await self._fill_and_close())
         closed_until = topic.mirror.seed.seed_until
         if topic.mirror.seed.stage is GapStage.FOLLOWING:
             await self._catch_up()
@@ -96,6 +97,19 @@ class GapSeeding:
             await self._wait_for_cleaner(closed_until, copy_seconds=_now() - began_at)
 
     # FILLING.
+
+    async def _fill_and_close(self) -> dict[int, int]:
+        """Write the fillers, close their segments, and return the offsets at which they end."""
+        await self._fill()
+        ends = await self._topic.retry(self._fillers_ends)
+        if not ends:
+            return {}
+        await self._close_segments(ends)
+        # That can take long, and an idle source has no record left for it once the mirror has caught up.
+        await self._fill()
+        later = self._with_late_fillers(ends)
+        await self._close_segments([index for index in later if later[index] != ends.get(index)])
+        return later
 
     async def _fill(self) -> None:
         """Copy each partition up to the offset behind the last hole of its source."""
@@ -173,11 +187,15 @@ class GapSeeding:
 
         return {index: end for index, end in await all_of(map(end_of, statuses)) if end}
 
-    async def _close_segments(self, partitions: Mapping[int, int]) -> None:
-        """Let these partitions write one batch each, which begins a new segment."""
+    async def _close_segments(self, partitions: Collection[int]) -> None:
+        """Let these partitions write one batch each, which begins a new segment on each replica.
+
+        A follower decides by itself. It needs that batch in an append of its own, while the setting holds.
+        """
         if not partitions:
             return
         topic = self._topic
+        await self._wait_for_replicas(partitions)
         await topic.apply(ROLL_AT_ONCE)
         ends = {
             index: each.log_end for index, each in (await self._until(are_past_heads)).items() if index in partitions
@@ -194,7 +212,16 @@ class GapSeeding:
         if _has_oversized_batch(statuses):
             await topic.apply({"segment.bytes": COMPACTED_SETTINGS["segment.bytes"]})
             await self._until(release)
+        await self._wait_for_replicas(partitions)
         await topic.apply({name: COMPACTED_SETTINGS[name] for name in ROLL_AT_ONCE})
+
+    async def _wait_for_replicas(self, partitions: Collection[int]) -> None:
+        """Wait until each replica of these partitions has all that was written."""
+        statuses = await self._until(are_past_heads)
+        ends = {index: statuses[index].log_end for index in partitions if index in statuses}
+        while lagging := await self._topic.retry(partial(self._replicas_without, log_gaps.has_offset, ends)):
+            self._topic.waits_for = f"seeding: waiting for the replicas on broker {min(min(lagging.values()))}"
+            await asyncio.sleep(POLL_SECONDS)
 
     # FOLLOWING.
 
@@ -221,7 +248,7 @@ class GapSeeding:
         if not remaining:
             return
         await topic.apply(CLEAN_AT_ONCE)
-        has_late_fillers = remaining != closed_until
+        has_late_fillers = self.may_succeed = remaining != closed_until
         # It waits for as long as giving up would cost. The topics of the engine share the cleaner, so all count.
         offsets = sum(mirror.seeded_offsets for mirror in topic.state.mirrors.values())
         timeout = max(_CLEANER_SECONDS, copy_seconds + offsets / _MARKERS_PER_SECOND)
@@ -229,7 +256,9 @@ class GapSeeding:
         while remaining:
             await self._allow_keyless(self._is_keyless_rejected())
             looked_at = _now()
-            uncleaned = await topic.retry(partial(self._uncleaned, remaining))
+            replicas = await topic.retry(partial(self._replicas_without, log_gaps.is_cleaned, remaining))
+            uncleaned = {index: remaining[index] for index in replicas}
+            self.may_succeed |= sum(map(len, replicas.values())) < len(remaining) * topic.mirror.replication_factor
             progress_at += _now() - looked_at  # A replica that is down does not clean.
             is_paused = topic.working() is None  # No record can close a segment then.
             if uncleaned != remaining or is_paused:
@@ -242,23 +271,23 @@ class GapSeeding:
             topic.waits_for = _CLEANER_IS_LATE if is_late else None
             await asyncio.sleep(_LOOK_SECONDS if remaining else 0)
 
-    async def _uncleaned(self, ends: Mapping[int, int]) -> dict[int, int]:
-        """Return those of `ends` below which a replica still has fillers."""
-        topic = self._topic
+    # Common functions.
+
+    async def _replicas_without(self, check: ReplicaCheck, ends: Mapping[int, int]) -> dict[int, list[int]]:
+        """Return the brokers whose replicas fail a check at the offset before `ends`, for the partitions that have any."""
+        topic, mirror = self._topic, await self._mirror_topic()
         statuses = topic.processes.statuses(topic.name)
 
-        async def is_cleaned(mirror: TopicInfo, index: int) -> bool:
+        async def failing(index: int) -> list[int]:
             if index in statuses and statuses[index].log_start >= ends[index]:
-                return True  # The mirror follows the deletions of its source.
+                return []  # The mirror follows the deletions of its source.
             at = LogOffset(topic.name, mirror.topic_id, index, ends[index] - 1)
             replicas = mirror.partitions[index].replicas
-            return all(await all_of(log_gaps.is_cleaned(topic.cluster, replica, at) for replica in replicas))
+            results = await all_of(check(topic.cluster, replica, at) for replica in replicas)
+            return [replica for replica, passes in zip(replicas, results, strict=True) if not passes]
 
-        mirror = await self._mirror_topic()
-        results = await all_of(is_cleaned(mirror, index) for index in ends)
-        return {index: ends[index] for index, is_done in zip(ends, results, strict=True) if not is_done}
-
-    # Common functions.
+        results = await all_of(map(failing, ends))
+        return {index: brokers for index, brokers in zip(ends, results, strict=True) if brokers}
 
     async def _until(self, condition: Callable[[Statuses], bool]) -> Statuses:
         """Wait until the partitions that have not failed meet a condition, and return their statuses."""
