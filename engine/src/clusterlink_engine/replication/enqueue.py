@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Mapping
 
 from clusterlink_engine.core.batch_header import BatchHeader, has_holes
-from clusterlink_engine.core.copy_plan import Copy, PlanStep, Recode
+from clusterlink_engine.core.copy_plan import Copy, Filler, PlanStep, Recode
 from clusterlink_engine.core.partition import Partition
 from clusterlink_engine.replication.memory_budget import Part
 from clusterlink_engine.replication.write_queue import MERGEABLE, READY, UNENCODED, Postponed, Waiting, WriteQueue
@@ -29,6 +29,7 @@ def enqueue(
         core: State machine of the partition.
         is_mergeable: Function that returns whether a batch is worth merging if it has to wait.
     """
+    limit = core.write_limit
     for item in plan:
         if isinstance(item, Copy):
             if core.must_wait(item.end):
@@ -39,8 +40,13 @@ def enqueue(
                 queue.add(Waiting(batches[item.batch.base_offset], part, stage))
         elif isinstance(item, Recode):
             _add_unencoded(queue, item, Waiting(batches[item.batch.base_offset], part, UNENCODED), part, core)
+        elif isinstance(item, Filler) and item.is_gap and limit is not None and item.first < limit < item.end:
+            # The segment closes inside this gap. Only another fetch shows whether its rest has holes, or only markers.
+            queue.add(item._replace(end=limit), limit)
+            queue.add(Postponed(item.end, limit + 1))
+            return
         else:
-            queue.add(item, core.write_limit)
+            queue.add(item, limit)
 
 
 def _add_unencoded(queue: WriteQueue, item: Recode, waiting: Waiting, part: Part, core: Partition) -> None:

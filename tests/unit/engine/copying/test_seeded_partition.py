@@ -124,6 +124,21 @@ async def test_the_fillers_at_the_end_of_a_response_wait_for_the_key_of_their_re
     assert [key for _, key, _ in keys(mirrored.write.queue.pop_batch().batch)] == [b"next"] * 9
 
 
+async def test_a_gap_that_crosses_the_limit_is_filled_up_to_it() -> None:
+    """A hole and the marker behind it are one gap. It waited as a whole, so its fillers came too late to be cleaned."""
+    mirrored = cursor(0)
+    mirrored.fill_gaps(8, fills_holes=True)
+    mirrored.limit_writes(8)
+    _read_end(mirrored)
+    marker = encoded([Record(8, 0, bytes(4), bytes(6), ())], attributes=0x30)
+    await _fetch(mirrored, batch(0), marker, batch(9))
+    assert (_write(mirrored), mirrored.core.gaps.fillers_end, mirrored.write.waits_at) == (8, 8, 9)
+    mirrored.limit_writes(9)
+    _read_end(mirrored)
+    await _fetch(mirrored, marker, batch(9))
+    assert (_write(mirrored), mirrored.write.may_fill) == (8, True)
+
+
 async def test_a_head_grows_if_the_source_deletes_more_records() -> None:
     """The topic stayed in the phase SEEDING, because the additional fillers waited for the deletion of the head."""
     mirrored = _with_head()
