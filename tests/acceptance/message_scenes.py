@@ -633,7 +633,8 @@ def _(s: Scene) -> None:
     s.show("plan")
     s.engine.groups[0].may_skip_records = True
     text = "The user ann could not log in on the local cluster."
-    s.engine.findings = [v1.ReadinessFinding(code="USERS", status=v1.READINESS_STATUS_NOT_READY, text=text)]
+    markers = v1.ReadinessFinding(code="VISIBLE_MARKERS", text="These topics have markers: orders.", names=["orders"])
+    s.engine.findings = [v1.ReadinessFinding(code="USERS", status=v1.READINESS_STATUS_NOT_READY, text=text), markers]
     s.write(link() + mirror('status = "FAILED_OVER"', link_name=name))
     s.show("plan")
     s.engine.inject("ChangeMirrorTopics(validate_only)", Fault(grpc.StatusCode.INTERNAL, message="It was broken off"))
