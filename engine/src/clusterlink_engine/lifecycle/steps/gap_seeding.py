@@ -275,7 +275,8 @@ class GapSeeding:
 
     async def _replicas_without(self, check: ReplicaCheck, ends: Mapping[int, int]) -> dict[int, list[int]]:
         """Return the brokers whose replicas fail a check at the offset before `ends`, for the partitions that have any."""
-        topic, mirror = self._topic, await self._mirror_topic()
+        topic = self._topic
+        mirror = await self._mirror_topic()
         statuses = topic.processes.statuses(topic.name)
 
         async def failing(index: int) -> list[int]:
