@@ -54,4 +54,5 @@ def test_looking_and_failing_over_by_keyboard(
     engine.kill()
     browser.wait_for("The engine does not respond.")
     browser.wait_for("What you see is from")
+    browser.open("about:blank")  # Otherwise the page keeps calling.
     browser.errors()  # The browser reports the calls that have failed.
