@@ -14,7 +14,7 @@ from unittest.mock import patch
 import pytest
 
 from clusterlink_engine.base.aio import Turns, run_all
-from clusterlink_engine.replication import produce_loop
+from clusterlink_engine.replication import produce_loop, write_state
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.encoder import Encoder
 from clusterlink_engine.replication.fetch_sizes import FetchLimits
@@ -64,7 +64,7 @@ class _Log:
 
 
 class _Destination:
-    """A distant broker. `now` is the time of the produce loop."""
+    """A distant broker. `now` is the time of the writes."""
 
     def __init__(self, round_trip: float) -> None:
         self.now = 1.0
@@ -112,13 +112,16 @@ async def _copy(broker: FakeBroker, cluster: Cluster, log: _Log, round_trip: flo
     source = Source(cluster, NODE, budget, Throttle(Bucket(), lambda _: None), FetchLimits.of({}), lambda: None)
     encoder = Encoder(budget, Turns(), compiled=True)
     sink = Sink(cluster, NODE, 30.0, lambda: None, round_trip=lambda: round_trip)
-    cursors = [cursor(index, merges=True) for index in range(_PARTITIONS)]
+    # On the real clock, a slow encoder would make a partition idle, and its next batch would go alone.
+    idle_clock = patch.object(write_state, "monotonic", lambda: destination.now)
+    with idle_clock:
+        cursors = [cursor(index, merges=True) for index in range(_PARTITIONS)]
     for each in cursors:
         each.write.merging.replicas = 3
         each.write.sink, each.write.encoder, each.fetch.source = sink, encoder, source
         sink.add(each)
         source.add(each)
-    with patch.object(produce_loop, "monotonic", lambda: destination.now):
+    with idle_clock, patch.object(produce_loop, "monotonic", lambda: destination.now):
         engine = asyncio.create_task(run_all([source.run(), encoder.run(), sink.run()]))
         try:
             async with asyncio.timeout(60):
