@@ -108,7 +108,7 @@ def _with_a_head(cluster, topic):
 
 
 def _with_a_last_batch_of_two_megabytes(cluster, topic):
-    """Create a log whose only batch that can close the segment is larger than the smallest segment."""
+    """Create a log whose only batch that can close the segment is larger than the smallest segment that Kafka allows."""
     bootstrap = cluster.bootstrap_servers
     topics.create(bootstrap, topic, config=_CLEANING | {"max.message.bytes": "3000000"}, is_empty=True)
     raw.write(bootstrap, topic, raw.repeated(100, b"again", b"value", _now() - 1000), 1)

@@ -25,7 +25,7 @@ from clusterlink_engine.base.aio import all_of, both
 from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.lifecycle.steps.seeded_topic import POLL_SECONDS, SeededTopic, are_past_heads
 from clusterlink_engine.lifecycle.steps.start_plan import source_is_gone, with_leaders
-from clusterlink_engine.model.seeding_settings import CLEAN_AT_ONCE, COMPACTED_SETTINGS, ROLL_AT_ONCE
+from clusterlink_engine.model.seeding_settings import CLEAN_AT_ONCE, COMPACTED_SETTINGS, ROLL_AT_ONCE, filling_settings
 from clusterlink_engine.model.seeds import GapStage
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY
 from clusterlink_engine.replication.status import PartitionStatus
@@ -84,7 +84,8 @@ class GapSeeding:
         """Return when no replica has a filler in a gap. Errors are retried."""
         topic, began_at = self._topic, _now()
         if topic.mirror.seed.stage is GapStage.FILLING:
-            await topic.apply(COMPACTED_SETTINGS)  # An earlier engine leader may have ended while it closed segments.
+            # An earlier engine leader may have ended while it closed segments.
+            await topic.apply(filling_settings(topic.mirror.seed.seeded_settings))
             await topic.store(stage=GapStage.FOLLOWING, seed_until=await self._fill_and_close())
         closed_until = topic.mirror.seed.seed_until
         if topic.mirror.seed.stage is GapStage.FOLLOWING:
@@ -208,10 +209,7 @@ class GapSeeding:
             # A partition with nothing left to copy has closed its segment before a restart.
             return all(each.log_end >= each.source_last_stable >= 0 for each in unmoved.values())
 
-        statuses = await self._until(lambda statuses: release(statuses) or _has_oversized_batch(statuses))
-        if _has_oversized_batch(statuses):
-            await topic.apply({"segment.bytes": COMPACTED_SETTINGS["segment.bytes"]})
-            await self._until(release)
+        await self._until(release)
         await self._wait_for_replicas(partitions)
         await topic.apply({name: COMPACTED_SETTINGS[name] for name in ROLL_AT_ONCE})
 
@@ -331,11 +329,6 @@ def _segment_ms(seconds: float) -> int:
     It doubles with the wait, because each segment takes memory maps, and a broker that runs out of them ends.
     """
     return 1000 << max(int(seconds).bit_length() - 2, 0)
-
-
-def _has_oversized_batch(statuses: Statuses) -> bool:
-    """Return whether a broker has refused a batch because it is larger than a segment."""
-    return any(each.write_error == Code.RECORD_LIST_TOO_LARGE for each in statuses.values())
 
 
 def _have_reached(ends: Mapping[int, int], statuses: Statuses) -> bool:

@@ -25,11 +25,11 @@ from clusterlink_engine.lifecycle.steps.gap_seeding import GapSeeding
 from clusterlink_engine.lifecycle.steps.seeded_topic import POLL_SECONDS, SeededTopic, are_past_heads
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.seeding_settings import (
-    COMPACTED_SETTINGS,
     HEAD_SETTINGS,
     NEEDED_FOR_GAPS,
     NO_RETENTION,
     TEMPORARY,
+    filling_settings,
     trimmable,
 )
 from clusterlink_engine.model.seeds import GapStage
@@ -93,10 +93,10 @@ class Seeding:
         while not await self._are_heads_gone():
             await backoff.wait()
         seed = self.topic.mirror.seed
-        is_compacted = seed.stage is GapStage.FILLING
-        await self.topic.apply(
-            COMPACTED_SETTINGS if is_compacted else {**NO_RETENTION, **trimmable(seed.seeded_settings)}
-        )
+        if seed.stage is GapStage.FILLING:
+            await self.topic.apply(filling_settings(seed.seeded_settings))
+        else:
+            await self.topic.apply({**NO_RETENTION, **trimmable(seed.seeded_settings)})
         await self.topic.store(has_head=False)
 
     def _has_heads(self) -> bool:

@@ -12,7 +12,7 @@ from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.base.errors import BrokerRefusedError, FailedPreconditionError
 from clusterlink_engine.model.links import EARLIEST, LATEST
 from clusterlink_engine.model.mirrors import MirrorTopic
-from clusterlink_engine.model.seeding_settings import COMPACTED_SETTINGS, NEEDED_FOR_GAPS, trimmable
+from clusterlink_engine.model.seeding_settings import NEEDED_FOR_GAPS, filling_settings, trimmable
 from clusterlink_engine.model.seeds import GapStage
 from clusterlink_engine.model.topic_settings import has_policy
 from clusterlink_engine.wire.error_codes import Code
@@ -99,7 +99,7 @@ async def plan_start(
     has_records = any(end > first.get(index, 0) for index, end in ends.items())
     new = Candidate(mirror.name, mirror.partition_count, mirror.replication_factor)
     if is_compacted and has_records and has_cleaner and await removes_fillers(limits, new):
-        return StartPlan(first, GapStage.FILLING, COMPACTED_SETTINGS)
+        return StartPlan(first, GapStage.FILLING, filling_settings(settings))
     # Some clusters never change the policy of a topic, and tiered storage allows only `delete`.
     return StartPlan(first, settings=trimmable(settings)) if first else StartPlan()
 
