@@ -122,6 +122,7 @@ def test_a_tiered_source_before_kafka_3_9_1(start_cluster, destination_cluster, 
     source.set_speed(1000, latency_ms=0)
     there = source.cluster.bootstrap_servers
     topics.create(there, topic_name, config={"remote.storage.enable": "true"}, is_empty=True)
+    wait_until(lambda: topics.log_ends(there, topic_name), "the leader to have its log")
     visible = 0
     for sizes in ([200], [9000] * 3):
         # The broker measures a response from the index entry before its first batch. That is the large one here.
