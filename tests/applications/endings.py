@@ -2,6 +2,7 @@
 
 from clusterlink_proto import v1
 from tests.support import topics
+from tests.support.outages import frozen
 from tests.support.waiting import wait_until
 
 
@@ -25,11 +26,8 @@ def fail_over_after_a_crash(engine, source, destination, topic):
     """Fail over by a process that cannot know what its predecessor has sent."""
     ends = topics.log_ends(destination.bootstrap_servers, topic)
     engine.kill()
-    source.nodes[0].suspend()
-    try:
+    with frozen(source):
         engine.start()
         engine.failover(topic)
         wait_until(lambda: engine.state(topic) == "STOPPED", "the failover")
-    finally:
-        source.nodes[0].resume()
     assert topics.log_ends(destination.bootstrap_servers, topic) == ends

@@ -6,6 +6,7 @@ from contextlib import ExitStack
 import pytest
 
 from tests.support import clusters, cutover, produce, raw, set_aside, topics
+from tests.support.outages import frozen
 from tests.support.proxy import PRODUCE, Proxy
 from tests.support.waiting import wait_until
 
@@ -62,12 +63,9 @@ class _Disaster:
         wait_until(lambda: self._network.held, "the batch to be on its way")
         self.engine.kill()
         self.write(self.source, lost)
-        self.source.nodes[0].suspend()
-        try:
+        with frozen(self.source):
             self.engine = self._start_engine(self.destination.bootstrap_servers, state_topic=self.engine.state_topic)
             self.engine.run("failover", "link", "--yes")
-        finally:
-            self.source.nodes[0].resume()
         assert self.end == self.engine.mirror(self.topic).cut_offsets[0] == cut
         return cut
 
@@ -100,13 +98,10 @@ def test_an_engine_that_is_killed_during_the_outage_leaves_no_marker(
 ):
     engine = cutover.linked(source_cluster, start_engine(), topic_name, [topic_name])
     ends = topics.log_ends(destination_cluster.bootstrap_servers, topic_name)
-    source_cluster.nodes[0].suspend()
-    try:
+    with frozen(source_cluster):
         engine.kill()
         engine.start()
         engine.run("failover", "link", "--yes")
-    finally:
-        source_cluster.nodes[0].resume()
     assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name) == ends
     assert not _control_batches(destination_cluster, topic_name)
 

@@ -19,6 +19,7 @@ from tests.support.compare import compare_compacted
 from tests.support.equality import assert_becomes_equal, caught_up
 from tests.support.fake_registry import FakeRegistry
 from tests.support.load import Load
+from tests.support.outages import frozen
 from tests.support.waiting import wait_until
 from tests.switchover.gateway import GatewayProcess
 from tests.upgrade import release, saved
@@ -113,12 +114,9 @@ def _leave_a_seal(engine, source, destination):
     """Version 0.5.0 ends this mirror with a fencing marker."""
     _link(engine, source, "sealed")
     engine.kill()
-    source.nodes[0].suspend()
-    try:
+    with frozen(source):
         engine.start()
         engine.run("failover", "sealed", "--yes")
-    finally:
-        source.nodes[0].resume()
     cut = engine.mirror("sealed").cut_offsets[0]
     assert topics.log_ends(destination.bootstrap_servers, "sealed") == {0: cut + 1}
 
