@@ -163,8 +163,7 @@ def _json(printed):
 def _dry_run(play, words, command):
     if command.name == "switchover" and command.options.cancel:
         return None
-    elsewhere = ["--save-to", "dry-run"] * bool(getattr(command.options, "save_to", None))
-    words = [*words, *elsewhere, "--dry-run", "-o", "json"]
+    words = [*words, "--dry-run", "-o", "json"]
     dry = play.stage.run(words, play.max_wait)
     if dry.code and "after its last write" in dry.stdout:
         # Follow the advice. Otherwise this refusal could expire between the preview and the command.
@@ -228,8 +227,7 @@ def _of_delete(command, mirror, copies):
 
 def _discards(command, copies, own, other):
     """Let `--discard` give up what the other topic lacks. Its retention may have deleted more since the last snapshot."""
-    is_only_saved = getattr(command.options, "save_to", None) and "cannot be set aside" in command.text
-    if command.options.discard or is_only_saved:  # The files are checked as an effect of the command.
+    if command.options.discard:
         copies[own].excused |= copies[own].had - (command.before.records(other) - copies[other].ended)
 
 

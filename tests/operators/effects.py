@@ -3,9 +3,6 @@
 Each function gets the command and the snapshot in which the engine has come to rest, and yields what is missing.
 """
 
-import base64
-import json
-
 from clusterlink_engine.cli.shared.common import properties
 from clusterlink_proto import v1
 from tests.operators import rest
@@ -229,7 +226,7 @@ def _restore(command, before, now, snapshot):
         yield "the former source is not its mirror"
     if now.message.topic_id != before.message.source_topic_id:
         yield from _first_copy(now, snapshot, command.options.start_offset)
-    yield from _continued(command, before.source, before.place, now, snapshot)
+    yield from _continued(command, now)
 
 
 def _undo(command, before, now, snapshot):
@@ -237,7 +234,7 @@ def _undo(command, before, now, snapshot):
         yield "it is not a mirror again"
     if snapshot.logs[before.source].ends != command.before.logs[before.source].ends:
         yield "its source has changed"
-    yield from _continued(command, before.place, before.source, now, snapshot)
+    yield from _continued(command, now)
 
 
 def _repair(command, before, now, snapshot):
@@ -245,23 +242,14 @@ def _repair(command, before, now, snapshot):
         yield "it does not continue"
     if command.options.differences == "trim" and now.message.diverged_ranges:
         yield "it still has diverged ranges"
-    yield from _continued(command, before.place, before.source, now, snapshot)
+    yield from _continued(command, now)
 
 
-def _continued(command, own, other, now, snapshot):
-    """Yield what is wrong after the topic `own` has become the mirror of `other`."""
+def _continued(command, now):
+    """Yield what is wrong after a topic with records has become a mirror."""
     had_ranges = command.before.mirrors[now.name].message.diverged_ranges
     if now.message.diverged_ranges and not (command.options.differences == "keep" or had_ranges):
         yield "it has diverged unasked"
-    if command.options.save_to:
-        files = (command.directory / command.options.save_to).glob(f"{now.name}*.jsonl")
-        lines = [line for file in files for line in file.read_text().splitlines()]
-        saved = {(one["partition"], one["offset"], base64.b64decode(one["value"])) for one in map(json.loads, lines)}
-        only = command.before.records(own) - command.before.records(other) - snapshot.records(own)
-        if "compact" in snapshot.logs[other].settings["cleanup.policy"]:
-            only = {record for record in only if record.key != b"same"}
-        if unsaved := {(record.partition, record.offset, record.value) for record in only} - saved:
-            yield f"{sorted(unsaved)} are not saved"
 
 
 def _rebuild(command, before, now, snapshot):

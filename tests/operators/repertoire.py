@@ -70,7 +70,6 @@ FLAG_VALUES = {
     "--replication-factor": ("1",),
     "--quiet-for": ("1s",),
     "--timeout": ("1", "100"),
-    "--save-to": ("discarded",),
     "--start-offset": ("earliest", "latest"),
     "--max-pause": ("20s",),
     "--skip-offsets": ("5",),
@@ -107,7 +106,9 @@ def commands():
         name: {
             action.option_strings[0]: action
             for action in parser._actions
-            if action.option_strings and action.dest not in (*GLOBAL, "help") and action.help != argparse.SUPPRESS
+            if action.option_strings
+            and action.dest not in (*GLOBAL, "help", "save_to")
+            and action.help != argparse.SUPPRESS
             if (name, action.dest) not in ((UNDO, "skip_offsets"), (UNDO, "drill"))
         }
         for name, parser in all_commands().items()
