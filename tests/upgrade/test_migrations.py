@@ -23,7 +23,7 @@ from tests.upgrade import saved
 
 _KEYS = load_keyring(State(key=STATE_KEY))
 
-# Formats 16 and 17, written down a second time: what has another name, and what no engine reads.
+# Formats 16 to 18, written down a second time: what has another name, and what no engine reads.
 _GROUPS = ("origin", "seed", "stopping", "replacement")
 _NAMES = {
     "mirror": {
@@ -46,6 +46,7 @@ _NAMES = {
 _VALUES = {("phase", "TURNING"): "REVERSING", ("phase", "SEALING"): "FINISHING", ("differences", "DELETE"): "RECOPY"}
 _DROPPED = {
     "claim": {"released"},
+    "link": {"consumer.offset.sync.max.wait.ms", "promote.group.wait.ms"},
     "mirror": {"saved_ends", "seals"},
     "operation": {"discards_shown"},
     "detached": {"producer_ids"},
@@ -157,6 +158,12 @@ def test_a_stop_that_was_writing_seals_goes_on(version, stop):
         assert (each.phase, each.stopping.leaderless) == ("FINISHING", (1,))
 
 
+def test_a_link_loses_the_limits_of_its_waits():
+    config = {"promote.group.wait.ms": "0", "consumer.offset.sync.max.wait.ms": "5", "metadata.max.age.ms": "300"}
+    link = {"name": "l", "link_id": "i", "producer_id": 1, "remote": {"bootstrap_servers": ["a:1"]}, "config": config}
+    assert _decode("link/l", link, 15).config == {"metadata.max.age.ms": "300"}
+
+
 def test_bootstrap_servers_get_a_form_that_can_be_dialled():
     servers = ["PLAINTEXT://a:1/", "2001:db8::1:9092", "[b]:2", "no host:3", "c:0"]
     link = {"name": "l", "link_id": "i", "producer_id": 1, "remote": {"bootstrap_servers": servers}}
@@ -227,4 +234,4 @@ def test_a_change_of_the_stored_models_has_its_own_format():
     """If this fails, raise `STATE_FORMAT`, give `migrations` the steps that old records need, and note both values here."""
     seen = set()
     names = sorted(name for kind in records.KINDS.values() for name in _stored_names(kind, seen))
-    assert (STATE_FORMAT, sha256("\n".join(names).encode()).hexdigest()[:8]) == (17, "fb241b50")
+    assert (STATE_FORMAT, sha256("\n".join(names).encode()).hexdigest()[:8]) == (18, "2f982215")

@@ -27,7 +27,7 @@ from clusterlink_proto.link.addresses import bootstrap_addresses
 
 Json = dict[str, Any]
 
-STATE_FORMAT = 17
+STATE_FORMAT = 18
 """The only format of the state topic that the engine writes."""
 
 
@@ -187,12 +187,22 @@ def _without_seals(stored: Json) -> Json:
     return mirror
 
 
+# Format 18.
+
+
+def _link_to_18(link: Json) -> Json:
+    """Drop the properties that have limited the waits for groups."""
+    fields = (field for field in ("config", "property_texts") if field in link)
+    gone = ("consumer.offset.sync.max.wait.ms", "promote.group.wait.ms")
+    return link | {field: _without(link[field], *gone) for field in fields}
+
+
 def _renamed(value: Json, names: Mapping[str, str]) -> Json:
     return {names.get(name, name): content for name, content in value.items()}
 
 
-def _without(value: Json, dropped: str) -> Json:
-    return {name: content for name, content in value.items() if name != dropped}
+def _without(value: Json, *dropped: str) -> Json:
+    return {name: content for name, content in value.items() if name not in dropped}
 
 
 # The steps to each format, by the kind of record. The other formats have only added fields and kinds.
@@ -209,4 +219,5 @@ _STEPS: Mapping[int, Mapping[str, Callable[[Json], Json]]] = {
         "route": _route_to_16,
     },
     17: {"mirror": _mirror_to_17},
+    18: {"link": _link_to_18},
 }

@@ -118,6 +118,8 @@ class Origin(Stored):
     """Start of the mirror topic if it differs from `Link.mirror_start_offset`, in the same format."""
     first_offsets: dict[int, int] = Field(default_factory=dict)
     """First offset of each partition of the mirror, 0 if missing. The engine deletes all before it."""
+    first_ends: dict[int, int] = Field(default_factory=dict)
+    """End of each source partition when the topic was created, 0 if missing. Below it, the first copy is in progress."""
     start_offsets: dict[int, int] = Field(default_factory=dict)
     """Log end of each partition when this record started to write to it, 0 if missing. Other values
     occur only for a topic that has continued in place.
@@ -134,6 +136,9 @@ class Origin(Stored):
     """What it needs to get its own settings back when it is the source again."""
     is_restored: bool = False
     """Whether a truncate-and-restore has made it the mirror."""
+    left_at: int = 0
+    """Time of the failover since which applications use the source on the local cluster, in milliseconds since 1970. It is
+    set by a restore, and for a topic that was created there since. Otherwise 0."""
     has_stale_groups: bool = False
     """Whether groups have worked on the topic before it continued. Their offsets up to `start_offsets` are replaced."""
     repairs: dict[int, int] = Field(default_factory=dict)
@@ -141,7 +146,7 @@ class Origin(Stored):
 
     def recreated(self, first_offsets: Mapping[int, int]) -> "Origin":
         """Return the origin of a topic that is created again."""
-        emptied = {"start_offsets": {}, "own_until": {}, "repairs": {}, "has_stale_groups": False}
+        emptied = {"first_ends": {}, "start_offsets": {}, "own_until": {}, "repairs": {}, "has_stale_groups": False}
         return self.model_copy(update={"first_offsets": dict(first_offsets), **emptied})
 
 
@@ -446,7 +451,7 @@ class MirrorTopic(Named):
 
         That is so after a restore or a reverse, and for a topic that the link has found there meanwhile.
         """
-        is_turned = self.origin.is_restored or bool(self.origin.own_until) or self.automatic
+        is_turned = self.origin.is_restored or bool(self.origin.own_until or self.origin.left_at) or self.automatic
         is_ending = self.phase in (Phase.STOPPED, Phase.DETACHING, Phase.DELETING)
         return self.direction is Direction.LOCAL_TO_REMOTE and is_turned and not is_ending
 

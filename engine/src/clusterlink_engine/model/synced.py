@@ -62,3 +62,5 @@ class SyncedGroup(Named):
     Empty unless the link is BIDIRECTIONAL."""
     agreements: dict[int, Agreement] = Field(default_factory=dict)
     """By partition, for a group that moves between two active sites."""
+    is_ahead: bool = False
+    """Whether offsets were committed while a mirror topic that holds no offsets may have lacked the group's output."""

@@ -1200,23 +1200,26 @@ class ConsumerOffsetSync(google.protobuf.message.Message):
     GROUP_PREFIX_FIELD_NUMBER: builtins.int
     GROUP_FILTERS_FIELD_NUMBER: builtins.int
     enable: builtins.bool
+    """If unset, true for a link without a topic prefix. The engine always returns it."""
     interval_ms: builtins.int
     """0 means the default, 30000."""
     group_prefix: builtins.bool
     """Whether consumer groups get the topic prefix of the link on the local cluster."""
     @property
     def group_filters(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Filter]:
-        """Required if enabled. At least one filter must include names."""
+        """Without a filter that includes names, all groups that are not excluded."""
 
     def __init__(
         self,
         *,
-        enable: builtins.bool = ...,
+        enable: builtins.bool | None = ...,
         interval_ms: builtins.int = ...,
         group_prefix: builtins.bool = ...,
         group_filters: collections.abc.Iterable[global___Filter] | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["enable", b"enable", "group_filters", b"group_filters", "group_prefix", b"group_prefix", "interval_ms", b"interval_ms"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["_enable", b"_enable", "enable", b"enable"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_enable", b"_enable", "enable", b"enable", "group_filters", b"group_filters", "group_prefix", b"group_prefix", "interval_ms", b"interval_ms"]) -> None: ...
+    def WhichOneof(self, oneof_group: typing.Literal["_enable", b"_enable"]) -> typing.Literal["enable"] | None: ...
 
 global___ConsumerOffsetSync = ConsumerOffsetSync
 
@@ -4640,8 +4643,8 @@ class ConsumerGroup(google.protobuf.message.Message):
     processed in this time is processed again after a failover. -1 if it is unknown.
     """
     may_skip_records: builtins.bool
-    """Whether the offsets were copied before the mirror topics had what the group had written by then,
-    or a mirror topic starts after them while its source still has these records.
+    """Whether the offsets were copied while a mirror topic was paused, failed or in its first copy, and may lack what the
+    group had written, or a mirror topic starts after them while its source still has these records.
     """
     @property
     def offsets(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___ConsumerGroupOffset]:
