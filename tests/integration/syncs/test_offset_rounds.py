@@ -180,11 +180,12 @@ async def test_what_a_group_commits_on_the_mirror_is_never_replaced(
     for successor in (rounds, await _rounds(remote, local, topic_name, rounds.stored)):
         errors = await successor.task.work()
         assert [(error.code, error.is_retriable) for error in errors] == [(CONSUMER_GROUP_IN_USE_ERROR, False)]
-        assert "are behind the source" in errors[0].message
+        assert "are 60 records behind the source" in errors[0].message
+        assert errors[0].leaves_old_offsets
         assert groups.committed(there, worker, topic_name, 1) == {0: 30}
         assert groups.committed(there, follower, topic_name, 1) == {0: 90}
     groups.commit(there, worker, topic_name, {0: 20})  # reset to where the engine had put it, to read again
-    assert "are behind the source" in (await rounds.task.work())[0].message
+    assert "are 70 records behind the source" in (await rounds.task.work())[0].message
     assert groups.committed(there, worker, topic_name, 1) == {0: 20}
     # A group that is deleted there is synced again.
     groups.delete(there, worker)
@@ -194,7 +195,7 @@ async def test_what_a_group_commits_on_the_mirror_is_never_replaced(
     groups.commit(here, worker, topic_name, {0: 95})
     late = await _rounds(remote, local, topic_name, rounds.stored)
     late.meanwhile = lambda: groups.commit(there, worker, topic_name, {0: 60})
-    assert "are behind the source" in (await late.task.work())[0].message
+    assert "are 35 records behind the source" in (await late.task.work())[0].message
     assert groups.committed(there, worker, topic_name, 1) == {0: 60}
 
 

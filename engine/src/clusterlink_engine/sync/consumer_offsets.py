@@ -78,6 +78,7 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
         # By coordinator at the source: its selected groups, and their mirror topics by their names on the destination.
         self._selected: dict[int, Collection[str]] = {}
         self._topics: dict[int, dict[str, set[str]]] = {}
+        self._surveyed: set[str] = set()  # Mirror topics of which a run has seen all groups.
 
     @property
     def is_enabled(self) -> bool:
@@ -98,6 +99,10 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
         if not self._mirrors.is_synced(topic) or not self.ages.is_idle(group, topic):
             return False
         return (self.age(group, [topic]) or 0.0) <= 2 * self.interval_ms / 1000 + self.overlap_seconds
+
+    def is_gone(self, group: str, topic: str) -> bool:
+        """Return whether a group is known to have no offsets on the source of a mirror topic, or is not selected."""
+        return topic in self._surveyed and not self.ages.knows(group, topic)
 
     def age(self, group: str | None = None, topics: Collection[str] | None = None) -> float | None:
         """Return the age in seconds of the oldest copied offset of a group, or of all groups. None if it is unknown."""
@@ -135,6 +140,7 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
         mirrors = self._mirrors.all()
         if not mirrors and not self._has_two_sites:
             self._results.clear()
+            self._surveyed.intersection_update(self._mirrors.following())
             self.ages.keep(self._mirrors.following(), None, ())
             return []
         nodes: list[int] = []
@@ -324,7 +330,9 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
         names = {mirror.name for mirror in mirrors}
         is_complete = self._topics.keys() >= set(nodes) and not any(self._results.get((node,)) for node in nodes)
         present = {name: topics for groups in self._topics.values() for name, topics in groups.items()}
-        self.ages.keep(self._mirrors.following(), present if is_complete else None, names)
+        following = self._mirrors.following()
+        self.ages.keep(following, present if is_complete else None, names)
+        self._surveyed = self._surveyed.union(names if is_complete else ()).intersection(following)
         selected = {name for groups in self._selected.values() for name in groups}
         errors = await self._source.unlisted(self._link(), selected)
         if is_complete and not selected and not errors:

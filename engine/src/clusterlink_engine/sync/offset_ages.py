@@ -20,6 +20,7 @@ class _Copy:
         offsets: Copied offsets by partition. None if this process has not copied any.
         is_ahead: Whether they were copied before the records that the group has written.
         is_left_alone: Whether the group works on the mirror topic, so that its offsets there are no copy.
+        behind: Records that it would repeat with these offsets of its own. 0 if it has members there.
         newest_at: Time of the newest offsets that were to be copied. Older ones must not replace them.
         at_source: Offsets that the source had at the last look.
         moved_at: Last time at which these were seen to have changed.
@@ -31,6 +32,7 @@ class _Copy:
     offsets: Mapping[int, Committed] | None = None
     is_ahead: bool = False
     is_left_alone: bool = False
+    behind: int = 0
     newest_at: float = 0.0
     at_source: Mapping[int, Committed] | None = None
     moved_at: float = -inf
@@ -80,10 +82,10 @@ class OffsetAges:
         if copy := self._groups.get(group, {}).get(topic):
             copy.skipped = records
 
-    def left_alone(self, group: str, topic: str) -> None:
+    def left_alone(self, group: str, topic: str, behind: int = 0) -> None:
         """Note that a group has offsets of its own on a mirror topic."""
         if copy := self._groups.get(group, {}).get(topic):
-            copy.is_left_alone = True
+            copy.is_left_alone, copy.behind = True, behind
 
     def keep(
         self, topics: Collection[str], present: Mapping[str, Collection[str]] | None, read: Collection[str]
@@ -126,6 +128,14 @@ class OffsetAges:
         """Return whether a group did not work on a source topic at the last look, and its offsets are copied."""
         copy = self._groups.get(group, {}).get(topic)
         return copy is not None and copy.is_idle and copy.offsets == copy.at_source
+
+    def with_own_offsets(self, topics: Collection[str]) -> dict[str, int]:
+        """Return the groups that have offsets of their own on some mirror topics, and by how much these are behind."""
+        found: dict[str, int] = {}
+        for group, copies in self._groups.items():
+            if own := [copy.behind for topic, copy in copies.items() if copy.is_left_alone and topic in topics]:
+                found[group] = sum(own)
+        return found
 
     def skipped(self, group: str, topics: Collection[str]) -> int:
         """Return the number of records that a group would skip, because mirror topics start after its offsets."""

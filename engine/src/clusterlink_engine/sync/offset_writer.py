@@ -9,7 +9,7 @@ To avoid overwriting offsets that a group has committed on the mirror itself:
 """
 
 import asyncio
-from collections import defaultdict, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field
@@ -29,7 +29,7 @@ from clusterlink_engine.admin.group_offsets import (
 from clusterlink_engine.admin.share_offsets import alter_start_offsets, read_start_offsets, started
 from clusterlink_engine.base.aio import Turns
 from clusterlink_engine.base.errors import KafkaError
-from clusterlink_engine.base.printable import some_of
+from clusterlink_engine.base.printable import counted, some_of
 from clusterlink_engine.model.links import Link, LinkMode
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.synced import SyncedGroup
@@ -234,10 +234,10 @@ class OffsetWriter:
         *,
         is_ahead: bool,
     ) -> None:
-        kept = {topic for topic, _ in group.plan.kept}
+        kept, behind = {topic for topic, _ in group.plan.kept}, _behind(group, group.plan)
         for topic, offsets in source.items():
             if group.is_in_use or topic in kept:
-                self._ages.left_alone(group.name, topic)
+                self._ages.left_alone(group.name, topic, 0 if group.is_in_use else behind[topic])
             elif topic not in group.lacking:
                 is_whole = all(value.offset <= logs.get((topic, index), (0, -1))[1] for index, value in offsets.items())
                 self._ages.copied(group.name, topic, offsets if is_whole else None, read_at, is_ahead=is_ahead)
@@ -490,17 +490,16 @@ class OffsetWriter:
         if not found.kept:
             return []
         side = self._destination.side
-        first, tool = min(found.kept), "kafka-share-groups.sh" if group.is_shared else "kafka-consumer-groups.sh"
-        is_ahead = found.kept[first].offset > group.source[first[0]][first[1]].offset
+        tool = "kafka-share-groups.sh" if group.is_shared else "kafka-consumer-groups.sh"
+        behind = _behind(group, found)
+        partitions = [key for key in found.kept if behind[key[0]]] or found.kept
+        where = f"{counted(behind.total(), 'record')} behind" if behind else "ahead of"
         text = (
-            f'The group "{group.name}" has committed offsets of its own on the {side} cluster, which are '
-            f"{'ahead of' if is_ahead else 'behind'} the source in {_some(found.kept)}. They are not changed. To "
-            "synchronize the "
-            f"group again, delete its offsets for the topic there ({tool} --delete-offsets). "
-            "Otherwise exclude "
-            "the group from the group filters."
+            f'The group "{group.name}" has committed offsets of its own on the {side} cluster, which are {where} the '
+            f"source in {_some(partitions)}. They are not changed. To synchronize the group again, delete its offsets "
+            f"for the topic there ({tool} --delete-offsets). Otherwise exclude the group from the group filters."
         )
-        return [TaskError(CONSUMER_GROUP_IN_USE_ERROR, text, is_retriable=False)]
+        return [TaskError(CONSUMER_GROUP_IN_USE_ERROR, text, is_retriable=False, is_behind=bool(behind))]
 
     def _without_metadata(self, group: str, *, is_retriable: bool) -> TaskError:
         text = (
@@ -508,6 +507,14 @@ class OffsetWriter:
             "offsets are committed there without metadata. To include it, raise offset.metadata.max.bytes there."
         )
         return TaskError(OFFSET_METADATA_TOO_LARGE, text, is_retriable=is_retriable)
+
+
+def _behind(group: _Group, found: PlannedCommits) -> Counter[str]:
+    """Return by how many offsets the own commits of a group are below those at the source, by mirror topic."""
+    behind = Counter[str]()
+    for (topic, index), own in found.kept.items():
+        behind[topic] += max(group.source[topic][index].offset - own.offset, 0)
+    return +behind
 
 
 def _some(partitions: Collection[TopicPartition]) -> str:

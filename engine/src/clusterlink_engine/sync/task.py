@@ -93,12 +93,15 @@ class TaskError:
         is_retriable: Whether a later run can succeed without intervention.
         ends_with_mirroring: Whether the error becomes irrelevant when the mirror topic is a normal
             topic. A promote then neither waits for it nor reports it.
+        is_behind: Whether it is about a group whose own offsets on the mirror are below those at the source, and that
+            has no members there. Such a group has not moved, or has moved back.
     """
 
     code: str
     message: str
     is_retriable: bool = True
     ends_with_mirroring: bool = False
+    is_behind: bool = False
 
     @property
     def is_note(self) -> bool:
@@ -108,7 +111,7 @@ class TaskError:
     @property
     def leaves_old_offsets(self) -> bool:
         """Whether, as an error of the offset sync, it leaves a group that has not moved yet without its offsets."""
-        return self.code not in (
+        return self.is_behind or self.code not in (
             CONSUMER_GROUP_IN_USE_ERROR,
             GROUP_SETTINGS_REFUSED,
             OFFSET_METADATA_TOO_LARGE,

@@ -118,6 +118,11 @@ def _reader(*topics):
             {"UNMIRRORED_INPUTS": "WARNING"},
         ),
         ({"copied_groups": [AffectedGroup("g", True, 0, 1.0, True, 70)]}, {"GROUP_OFFSETS": "ERROR"}),
+        ({"copied_groups": [AffectedGroup("g", True, 430, behind=430)]}, {"GROUP_OFFSETS": "WARNING"}),
+        (  # The group is newer than the last comparison of the clusters.
+            {"link": _selecting(groups=[Filter(name="g")]), "copied_groups": [AffectedGroup("g", True, 1)]},
+            {},
+        ),
         ({"copied_groups": [AffectedGroup("g", True, -1)]}, {"GROUP_OFFSETS": "UNKNOWN"}),
         ({"topics": [topic(lag=LAG._replace(source_is_mirror=True))]}, {"CHAINED_TOPICS": "UNKNOWN"}),
         ({"failback_needs": Known(["ALTER on the cluster"])}, {"FAILBACK": "WARNING"}),

@@ -14,6 +14,7 @@ from clusterlink_engine.model import ineffective
 from clusterlink_engine.model.filters import Filter, select, written
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.names import MAX_TOPIC_NAME, SCHEMAS_TOPIC
+from clusterlink_engine.sync.source_offsets import group_prefix
 from clusterlink_proto.link.filters import ANY
 
 _MAX_NAMES = 50
@@ -95,7 +96,10 @@ def filters(facts: Cutover) -> Iterator[Finding]:
         found = _empty("topic", link.auto_create_mirror_topics.filters, topics.value.names)
         yield from (dated(finding, topics) for finding in found)
     if link.consumer_offset_sync.enable and groups.value is not None and groups.value.gap is None:
-        found = _empty("group", link.consumer_offset_sync.group_filters, [group.name for group in groups.value.groups])
+        # The sync has looked more recently, and its groups are known also while the source is down.
+        copied = (group.name.removeprefix(group_prefix(link)) for group in facts.coverage.copied_groups)
+        names = {*copied, *(group.name for group in groups.value.groups)}
+        found = _empty("group", link.consumer_offset_sync.group_filters, names)
         yield from (dated(finding, groups) for finding in found)
 
 

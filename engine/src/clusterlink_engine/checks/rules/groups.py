@@ -24,6 +24,19 @@ def skipped_records(facts: Coverage) -> Iterator[Finding]:
         yield Finding("GROUP_OFFSETS", Severity.ERROR, text, command, [group.name for group in groups])
 
 
+@rule(Coverage, "GROUP_OFFSETS")
+def own_offsets(facts: Coverage) -> Iterator[Finding]:
+    """Check that no group has offsets of its own on a mirror topic that are behind those at the source."""
+    if groups := sorted((group for group in facts.copied_groups if group.behind), key=lambda group: -group.behind):
+        shown = some_of([f"{shown_name(group.name)} {group.behind:,}" for group in groups])
+        text = (
+            f"These groups have older offsets of their own on the mirror topics, so they would repeat records: {shown}. "
+            "The link does not replace such offsets, and a promote waits. Delete them there, and the link copies them again."
+        )
+        command = command_line("link task list", [facts.link.name])
+        yield Finding("GROUP_OFFSETS", Severity.WARNING, text, command, [group.name for group in groups])
+
+
 @rule(Failover, "GROUP_OFFSETS")
 def other_records(facts: Failover) -> Iterator[Finding]:
     """Check that each group has passed the diverged ranges of its topics."""
@@ -56,8 +69,9 @@ def repeated_records(facts: Failover) -> Iterator[Finding]:
         )
         yield Finding(code, Severity.WARNING, text, command, names)
     elif groups:
-        repeats = some_of([f"{shown_name(group.name)} {group.records:,}" for group in groups])
-        yield Finding(code, Severity.OK, f"Records that each group would read again, at most: {repeats}.")
+        counts = some_of([f"{shown_name(group.name)} {group.records:,}" for group in groups])
+        text = f"Records after each group's copied offsets, including its backlog: {counts}. It repeats those that it has read."
+        yield Finding(code, Severity.OK, text)
     elif facts.topics:
         yield Finding(code, Severity.OK, "No offsets of consumer groups were copied.")
 

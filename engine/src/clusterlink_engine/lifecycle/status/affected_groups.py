@@ -13,6 +13,7 @@ from clusterlink_engine.model import diverged
 from clusterlink_engine.model.affected_group import AffectedGroup
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.lag import PartitionLag
+from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic, by_flow
 from clusterlink_engine.state.view import View
 from clusterlink_engine.sync.source_offsets import group_prefix
@@ -66,10 +67,14 @@ async def copied_groups(
         repeated: defaultdict[str, list[int]] = defaultdict(list)
         ranges, misread = {mirror.name: mirror.visible_ranges for mirror in some if mirror.diverged}, Counter[str]()
         committed = Counter[str]()
+        link, own = view.links[some[0].link], sync.ages.with_own_offsets(ids)
+        synced = _selected(link, {*own, *(key.partition("/")[2] for key in view.groups)})
         for key, record in list(view.groups.items()):
             await turns.share()
             topic, _, group = key.partition("/")
             if ids.get(topic) != record.topic_id or not record.written:
+                continue
+            if group in synced and sync.is_gone(group, topic):
                 continue
             if topic in ranges:
                 stored = {index: min(marks)[0] for index, marks in record.written.items()}
@@ -86,17 +91,24 @@ async def copied_groups(
                 committed[group] += _between(copied, sync.ages.at_source(group, topic), lags[topic])
                 if copied.keys() - lags[topic].keys():
                     repeated[group].append(-1)
-        link = view.links[some[0].link]
-        wanted, prefix = link.consumer_offset_sync, group_prefix(link)
-        names = {group.removeprefix(prefix): group for group in repeated}
-        synced = {names[name] for name in select(wanted.group_filters, names)} if wanted.enable else set()
+        for group, behind in own.items():
+            repeated[group].append(behind)
+            committed[group] += behind
         for group, counts in sorted(repeated.items()):
             records = -1 if -1 in counts else sum(counts)
             # What the sync has last seen of a group that it no longer copies may be out of date.
             skips = (sync.ages.may_skip(group, ids), sync.ages.skipped(group, ids)) if group in synced else (False, 0)
             age = sync.age(group, ids)
-            found.append(AffectedGroup(group, group in synced, records, age, *skips, misread[group], committed[group]))
+            affected = AffectedGroup(group, group in synced, records, age, *skips, misread[group], committed[group])
+            found.append(affected._replace(behind=own.get(group, 0)))
     return found
+
+
+def _selected(link: Link, groups: Collection[str]) -> set[str]:
+    """Return those groups on the cluster of the mirror whose offsets a link copies."""
+    sync, prefix = link.consumer_offset_sync, group_prefix(link)
+    names = {group.removeprefix(prefix): group for group in groups}
+    return {names[name] for name in select(sync.group_filters, names)} if sync.enable else set()
 
 
 def _between(copied: Mapping[int, int], at_source: Mapping[int, int], lags: Mapping[int, PartitionLag]) -> int:
