@@ -649,9 +649,7 @@ def _(s: Scene) -> None:
     name = "clusterlink_link.x.name"
     blocking = link() + mirror('status = "PROMOTED"\n  promote = { block_producers = true }', link_name=name)
     s.make(link() + mirror(link_name=name))
-    s.engine.warnings = [
-        v1.MirrorTopicWarning(code="GROUPS_STILL_ACTIVE", message="billing committed nothing for 45 s.")
-    ]
+    s.engine.warnings = [v1.MirrorTopicWarning(code="OFFSETS_REFUSED", message="The offsets of billing were refused.")]
     s.write(blocking)
     s.show("apply")
     s.write("")

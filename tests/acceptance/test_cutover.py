@@ -113,7 +113,7 @@ def test_several_resources_are_promoted_while_a_group_works_off_a_backlog(
     assert applied.code == 0, applied.output
     assert f"{topic_name} has 80 records left; the operation waits for it" in warnings(applied)
     assert "The last write to the source was" in warnings(applied)
-    assert "GROUPS_STILL_ACTIVE" not in warnings(applied)
+    assert "has the warning" not in warnings(applied)
     assert groups.committed(engine.local_bootstrap, topic_name, inbox, 1) == {0: RECORDS}
     assert [len(reading.visible(engine.local_bootstrap, name)) for name in outputs] == [
         aging.VISIBLE_RECORDS + RECORDS
@@ -128,19 +128,21 @@ def test_several_resources_are_promoted_while_a_group_works_off_a_backlog(
 
 @pytest.mark.nightly
 def test_a_group_that_never_finishes(terraform: Terraform, engine: RealEngine, topic_name: str) -> None:
-    """One promote gives up after a while. The other one times out, and goes on with other options."""
+    """Both promotes time out, and go on with other options."""
     first, second = names = [f"{topic_name}-a", f"{topic_name}-b"]
     for name in names:
         _fill(engine, name)
-    base = link(engine, topic_name, 'config = { "promote.group.wait.ms" = "2000" }')
+    base = link(engine, topic_name)
     terraform.write(base + mirror("a", first) + mirror("b", second))
     terraform.apply()
     engine.wait_until_active()
     with groups.member(engine.remote_bootstrap, topic_name, first) as member:
         commit(member, first, 40)
-        base += mirror("a", first, 'status = "PROMOTED"')
-        applied = terraform.step(base + mirror("b", second), {"clusterlink_mirror_topic.a": "update"})
-    assert f"GROUPS_STILL_ACTIVE: {first}: These consumer groups had members" in warnings(applied)
+        waiting = mirror("a", first, 'status = "PROMOTED"\n  timeouts = { update = "3s" }')
+        terraform.write(base + waiting + mirror("b", second))
+        terraform.apply(check=False).error("not stopped yet", "has not processed 60 records", "`ignore_groups`")
+        base += mirror("a", first, 'status = "PROMOTED"\n  promote = { ignore_groups = true }')
+        terraform.step(base + mirror("b", second), {"clusterlink_mirror_topic.a": "update"})
     patient = 'status = "PROMOTED"\n  promote = { quiet_for = "1h" }\n  timeouts = { update = "2s" }'
     terraform.write(base + mirror("b", second, patient))
     for _ in range(2):

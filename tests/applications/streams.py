@@ -19,6 +19,8 @@ class Streams(Application):
     """
 
     results_per_line = 2
+    library_version = ""
+    """Version of Kafka Streams, if it is not that of the clusters."""
 
     def __init__(self, name, directory):
         super().__init__(name, directory)
@@ -43,7 +45,7 @@ class Streams(Application):
         return f"n{number} w{number % _COMMON_WORDS}"
 
     def _launch(self):
-        libraries = jars.class_path(self.version, "kafka-streams")
+        libraries = jars.class_path(self.library_version or self.version, "kafka-streams")
         classes = programs.compiled(Path(__file__).with_name("WordCount.java"), libraries)
         properties = self._properties({**self.settings, "bootstrap.servers": self.bootstrap})
         self._run(f"{classes}:{libraries}", "WordCount", properties, self.input, self.output)
@@ -59,3 +61,14 @@ class StreamsProtocol(Streams):
         super().__init__(name, directory)
         self.settings["group.protocol"] = "streams"
         del self.settings["session.timeout.ms"]
+
+
+class AtLeastOnceStreams(Streams):
+    """The same with the default guarantee, and a version whose producer has KAFKA-19479."""
+
+    library_version = "3.9.1"
+
+    def __init__(self, name, directory):
+        super().__init__(name, directory)
+        del self.settings["processing.guarantee"], self.settings["max.poll.records"]
+        self.settings["commit.interval.ms"] = 1000

@@ -111,10 +111,10 @@ def test_warnings_are_shown_if_the_promote_ends_between_two_applies(
     applied.apply(check=False).error("not stopped yet")
     fake_engine.waits_for, fake_engine.warnings = (
         "",
-        [v1.MirrorTopicWarning(code="GROUPS_STILL_ACTIVE", message="billing")],
+        [v1.MirrorTopicWarning(code="OFFSETS_REFUSED", message="billing")],
     )
     EngineClient(fake_engine.endpoint).get_mirror_topic("orders")  # Each read completes one step.
-    assert titles(applied.step(config(), {})) == {"Mirror topic has the warning GROUPS_STILL_ACTIVE"}
+    assert titles(applied.step(config(), {})) == {"Mirror topic has the warning OFFSETS_REFUSED"}
     assert not titles(applied.plan())
 
 

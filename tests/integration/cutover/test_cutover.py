@@ -1,12 +1,10 @@
 """A promote or reverse knows about the applications at the source. Real ones are in `tests/applications`."""
 
-import time
 from contextlib import suppress
 
 import grpc
 import pytest
 
-from clusterlink_engine.model.properties import GROUP_WAIT_MS
 from clusterlink_engine.state import records
 from clusterlink_proto import v1
 from tests.support import aging, cutover, groups, produce, reading, topics
@@ -60,27 +58,25 @@ def test_no_topic_is_stopped_while_a_group_works_off_records(
     assert not cutover.logged_errors(engine)
 
 
-@pytest.mark.nightly
-def test_a_group_without_progress_is_named_after_a_while_unless_groups_are_ignored(
-    source_cluster, start_engine, topic_name
-):
-    stalled, ignored = names = [f"{topic_name}-a", f"{topic_name}-b"]
-    engine = linked(source_cluster, start_engine(), topic_name, names, config={GROUP_WAIT_MS: "2000"})
-    with groups.member(source_cluster.bootstrap_servers, topic_name, stalled) as member:
+def test_only_the_flag_ends_the_wait_for_a_group(source_cluster, destination_cluster, start_engine, topic_name):
+    stalled, uncopied = names = [f"{topic_name}-a", f"{topic_name}-b"]
+    here, other_group = source_cluster.bootstrap_servers, f"other-{topic_name}"
+    engine = linked(source_cluster, start_engine(), topic_name, names, mode=v1.LINK_MODE_BIDIRECTIONAL)
+    with groups.member(here, topic_name, stalled) as member:
         commit(member, stalled, 40)
-        began = time.monotonic()
-        (result,) = as_json(engine, "mirror", "promote", stalled)["results"]
-        assert time.monotonic() - began >= 2
-        (warning,) = result["mirror_topic"]["warnings"]
-        assert warning["code"] == "GROUPS_STILL_ACTIVE"
-        assert f'"{topic_name}" (60 records)' in warning["message"]
-        engine.run("link", "update", "link", "--config", f"{GROUP_WAIT_MS}=600000")
-        member.subscribe([ignored])
-        wait_until(lambda: member.poll(0.2) and member.assignment()[0].topic == ignored, "the other topic")
-        engine.run("mirror", "promote", ignored, "--timeout", "0", code=3)
-        wait_for_detail(engine, ignored, f"has not processed {RECORDS - aging.LOG_START} records")
-        engine.run("mirror", "promote", ignored, "--ignore-groups", "--timeout", "60")
-    assert not engine.mirror(ignored).warnings
+        engine.run("mirror", "reverse-and-start", stalled, "--no-wait")
+        wait_for_detail(engine, stalled, f"has not processed 60 records of {stalled}. To go on anyway")
+        assert not engine.mirror(stalled).producers_blocked
+        engine.run("mirror", "reverse-and-start", stalled, "--ignore-groups", "--timeout", "60")
+    assert groups.committed(destination_cluster.bootstrap_servers, topic_name, stalled, 1) == {0: 40}
+    assert not engine.mirror(stalled).warnings
+
+    groups.commit(here, other_group, uncopied, {0: 40})
+    engine.promote(uncopied)
+    wait_for_detail(engine, uncopied, f'"{other_group}". To copy them')
+    engine.run("link", "update", "link", "--include-groups", other_group)
+    wait_for_state(engine, [uncopied], "STOPPED")
+    assert groups.committed(destination_cluster.bootstrap_servers, other_group, uncopied, 1) == {0: 40}
 
 
 @pytest.mark.nightly

@@ -397,10 +397,8 @@ def test_a_promote_that_waits_gets_new_options_and_its_block_can_be_lifted(clien
     assert engine.topics["orders"].stop_options == v1.StopOptions(quiet_for_ms=2000, block_producers=True)
     assert "Promote is in progress" in client.plan("promote")
     assert '"orders" is being stopped' in client.invoke("unblock_producers", mirror_topics=["orders"])[1]
-    engine.waits_for, engine.warnings = "", [v1.MirrorTopicWarning(code="GROUPS_STILL_ACTIVE", message="billing")]
-    assert "GROUPS_STILL_ACTIVE: orders, trades: billing." in _text(
-        list(client.begin("promote"))[-1].completed.diagnostics
-    )
+    engine.waits_for, engine.warnings = "", [v1.MirrorTopicWarning(code="OFFSETS_REFUSED", message="billing")]
+    assert "OFFSETS_REFUSED: orders, trades: billing." in _text(list(client.begin("promote"))[-1].completed.diagnostics)
     assert "Unblocking of 2 mirror topics" in client.plan("unblock_producers")
     for count in (2, 0):
         progress, errors = client.invoke("unblock_producers")

@@ -121,6 +121,11 @@ HAS_FAILED = Refusal(
     "MIRROR_TOPIC_FAILED",
     'The mirror topic "{m.name}" has FAILED, so it will never have all records of its source; fail over instead.',
 )
+MAY_LACK_RECORDS = Refusal(
+    "RECORDS_MAY_BE_MISSING",
+    'The mirror topic "{m.name}" may lack records that its source has. Copy it again with `clusterlink mirror rebuild`. '
+    "If a verification finds no difference, run `clusterlink mirror clear-warnings`. To go on without them, fail over.",
+)
 _LEAVING = Refusal("MIRROR_TOPIC_NOT_READY", 'The mirror topic "{m.name}" is being deleted or detached.')
 TURNING = Refusal("MIRROR_TOPIC_NOT_READY", 'The mirror topic "{m.name}" is being reversed; wait until it is ACTIVE.')
 OTHER_STOP = Refusal(

@@ -35,6 +35,7 @@ from clusterlink_engine.model.topic_settings import RETENTION
 from clusterlink_engine.model.transition_table import (
     HAS_FAILED,
     IN_PROGRESS,
+    MAY_LACK_RECORDS,
     NOT_COPIED,
     OTHER_STOP,
     TURNING,
@@ -193,10 +194,14 @@ def stop_when_equal(
     return IN_PROGRESS if found == mirror else found
 
 
-def require_complete(mirror: MirrorTopic, *, is_seeding: bool, has_failed: bool) -> None:
+def require_complete(
+    mirror: MirrorTopic, warnings: Collection[MirrorWarning] = (), *, is_seeding: bool, has_failed: bool
+) -> None:
     """Refuse a promote or reverse for what the partitions of a mirror topic show, although its record allows it."""
     if is_seeding or has_failed:
         raise error_of(mirror, NOT_COPIED if is_seeding else HAS_FAILED)
+    if MirrorWarning.RECORDS_MAY_BE_MISSING in warnings:
+        raise error_of(mirror, MAY_LACK_RECORDS)
 
 
 def cancel(mirror: MirrorTopic) -> MirrorTopic | Unchanged:

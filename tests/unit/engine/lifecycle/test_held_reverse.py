@@ -7,9 +7,10 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from clusterlink_engine.admin.group_offsets import Committed
-from clusterlink_engine.lifecycle.steps import promotion
+from clusterlink_engine.lifecycle.steps import cutover_groups, promotion
 from clusterlink_engine.lifecycle.steps.producer_blocks import is_applied
 from clusterlink_engine.model.mirrors import Phase, StopOptions
+from clusterlink_engine.replication.status import Silence
 from clusterlink_engine.sync import offset_writer
 from clusterlink_engine.sync.offset_ages import OffsetAges
 from clusterlink_engine.sync.source_offsets import SourceOffsetSnapshot
@@ -24,6 +25,7 @@ async def test_only_a_hold_replaces_the_quiet_second_and_the_last_syncs(monkeypa
     state, _ = state_of(mirror_topic(phase=Phase.PROMOTING, stop="REVERSE_AND_START", options=options))
     flow = AsyncMock()
     flow.config_sync.source_settings = Mock(return_value=None)
+    flow.config_sync.source_is_mirror = Mock(return_value=False)
     flow.source.topics.described.return_value = SimpleNamespace(error=0, topic_id="s")
     flow.source.topics.log_ends.return_value = {0: 9}
     flow.config_sync.sync_last.return_value = flow.offset_sync.sync_last.return_value = []
@@ -33,7 +35,7 @@ async def test_only_a_hold_replaces_the_quiet_second_and_the_last_syncs(monkeypa
     blocks = AsyncMock()
     blocks.announce.return_value = {"t"}
     monkeypatch.setattr(promotion, "open_transactions", AsyncMock(return_value={}))
-    monkeypatch.setattr(promotion, "silence_of", lambda _: (0, (time.time() + 60) * 1000))
+    monkeypatch.setattr(cutover_groups, "silence_of", lambda _: Silence(0, int(time.time() + 60) * 1000))
     step = promotion.Promotion(
         parts_of(state, SimpleNamespace(flow=lambda _: flow, schema_sync=lambda _: None), processes), blocks
     )

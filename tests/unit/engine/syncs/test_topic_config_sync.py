@@ -476,7 +476,7 @@ async def test_a_promote_counts_only_what_the_normal_topic_will_lack(
         ours.topics["a"]["retention.ms"] = "604800000"
     offsets = SimpleNamespace(is_enabled=False)
     local_worker = SimpleNamespace(flow=lambda _: SimpleNamespace(config_sync=task, offset_sync=offsets))
-    promotion = Promotion(parts_of(SimpleNamespace(listeners=[]), local_worker), *cast("Any", (None,)))
+    promotion = Promotion(parts_of(SimpleNamespace(listeners=[], mirrors={}), local_worker), *cast("Any", (None,)))
     assert len(await _round(task)) == 3
     assert await promotion._last_syncs(mirrors.mirrors["a"]) is None
     assert not promotion._progress["a"].warnings

@@ -17,8 +17,8 @@ from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
 from clusterlink_engine.lifecycle.status.former_sources import FormerSources
 from clusterlink_engine.lifecycle.status.lags import Lags
-from clusterlink_engine.lifecycle.steps.promotion import WITHOUT_OFFSETS
 from clusterlink_engine.model import drills, failovers, transitions
+from clusterlink_engine.model.group_waits import IGNORE_GROUPS
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import JointStop, MirrorTopic, Phase, SourceAtFailover, StopOptions
 from clusterlink_engine.model.names import holds_schemas
@@ -86,7 +86,8 @@ class StopCommands:
             if wanted.kind is Verb.PROMOTE and not wanted.is_forced:
                 check_not_in_use(mirror, self._state.routes.values())
             is_seeding = any(status.is_seeding for status in self._processes.statuses(mirror.name).values())
-            transitions.require_complete(mirror, is_seeding=is_seeding, has_failed=bool(self._state.failures(mirror)))
+            has_failed, warnings = bool(self._state.failures(mirror)), self._state.warnings(mirror)
+            transitions.require_complete(mirror, warnings, is_seeding=is_seeding, has_failed=has_failed)
             if not wanted.options.ignores_groups:
                 self._require_all_groups(mirror)
         return found
@@ -96,7 +97,7 @@ class StopCommands:
         sync = runtime.flow(mirror.direction).offset_sync if runtime is not None else None
         for error in sync.errors if sync is not None and sync.is_enabled else ():
             if error.code == TOO_MANY:
-                text = f'The offsets of some groups would not be copied to "{mirror.name}". {error.message} {WITHOUT_OFFSETS}'
+                text = f'The offsets of some groups would not be copied to "{mirror.name}". {error.message} {IGNORE_GROUPS}'
                 raise FailedPreconditionError(text, field="ignore_groups", reason="TOO_MANY")
 
     async def _check_failback(

@@ -3,47 +3,43 @@
 One round judges all such mirror topics of a link and direction, because applications connect them. It reads the log
 ends of the sources first and last. If they have not changed, everything that it has found out in between was true at
 one moment: the mirrors had all records, the groups had processed them, and their offsets were copied.
+
+No timer ends a wait for records or groups. Only an option of the request does.
 """
 
 import asyncio
 import logging
-import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from math import inf
 
 from clusterlink_engine.admin.open_transactions import described, open_transactions
-from clusterlink_engine.base.aio import all_of
 from clusterlink_engine.base.errors import KafkaError, NotLeadingError
 from clusterlink_engine.base.printable import duration, some_of
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.diverged_ranges import groups_before_range
-from clusterlink_engine.lifecycle.status.group_activity import Backlogs, working_groups
 from clusterlink_engine.lifecycle.status.missing_offsets import missing_offsets
 from clusterlink_engine.lifecycle.step import Waits
+from clusterlink_engine.lifecycle.steps.cutover_groups import SILENCE_SECONDS, CutoverGroups
 from clusterlink_engine.lifecycle.steps.producer_blocks import ProducerBlocks
 from clusterlink_engine.lifecycle.steps.rounds import Round
 from clusterlink_engine.lifecycle.steps.storing import Change, store_steps
 from clusterlink_engine.model import transitions
-from clusterlink_engine.model.applications import GroupVerdict, GroupWatch
-from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.group_waits import IGNORE_GROUPS, GroupVerdict, keeps_earlier_offsets
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Phase
 from clusterlink_engine.model.names import holds_schemas
-from clusterlink_engine.model.properties import GROUP_WAIT_MS, OFFSET_WAIT_MS, value_of
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.switchovers import late_write
-from clusterlink_engine.replication.status import silence_of
 from clusterlink_engine.schemas.coverage import lacks_schemas
-from clusterlink_engine.sync.task import task_error
+from clusterlink_engine.sync.task import MirrorSyncTask, TaskError, task_error
 from clusterlink_engine.wire.error_codes import Code, broker_error
 
 log = logging.getLogger(__name__)
 
-# Time for which a promote repeats the syncs of settings and offsets that a cluster rejects.
+# Time for which a promote repeats a sync whose errors are only warnings: of settings, or of groups that it ignores.
 _SYNC_SECONDS = 10.0
 
 # Time for which a round waits for a poll of the schema registries. Later rounds use its result.
@@ -56,26 +52,21 @@ _MAX_QUOTED = 5
 # never have all records.
 _BLOCK_OFFSETS = 10_000
 
-# Time without new records at a blocked source, because very small batches pass the block.
-_BLOCKED_QUIET_SECONDS = 1.0
-
-# Times for a reverse, during which producers have no topic to write to: how long it waits for groups, how long it blocks
-# producers if it cannot continue, and how long it releases them then.
-_GROUPS_SECONDS, _LONGEST_SECONDS, _SUSPENDED_SECONDS = 10.0, 15.0, 5.0
-
-# Producers count as stopped after a silence of this length, and as working when they have written for as long.
-_SILENCE_SECONDS = 1.0
-
-# What is known of groups is forgotten after this time without a promote.
-_FORGET_SECONDS = 60.0
-
-WITHOUT_OFFSETS = "To go on without them, repeat the command with --ignore-groups."
+# Times for a reverse, during which producers have no topic to write to: how long it blocks them if it cannot continue,
+# and how long it releases them then.
+_LONGEST_SECONDS, _SUSPENDED_SECONDS = 15.0, 5.0
 
 _BLOCKED_AT_ONCE, _TURN_SECONDS = 250, 5.0
 _WAITS_FOR_TURN = f"it waits for its turn, because the producers of {_BLOCKED_AT_ONCE} topics are blocked"
 
 _BLOCKING = "producers at the source are being blocked"
 _WRITING = "producers are still writing to the source"
+_RELEASED = "producers were released for a moment, because a group at the source has got new records"
+_MAY_LACK_RECORDS = "it has the warning RECORDS_MAY_BE_MISSING. Cancel this with --cancel, and rebuild the mirror topic"
+_SOURCE_IS_MIRROR = (
+    "its source is itself a mirror, and may lack records. Promote the source first. To go on without these records, "
+    "fail over instead"
+)
 
 Ends = Mapping[str, dict[int, int]]
 """Log ends of the sources, by mirror topic and partition."""
@@ -94,48 +85,49 @@ class _Progress:
         ends_seen_at: Time at which they were first read with these values.
         quiet_since: Time of their last change, or of the first round.
         is_live: Whether they have changed.
-        writing_since: Time since which they have changed without a longer silence.
         began_at: Time of the first round.
-        failing_since: Time since which a check has failed that is only repeated for a while, by its name.
-        warnings: Errors of the last syncs.
+        failing_since: Time since which the last syncs have had errors. None if they have none.
+        offset_errors: Errors of the last sync of offsets.
+        warnings: Errors of the last syncs that do not delay it.
         blocked_since: Time at which producers were blocked. None if they are not.
         block_after: Earliest time at which they may be blocked again.
-        lacks_offsets: Whether the last sync has left out offsets of groups.
+        ends_at_block: Log ends that the groups had processed before the block. Empty if another process has set it.
     """
 
     ends: Mapping[int, int] = field(default_factory=dict)
     ends_seen_at: float = 0.0
     quiet_since: float = field(default_factory=_now)
     is_live: bool = False
-    writing_since: float = 0.0
     began_at: float = field(default_factory=_now)
-    failing_since: dict[str, float] = field(default_factory=dict)
+    failing_since: float | None = None
+    offset_errors: Sequence[TaskError] = ()
     warnings: dict[MirrorWarning, str] = field(default_factory=dict)
     blocked_since: float | None = None
     block_after: float = 0.0
-    lacks_offsets: bool = False
+    ends_at_block: Mapping[int, int] = field(default_factory=dict)
 
     @property
-    def keeps_arriving(self) -> bool:
-        """Whether producers are still at work. One late record does not show that."""
-        return self.is_live and _now() - self.quiet_since < _SILENCE_SECONDS <= self.quiet_since - self.writing_since
+    def write_age(self) -> float:
+        """Seconds since the log ends have changed. Infinite if they have not."""
+        return _now() - self.quiet_since if self.is_live else inf
 
     def is_blocked_for(self, seconds: float) -> bool:
         """Return whether producers have been blocked for longer than this."""
         return self.blocked_since is not None and _now() - self.blocked_since > seconds
 
-    def may_retry(self, check: str) -> bool:
-        """Note that a check has failed, and return whether to wait for it."""
-        return _now() - self.failing_since.setdefault(check, _now()) < _SYNC_SECONDS
+    def may_retry(self) -> bool:
+        """Note that a sync has failed, and return whether to repeat it."""
+        if self.failing_since is None:
+            self.failing_since = _now()
+        return _now() - self.failing_since < _SYNC_SECONDS
 
 
-@dataclass(slots=True)
-class _Groups:
-    """What is known of the groups at one source, and the time at which they were last judged."""
+def _minds_groups(mirror: MirrorTopic) -> bool:
+    return not mirror.stopping.options.ignores_groups
 
-    backlogs: Backlogs
-    watch: GroupWatch = field(default_factory=GroupWatch)
-    judged_at: float = 0.0
+
+def _stays_blocked(mirror: MirrorTopic) -> bool:
+    return mirror.needs_block and not mirror.is_being_reversed
 
 
 class Promotion:
@@ -146,7 +138,7 @@ class Promotion:
         self._state, self._local_worker, self._processes = context
         self._blocks = blocks
         self._progress: defaultdict[str, _Progress] = defaultdict(_Progress)
-        self._groups: dict[tuple[str, Direction], _Groups] = {}
+        self._groups = CutoverGroups(context)
         context.state.listeners.append(self._forget)
 
     async def catch_up(self, mirrors: Sequence[MirrorTopic]) -> Waits:
@@ -162,36 +154,38 @@ class Promotion:
         overdue = [
             mirror
             for mirror in mirrors
-            if mirror.is_being_reversed or self._progress[mirror.name].lacks_offsets
+            if mirror.is_being_reversed or (self._progress[mirror.name].offset_errors and _minds_groups(mirror))
             if self._progress[mirror.name].is_blocked_for(_LONGEST_SECONDS)
         ]
         await this.ask(overdue, self._suspend_block)
         ends = await this.ask(mirrors, self._source_ends)
+        this.delay_if(self._damaged)
         this.delay_if(
             lambda mirror: self._missing(mirror, ends, may_block=mirror.needs_block) or self._too_recent(mirror)
         )
-        with_ranges = [
-            mirror for mirror in this.ready if mirror.diverged and not mirror.stopping.options.ignores_groups
-        ]
+        with_ranges = [mirror for mirror in this.ready if mirror.diverged and _minds_groups(mirror)]
         this.delay(await this.ask(with_ranges, partial(groups_before_range, self._context)))
         verdict = await self._judge_groups(this, mirrors, ends)
-        this.delay_if(lambda mirror: self._working_group(mirror, verdict, may_block=mirror.needs_block))
+        await self._await_groups(this, mirrors, verdict.waits)
+        await self._await_groups_not_copied(this)
         self._await_output(this, mirrors, ends)
         await self._await_schema_topic(this, mirrors[0])
         await self._await_schema_sync(this, self._registries_checked_since)
-        await self._block_producers(this)
-        this.delay_if(lambda mirror: self._missing(mirror, ends) or self._working_group(mirror, verdict))
+        await self._prepare_block(this, mirrors, verdict)
+        await self._block_producers(this, ends)
+        this.delay_if(lambda mirror: self._missing(mirror, ends))
         await self._await_transactions(this)
         this.delay(await this.ask(this.ready, self._last_syncs, waits_for_all=True))
         this.delay_if(lambda mirror: late_write(self._state.routes.values(), mirror, ends[mirror.name]))
         await self._await_schema_sync(this, lambda mirror: self._progress[mirror.name].ends_seen_at)
         await self._check_unchanged(this, mirrors, ends, verdict)
+        self._await_inputs(this, verdict)
 
         def caught_up(mirror: MirrorTopic) -> Change:
             settings = self._local_worker.flow(mirror).config_sync.source_settings(
                 self._state.mirrors.get(mirror.name, mirror)
             )
-            warnings = self._warnings(mirror, verdict)
+            warnings = self._progress[mirror.name].warnings
             return partial(transitions.caught_up, ends=ends[mirror.name], warnings=warnings, source_settings=settings)
 
         if this.ready:
@@ -232,12 +226,15 @@ class Promotion:
             raise NotLeadingError(f'The source topic "{mirror.source_topic}" does not exist any more.')
         ends, progress = await topics.log_ends(topic), self._progress[mirror.name]
         if progress.ends and ends != progress.ends:
-            if not progress.is_live or _now() - progress.quiet_since > _SILENCE_SECONDS:
-                progress.writing_since = _now()
             progress.quiet_since, progress.is_live = _now(), True
         if ends != progress.ends:
             progress.ends, progress.ends_seen_at = ends, _now()
         return ends
+
+    def _damaged(self, mirror: MirrorTopic) -> str | None:
+        """Return a reason to wait if records were deleted from a mirror since its command was accepted."""
+        is_damaged = MirrorWarning.RECORDS_MAY_BE_MISSING in self._state.warnings(mirror)
+        return _MAY_LACK_RECORDS if is_damaged and not mirror.stopping.options.is_held else None
 
     def _missing(self, mirror: MirrorTopic, ends: Ends, *, may_block: bool = False) -> str | None:
         """Return which records a mirror topic lacks. With `may_block`, a few do not count."""
@@ -289,108 +286,75 @@ class Promotion:
         """Delay the mirror topics for which records have arrived during the round."""
         if not this.ready:
             return
-        inputs = [mirror for mirror in mirrors if mirror.source_topic in verdict.inputs and mirror.name in ends]
+        read = verdict.inputs
+        inputs = [mirror for mirror in mirrors if mirror.source_topic in read and mirror.name in ends]
         after = await this.ask({mirror.name: mirror for mirror in (*this.ready, *inputs)}.values(), self._source_ends)
         this.delay_if(
             lambda mirror: _WRITING if after[mirror.name] != ends[mirror.name] else self._still_written(mirror)
         )
         if fed := [mirror.source_topic for mirror in inputs if after.get(mirror.name) != ends[mirror.name]]:
             text = f"groups at the source are getting new records in {some_of(fed, 3)}"
-            this.delay_if(lambda mirror: None if self._ignores_groups(mirror) else text)
+            this.delay_if(lambda mirror: text if _minds_groups(mirror) else None)
 
     def _still_written(self, mirror: MirrorTopic) -> str | None:
         """Return a reason to wait if a blocked source was written a moment ago."""
         if not mirror.needs_block or mirror.stopping.options.is_held:
             return None
-        progress = self._progress[mirror.name]
-        _, last_write = silence_of(self._processes.statuses(mirror.name).values())
-        quiet = min(
-            time.time() - last_write / 1000, _now() - progress.quiet_since if progress.is_live else float("inf")
-        )
-        return _BLOCKING if quiet < _BLOCKED_QUIET_SECONDS else None
+        # Very small batches pass the block.
+        write_age = min(self._groups.write_age(mirror.name), self._progress[mirror.name].write_age)
+        return _BLOCKING if write_age < SILENCE_SECONDS else None
 
     # Consumer groups.
 
     async def _judge_groups(self, this: Round, mirrors: Sequence[MirrorTopic], ends: Ends) -> GroupVerdict:
-        link, flow = self._state.links[mirrors[0].link], self._local_worker.flow(mirrors[0])
-        waiting = [mirror for mirror in this.ready if not mirror.stopping.options.ignores_groups]
-        if not link.consumer_offset_sync.enable or not waiting:
+        blocked = [mirror for mirror in mirrors if mirror.producer_block]
+        if not any(map(_minds_groups, (*this.ready, *blocked))):
             return GroupVerdict()
-        followed = {
-            mirror.source_topic: mirror.name
-            for mirror in self._state.mirrors_of(link.name)
-            if mirror.direction is flow.direction and mirror.phase in MIRRORED
-        }
+        written = {mirror.source_topic for mirror in mirrors if self._has_new_records(mirror)}
         try:
-            positions = await working_groups(flow.source.cluster, link.consumer_offset_sync.group_filters, followed)
+            return await self._groups.judge(mirrors, ends, written)
         except KafkaError as error:
-            affected = [mirror for mirror in waiting if not self._ignores_groups(mirror)]
-            this.delay({mirror.name: error for mirror in affected if self._progress[mirror.name].may_retry("groups")})
-            text = f"It is unknown whether consumer groups were still working at the source. {error}"
-            return GroupVerdict(warnings={mirror.source_topic: text for mirror in waiting})
-        for mirror in waiting:
-            self._progress[mirror.name].failing_since.pop("groups", None)
-        if not positions:
-            return GroupVerdict()
-        groups = self._groups.get((link.link_id, flow.direction))
-        if (
-            groups is None
-            or _now() - groups.judged_at > _FORGET_SECONDS
-            or groups.backlogs.topics is not flow.source.topics
-        ):
-            groups = self._groups[link.link_id, flow.direction] = _Groups(Backlogs(flow.source.topics))
-        exact = {mirror.source_topic: ends[mirror.name] for mirror in mirrors if mirror.name in ends}
-        others = list(set().union(*positions.values()) - exact.keys())
-        rough = dict(zip(others, await all_of(self._rough_ends(followed[topic]) for topic in others), strict=True))
-        timeout = value_of(link.config, GROUP_WAIT_MS) / 1000
-        activities, groups.judged_at = await groups.backlogs.of(positions, exact, rough), _now()
-        return groups.watch.judge(
-            activities,
-            {mirror.source_topic for mirror in mirrors},
-            recent={mirror.source_topic for mirror in mirrors if self._silent_seconds(mirror) < timeout},
-            live={mirror.source_topic for mirror in mirrors if self._progress[mirror.name].keeps_arriving},
-            now=_now(),
-            timeout=timeout,
-        )
+            text = f"it is unknown whether consumer groups still work at the source. {error} {IGNORE_GROUPS}"
+            return GroupVerdict({mirror.source_topic: text for mirror in mirrors})
 
-    async def _rough_ends(self, name: str) -> Mapping[int, int]:
-        """Return recent log ends of the source of a mirror topic that is not being promoted."""
-        mirror, statuses = self._state.mirrors.get(name), self._processes.statuses(name)
-        known = {index: status.source_high_watermark for index, status in statuses.items() if status.is_copying}
-        if mirror is not None and len(known) < mirror.partition_count:  # It is paused, or has failed.
-            topics = self._local_worker.flow(mirror).source.topics
-            with suppress(KafkaError):
-                if (topic := await topics.find(mirror.source_topic)) is not None:
-                    return await topics.log_ends(topic)
-        return known
+    def _has_new_records(self, mirror: MirrorTopic) -> bool:
+        """Return whether a source was written a moment ago, or between the check of its groups and its block."""
+        progress = self._progress[mirror.name]
+        has_slipped = bool(mirror.producer_block) and _minds_groups(mirror) and progress.ends != progress.ends_at_block
+        return has_slipped or progress.write_age < SILENCE_SECONDS
 
-    def _silent_seconds(self, mirror: MirrorTopic) -> float:
-        return time.time() - silence_of(self._processes.statuses(mirror.name).values()).since / 1000
+    async def _await_groups(self, this: Round, mirrors: Sequence[MirrorTopic], waits: Mapping[str, str]) -> None:
+        """Delay mirror topics for groups. If one is blocked already, end the blocks, so that these can write their output."""
+        waiting = [mirror for mirror in mirrors if mirror.source_topic in waits and _minds_groups(mirror)]
+        this.delay({mirror.name: waits[mirror.source_topic] for mirror in waiting})
+        if any(mirror.producer_block for mirror in waiting):
+            blocked = [mirror for mirror in mirrors if mirror.producer_block and _minds_groups(mirror)]
+            await this.ask(blocked, self._suspend_block, waits_for_all=True)
+            this.delay({mirror.name: _RELEASED for mirror in blocked})
 
-    def _ignores_groups(self, mirror: MirrorTopic) -> bool:
-        is_overdue = mirror.is_being_reversed and self._progress[mirror.name].is_blocked_for(_GROUPS_SECONDS)
-        return mirror.stopping.options.ignores_groups or is_overdue
+    async def _await_groups_not_copied(self, this: Round) -> None:
+        """Delay promotes that would leave groups behind. After a reverse, these can go on reading the former source."""
+        promoted = [mirror for mirror in this.ready if _minds_groups(mirror) and not mirror.is_being_reversed]
+        this.delay(await this.ask(promoted, self._groups.not_copied, waits_for_all=True))
 
-    def _working_group(self, mirror: MirrorTopic, verdict: GroupVerdict, *, may_block: bool = False) -> str | None:
-        """Return the group that a mirror topic waits for. With `may_block`, only a group that can finish counts.
+    def _open_inputs(
+        self, outputs: Sequence[MirrorTopic], closed: Sequence[MirrorTopic], verdict: GroupVerdict
+    ) -> dict[str, str]:
+        """Return which of `outputs` must not stay blocked, by source topic, if only `closed` get no more records."""
+        staying = [mirror for mirror in outputs if _stays_blocked(mirror) and _minds_groups(mirror)]
+        return verdict.open_inputs(self._groups.silent_seconds(staying), {mirror.source_topic for mirror in closed})
 
-        The block would end an application that is working off a backlog, because it cannot write its results.
-        """
-        is_pointless = may_block and (mirror.source_topic in verdict.futile or bool(mirror.producer_block))
-        return None if is_pointless or self._ignores_groups(mirror) else verdict.waits.get(mirror.source_topic)
-
-    def _warnings(self, mirror: MirrorTopic, verdict: GroupVerdict) -> dict[MirrorWarning, str]:
-        text = None if mirror.stopping.options.ignores_groups else verdict.warnings.get(mirror.source_topic)
-        if (waits := verdict.waits.get(mirror.source_topic)) and not mirror.stopping.options.ignores_groups:
-            text = f"The reverse went on after {duration(_GROUPS_SECONDS)}, because producers were blocked: {waits}."
-        return self._progress[mirror.name].warnings | ({MirrorWarning.GROUPS_STILL_ACTIVE: text} if text else {})
+    def _await_inputs(self, this: Round, verdict: GroupVerdict) -> None:
+        """Let no topic stay blocked before the inputs of its writers stop, because their blocks may still be released."""
+        while waits := self._open_inputs(this.ready, this.ready, verdict):
+            this.delay_if(lambda mirror: _BLOCKING if mirror.source_topic in waits else None)
 
     def _await_output(self, this: Round, mirrors: Sequence[MirrorTopic], ends: Ends) -> None:
         """Delay topics with consumer groups while another one is stuck, because it may have their results.
 
         If that one is failed over in the end, offsets that were copied now would be ahead of the output.
         """
-        quiet = [mirror for mirror in mirrors if _now() - self._progress[mirror.name].quiet_since > _SILENCE_SECONDS]
+        quiet = [mirror for mirror in mirrors if _now() - self._progress[mirror.name].quiet_since > SILENCE_SECONDS]
         blocked = [
             mirror
             for mirror in mirrors
@@ -398,17 +362,15 @@ class Promotion:
         ]
         stuck = [mirror.name for mirror in (*blocked, *quiet) if mirror.name in ends and self._missing(mirror, ends)]
         if stuck and this.ready:
-            timeout = value_of(self._state.links[mirrors[0].link].config, OFFSET_WAIT_MS) / 1000
             read = {key.partition("/")[0] for key in self._state.groups}
-            inputs = [mirror for mirror in this.ready if mirror.name in read and not self._ignores_groups(mirror)]
-            text = f'its consumer groups may have written to "{stuck[0]}", which lacks records'
-            this.delay_if(
-                lambda mirror: text if _now() - self._progress[mirror.name].began_at < timeout else None, inputs
-            )
+            text = f'its consumer groups may have written to "{stuck[0]}", which lacks records. {IGNORE_GROUPS}'
+            this.delay_if(lambda mirror: text if mirror.name in read and _minds_groups(mirror) else None)
 
     # Producers.
 
-    async def _block_producers(self, this: Round) -> None:
+    async def _prepare_block(self, this: Round, mirrors: Sequence[MirrorTopic], verdict: GroupVerdict) -> None:
+        """Do whatever can be done or can fail before producers have to wait."""
+
         def blocking() -> list[MirrorTopic]:
             return [mirror for mirror in this.ready if mirror.needs_block]
 
@@ -416,16 +378,34 @@ class Promotion:
             lambda mirror: _BLOCKING if _now() < self._progress[mirror.name].block_after else None, blocking()
         )
         # A round takes longer the more topics it has, and their producers wait for its end. Those that have waited long
-        # do not count, because they may wait for a group that still reads the other topics.
+        # do not count, because they may wait for a transaction that also writes to the other topics.
         waiting = [
-            each for each in blocking() if not (each.producer_block or each.joint_stop or each.stopping.options.is_held)
+            each
+            for each in blocking()
+            if not (each.producer_block or each.joint_stop or each.stopping.options.is_held)
+            if not (_stays_blocked(each) and verdict.read)  # It may have to be blocked together with any other.
         ]
         blocked = sum(map(self._has_turn, self._state.mirrors_of(waiting[0].link))) if waiting else 0
         this.delay_if(lambda _: _WAITS_FOR_TURN, waiting[max(_BLOCKED_AT_ONCE - blocked, 0) :])
-        # Whatever can be done or can fail before producers have to wait, happens before.
         unblocked = [mirror for mirror in blocking() if not mirror.producer_block]
         this.delay(await this.ask(unblocked, self._last_syncs, waits_for_all=True))
+
+        def closed() -> list[MirrorTopic]:
+            return [mirror for mirror in mirrors if mirror.producer_block and mirror.name in this.waits] + blocking()
+
+        judged: set[str] = set()
+        while waits := self._open_inputs([each for each in closed() if each.name not in judged], closed(), verdict):
+            await self._await_groups(this, mirrors, waits)
+            judged.update(mirror.name for mirror in mirrors if mirror.source_topic in waits)
+
+    async def _block_producers(self, this: Round, ends: Ends) -> None:
+        def blocking() -> list[MirrorTopic]:
+            return [mirror for mirror in this.ready if mirror.needs_block]
+
         present = await this.ask(blocking(), self._blocks.present)
+        for mirror in blocking():
+            if not mirror.producer_block:
+                self._progress[mirror.name].ends_at_block = ends[mirror.name]
         announced = await self._blocks.announce(blocking(), present)
         this.delay_if(lambda mirror: None if mirror.name in announced else _BLOCKING, blocking())
 
@@ -442,7 +422,7 @@ class Promotion:
         return mirror.is_being_reversed or mirror.phase is Phase.REVERSING
 
     async def _suspend_block(self, mirror: MirrorTopic) -> None:
-        """Release producers for a while. An open transaction may need them to end."""
+        """Release producers for a while. An open transaction may need them to end, or a group to write its output."""
         await self._blocks.release(mirror)
         progress = self._progress[mirror.name]
         progress.blocked_since, progress.block_after = None, _now() + _SUSPENDED_SECONDS
@@ -465,25 +445,28 @@ class Promotion:
         if mirror.stopping.options.is_held:
             return None
         flow, progress = self._local_worker.flow(mirror), self._progress[mirror.name]
-        warnings: dict[MirrorWarning, str] = {}
-        may_pass = False
-        for task, kind in (
-            (flow.config_sync, MirrorWarning.SETTINGS_REFUSED),
-            (flow.offset_sync, MirrorWarning.OFFSETS_REFUSED),
-        ):
-            if task.is_enabled:
-                try:
-                    errors = await task.sync_last(mirror)
-                except KafkaError as error:
-                    errors = [task_error(error)]
-                lacking = [error for error in errors if task is flow.offset_sync and error.leaves_old_offsets]
-                progress.lacks_offsets = bool(lacking) and not mirror.stopping.options.ignores_groups
-                if progress.lacks_offsets:
-                    return f"not all offsets of consumer groups can be copied. {lacking[0].message} {WITHOUT_OFFSETS}"
-                may_pass = may_pass or any(error.is_retriable for error in errors)
-                if errors:
-                    warnings[kind] = " ".join(error.message for error in errors[:_MAX_QUOTED])
-        progress.warnings = warnings
-        if not warnings:
-            progress.failing_since.pop("syncs", None)
-        return next(iter(warnings.values())) if may_pass and progress.may_retry("syncs") else None
+        of_settings = await _errors_of(flow.config_sync, mirror)
+        if flow.config_sync.source_is_mirror(mirror):  # The sync has just read its settings.
+            return _SOURCE_IS_MIRROR
+        if not keeps_earlier_offsets(self._state.mirrors.get(mirror.name, mirror)):
+            progress.offset_errors = await _errors_of(flow.offset_sync, mirror)
+        lacking = [error for error in progress.offset_errors if error.leaves_old_offsets or error.is_retriable]
+        if lacking and _minds_groups(mirror):
+            return f"not all offsets of consumer groups can be copied. {_quoted(lacking)} {IGNORE_GROUPS}"
+        errors = {MirrorWarning.SETTINGS_REFUSED: of_settings, MirrorWarning.OFFSETS_REFUSED: progress.offset_errors}
+        progress.warnings = {kind: _quoted(some) for kind, some in errors.items() if some}
+        if not progress.warnings:
+            progress.failing_since = None
+        may_pass = any(error.is_retriable for some in errors.values() for error in some)
+        return next(iter(progress.warnings.values())) if may_pass and progress.may_retry() else None
+
+
+async def _errors_of(task: MirrorSyncTask, mirror: MirrorTopic) -> list[TaskError]:
+    try:
+        return await task.sync_last(mirror) if task.is_enabled else []
+    except KafkaError as error:
+        return [task_error(error)]
+
+
+def _quoted(errors: Sequence[TaskError]) -> str:
+    return " ".join(error.message for error in errors[:_MAX_QUOTED])

@@ -81,7 +81,7 @@ _SUMMARY: Final = {
         "Reasons why the topic or the offsets of its consumer groups may differ from the source. They are kept after a promote "
         "or failover.",
         {
-            "code": computed("Warning code, such as `GROUPS_STILL_ACTIVE`.", cty.STRING),
+            "code": computed("Warning code, such as `OFFSETS_REFUSED`.", cty.STRING),
             "message": computed("What happened, and what to do.", cty.STRING),
         },
     ),
