@@ -7,6 +7,8 @@ from typing import Any, NamedTuple
 from kafka.protocol.consumer.group import (
     OffsetCommitRequest,
     OffsetCommitResponse,
+    OffsetDeleteRequest,
+    OffsetDeleteResponse,
     OffsetFetchRequest,
     OffsetFetchResponse,
 )
@@ -46,6 +48,9 @@ Offsets = dict[TopicPartition, Committed]
 
 # Value of `read_offsets` for a partition whose offset an open transaction is about to change.
 UNDECIDED = Committed(-1, "")
+
+NO_OFFSET = Committed(-1, "")
+"""What Kafka returns for a partition without a commit. If it is committed, consumers follow `auto.offset.reset`."""
 
 
 async def fetch_offsets(
@@ -244,6 +249,23 @@ async def _commit(
         for partition in topic.partitions
         if (topic.name, partition.partition_index) in offsets
     }
+
+
+async def delete_offsets(
+    connection: Connection, group: str, partitions: Collection[TopicPartition]
+) -> dict[TopicPartition, int]:
+    """Take the offsets of a group without members away. See `commit_offsets` for the result and the errors."""
+    nothing = dict.fromkeys(partitions, NO_OFFSET)
+    # This commit is enough for consumers, and needs only READ on the group. The deletion needs DELETE, and only tidies up.
+    codes = await commit_offsets(connection, group, nothing)
+    topic_class = OffsetDeleteRequest.OffsetDeleteRequestTopic
+    topics = [
+        topic_class(name=topic, partitions=[topic_class.OffsetDeleteRequestPartition(partition_index=i) for i in some])
+        for topic, some in by_topic(nothing).items()
+    ]
+    if OffsetDeleteRequest.API_KEY in connection.versions:
+        await rpc.call(connection, OffsetDeleteRequest(group_id=group, topics=topics), OffsetDeleteResponse, 0)
+    return codes
 
 
 async def commit_at_coordinators(cluster: Cluster, commits: Mapping[str, Offsets]) -> dict[str, int]:

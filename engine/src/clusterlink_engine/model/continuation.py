@@ -5,7 +5,7 @@ has a *tail* that its source lacks.
 """
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from types import MappingProxyType
 from typing import NamedTuple
 
@@ -115,6 +115,18 @@ class LogPair:
         return is_equal and self.source_start <= self.end
 
     @property
+    def is_same_history(self) -> bool:
+        """Whether the logs have an equal record, or the source goes on where this log ends without any."""
+        return self.common.last_equal is not None or self.start == self.end == self.source_start
+
+    def with_new_source(self, *, is_compacted: bool) -> "LogPair":
+        """Return the logs without what is only assumed to be equal."""
+        if (last_equal := self.common.last_equal) is None:
+            return replace(self, common=Common.assumed(self.start), expected=self.start)
+        # Behind the last equal record, the cleaner may have removed the records that would differ.
+        return replace(self, common=self.common._replace(end=last_equal + 1)) if is_compacted else self
+
+    @property
     def read_until(self) -> int:
         """Offset up to which a consumer of this log has read records of the source. The log may have been longer."""
         return min(self.common.end if self.tail else max(self.end, self.expected), self.source_end)
@@ -161,6 +173,17 @@ class Continuation(NamedTuple):
     def is_empty(self) -> bool:
         """Whether no record was ever written to it."""
         return not any(self.ends.values())
+
+    def with_new_source(self) -> "Continuation":
+        """Return the result for a source that was created again, as by the failback of another standby.
+
+        Nothing that is stored applies to that topic, so only equal records show that it continues the same log.
+        """
+        logs = {index: log.with_new_source(is_compacted=self.is_compacted) for index, log in self.partitions.items()}
+        obstacle = self.obstacle
+        if not all(log.is_same_history for log in self.partitions.values()):
+            obstacle = "its source was created again, and has other records"
+        return self._replace(partitions=logs, obstacle=obstacle)
 
     def kept(self, ranges: Ranges, now: int) -> dict[int, tuple[Diverged, ...]]:
         """Return the ranges of the mirror topic after it has continued at the time `now`."""

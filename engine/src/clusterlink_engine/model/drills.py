@@ -7,13 +7,14 @@ from collections.abc import Collection, Iterable
 
 from clusterlink_engine.base.errors import FailedPreconditionError
 from clusterlink_engine.base.printable import command_line
-from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.model.links import Direction, Link
+from clusterlink_engine.model.mirrors import STARTING, MirrorTopic, Phase
 from clusterlink_engine.model.protection import check_not_awaited
 from clusterlink_engine.model.route_rules import check_not_switching
 from clusterlink_engine.model.routes import Route
 
 NO_DRILL = "DRILL_NOT_POSSIBLE"
+NOT_COPYING = "DRILL_NEEDS_COPY"
 
 
 def check_link(mirrors: Iterable[MirrorTopic]) -> None:
@@ -53,6 +54,29 @@ def check_topic(mirror: MirrorTopic, routes: Collection[Route]) -> None:
         return
     text = f'The mirror topic "{mirror.name}" cannot have a drill now, because {why}.'
     raise FailedPreconditionError(text, field="drill", reason=NO_DRILL)
+
+
+def check_copying(mirror: MirrorTopic, link: Link, *, has_failed: bool, is_current: bool) -> None:
+    """Raise FailedPreconditionError unless a mirror topic is being copied. Otherwise the undo may not get it back.
+
+    `is_current` says that each partition has caught up once, and has no write in doubt.
+    """
+    if mirror.phase not in (*STARTING, Phase.SEEDING, Phase.ACTIVE):
+        return  # It is in a drill already, or another rule refuses it.
+    if link.paused:
+        why = f"its link is paused. First run `{command_line('link resume', [link.name])}`"
+    elif mirror.paused:
+        why = f"it is paused. First run `{command_line('mirror resume', [mirror.name])}`"
+    elif has_failed:
+        why = "it has failed. `clusterlink status` shows what helps"
+    elif mirror.phase is not Phase.ACTIVE or mirror.is_restoring:
+        why = "its copy is not complete. Wait until it is ACTIVE"
+    elif not is_current:
+        why = "it has not caught up with its source, or a write has no response yet. Try again in a moment"
+    else:
+        return
+    text = f'The mirror topic "{mirror.name}" cannot have a drill now, because {why}.'
+    raise FailedPreconditionError(text, field="drill", reason=NOT_COPYING)
 
 
 def check_no_drill(mirror: MirrorTopic) -> None:

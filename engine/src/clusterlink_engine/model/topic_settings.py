@@ -99,6 +99,9 @@ _STEP = 1009
 _LOWEST_MARK = 2**62
 _MARK_VALUES = range(int(_UNLIMITED), _LOWEST_MARK, -_STEP)
 
+# A topic in a drill has this value in one of `_MARKS`. It limits nothing, and is none of `_MARK_VALUES`.
+_IN_DRILL = "9223372036854775805"
+
 # A mirror topic without `_MARKS` still has these, and no other topic has this combination. Retention is left out, because
 # other tools tend to change it.
 _TYPICAL = ("compression.type", "max.message.bytes", "message.timestamp.type")
@@ -230,6 +233,24 @@ def is_mirror(own: Mapping[str, str]) -> bool:
     return _is_marked(own) or all(own.get(name) == FORCED[name] for name in _TYPICAL)
 
 
+def drill_mark(known: Collection[str]) -> dict[str, str]:
+    """Return the setting by which other engines see that a topic is in a drill. `known` are those of its cluster."""
+    names = [
+        name for name in ("message.timestamp.before.max.ms", "message.timestamp.difference.max.ms") if name in known
+    ]
+    return dict.fromkeys(names[:1], _IN_DRILL)
+
+
+def has_drill_mark(settings: Mapping[str, str]) -> bool:
+    """Return whether a topic is in a drill of any engine, so that its new records and offsets are test data."""
+    return any(settings.get(name) == _IN_DRILL for name in _MARKS)
+
+
+def is_chained(desired: Mapping[str, str]) -> bool:
+    """Return whether a mirror topic's source is a mirror itself, or in a drill. See `desired_settings` for the argument."""
+    return bool(desired) and desired.keys().isdisjoint(_OF_MIRRORS)
+
+
 def _is_marked(settings: Mapping[str, str]) -> bool:
     return bool(_carried(settings))
 
@@ -283,7 +304,7 @@ def desired_settings(
 ) -> dict[str, str]:
     """Return the topic's own values of the settings that are stored. See `mirror_settings` for the arguments."""
     wanted = _synced(source, include)
-    if _is_marked(source):
+    if _is_marked(source) or has_drill_mark(source):
         # The source is a mirror topic itself. If its marks were copied, the topic would be treated
         # as a mirror topic forever.
         wanted = {name: value for name, value in wanted.items() if name not in _OF_MIRRORS}

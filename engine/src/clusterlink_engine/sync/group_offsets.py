@@ -5,7 +5,7 @@ the source or behind. So the engine remembers its own commits (`SyncedGroup`) an
 those.
 """
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from zlib import crc32
 
@@ -111,6 +111,11 @@ def past_ranges(offsets: Offsets, mirrors: Mapping[str, MirrorTopic]) -> Offsets
     return found
 
 
+def last_copied(mirror: MirrorTopic, record: SyncedGroup | None) -> Mapping[int, tuple[Mark, ...]]:
+    """Return the engine's commits for a group on a mirror topic by partition, the newest last."""
+    return record.written if record is not None and record.topic_id == mirror.topic_id else {}
+
+
 def mark_of(committed: Committed) -> Mark:
     """Return the compact form of a commit for the stored record."""
     return committed.offset, crc32(committed.metadata.encode()) if committed.metadata else 0
@@ -190,7 +195,7 @@ def with_changes(
     for index, wanted in changes.items():
         pending = [] if is_settled else written.get(index, ())[-2:]
         there = [mark_of(present[index])] if index in present else []
-        written[index] = tuple(dict.fromkeys([*pending, *there, mark_of(wanted)]))
+        written[index] = _with_newest([*pending, *there], mark_of(wanted))
     if may_turn:
         copied.update((index, mark_of(source[index])) for index in source if index in written or index in copied)
     return record.model_copy(update={"written": written, "copied": copied})
@@ -204,7 +209,11 @@ def with_restored(
         record = SyncedGroup(name=f"{mirror.name}/{group}", topic_id=mirror.topic_id)
     restored = {
         # The restore is tried again while a coordinator is away, and the record must not grow.
-        index: tuple(dict.fromkeys([*record.written.get(index, ()), mark_of(value)]))
+        index: _with_newest(record.written.get(index, ()), mark_of(value))
         for index, value in offsets.items()
     }
     return record.model_copy(update={"written": {**record.written, **restored}})
+
+
+def _with_newest(marks: Iterable[Mark], newest: Mark) -> tuple[Mark, ...]:
+    return (*dict.fromkeys(mark for mark in marks if mark != newest), newest)
