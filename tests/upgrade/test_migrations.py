@@ -164,6 +164,11 @@ def test_a_link_loses_the_limits_of_its_waits():
     assert _decode("link/l", link, 15).config == {"metadata.max.age.ms": "300"}
 
 
+def test_a_promoted_topic_loses_only_the_warning_about_active_groups():
+    warnings = {"GROUPS_STILL_ACTIVE": "a", "SETTINGS_REFUSED": "b"}
+    assert _decode("mirror/t", {**_MIRROR, "warnings": warnings}, 15).warnings == {"SETTINGS_REFUSED": "b"}
+
+
 def test_bootstrap_servers_get_a_form_that_can_be_dialled():
     servers = ["PLAINTEXT://a:1/", "2001:db8::1:9092", "[b]:2", "no host:3", "c:0"]
     link = {"name": "l", "link_id": "i", "producer_id": 1, "remote": {"bootstrap_servers": servers}}
@@ -234,4 +239,4 @@ def test_a_change_of_the_stored_models_has_its_own_format():
     """If this fails, raise `STATE_FORMAT`, give `migrations` the steps that old records need, and note both values here."""
     seen = set()
     names = sorted(name for kind in records.KINDS.values() for name in _stored_names(kind, seen))
-    assert (STATE_FORMAT, sha256("\n".join(names).encode()).hexdigest()[:8]) == (18, "2f982215")
+    assert (STATE_FORMAT, sha256("\n".join(names).encode()).hexdigest()[:8]) == (18, "7668f850")

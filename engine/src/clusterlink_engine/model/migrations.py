@@ -197,6 +197,16 @@ def _link_to_18(link: Json) -> Json:
     return link | {field: _without(link[field], *gone) for field in fields}
 
 
+def _mirror_to_18(stored: Json) -> Json:
+    """Drop the warning of a promote that has stopped waiting for a group."""
+    mirror = dict(stored)
+    if "warnings" in mirror:
+        mirror["warnings"] = _without(mirror["warnings"], "GROUPS_STILL_ACTIVE")
+    if mirror.get("before"):
+        mirror["before"] = _mirror_to_18(mirror["before"])
+    return mirror
+
+
 def _renamed(value: Json, names: Mapping[str, str]) -> Json:
     return {names.get(name, name): content for name, content in value.items()}
 
@@ -219,5 +229,5 @@ _STEPS: Mapping[int, Mapping[str, Callable[[Json], Json]]] = {
         "route": _route_to_16,
     },
     17: {"mirror": _mirror_to_17},
-    18: {"link": _link_to_18},
+    18: {"link": _link_to_18, "mirror": _mirror_to_18},
 }

@@ -189,6 +189,10 @@ class Stopping(Stored):
     from this list, as soon as it has a leader."""
     acknowledged_ends: dict[int, int] = Field(default_factory=dict)
     """Log ends of the former source up to which a user knows that it has records that are not here."""
+    groups_before_drill: tuple[str, ...] | None = None
+    """Groups that had offsets of their own on the topic when its drill began. None if it had no drill."""
+    ends_drill: bool = False
+    """Whether a real failover has replaced a drill during which test applications could use the topic."""
 
 
 class JointStop(Stored):
@@ -228,6 +232,7 @@ class MirrorTopicChanges(TypedDict, total=False):
     automatic: bool
     client_token: str
     repairs_itself: bool
+    source_in_drill: bool
     diverged: dict[int, tuple[Diverged, ...]]
     secured: dict[str, dict[int, tuple[Span, ...]]]
     last_markers: dict[str, dict[int, int]]
@@ -293,6 +298,8 @@ class MirrorTopic(Named):
     Overridden settings without a value here get the default of the cluster."""
     repairs_itself: bool = False
     """Whether the engine repairs partitions that have parted from their source, and keeps their tails."""
+    source_in_drill: bool = False
+    """Whether its source is in a drill of another engine, so that nothing is copied. It counts only in the phase ACTIVE."""
     restored_at: int = 0
     """Time of the last restore or undo in milliseconds since 1970. Only Terraform needs it, so it is 0 for others."""
     diverged: dict[int, tuple[Diverged, ...]] = Field(default_factory=dict)
@@ -418,6 +425,11 @@ class MirrorTopic(Named):
     def is_in_drill(self) -> bool:
         """Whether its failover is a drill that has neither ended nor become real."""
         return self.stopping.options.is_drill and self.phase in (Phase.FINISHING, Phase.RELEASING, Phase.STOPPED)
+
+    @property
+    def waits_for_source_drill(self) -> bool:
+        """Whether it copies nothing until the drill of its source has ended."""
+        return self.source_in_drill and self.phase is Phase.ACTIVE
 
     @property
     def is_failed_over(self) -> bool:

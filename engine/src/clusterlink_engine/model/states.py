@@ -135,8 +135,6 @@ class MirrorWarning(StrEnum):
     """The cluster of the mirror rejected settings that the topic should have."""
     OFFSETS_REFUSED = "OFFSETS_REFUSED"
     """The last offsets of consumer groups could not be synchronized before the mirror topic was stopped."""
-    GROUPS_STILL_ACTIVE = "GROUPS_STILL_ACTIVE"
-    """A consumer group had members and unprocessed records at the source when the promote stopped waiting for it."""
     FILLERS_MAY_REMAIN = "FILLERS_MAY_REMAIN"
     """The topic was failed over while it contained fillers, and the cluster has not deleted all of them."""
     OFFSETS_NOT_SKIPPED = "OFFSETS_NOT_SKIPPED"
@@ -148,7 +146,6 @@ class MirrorWarning(StrEnum):
 ABOUT_RECORDS = frozenset(MirrorWarning) - {
     MirrorWarning.SETTINGS_REFUSED,
     MirrorWarning.OFFSETS_REFUSED,
-    MirrorWarning.GROUPS_STILL_ACTIVE,
     MirrorWarning.OFFSETS_NOT_SKIPPED,
     MirrorWarning.DIVERGED,
 }

@@ -241,7 +241,7 @@ def fail_over(
 
 
 def _made_real(mirror: MirrorTopic, source: SourceAtFailover, options: StopOptions) -> MirrorTopic:
-    """End a drill with a real failover. The topic is writable already, so only what is known of its source changes."""
+    """End a drill with a real failover. The topic is writable already, but its groups may have test offsets."""
     if options.skip_offsets:
         raise FailedPreconditionError(
             f'The topic "{mirror.name}" cannot skip offsets any more, because a drill has made it writable. Fail over without '
@@ -250,8 +250,10 @@ def _made_real(mirror: MirrorTopic, source: SourceAtFailover, options: StopOptio
             reason="DRILL",
         )
     options = mirror.stopping.options.plus(options).model_copy(update={"is_drill": False})
-    stopping = mirror.stopping.model_copy(update={"source_at_failover": source, "options": options})
-    return mirror.changed(stopping=stopping)
+    changes = {"source_at_failover": source, "options": options, "ends_drill": mirror.phase is not Phase.FINISHING}
+    # Groups get their copied offsets back in RELEASING, before the topic counts as failed over.
+    phase = Phase.RELEASING if mirror.phase is Phase.STOPPED else mirror.phase
+    return mirror.model_copy(update={"phase": phase, "stopping": mirror.stopping.model_copy(update=changes)})
 
 
 def unblock(mirror: MirrorTopic) -> MirrorTopic | Unchanged:

@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+from collections.abc import Callable
 from time import monotonic
 from typing import Generic
 
@@ -12,6 +13,7 @@ from clusterlink_engine.replication.lag import Lag
 from clusterlink_engine.replication.recent_batches import RecentBatches
 from clusterlink_engine.replication.roles import C, FetchLoop
 from clusterlink_engine.wire.error_codes import name_of
+from clusterlink_engine.wire.protocol.fetch import FetchedPartition
 from clusterlink_engine.wire.records.splitting import Splitter
 from clusterlink_engine.wire.records.transactions import OpenTransactions
 
@@ -25,6 +27,7 @@ class FetchState(Generic[C]):
         source: Loop that fetches the partition. Set by the loop itself. None if there is no leader.
         splitter: Function that splits fetched records into batches.
         recent: Last batches of the source's producers, if a route may fail over to this mirror. Set by the worker.
+        admits: Returns whether a response may be used, if the source can have a drill. Set by the worker.
         transactions: Transactions of the source that are open behind the fetched records.
         is_awaited: Whether clients wait for the mirror. Set by the replicator.
         is_final: Whether a promote waits for its last records. Set by the replicator.
@@ -39,6 +42,7 @@ class FetchState(Generic[C]):
         self.retry = FetchRetry(topic)
         self.lag = Lag()
         self.recent: RecentBatches | None = None
+        self.admits: Callable[[FetchedPartition], bool] | None = None
         self.transactions = OpenTransactions()
         self.is_awaited = False
         self.is_final = False

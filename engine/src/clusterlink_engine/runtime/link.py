@@ -12,6 +12,7 @@ from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.base.aio import Tasks
 from clusterlink_engine.base.errors import ClusterUnavailableError, KafkaError, Side, WrongClusterError
 from clusterlink_engine.model.acls import Acl
+from clusterlink_engine.model.group_waits import keeps_earlier_offsets
 from clusterlink_engine.model.links import Direction, Link, LinkMode, RemoteCluster
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Phase
 from clusterlink_engine.model.properties import (
@@ -228,7 +229,7 @@ class LinkRuntime:
         synced = Mirrors(
             all=mirrors,
             following=lambda: {name for name in self._view().mirrors if self._following(direction, name)},
-            is_synced=partial(self._is_synced, direction),
+            is_synced=partial(self._takes_offsets, direction),
             copying=partial(self._copying, direction),
             logs=listeners.leader.logs,
             group=lambda topic, group: self._view().groups.get(f"{topic}/{group}"),
@@ -463,8 +464,13 @@ class LinkRuntime:
             and not link.paused
             and mirror is not None
             and not mirror.paused
+            and not mirror.waits_for_source_drill
             and len(view.failures(mirror)) < mirror.partition_count
         )
+
+    def _takes_offsets(self, direction: Direction, topic: str) -> bool:
+        """Return whether the groups on a mirror topic still get the offsets of its source."""
+        return self._is_synced(direction, topic) and not keeps_earlier_offsets(self._view().mirrors[topic])
 
     def _is_moving(self, group: str) -> bool:
         """Return whether the switchover of a route of this link looks after the offsets of a group."""

@@ -9,6 +9,7 @@ from functools import partial
 from clusterlink_engine.admin import partitions
 from clusterlink_engine.admin.consumer_groups import SHARE, chunks, describe_listed
 from clusterlink_engine.admin.coordinators import at_leaders
+from clusterlink_engine.admin.drill_marks import sources_in_drill
 from clusterlink_engine.admin.group_membership import GROUP, find_coordinators
 from clusterlink_engine.admin.group_offsets import Offsets, fetch_offsets
 from clusterlink_engine.admin.share_offsets import fetch_positions, fetch_start_offsets, has_share_groups, started
@@ -128,6 +129,10 @@ class SourceOffsets:
         # Offsets belong to the name of a topic. After it was re-created, they may be those of the new topic.
         ids = {mirror.source_topic: mirror.source_topic_id for mirror in mirrors if mirror.source_topic in used}
         same = await self.cluster.hedged(partial(self.cluster.unchanged, ids))
+        # This is asked afterwards, because a topic has its mark before a test consumer can commit.
+        same = same - await sources_in_drill(
+            self.cluster, (mirror for mirror in mirrors if mirror.source_topic in same)
+        )
         prefix, turns = group_prefix(link), Turns()
         snapshot.working = {prefix + name for name in working}
         for group, offsets in committed.items():

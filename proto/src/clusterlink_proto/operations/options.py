@@ -118,11 +118,13 @@ FORCE = Option(
 )
 DIRECTION = Option(
     "direction",
-    "Lead to this direction: with `LOCAL_TO_REMOTE` the remote topic is the mirror, and with `REMOTE_TO_LOCAL` the local "
-    "one. Mirror topics that have it already stay as they are, so the command can be repeated.",
+    "Lead to this direction: with `LOCAL_TO_REMOTE` the local topic is the source, and with `REMOTE_TO_LOCAL` the remote "
+    "one. The default of a reverse is `LOCAL_TO_REMOTE`. Mirror topics that have it already stay as they are, so the "
+    "command can be repeated.",
+    "New source",
     type=OptionType.CHOICE,
-    choices=(("LOCAL_TO_REMOTE", ""), ("REMOTE_TO_LOCAL", "")),
-    clients=_SCRIPTS,
+    choices=(("LOCAL_TO_REMOTE", "The local topic"), ("REMOTE_TO_LOCAL", "The remote topic")),
+    is_rare=False,
 )
 IGNORE_TRANSACTIONS = Option(
     "ignore_transactions",

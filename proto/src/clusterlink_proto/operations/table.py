@@ -139,8 +139,8 @@ _REVERSE = OperationSpec(
     action="clusterlink_reverse",
     details="It interrupts the producers of the source topics, which must write to the other cluster afterwards. Nothing is "
     "copied again. The link must be `BIDIRECTIONAL`.",
-    effect="The engine blocks the producers of the source topics, waits until both topics are equal, and swaps source and "
-    "mirror. No records are lost if you stop the producers first.",
+    effect="When the consumer groups have finished, the engine blocks the producers of the source topics, waits until "
+    "both topics are equal, and swaps source and mirror. No records are lost if you stop the producers first.",
     options=(*_WAITS, o.DIRECTION, o.IGNORE_TRANSACTIONS, o.BLOCK_PRODUCERS._replace(clients=Clients(0))),
     is_final=True,
     timeout="10m",

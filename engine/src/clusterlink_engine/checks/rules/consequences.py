@@ -102,18 +102,6 @@ def no_range_is_diverged(facts: CutoverRequest) -> Iterator[Finding]:
         yield Finding("DIVERGED_RANGE", Severity.WARNING, text)
 
 
-@rule(CutoverRequest, "DIRECTIONS_DIFFER")
-def reverse_has_one_direction(facts: CutoverRequest) -> Iterator[Finding]:
-    """Check that a reverse sends the producers of all its topics to the same cluster."""
-    inbound = [mirror.name for mirror in facts.mirrors if not mirror.is_remote]
-    if facts.action not in _STOPS and 0 < len(inbound) < len(facts.mirrors):
-        text = (
-            f"The mirror topics have different directions, and each is swapped: {some_of(inbound)} will be LOCAL_TO_REMOTE, "
-            "and the others REMOTE_TO_LOCAL. To give all of them the same direction, name it (--direction)."
-        )
-        yield Finding("DIRECTIONS_DIFFER", Severity.WARNING, text)
-
-
 @rule(RoutedFailover, "ROUTE_FAILS_OVER", "ROUTE_STOPS_WRITES")
 def routes_are_untouched(facts: RoutedFailover) -> Iterator[Finding]:
     """Check that a failover has no topic to which a route leads."""

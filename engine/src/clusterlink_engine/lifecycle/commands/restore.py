@@ -31,6 +31,7 @@ from clusterlink_engine.lifecycle.last_copies import LastCopies
 from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, Continuations, TopicPair
 from clusterlink_engine.lifecycle.status.writers import Ends, Writers, require_unwritten
 from clusterlink_engine.lifecycle.steps.creation import require_creation
+from clusterlink_engine.lifecycle.steps.drill_offsets import after_undo
 from clusterlink_engine.lifecycle.steps.group_restore import clamped
 from clusterlink_engine.lifecycle.steps.reversal import former_settings
 from clusterlink_engine.model import admission, transition_table, transitions
@@ -129,6 +130,8 @@ class Restores:
                 )
                 if ends != found.ends and not is_deleted:
                     raise _in_transaction(name, site)
+            if wanted.kind is Verb.UNDO:
+                saved = await after_undo(mirror, state.groups, pair, saved)
             change = await self._change(
                 mirror, pair, wanted, await given_up_by(wanted, self._last_copies, mirror, pair)
             )

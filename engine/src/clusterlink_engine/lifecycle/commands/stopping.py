@@ -15,6 +15,7 @@ from clusterlink_engine.lifecycle.commands.failback import prepare_failback
 from clusterlink_engine.lifecycle.commands.outcomes import Decision, Outcome, apply, apply_one, carry_out, decide
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
+from clusterlink_engine.lifecycle.status.current_copies import require_copying, wait_until_current
 from clusterlink_engine.lifecycle.status.former_sources import FormerSources
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.model import drills, failovers, transitions
@@ -142,6 +143,8 @@ class StopCommands:
         state = self._state
         checked_links: set[str] = set()
         await self._lags.ask_sources([state.mirrors[name] for name in names if name in state.mirrors])
+        if options.is_drill:
+            await wait_until_current(self._context, names)
 
         def check_drill(mirror: MirrorTopic) -> None:
             if mirror.link not in checked_links:
@@ -150,6 +153,7 @@ class StopCommands:
             if not mirror.is_in_drill:
                 drills.check_source(mirror.link, self._context.local_worker[mirror.link].error)
             drills.check_topic(mirror, state.routes.values())
+            require_copying(self._context, mirror)
 
         def fail_over(mirror: MirrorTopic) -> MirrorTopic | Unchanged:
             source = SourceAtFailover() if validate_only else self.source_now(mirror)

@@ -114,10 +114,13 @@ class Continuations:
         return TopicPair(end, own, source, found)
 
     async def of_whole(self, mirror: MirrorTopic, own: ClusterTopic, *, without_source: bool = False) -> Continuation:
-        """Compare all partitions of a mirror whose topic is to be deleted. A source that was replaced has none of its records.
+        """Compare all partitions of a mirror whose topic is to be deleted.
 
-        With `without_source`, that is assumed. So a source that is gone for good does not keep a user from going on.
+        With `without_source`, the source counts as having none of its records. So a source that is gone for good does not
+        keep a user from going on.
         """
+        if mirror.topic_id and own.topic.topic_id != mirror.topic_id:
+            return await _in_place_of_deleted(own.site, own.topic)
         source_end = self._local_worker.flow(mirror).source
         source = None if without_source else await source_end.topics.find(mirror.source_topic)
         starts, ends = await _bounds(own)
@@ -129,8 +132,10 @@ class Continuations:
         expected |= {
             index: min(end, expected[index]) for index, end in self._state.exact_ends(mirror).items() if index in ends
         }
-        if source is not None and source.topic_id == mirror.source_topic_id:
+        if source is not None:
             found = await self.between(mirror, own, ClusterTopic(source_end, source), expected, mirror.visible_ranges)
+            if source.topic_id != mirror.source_topic_id:
+                found = found.with_new_source()
             if has_policy(mirror.desired, "compact"):  # A first copy gets that policy only at its end.
                 found = found._replace(begins_to_compact=False)
         else:

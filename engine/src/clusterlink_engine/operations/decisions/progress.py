@@ -76,7 +76,7 @@ def progress(operation: Operation, topic: Described, target: Direction) -> Topic
     elif kind is Verb.REPAIR:
         has_range_to_trim = operation.trims and bool(topic.range_warning)
         is_done = topic.state is not Is.FAILED and not has_range_to_trim
-        is_running = is_done and operation.trims and topic.state is Is.SEEDING
+        is_running = topic.state in _RESTORING or (is_done and operation.trims and topic.state is Is.SEEDING)
     elif kind.is_reverse:
         is_reversed = topic.stop is not None and topic.stop.is_reverse
         is_running = topic.state is Is.PENDING_MIRROR or (is_reversed and not has_turned)

@@ -3437,7 +3437,7 @@ class ChangeMirrorTopicsRequest(google.protobuf.message.Message):
     """
     direction: global___MirrorDirection.ValueType
     """Direction after a reverse. If the mirror topic already has it, or is being reversed to it, nothing is changed, so a
-    repeated call does not reverse it back. If it is not set, every call reverses the direction. A restore is refused if it
+    repeated call does not reverse it back. The default of a reverse is LOCAL_TO_REMOTE. A restore is refused if it
     would not lead to it. Not allowed for other actions.
     """
     together: builtins.bool
