@@ -163,7 +163,7 @@ class FakeEngine:
                     services["MirrorTopicService"],
                     self._methods(
                         *("CreateMirrorTopic", "GetMirrorTopic", "ListMirrorTopics", "UpdateMirrorTopic"),
-                        *("ClearMirrorTopicWarnings", "ReadDiscardedRecords", "ChangeMirrorTopics"),
+                        *("ClearMirrorTopicWarnings", "ChangeMirrorTopics"),
                         *("VerifyMirrorTopics", "GetVerification", "CancelVerification"),
                     ),
                 ),
@@ -580,11 +580,6 @@ class FakeEngine:
                 v1.MIRROR_TOPIC_STATE_ACTIVE,
             )
         return topic
-
-    def _read_discarded_records(self, request: v1.ReadDiscardedRecordsRequest) -> v1.ReadDiscardedRecordsResponse:
-        """Return one record at a time."""
-        record = v1.DiscardedRecord(offset=request.offset, value=b"value")
-        return v1.ReadDiscardedRecordsResponse(records=[record], next_offset=request.offset + 1)
 
     def _verify_mirror_topics(self, request: v1.VerifyMirrorTopicsRequest) -> v1.Verification:
         self._link(request.link)

@@ -2,12 +2,11 @@
 
 # mypy: ignore-errors
 
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass
 from types import SimpleNamespace
 
 import grpc
 
-from clusterlink_engine.api import convert_mirrors
 from clusterlink_engine.api import convert_operations as convert
 from clusterlink_engine.api.lag_messages import missing_records_of
 from clusterlink_engine.api.requests import planned_operation_of, request_for
@@ -15,21 +14,20 @@ from clusterlink_engine.base.aio import now_ms
 from clusterlink_engine.base.errors import Side
 from clusterlink_engine.model.admission import selected
 from clusterlink_engine.model.common_end import Common
-from clusterlink_engine.model.continuation import Continuation, LogPair
+from clusterlink_engine.model.continuation import Continuation, LogPair, Truncation
 from clusterlink_engine.model.link_scope import LinkScope, names_of
-from clusterlink_engine.model.operations import Confirmation, Operation, checksum, unsaved
+from clusterlink_engine.model.operations import Confirmation, Operation, checksum
 from clusterlink_engine.model.record_sets import RecordCount
 from clusterlink_engine.operations.decisions import progress, restore_preview
 from clusterlink_engine.operations.decisions.failover import live
 from clusterlink_engine.operations.facts import ComparedTopic, LastCopyFacts, RestoreFacts
-from clusterlink_engine.operations.plan import SAVE_RECORDS, OperationPlan, OperationState, TopicResult
+from clusterlink_engine.operations.plan import OperationPlan, OperationState, TopicResult
 from clusterlink_proto import v1
 from clusterlink_proto.operations.table import Verb
 from tests.support.fake_advice import described, stored
 from tests.support.fake_links import RefusedError
 from tests.support.stored import mirror_topic
 
-_EXPIRES_AT = 1_801_612_800_000  # 3 February 2027.
 _RESTORE = Verb.RESTORE
 
 
@@ -37,7 +35,12 @@ _RESTORE = Verb.RESTORE
 class _Run:
     operation: Operation
     tracker: progress.Tracker
-    saved: dict = field(default_factory=dict)
+
+
+def _truncations(cuts):
+    return [
+        Truncation(cut.partition, cut.offset_truncated_to, cut.messages_truncated, cut.before_log_start) for cut in cuts
+    ]
 
 
 class FakeOperations:
@@ -75,7 +78,6 @@ class FakeOperations:
 
     def watch(self, request):
         run = self._run(request.id)
-        run.saved |= {one.mirror_topic: convert_mirrors.given_truncations(one.partitions) for one in request.saved}
         for name in run.tracker.unfinished():
             if name in self._engine.topics:
                 self._engine._step(self._engine.topics[name])
@@ -104,13 +106,13 @@ class FakeOperations:
                 expected=cut.offset,
                 common=Common(cut.offset, 0, differs=False),
             )
-            for cut in convert_mirrors.given_truncations(self._engine.truncations)
+            for cut in _truncations(self._engine.truncations)
         }
         topics = [ComparedTopic(mirror_topic(name=name), Side.REMOTE, Continuation(logs)) for name in names]
         tail = Continuation(logs).tail
         lost, nothing = (dict.fromkeys(names, count) for count in (RecordCount(tail, 100 * tail), RecordCount()))
         deleted, kept = (lost, nothing) if wanted.needs_equal_logs or wanted.trims else (nothing, lost)
-        last_copies = LastCopyFacts(now_ms(), deleted, kept, self.set_aside_obstacle, _EXPIRES_AT)
+        last_copies = LastCopyFacts(now_ms(), deleted, kept, self.set_aside_obstacle)
         return restore_preview.described(plan, wanted, RestoreFacts(topics, last_copies))
 
     def names(self, wanted) -> list[str]:
@@ -145,11 +147,6 @@ class FakeOperations:
     def _look(self, run):
         operation, tracker = run.operation, run.tracker
         names = tracker.look({name: self._facts(name) for name in tracker.unfinished() if name in self._engine.topics})
-        cuts = convert_mirrors.given_truncations(self._engine.truncations)
-        if missing := [name for name in names if operation.saves_records and unsaved(cuts, run.saved.get(name, ()))]:
-            message = self._described(run, replace(tracker.plan(), state=OperationState.WAITING, reason=SAVE_RECORDS))
-            message.records_to_save.extend(convert.discards(name, cuts, self._message) for name in missing)
-            return message
         ways = {name: tracker.targets[name] if operation.kind.is_reverse else None for name in names}
         for way in dict.fromkeys(ways.values()):
             for one in self._send(operation, [name for name in names if ways[name] is way], way).results:
@@ -174,5 +171,5 @@ class FakeOperations:
 
 
 def _result(found):
-    cuts = convert_mirrors.given_truncations(found.truncations)
+    cuts = _truncations(found.truncations)
     return TopicResult(found.reason, found.message, found.mirror_topic.note, cuts)

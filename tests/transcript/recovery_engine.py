@@ -86,7 +86,6 @@ class Engine:
         self.state = StateStore(self, SimpleNamespace(has_leader=True), stored, "id", world.crashes.append)
         self._began_at = now_ms()
         set_topic = SimpleNamespace(
-            retention_ms=30 * 86_400_000,
             obstacle=responding(lambda: world.script.set_aside_obstacle),
             free_bytes=responding(lambda: world.script.free_bytes),
             contents=returning(Contents(_SET_TOPIC, 0, spans.NO_END)),
@@ -109,6 +108,7 @@ class Engine:
         leader.routing.switchovers.reconciler.start()
         leader.operations.start()
         tasks.start("former sources", leader.status.former_sources.run())
+        tasks.start("lost tails", leader._lost_tails.run())
         tasks.start("drills", leader.services.drills.run())
         tasks.start("lags", leader.status.lags.run())
 
@@ -380,7 +380,7 @@ def _guard(world, *_, **__):
     return SimpleNamespace(method=method, obstacle=lambda _: None, problem="")
 
 
-def _slice_of(world, _topic, log, record_set):
+def _slice_of(world, _topic, log, record_set, *_):
     async def write(wanted):
         tally = await _count(log, wanted)
         world.set_aside.setdefault(record_set.name, {}).update(

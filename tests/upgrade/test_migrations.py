@@ -48,7 +48,7 @@ _DROPPED = {
     "claim": {"released"},
     "link": {"consumer.offset.sync.max.wait.ms", "promote.group.wait.ms"},
     "mirror": {"saved_ends", "seals"},
-    "operation": {"discards_shown"},
+    "operation": {"discards_shown", "saves_records"},
     "detached": {"producer_ids"},
 }
 
@@ -169,6 +169,21 @@ def test_a_promoted_topic_loses_only_the_warning_about_active_groups():
     assert _decode("mirror/t", {**_MIRROR, "warnings": warnings}, 15).warnings == {"SETTINGS_REFUSED": "b"}
 
 
+@pytest.mark.parametrize(
+    ("changes", "to_replay"),
+    [
+        ({"cause": "UNDO"}, {0: ((5, 8),)}),
+        ({"cause": "UNDO", "is_of_drill": True}, {}),
+        ({"cause": "DIVERGED"}, {0: ((5, 8),)}),
+        ({"cause": "DIVERGED", "side": "remote"}, {}),
+        ({"cause": "OLDER"}, {}),
+    ],
+)
+def test_an_old_set_of_a_mirror_can_be_replayed(changes, to_replay):
+    names = dict.fromkeys(("name", "link", "mirror_topic", "source_topic", "topic", "topic_id"), "t")
+    assert _decode("set/t", {**names, "side": "local", "spans": {"0": [[5, 8]]}, **changes}, 15).to_replay == to_replay
+
+
 def test_bootstrap_servers_get_a_form_that_can_be_dialled():
     servers = ["PLAINTEXT://a:1/", "2001:db8::1:9092", "[b]:2", "no host:3", "c:0"]
     link = {"name": "l", "link_id": "i", "producer_id": 1, "remote": {"bootstrap_servers": servers}}
@@ -239,4 +254,4 @@ def test_a_change_of_the_stored_models_has_its_own_format():
     """If this fails, raise `STATE_FORMAT`, give `migrations` the steps that old records need, and note both values here."""
     seen = set()
     names = sorted(name for kind in records.KINDS.values() for name in _stored_names(kind, seen))
-    assert (STATE_FORMAT, sha256("\n".join(names).encode()).hexdigest()[:8]) == (18, "7668f850")
+    assert (STATE_FORMAT, sha256("\n".join(names).encode()).hexdigest()[:8]) == (18, "20f862aa")

@@ -1,6 +1,5 @@
 action "clusterlink_failback" "example" {
   config {
-    link    = "from-primary"
-    save_to = "saved"
+    link = "from-primary"
   }
 }

@@ -95,6 +95,5 @@ action "clusterlink_truncate_and_restore" "home" {
     link      = "home"
     direction = "LOCAL_TO_REMOTE"
     all       = true
-    save_to   = "${path.root}/discarded"
   }
 }

@@ -4,23 +4,17 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from math import inf
 from time import monotonic
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 import grpc
 
 from clusterlink_proto import v1
-
-if TYPE_CHECKING:  # Not for every start of the provider.
-    from clusterlink_proto.discarded import Saver
 
 LINE_SECONDS = 30.0
 """Time between two lines about the same stage."""
 
 ABSENT_SECONDS = 60.0
 """Time for which the engine may be unavailable. Another process takes over meanwhile."""
-
-SAVED = "SAVED"
-"""Beginning of the stage of a line about a saved file."""
 
 _FIRST_LOOK_SECONDS, _LOOK_SECONDS = 0.05, 0.5
 
@@ -74,7 +68,6 @@ class Follower:
         preview: v1.Operation,
         call: Callable[[Any], v1.Operation],
         code_of: Callable[[Exception], grpc.StatusCode | None],
-        saver: "Saver | None" = None,
     ) -> None:
         """Prepare the start.
 
@@ -83,7 +76,6 @@ class Follower:
             preview: Its response, which the user has accepted.
             call: Sends a request to the engine once, and returns the response.
             code_of: Returns the status code of an error of `call`, with UNAVAILABLE if the engine may come back.
-            saver: Saves the last copies that the operation deletes. None if that is not wanted.
         """
         self.operation = preview
         self._start = v1.StartOperationRequest()
@@ -91,7 +83,8 @@ class Follower:
         self._start.confirmation.CopyFrom(preview.confirmation)
         self._start.validate_only = False
         self._watch = v1.WatchOperationRequest()
-        self._call, self._code_of, self._saver = call, code_of, saver
+        self._call = call
+        self._code_of = code_of
 
     def follow(
         self, pause: Callable[[float], bool], *, until_started: bool = False, absent_seconds: float = ABSENT_SECONDS
@@ -103,21 +96,6 @@ class Follower:
             until_started: Whether to end as soon as its changes need no client.
             absent_seconds: Time after which the error of an unavailable engine is raised.
         """
-        # The engine waits for the client's disk only if it sets nothing aside, or if the client will not wait for that.
-        self._start.save_records = self._saver is not None and (until_started or not self.operation.sets_aside)
-        if self._saver is not None and not self._start.save_records:
-            self._saver.check_role()
-        if self._saver is not None and (self.operation.sets_aside or self.operation.loses_records):
-            self._saver.check_folder()
-        yield from self._watch_until(pause, absent_seconds, until_started=until_started)
-        if self._saver is not None:
-            for found in self.operation.record_sets:
-                yield Line(self._saver.save_set(found), f"{SAVED} {found.id}")
-            self._saver.mark_saved()
-
-    def _watch_until(
-        self, pause: Callable[[float], bool], absent_seconds: float, *, until_started: bool
-    ) -> Iterator[Line]:
         heard_at, seconds = monotonic(), _FIRST_LOOK_SECONDS
         while self.operation.state != v1.OPERATION_STATE_DONE:  # A preview is done if there is nothing to do.
             try:
@@ -125,7 +103,6 @@ class Follower:
                 if not self._is_running() or (until_started and self.operation.has_started):
                     break
                 yield Line(progress(self.operation), self.operation.stage)
-                yield from self._save_records()
                 heard_at = monotonic()
             except Exception as error:
                 if self._code_of(error) is not grpc.StatusCode.UNAVAILABLE or monotonic() - heard_at > absent_seconds:
@@ -142,7 +119,7 @@ class Follower:
 
     def _is_running(self) -> bool:
         found = self.operation
-        goes_on = found.reason == "UNATTENDED" or (found.reason == "SAVE_RECORDS" and self._saver is not None)
+        goes_on = found.reason == "UNATTENDED"
         return found.state == v1.OPERATION_STATE_RUNNING or (found.state == v1.OPERATION_STATE_WAITING and goes_on)
 
     def _look(self) -> None:
@@ -157,16 +134,3 @@ class Follower:
         if self._watch.id and not found.HasField("changes"):
             found.changes.CopyFrom(self.operation.changes)
         self.operation, self._watch = found, v1.WatchOperationRequest(id=found.id)
-
-    def _save_records(self) -> Iterator[Line]:
-        for discards in self.operation.records_to_save if self.operation.reason == "SAVE_RECORDS" else ():
-            try:
-                text = self._saver.save_first(discards) if self._saver else ""
-            except Exception as error:
-                if self._code_of(error) is not grpc.StatusCode.UNAVAILABLE:
-                    with suppress(Exception):  # Otherwise it waits, and `status` shows that.
-                        self._call(v1.CancelOperationRequest(id=self._watch.id))
-                raise
-            self._watch.saved.add(mirror_topic=discards.mirror_topic.name, partitions=discards.partitions)
-            if text:
-                yield Line(text, f"{SAVED} {discards.mirror_topic.name}")

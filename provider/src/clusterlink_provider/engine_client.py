@@ -210,20 +210,6 @@ class EngineClient:
         action = f"change mirror topics of the link {request.link}"
         return self._call(request, v1.ChangeMirrorTopicsResponse, action, seconds, retry=retry)
 
-    def read_records(
-        self,
-        request: v1.ReadDiscardedRecordsRequest | v1.ReadRecordSetRequest | v1.MarkRecordSetSavedRequest,
-        *,
-        seconds: float,
-    ) -> Any:
-        """Return the next records of a set, or of those that a restore would delete. Or report that a set is saved."""
-        if isinstance(request, v1.MarkRecordSetSavedRequest):
-            return self._call(request, v1.MarkRecordSetSavedResponse, "note that the records are saved", seconds)
-        if isinstance(request, v1.ReadRecordSetRequest):
-            return self._call(request, v1.ReadRecordSetResponse, "read the records that are set aside", seconds)
-        action = f"read the records that a restore of {request.name} would delete"
-        return self._call(request, v1.ReadDiscardedRecordsResponse, action, seconds)
-
     def verify_mirror_topics(self, request: v1.VerifyMirrorTopicsRequest) -> v1.Verification:
         """Start to compare mirror topics with their sources. The id in the request makes it safe to repeat the call."""
         action = f"compare the mirror topics of the link {request.link}"

@@ -181,7 +181,7 @@ def test_a_chain_says_what_it_cannot_know(source_cluster, destination_cluster, s
     assert f"mirror topics themselves: {topic_name}" in str(as_json(last, "link", "task", "list", "link"))
     last.create_mirror("link", topic_name)
     last.wait_until_caught_up(topic_name, destination_cluster)
-    assert "The source is itself a mirror" in last.run("mirror", "promote", topic_name).stderr
+    assert "The source is itself a mirror" in last.run("mirror", "promote", topic_name, "--dry-run").stderr
 
 
 def test_two_active_sites_say_what_they_cannot_know(source_cluster, destination_cluster, start_engine, topic_name):

@@ -4,12 +4,10 @@ Each action is run, interrupted in each way, repeated, and loses its engine. The
 `tests/acceptance/test_actions.py` runs them with Terraform, and with a real engine.
 """
 
-import json
 import re
 import threading
 import time
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import grpc
@@ -159,7 +157,10 @@ def _is_done(engine: FakeEngine, action: str) -> bool:
 
 # What the plan says, and the last line of the run.
 TEXTS = {
-    "reverse": ("Reverse of 2 mirror topics of the link dr: orders, trades: The engine blocks the producers", "2 of 2"),
+    "reverse": (
+        "Reverse of 2 mirror topics of the link dr: orders, trades: When the consumer groups have finished",
+        "2 of 2",
+    ),
     "truncate_and_restore": ("have 6 records that only the remote cluster has.", "2 of 2"),
     "failover": (
         "The topics become normal topics now, with the records that they have.",
@@ -435,27 +436,14 @@ def test_a_restore_needs_names_or_all(client: Client, engine: FakeEngine) -> Non
     assert not engine.calls.count("StartOperation")
 
 
-def test_a_restore_discards_only_what_it_has_saved(client: Client, engine: FakeEngine, tmp_path: Path) -> None:
-    def restore(folder: Path) -> tuple[str, str]:
-        return client.invoke("truncate_and_restore", direction="LOCAL_TO_REMOTE", all=True, save_to=str(folder))
-
-    def write_more(response: Any) -> Any:
-        engine.truncations[0].messages_truncated += 1
-        return response
-
+def test_a_restore_deletes_what_cannot_be_set_aside_only_on_request(client: Client, engine: FakeEngine) -> None:
     engine.topics["orders"].state = _STOPPED
     engine.truncations = [v1.PartitionTruncation(partition=0, offset_truncated_to=7, messages_truncated=2)]
     engine.operations.set_aside_obstacle = "the engine lacks WRITE"
-    (tmp_path / "file").touch()
-    assert "The records cannot be saved in" in restore(tmp_path / "file")[1]
-    engine.inject("ReadDiscardedRecords", Fault(grpc.StatusCode.PERMISSION_DENIED, message="This needs the role admin"))
-    assert "needs the role admin" in restore(tmp_path / "saved")[1]
-    engine.inject("ReadDiscardedRecords", Fault(change=write_more))
+    assert "cannot be set aside" in client.invoke("truncate_and_restore", direction="LOCAL_TO_REMOTE", all=True)[1]
     assert engine.topics["orders"].state == _STOPPED
-    progress, errors = restore(tmp_path / "saved")
-    assert (errors, "Saved 3 records of orders" in progress, "1 of 1" in progress) == ("", True, True)
-    lines = (tmp_path / "saved" / "orders~2.jsonl").read_text().splitlines()
-    assert [json.loads(line)["offset"] for line in lines] == [7, 8, 9]
+    progress, errors = client.invoke("truncate_and_restore", direction="LOCAL_TO_REMOTE", all=True, discard=True)
+    assert (errors, "1 of 1" in progress) == ("", True)
 
 
 def test_a_repeated_restore_does_not_claim_that_nothing_is_lost(client: Client, engine: FakeEngine) -> None:

@@ -22,6 +22,7 @@ from clusterlink_engine.admin.partitions import LogEnd
 from clusterlink_engine.admin.topic_creation import TOPIC_TIMEOUT_MS
 from clusterlink_engine.base.errors import BrokerRefusedError
 from clusterlink_engine.model import spans
+from clusterlink_engine.model.cleaner_holds import LAGS
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.spans import Spans
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, FORCED, RETENTION, has_policy, same_value
@@ -210,6 +211,14 @@ class EngineTopic(Reason):
     def covers_setting(self, name: str, value: str | None) -> bool:  # noqa: ARG002
         """See `Reason`."""
         return True
+
+
+class CleanerHeld(Reason):
+    """A replay delays the compaction of a topic, or gives it the delays of its owner back."""
+
+    def covers_setting(self, name: str, value: str | None) -> bool:  # noqa: ARG002
+        """See `Reason`."""
+        return name in LAGS
 
 
 def _removes_records(name: str, value: str | None) -> bool:

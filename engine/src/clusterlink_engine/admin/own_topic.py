@@ -1,4 +1,4 @@
-"""Topic of the engine with one partition, whose records expire: that of the events, and that of the sets."""
+"""Topic of the engine with one partition: that of the events, and that of the sets."""
 
 import logging
 from collections.abc import Mapping
@@ -25,6 +25,9 @@ _SEGMENT_SHARE = 10
 
 _MAX_SIZE = "max.message.bytes"
 
+FOR_EVER = -1
+_SEGMENT_MS_FOR_EVER = 86_400_000
+
 
 class OwnTopic:
     """Topic on the local cluster. All methods raise KafkaError if the cluster does not respond, or refuses.
@@ -43,7 +46,7 @@ class OwnTopic:
             POLICY: "delete",
             RETENTION: str(retention_ms),
             _TIME: "LogAppendTime",
-            "segment.ms": str(retention_ms // _SEGMENT_SHARE),
+            "segment.ms": str(_SEGMENT_MS_FOR_EVER if retention_ms == FOR_EVER else retention_ms // _SEGMENT_SHARE),
             "retention.bytes": "-1",
             "compression.type": "producer",
             **others,
@@ -62,12 +65,10 @@ class OwnTopic:
         first = await self._topics.log_starts(topic)
         return first[0], (await read_offsets(self._topics.cluster, topic, partitions.high_watermarks))[0]
 
-    async def correct_settings(self, *, may_shorten: bool = True) -> Mapping[str, str]:
+    async def correct_settings(self) -> Mapping[str, str]:
         """Give an existing topic its settings, and return those that it has then. Another client may have created it."""
         present = (await self._admin.settings([self.name]))[self.name]
-        names = [POLICY, _TIME, "retention.bytes"]
-        if may_shorten or 0 <= int(present[RETENTION]) < int(self.settings[RETENTION]):
-            names.append(RETENTION)
+        names = [POLICY, _TIME, RETENTION, "retention.bytes"]
         if int(present.get(_MAX_SIZE, 0)) < int(self.settings[_MAX_SIZE]):
             names.append(_MAX_SIZE)
         changes = {name: self.settings[name] for name in names if present.get(name) != self.settings[name]}

@@ -13,6 +13,7 @@ from clusterlink_engine.admin.brokers import TOPIC, by_name, described
 from clusterlink_engine.admin.destruction import NO_REASON, Changes, Reason, alter_topics
 from clusterlink_engine.admin.joint_requests import JointRequests
 from clusterlink_engine.base.errors import BrokerRefusedError
+from clusterlink_engine.model.cleaner_holds import without_hold
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, RETENTION
 from clusterlink_engine.wire.cluster import Cluster, as_many
 from clusterlink_engine.wire.error_codes import broker_error, is_about_settings
@@ -240,7 +241,7 @@ def _settings_of(response: Any) -> Sequence[_Described]:
         key = tuple((entry.name, entry.value, entry.config_source == OWN) for entry in values)
         if key not in shared:
             own = {entry.name: entry.value for entry in values if entry.config_source == OWN}
-            shared[key] = TopicSettings({entry.name: entry.value for entry in values}, own)
+            shared[key] = TopicSettings(*without_hold({entry.name: entry.value for entry in values}, own))
         found.append(_Described(result.resource_name, result.error_code, result.error_message, shared[key]))
     return found
 

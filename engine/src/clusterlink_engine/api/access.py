@@ -45,9 +45,8 @@ _ROLES: Mapping[str, Mapping[str, Role]] = {
         "ListMirrorTopics": Role.VIEWER,
         "UpdateMirrorTopic": Role.ADMIN,
         "ClearMirrorTopicWarnings": Role.OPERATOR,
-        "ReadDiscardedRecords": Role.ADMIN,  # Only admins get the contents of records.
         "ListRecordSets": Role.VIEWER,
-        "ReadRecordSet": Role.ADMIN,
+        "ReadRecordSet": Role.ADMIN,  # Only admins get the contents of records.
         "MarkRecordSetSaved": Role.ADMIN,
         "DropRecordSets": Role.ADMIN,
         "ChangeMirrorTopics": Role.OPERATOR,

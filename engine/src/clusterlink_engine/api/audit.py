@@ -68,7 +68,6 @@ _DONE: Mapping[str, str] = {
     "CreateMirrorTopic": "Created the mirror topic.",
     "UpdateMirrorTopic": "Changed the mirror topic.",
     "ClearMirrorTopicWarnings": "Removed the warnings.",
-    "ReadDiscardedRecords": "Read records that a restore would delete.",
     "ReadRecordSet": "Read records that were set aside.",
     "MarkRecordSetSaved": "Saved records that were set aside.",
     "DropRecordSets": "Dropped records that were set aside.",

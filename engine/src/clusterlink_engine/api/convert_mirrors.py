@@ -114,11 +114,6 @@ def age_ms(seconds: float | None) -> int:
     return -1 if seconds is None else round(seconds * 1000)
 
 
-def discarded_records(records: Iterable[Record], next_offset: int) -> v1.ReadDiscardedRecordsResponse:
-    """Describe records that a restore would discard."""
-    return v1.ReadDiscardedRecordsResponse(records=map(record, records), next_offset=next_offset)
-
-
 def record(found: Record, partition: int = 0) -> v1.DiscardedRecord:
     """Describe a record."""
     return v1.DiscardedRecord(
@@ -220,14 +215,6 @@ def truncations(mirror: v1.MirrorTopic, found: Sequence[Truncation]) -> v1.Topic
         messages_truncated=sum(truncation.size for truncation in found),
         partitions=partition_truncations(found),
     )
-
-
-def given_truncations(cuts: Iterable[v1.PartitionTruncation]) -> list[Truncation]:
-    """Convert the discarded records that a request names."""
-    return [
-        Truncation(cut.partition, cut.offset_truncated_to, cut.messages_truncated, cut.before_log_start, cut.of_mirror)
-        for cut in cuts
-    ]
 
 
 def partition_truncations(found: Iterable[Truncation]) -> list[v1.PartitionTruncation]:

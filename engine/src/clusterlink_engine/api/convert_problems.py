@@ -6,11 +6,13 @@ from clusterlink_engine import __version__
 from clusterlink_engine.checks.actions import Remedy, advice, command_for_all
 from clusterlink_engine.checks.advice import AFTER_THE_OUTAGE, KINDS, NEED_BOTH_CLUSTERS, RUNBOOKS
 from clusterlink_engine.checks.facts.described import Described
-from clusterlink_engine.checks.facts.status import RouteNow, TopicStatus
+from clusterlink_engine.checks.facts.status import LostRecords, RouteNow, TopicStatus
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.problems import Problem, of_topic
+from clusterlink_engine.checks.screens import lost
 from clusterlink_engine.core.failures import without_advice
 from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.model.screens import NEXT
 from clusterlink_proto import v1
 
 Describe = Callable[[MirrorTopic], Described]
@@ -74,6 +76,10 @@ def problem(found: Problem) -> v1.Problem:
     if finding.since:
         message.since.FromMicroseconds(round(finding.since * 1000))
     add_advice(message, _allowed(found).difference(found.refused))
+    if isinstance(facts, LostRecords) and (step := lost.next_step(facts.link, facts.parts)):
+        message.help = step.text
+        if step.command:
+            message.actions.add(code=NEXT, label="Next", effect=step.text.rstrip(":").lower(), command=step.command)
     is_source_down = isinstance(facts, TopicStatus) and facts.is_source_down
     if is_source_down and NEED_BOTH_CLUSTERS.intersection(KINDS[message.code].actions):
         message.help = AFTER_THE_OUTAGE

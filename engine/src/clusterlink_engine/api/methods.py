@@ -21,7 +21,6 @@ from clusterlink_engine.api.request_limits import check_link_update
 from clusterlink_engine.api.requests import operation_of
 from clusterlink_engine.api.routes import route_methods
 from clusterlink_engine.api.verifications import verification_methods
-from clusterlink_engine.base.aio import now_ms
 from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.checks.facts.link.observed import DISK_SPACE
 from clusterlink_engine.checks.facts.preview import (
@@ -36,7 +35,6 @@ from clusterlink_engine.checks.facts.preview import (
 from clusterlink_engine.checks.finding import Severity
 from clusterlink_engine.checks.link_check import Results
 from clusterlink_engine.leader.wiring import Leader
-from clusterlink_engine.lifecycle.commands.discarded import read_discarded
 from clusterlink_engine.lifecycle.commands.link_removal import delete_with_automatic_topics
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.model.estimates import PlannedCopy
@@ -71,7 +69,6 @@ def methods_of(leader: Leader) -> Mapping[str, Mapping[str, Method]]:
         "MirrorTopicService": {
             **_mirror_methods(leader),
             "ChangeMirrorTopics": partial(_change, leader),
-            "ReadDiscardedRecords": partial(_read_discarded, leader),
             **record_set_methods(leader),
             **verification_methods(leader.commands.verifications),
         },
@@ -113,7 +110,7 @@ def _link_methods(leader: Leader) -> dict[str, Method]:
             await delete_with_automatic_topics(links, leader.commands.mirror_topics, leader.state.link(request.name))
         else:
             await links.delete(request.name)
-        sets = SetsLeft(request.name, leader.services.accounts.in_sets(request.name), now_ms())
+        sets = SetsLeft(request.name, leader.services.accounts.in_sets(request.name))
         return v1.DeleteLinkResponse(
             consequences=[
                 *consequences(RemovalRequest(list(left.values()))),
@@ -290,15 +287,6 @@ async def _describe_rebuild(leader: Leader, wanted: Operation, outcome: Outcome,
     described = leader.services.descriptions.look(mirror).described
     message.consequences.extend(consequences(Rebuild(described, not is_same, start, text, are_lost)))
     await add_estimate(leader, message, PlannedCopy(link, [mirror.source_topic], mirror.direction, start))
-
-
-async def _read_discarded(leader: Leader, request: v1.ReadDiscardedRecordsRequest) -> v1.ReadDiscardedRecordsResponse:
-    mirror = leader.state.mirror(request.name, request.link)
-    place = request.partition, request.offset, request.end_offset
-    page = await read_discarded(
-        leader.status.continuations, leader.last_copies, mirror, *place, is_of_mirror=request.of_mirror
-    )
-    return await asyncio.to_thread(convert_mirrors.discarded_records, *page)
 
 
 def _done(leader: Leader, outcome: Outcome) -> v1.MirrorTopic:

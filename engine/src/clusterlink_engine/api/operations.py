@@ -19,7 +19,7 @@ from clusterlink_engine.model.record_sets import Cause
 from clusterlink_engine.operations import steps
 from clusterlink_engine.operations.findings import Found
 from clusterlink_engine.operations.launch import Launched
-from clusterlink_engine.operations.plan import SAVE_RECORDS, OperationPlan, OperationState
+from clusterlink_engine.operations.plan import OperationPlan, OperationState
 from clusterlink_engine.operations.runs import OperationRun
 from clusterlink_engine.operations.taking import Taken
 from clusterlink_engine.operations.words import long
@@ -42,8 +42,7 @@ def operation_methods(leader: Leader) -> dict[str, Method]:
         return await _described(leader, await operations.begin(wanted, only_reports=request.resume))
 
     async def watch(request: v1.WatchOperationRequest) -> v1.Operation:
-        saved = {entry.mirror_topic: convert_mirrors.given_truncations(entry.partitions) for entry in request.saved}
-        run = await operations.watch(request.id, saved)
+        run = await operations.watch(request.id)
         return await _described(leader, run, has_results=run.phase is not OperationState.RUNNING)
 
     async def get(request: v1.GetOperationRequest) -> v1.Operation:
@@ -82,8 +81,6 @@ async def _with_details(
         result.mirror_topic.missing_at_failover for result in message.changes.results if _is_lost(wanted, result)
     ]:
         message.changes.lag_text = message.changes.lag_text or missing_records_of(lost)
-    if plan.reason == SAVE_RECORDS:
-        message.records_to_save.extend(convert.discards(*entry, describe) for entry in plan.discards.items())
     if wanted.row.is_for_link:
         message.plan.CopyFrom(await _recovery_plan(leader, plan, warnings))
     if digest := digests.of_operation(leader, wanted, plan, warnings):

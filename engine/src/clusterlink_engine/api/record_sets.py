@@ -22,8 +22,6 @@ def record_set_methods(leader: Leader) -> dict[str, Method]:
         return v1.ListRecordSetsResponse(sets=messages(leader, sets.list(request.link)))
 
     async def read(request: v1.ReadRecordSetRequest) -> v1.ReadRecordSetResponse:
-        if not request.id:
-            return v1.ReadRecordSetResponse()
         topic = sets.get(request.id).source_topic
         return await asyncio.to_thread(_page, topic, *await sets.read(request.id, request.position))
 
@@ -42,19 +40,19 @@ def record_set_methods(leader: Leader) -> dict[str, Method]:
 
 
 def worth_showing(leader: Leader) -> list[RecordSet]:
-    """Return all sets but those of drills, and those whose records are all replayed and mirrored."""
+    """Return the sets that have records which wait, or are gone."""
     sets = leader.sets.list()
     parts = leader.services.accounts.by_set(sets)
-    return [each for each in sets if parts[each.name]]
+    return [each for each in sets if not all(part.is_settled for part in parts[each.name])]
 
 
 def messages(leader: Leader, sets: Sequence[RecordSet]) -> list[v1.RecordSet]:
     """Describe sets."""
     parts = leader.services.accounts.by_set(sets)
-    return [_message(each, leader.sets.expires_at(each.created_at), parts[each.name]) for each in sets]
+    return [_message(each, parts[each.name]) for each in sets]
 
 
-def _message(found: RecordSet, expires_at: int, parts: Sequence[Part]) -> v1.RecordSet:
+def _message(found: RecordSet, parts: Sequence[Part]) -> v1.RecordSet:
     is_taken = any(part.status in (RecordStatus.REPLAYABLE, RecordStatus.TRANSACTIONAL) for part in parts)
     reasons = (part.reason for part in parts if part.reason and found.to_replay and not is_taken)
     message = v1.RecordSet(
@@ -74,13 +72,12 @@ def _message(found: RecordSet, expires_at: int, parts: Sequence[Part]) -> v1.Rec
         replayed_records=found.loss.records,
         replay_obstacle=next(reasons, ""),
         gone_records=found.gone,
+        is_of_drill=found.is_of_drill,
         parts=map(_part, parts),
     )
     if found.saved_at:
         message.saved_at.FromMilliseconds(found.saved_at)
     message.created_at.FromMilliseconds(found.created_at)
-    if expires_at:
-        message.expires_at.FromMilliseconds(expires_at)
     return message
 
 

@@ -107,7 +107,6 @@ def _of_start(request: v1.StartOperationRequest) -> dict[str, Any]:
     return {
         "confirmation": confirmation,
         "resumes": request.HasField("failback"),
-        "saves_records": request.save_records and not request.validate_only,
         "is_unseen": request.use_latest_preview,
     }
 
@@ -121,11 +120,8 @@ def planned_operation_of(request: v1.StartOperationRequest) -> Operation:
         raise InvalidArgumentError(text, field="change")
     operation = operation_of(request)
     # Each topic checks that again, but a refusal after the first step would leave half a failback.
-    if request.confirmation.cannot_set_aside and not (
-        request.validate_only or operation.discards or request.save_records
-    ):
+    if request.confirmation.cannot_set_aside and not (request.validate_only or operation.discards):
         text = f"Nothing was changed, because records that only one cluster has cannot be set aside. {HOW_TO_GO_ON}"
-        text += " An admin can also save them with --save-to (`save_to` in Terraform)."
         raise FailedPreconditionError(text, field="discard", reason=CANNOT_SET_ASIDE)
     return operation
 

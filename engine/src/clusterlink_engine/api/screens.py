@@ -127,7 +127,7 @@ async def of_all_links(leader: Leader, snapshot: Snapshot, stages: Mapping[str, 
             screen: Screen | None = await _of_operation(leader, link, runs[name])
         elif stage is not None and stage.kind != disasters.REVERSED:
             screen = stage
-        else:  # Applications may stay on the local cluster for long, and their records have a deadline.
+        else:  # Applications may stay on the local cluster for long.
             screen = _of_lost_records(leader, name, link, is_reversed=stage is not None) or stage
         if screen is not None:
             messages.append(screen_message(screen, clusters_of(leader, link.link) if link else None, name))
@@ -150,7 +150,7 @@ def _of_lost_records(leader: Leader, name: str, link: LinkNow | None, *, is_reve
         state = f"RUNS AT {clusters_of(leader, link.link).local}"
     if link and link.lag and link.lag.heard_at:
         state += f", {_lag_text(link)}"
-    return lost.screen(name, state, leader.services.accounts.in_sets(name), now_ms())
+    return lost.screen(name, state, leader.services.accounts.in_sets(name))
 
 
 def _lag_text(link: LinkNow) -> str:
@@ -170,7 +170,7 @@ def disaster_message(disaster: Disaster) -> v1.Disaster:
     """Convert the facts of a disaster."""
     message = v1.Disaster(
         stage=disaster.stage,
-        records=_record_total(disaster.records),
+        records=_record_total(disaster.all_records),
         cause=disaster.cause,
         is_source_up=disaster.is_source_up,
         is_source_written=bool(disaster.written),

@@ -1,16 +1,18 @@
 """Give `model.lost_records.account` what the engine leader knows. It asks no cluster."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from operator import is_
 from random import uniform
 from time import monotonic
 from typing import NamedTuple
 
 from clusterlink_engine.base.aio import now_ms
+from clusterlink_engine.checks.facts.status import LostRecords
+from clusterlink_engine.checks.problems import Problem
+from clusterlink_engine.checks.selection import judge
 from clusterlink_engine.lifecycle.status.former_sources import FormerSources
-from clusterlink_engine.model import spans
-from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.lost_records import LeftBehind, Part, TopicLoss, account, deleted_at, is_of_this_failover
+from clusterlink_engine.model import owed, spans
+from clusterlink_engine.model.lost_records import LeftBehind, Part, RecordStatus, TopicLoss, account, having
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.record_sets import RecordSet, by_mirror_topic
 from clusterlink_engine.model.replays import ReplayTarget
@@ -73,6 +75,19 @@ class Accounts:
         losses = (TopicLoss(mirror.name, mirror, None, left_behind=records) for mirror, records in left)
         return [part for loss in losses for part in account(loss, now)]
 
+    def problems(self) -> Iterator[Problem]:
+        """Yield a problem for each link whose lost records wait, or are gone."""
+        failed_over = [
+            mirror
+            for mirror in self._view.mirrors.values()
+            if mirror.is_failed_over and not mirror.stopping.acknowledged_ends
+        ]
+        links = {mirror.link for mirror in failed_over} | {record_set.link for record_set in self._sets.list()}
+        for link in sorted(links):
+            at_sources = self.at_former_sources(mirror for mirror in failed_over if mirror.link == link)
+            facts = LostRecords(link, [*self.in_sets(link), *having(at_sources, RecordStatus.DELETED)])
+            yield from (Problem(finding, facts, "link", link, link) for finding in judge(facts))
+
     def saw(self, name: str, target: ReplayTarget) -> None:
         """Note what a cluster has said about the topic that the applications of a mirror topic use."""
         now = monotonic()
@@ -93,7 +108,7 @@ class Accounts:
         cached = self._cache.get((link, name))
         if cached is None or not cached.holds(inputs, now):
             target = self._target(mirror, seen) if mirror else None
-            parts = account(TopicLoss(name, mirror, target, sets, self._sets.retention_ms), now)
+            parts = account(TopicLoss(name, mirror, target, sets), now)
             lifetime_ms = len(self._view.sets) * _CACHE_MS_PER_SET * uniform(0.5, 1)  # So they expire one by one.
             cached = self._cache[link, name] = _Cached(inputs, now + lifetime_ms, parts)
         return cached.parts
@@ -102,13 +117,11 @@ class Accounts:
         stored = ReplayTarget.as_stored(mirror, is_link_paused=self._view.links[mirror.link].paused)
         return seen if seen is not None and seen.side is stored.side else stored
 
-    def _left_behind(self, mirror: MirrorTopic, sets: Iterable[RecordSet]) -> LeftBehind | None:
-        source = mirror.stopping.source_at_failover
-        if source is None or mirror.phase is not Phase.STOPPED:
+    def _left_behind(self, mirror: MirrorTopic, sets: Sequence[RecordSet]) -> LeftBehind | None:
+        if mirror.stopping.source_at_failover is None or mirror.phase is not Phase.STOPPED:
             return None
-        kept, deleted = self._former_sources.amounts(mirror) or (mirror.missing_of(source).records, 0)
-        secured = sum(spans.size(each.lost_offsets) for each in sets if is_of_this_failover(each, mirror))
-        deleted = max(deleted - secured, 0)
-        reading = self._former_sources.reading(mirror)
-        stored = mirror.desired | (mirror.remote_config if mirror.direction is Direction.REMOTE_TO_LOCAL else {})
-        return LeftBehind(kept, deleted, deleted_at(source, (reading and reading.retention) or stored))
+        kept, deleted = self._former_sources.uncopied(mirror)
+        aside = owed.of_former_source(sets, mirror.source_topic_id)
+        if not self._former_sources.is_replaced(mirror):
+            kept = spans.without(kept, aside)
+        return LeftBehind(spans.size(kept), spans.size(spans.without(deleted, aside)))

@@ -123,7 +123,7 @@ SUGGESTIONS: Mapping[Remedy, Suggestion] = {
     Remedy.UNDO_FAILOVER: Suggestion(Verb.UNDO, ("--dry-run",), is_for_link=True),
     Remedy.REBUILD: Suggestion(Verb.REBUILD),
     Remedy.UNBLOCK_PRODUCERS: Suggestion(Verb.UNBLOCK),
-    Remedy.RESTORE: Suggestion(Verb.RESTORE, ("--dry-run", "--save-to", "saved")),
+    Remedy.RESTORE: Suggestion(Verb.RESTORE, ("--dry-run",)),
     Remedy.DELETE: Suggestion(Verb.DELETE),
     Remedy.ACKNOWLEDGE: Suggestion(Verb.ACKNOWLEDGE),
 }
@@ -154,7 +154,7 @@ _TEXTS: Mapping[Remedy, Advice] = {
     Remedy.TRIM: Advice("Trim", "deletes the records of these partitions up to the end of the range"),
     Remedy.CLEAR_WARNINGS: Advice("Clear warnings", "removes the warnings, and nothing else"),
     Remedy.ACKNOWLEDGE: Advice("Acknowledge", "accepts that these records stay behind"),
-    Remedy.RESTORE: Advice("Restore", "saves these records, and shows what a restore would set aside"),
+    Remedy.RESTORE: Advice("Restore", "shows what a restore would set aside"),
     Remedy.DESCRIBE_ROUTE: Advice("Show the route", "shows its gateways and its switchover"),
     Remedy.CANCEL_SWITCHOVER: Advice("Cancel the switchover", "lets the clients continue on the cluster that they use"),
 }

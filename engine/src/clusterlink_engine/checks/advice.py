@@ -241,11 +241,12 @@ KINDS: Mapping[str, ProblemKind] = {
     ),
     "FORMER_SOURCE_WRITTEN": ProblemKind(
         "The former source of {} has records that are not here",
-        "Stop or move the producers there. A failback or restore sets these records aside for a replay. Otherwise accept "
-        "that they stay behind.",
-        (Remedy.DESCRIBE, Remedy.RESTORE, Remedy.ACKNOWLEDGE),
+        "Stop or move the producers there. The engine sets their records aside for a replay. If production stays there, "
+        "delete the mirror topic, which keeps its topic.",
+        (Remedy.DESCRIBE, Remedy.ACKNOWLEDGE),
         "former sources have records that are not here",
     ),
+    "RECORDS_WAITING": ProblemKind("Applications of link {} lack records", ""),
     # Routes.
     "GATEWAY_SILENT": ProblemKind(
         "A gateway of route {} is silent",
@@ -318,7 +319,7 @@ _RUNBOOKS: Mapping[str, tuple[str, ...]] = {
     ),
     "failback-after-a-disaster": ("FORMER_SOURCE_DOWN", "STOP_INCOMPLETE", "NO_SECOND_COPY", "DRILL"),
     "certificate-expires": ("CERTIFICATE_EXPIRES",),
-    "former-source-has-records": ("FORMER_SOURCE_WRITTEN", "BLOCK_LIFTED"),
+    "former-source-has-records": ("FORMER_SOURCE_WRITTEN", "RECORDS_WAITING", "BLOCK_LIFTED"),
     "sync-has-errors": ("TASK_FAILING", "PERMISSION_MISSING", "LINK_RETRYING", "TOPICS_NOT_COPIED", "EXCLUDED_TOPICS"),
     "mirror-has-failed": (
         *("MAY_BE_ONLY_COPY", "FOREIGN_WRITE", "MIRROR_CHANGED", "RECORDS_NOT_COPYABLE", "MAY_DIFFER"),

@@ -9,7 +9,6 @@ import grpc
 from clusterlink_engine.api.plain import to_plain
 from clusterlink_engine.base.printable import command_line, printable
 from clusterlink_engine.cli.mirror import restore
-from clusterlink_engine.cli.mirror.restore import save_all
 from clusterlink_engine.cli.shared import brief, waiting
 from clusterlink_engine.cli.shared.common import (
     UsageError,
@@ -95,9 +94,7 @@ def _undo(channel: grpc.Channel, options: argparse.Namespace) -> int:
 def _fail_back(channel: grpc.Channel, options: argparse.Namespace) -> int:
     request = preview_request(options, _FAILBACK, accept_risks=options.yes)
     preview: v1.Operation = ask(channel, request)
-    require_copies(options, preview)
-    if options.dry_run:
-        save_all(channel, preview.plan.discards, options.save_to)
+    require_copies(preview)
     return _run(channel, options, request, preview)
 
 

@@ -13,11 +13,11 @@ from clusterlink_engine.cli.shared import brief
 from clusterlink_engine.cli.shared.common import UsageError, add_question, ask, is_confirmed, require_link, verb
 from clusterlink_engine.cli.shared.output import is_for_scripts, print_error, show, table
 from clusterlink_engine.cli.shared.parser import EXIT_FAILURE, Parser, add_global_options
-from clusterlink_engine.cli.shared.waiting import saving
+from clusterlink_engine.cli.shared.saving import save_set
 from clusterlink_proto import v1
 from clusterlink_proto.suggestions import similar
 
-_HEADER = ("SET", "LINK", "TOPIC", "CLUSTER", "CAUSE", "RECORDS", "SIZE", "LAST DAY", "STATUS")
+_HEADER = ("SET", "LINK", "TOPIC", "CLUSTER", "CAUSE", "RECORDS", "SIZE", "STATUS")
 
 # Sets in `status`, so that it fits on one screen.
 _MAX_SHOWN = 5
@@ -30,7 +30,7 @@ def add(parser: Parser) -> None:
     """Add the commands."""
     add_global_options(parser, is_shown=False)
     verbs = parser.add_commands()
-    listing = verb(verbs, "list", "list the sets of records, with their counts and last days", _list)
+    listing = verb(verbs, "list", "list the sets of records, with their counts and their status", _list)
     listing.add_argument("link", nargs="?", default="", metavar="LINK", help="name of the link; by default all")
     save = verb(verbs, "save", "write sets to files of JSON lines; needs the role admin", _save)
     save.add_argument("link", type=_not_empty, metavar="LINK", help="name of the link")
@@ -60,7 +60,7 @@ def status_lines(status: v1.Status) -> Iterator[str]:
         yield "Set aside:"
         for each in sets:
             where = f"{each.mirror_topic} ({each.link}, {each.cluster} cluster)"
-            yield f"  {counted(each.records, 'record')} of {where}, last day {_last_day(each)}: {_fate(each)}"
+            yield f"  {counted(each.records, 'record')} of {where}: {_fate(each)}"
         if more := status.record_set_count - len(sets):
             yield f"  and {counted(more, 'more set')}: {command_line('set-aside list')}"
     for screen in status.screens:
@@ -104,13 +104,17 @@ def _save(channel: grpc.Channel, options: argparse.Namespace) -> int:
     with_records = [each for each in sets if each.records or not each.gone_records]
     if not options.set:  # A set that has lost all its records stays only as a notice.
         sets = with_records
-    with saving(channel, Path(options.folder)) as saver:
-        for each in with_records:
-            print(saver.save_set(each), file=sys.stderr)
-        saver.mark_saved()
+    folder = Path(options.folder)
+    saved = {}
+    for each in with_records:
+        path, saved[each.id] = save_set(channel, each, folder)
+        kind = "test record" if each.is_of_drill else "record"
+        print(f"Saved {counted(saved[each.id], kind)} of {each.mirror_topic} to {path}.", file=sys.stderr)
+    for name, records in saved.items():  # That needs the state topic, so it comes after all files.
+        ask(channel, v1.MarkRecordSetSavedRequest(id=name, records=records))
     if is_for_scripts(options) or not sets:
         _show(options, sets)
-    if (missing := sum(each.records + each.gone_records for each in sets) - saver.records) > 0:
+    if (missing := sum(each.records + each.gone_records for each in sets) - sum(saved.values())) > 0:
         print_error(f"{counted(missing, 'record')} could not be saved, because the topic of the sets has lost them.")
         return EXIT_FAILURE
     return 0
@@ -146,15 +150,13 @@ def _show(options: argparse.Namespace, sets: Sequence[v1.RecordSet]) -> int:
 
 
 def _row(each: v1.RecordSet) -> tuple[str, ...]:
-    cause = each.cause if each.is_complete else f"{each.cause} (incomplete)"
+    cause = "DRILL" if each.is_of_drill else each.cause
+    if not each.is_complete:
+        cause += " (incomplete)"
     amounts = f"{each.records:,}", byte_size(each.bytes)
-    return each.id, each.link, each.mirror_topic, each.cluster, cause, *amounts, _last_day(each), _explained(each)
+    return each.id, each.link, each.mirror_topic, each.cluster, cause, *amounts, _explained(each)
 
 
 def _explained(each: v1.RecordSet) -> str:
     reasons = dict.fromkeys(part.reason for part in each.parts if part.reason)
     return f"{_fate(each)}: {'; '.join(reasons)}" if reasons else _fate(each)
-
-
-def _last_day(each: v1.RecordSet) -> str:
-    return f"{each.expires_at.ToDatetime():%Y-%m-%d}" if each.HasField("expires_at") else "none"

@@ -121,6 +121,8 @@ def _apart_from_screens(status: v1.Status) -> v1.Status:
 
 def _is_on_screen(problem: v1.Problem, kind: str, *, is_copying: bool) -> bool:
     """Return whether the screen of a link, which has some kind, has said what a problem of that link says."""
+    if problem.code == "RECORDS_WAITING":
+        return bool(kind)
     if kind in ("", "LOST_RECORDS") or problem.state == "REGISTRY_LOCKED":
         return False
     is_idle_task = problem.kind == "task" and problem.ends_by_itself and not is_copying

@@ -42,6 +42,7 @@ from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.first_contacts import FirstContacts
 from clusterlink_engine.lifecycle.landings import Landings
 from clusterlink_engine.lifecycle.last_copies import LastCopies
+from clusterlink_engine.lifecycle.lost_tails import LostTails
 from clusterlink_engine.lifecycle.reconciler import MirrorTopicReconciler
 from clusterlink_engine.lifecycle.status.bootstraps import Bootstraps
 from clusterlink_engine.lifecycle.status.continuations import Continuations
@@ -221,6 +222,9 @@ class Leader:
         self.status = Status(parts, journal, self.local)
         self.sets = RecordSets(state, set_topic, journal)
         self.last_copies = LastCopies(parts, self.sets)
+        self._lost_tails = LostTails(
+            parts, self.last_copies, self.status.continuations, self.status.former_sources, settings.set_aside.max_bytes
+        )
         steps = all_steps(parts, self.guard, creation, adoption, destroyed, self.status.continuations, self.last_copies)
         self.reconciler = MirrorTopicReconciler(state, steps, tasks)
         attachment = Attachment(parts, self.status.continuations, adoption)
@@ -323,6 +327,7 @@ class Leader:
         self._tasks.start("first contacts of inbound links", self._first_contacts.run())
         self._tasks.start("repairing mirror topics", self.commands.bulk_changes.repairs.keep())
         self._tasks.start("watching sets", self.sets.watch())
+        self._tasks.start("setting lost records aside", self._lost_tails.run())
         self._tasks.start("watching replayed records", self.services.landings.run())
         self._tasks.start("watching drills", self.services.drills.run())
         self._tasks.start("permissions", self.permissions.run())

@@ -1,10 +1,7 @@
 """Follow replayed records until the mirror has them too. Otherwise a second failover could lose them unnoticed.
 
-After such a failover and its failback, each of them is in one of three places:
-
-* The topic of the applications has it, because it was mirrored in time.
-* A new set has it, because the former source has returned with it. That set offers it again.
-* Only its old set has it. Then that set offers it again.
+After such a failover, the active topic has those that were mirrored in time, and their set offers the others again. If the
+former source returns with these, they are spare there.
 """
 
 import asyncio
@@ -22,6 +19,7 @@ from clusterlink_engine.model.replays import ReplayTarget
 from clusterlink_engine.model.spans import Span
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.set_aside.appending import OLD_OFFSET, fingerprint, offset_in
+from clusterlink_engine.set_aside.cleaner import release_cleaner
 from clusterlink_engine.set_aside.reading import TopicLog, records_in
 from clusterlink_engine.set_aside.sets import RecordSets
 from clusterlink_engine.state.records import key_of
@@ -42,16 +40,32 @@ class Landings:
         self._sets = sets
 
     async def run(self) -> None:
-        """Settle all landings, again and again."""
+        """Settle all landings, and release the cleaners that replays have held, again and again."""
         while True:
-            for name in [each.name for each in self._state.sets.values() if each.loss.landings]:
+            for name in [each.name for each in self._state.sets.values() if each.loss.landings or each.loss.held]:
                 try:
                     await self.settle(name)
+                    await self._release_cleaners(name)
                 except ClusterlinkError:  # The next look tries again.
                     continue
                 except Exception:  # Its link may have been deleted meanwhile. Other links must continue.
                     log.exception("unexpected error in the watch of the replayed records of set %s", name)
             await asyncio.sleep(_LOOK_SECONDS)
+
+    async def _release_cleaners(self, name: str) -> None:
+        record_set = self._state.sets.get(name)
+        if record_set is None or not record_set.loss.held:
+            return
+        async with self._state.locked("replay", record_set.mirror_topic):
+            if any(each.loss.attempt for each in self._sets.list() if each.mirror_topic == record_set.mirror_topic):
+                return  # A producer's value may still have to be repeated.
+            if mirror := self._state.mirrors.get(record_set.mirror_topic):
+                flow = self._local_worker.flow(mirror)
+                for site, topic in ((flow.destination, mirror.name), (flow.source, mirror.source_topic)):
+                    if site.cluster.side in record_set.loss.held:
+                        await release_cleaner(site, topic)
+            async with self._state.locked("set", record_set.topic_id):
+                await self._state.change(self._state.sets, name, lambda stored: stored.changed_loss(held=frozenset()))
 
     async def settle(self, name: str) -> None:
         """Forget the landings of a set whose fate is known, and offer those records again that no topic has.
@@ -72,7 +86,7 @@ class Landings:
         mirror = self._state.mirrors.get(record_set.mirror_topic)
         if mirror is None or mirror.link != record_set.link:
             return False
-        if replays.delay(mirror, ()) or mirror.unsecured(landing.topic_id):
+        if replays.delay(mirror, ()):
             return False
         missing: dict[int, Sequence[Span]] = {}
         present = landing.records
@@ -85,7 +99,9 @@ class Landings:
 
     def _is_mirrored(self, mirror: MirrorTopic, landing: Landing) -> bool:
         if mirror.phase is Phase.STOPPED:  # After a promote, the topic has no mirror to wait for.
-            return True
+            return not mirror.is_failed_over
+        if self._state.failures(mirror):  # Its log ends include the records of other clients.
+            return False
         statuses = self._processes.statuses(mirror.name)
         return all(index in statuses and statuses[index].log_end >= end for index, (_, end) in landing.offsets.items())
 
@@ -96,12 +112,7 @@ class Landings:
         flow = self._local_worker.flow(mirror)
         site = flow.destination if mirror.phase is Phase.STOPPED else flow.source
         target = TopicLog(site, await site.topics.visible(ReplayTarget.as_stored(mirror).name))
-        newer_sets = [each for each in self._state.sets.values() if each.topic_id == landing.topic_id]
-        handed_over = spans.union(*(each.lost_offsets for each in newer_sets if not each.gone))
-        claimed = {}
-        for index, span in landing.offsets.items():
-            if not spans.contains(handed_over, index, span[1] - 1):
-                claimed[index] = await _replayed_in(target, index, span, landing)
+        claimed = {index: await _replayed_in(target, index, span, landing) for index, span in landing.offsets.items()}
         present = await self._genuine(record_set, {index: some for index, some in claimed.items() if some is not None})
         # A replay keeps the order of a partition, and so does a mirror.
         missing = {index: [(max(some, default=-1) + 1, spans.NO_END)] for index, some in present.items()}
@@ -125,7 +136,7 @@ class Landings:
         if record_set is None or landing not in record_set.loss.landings:
             return {}
         # Another set of the same topic can have the same records, and has left them to this one.
-        siblings = [each for each in self._state.sets.values() if each.topic_id == record_set.topic_id]
+        siblings = [each for each in self._sets.list() if each.topic_id == record_set.topic_id]
         changed = {each.name: each.with_loss(each.loss.reopened(landing, missing)) for each in siblings if missing}
         loss = changed.get(name, record_set).loss
         lost_again = min(landing.records - present, spans.size(missing))

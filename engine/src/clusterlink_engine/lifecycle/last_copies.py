@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from hashlib import blake2b
+from math import inf
 
 from clusterlink_engine.admin.destruction import OtherCopies
 from clusterlink_engine.base.aio import now_ms
@@ -15,17 +16,20 @@ from clusterlink_engine.base.printable import counted
 from clusterlink_engine.core.memory import newest_epoch
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, TopicPair
-from clusterlink_engine.lifecycle.status.former_sources import offsets_beyond
-from clusterlink_engine.model import spans
-from clusterlink_engine.model.continuation import Continuation, offsets_of
-from clusterlink_engine.model.lost_records import is_of_this_failover
+from clusterlink_engine.model import owed, spans
+from clusterlink_engine.model.continuation import Continuation
+from clusterlink_engine.model.former_source import uncopied
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.record_sets import AtFailover, Cause, RecordCount, RecordSet
 from clusterlink_engine.model.spans import Spans
+from clusterlink_engine.model.states import MirrorError
+from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.set_aside.reading import RecordCounter, TopicLog
 from clusterlink_engine.set_aside.sets import Occasion, RecordSets
 from clusterlink_engine.set_aside.topic import CANNOT_SET_ASIDE
+from clusterlink_engine.state.records import key_of
+from clusterlink_proto.operations.table import Verb
 
 HOW_TO_GO_ON = "Correct that, or delete them for good with --discard (`discard` in the API and in Terraform)."
 
@@ -40,11 +44,6 @@ class LastCopies:
     def __init__(self, context: LeaderContext, sets: RecordSets) -> None:
         self.sets, self._state, self._local_worker = sets, context.state, context.local_worker
         self._tallies = RecordCounter()
-        self._handed_out: dict[str, Spans] = {}  # By topic id.
-
-    def hand_out(self, topic_id: str, offsets: Spans) -> None:
-        """Note that an admin has read the records at some offsets of a topic, in order to save them."""
-        self._handed_out[topic_id] = spans.union(self._handed_out.get(topic_id, {}), offsets)
 
     async def tally(self, mirror: MirrorTopic, own: ClusterTopic, offsets: Spans) -> RecordCount:
         """Return the amount of the records at some offsets of one of the topics of a mirror topic."""
@@ -58,7 +57,7 @@ class LastCopies:
         Args:
             mirror: Its record before the command.
             own: The topic.
-            request: Only `discards` gives records up. If they cannot be set aside, a copy that its user has saved counts too.
+            request: Only `discards` gives records up.
             deleted: Last copies that the command deletes.
             kept: Last copies that stay in a diverged range.
 
@@ -72,9 +71,7 @@ class LastCopies:
         if not why:
             await self.sets.require_room((await self.tally(mirror, own, deleted)).size)
             return {}
-        # Count only records that the engine handed out, or an operator could discard records by calling them saved.
-        saved = spans.common(offsets_of(request.accepted.saved), self._handed_out.get(own.topic.topic_id, {}))
-        if records := (await self.tally(mirror, own, spans.without(deleted, saved))).records:
+        if records := (await self.tally(mirror, own, deleted)).records:
             raise FailedPreconditionError(
                 f'The topic "{own.topic.name}" was not changed: it has {counted(records, "record")} that the other '
                 f"cluster lacks, and that cannot be set aside, because {why}. {HOW_TO_GO_ON}",
@@ -101,44 +98,64 @@ class LastCopies:
         evidence = OtherCopies(own.topic.topic_id, found.source_id, ends, found.elsewhere, given_up=given_up)
         # A topic is deleted only once. It continues or is trimmed each time at other log ends.
         key = str(sum(log.end for log in found.logs.values())) if cause in (Cause.TRIM, Cause.OLDER) else ""
-        lost = found.lost if cause is Cause.RESTORE else _kept_tails(mirror, own.topic.topic_id)
-        occasion = Occasion(mirror, self._log(mirror, own), cause, key, lost, found.late_copies)
-        aside = await self.sets.fill(occasion, evidence.last_copies)
+        aside = await self._fill(self._occasion(mirror, own, cause, found)._replace(key=key), evidence.last_copies)
         return replace(evidence, set_aside=aside)
 
-    async def secure_tails(self, mirror: MirrorTopic, own: ClusterTopic, found: Continuation) -> bool:
-        """Set the tails of a former source aside before its restore, which goes on with the same set. Return if that is done.
+    async def secure_tails(
+        self, mirror: MirrorTopic, own: ClusterTopic, cause: Cause, found: Continuation, room: int
+    ) -> dict[int, int]:
+        """Set tails aside for a few seconds or `room` bytes. Return the offsets below which nothing is left to do.
 
         Raises:
             FailedPreconditionError: They cannot be set aside.
             StateError: The progress was not stored.
         """
-        if await self.sets.topic.obstacle():
-            return True  # The restore says so.
-        # An open transaction may still be decided by then.
-        due = spans.common(found.lost, spans.below(await own.site.topics.stable_ends(own.topic)))
-        occasion = Occasion(mirror, self._log(mirror, own), Cause.RESTORE, "", found.lost, found.late_copies)
-        aside = await self.sets.fill(occasion, due)
-        return not spans.without(due, aside)
+        # An open transaction may still be aborted.
+        stable = await own.site.topics.stable_ends(own.topic)
+        ends = {index: min(end, stable[index]) for index, end in found.ends.items()}
+        starts = {index: log.start for index, log in found.partitions.items()}
+        due = spans.without(spans.common(found.lost, spans.below(ends)), spans.below(starts))
+        aside = await self._fill(self._occasion(mirror, own, cause, found), due, room)
+        return ends | {index: some[0][0] for index, some in spans.without(due, aside).items()}
 
-    async def withdraw_tails(self, mirror: MirrorTopic, source_starts: Mapping[int, int]) -> None:
-        """Take `secure_tails` back for an undo. The mirror gets what the source still has, so a replay would double it."""
-        for record_set in [each for each in self._state.sets.values() if is_of_this_failover(each, mirror)]:
-            if deleted := spans.common(record_set.lost_offsets, spans.below(source_starts)):
-                loss = record_set.loss.model_copy(update={"offsets": spans.union(deleted)})
-                await self._state.write(record_set.with_loss(loss))
-            else:
-                await self.sets.drop([record_set.name])
+    def _occasion(self, mirror: MirrorTopic, own: ClusterTopic, cause: Cause, found: Continuation) -> Occasion:
+        topic_id = own.topic.topic_id
+        failures = self._state.failures(mirror).items()
+        truncated = [index for index, failure in failures if failure.error is MirrorError.UNEXPECTED_TRUNCATION]
+        replayed = (each.loss.copies_in(topic_id) for each in self._sets_of(mirror))
+        producer_id = self._state.links[mirror.link].producer_id_of(mirror.direction)
+        lost, copied = owed.in_tails(mirror, cause, found, truncated)
+        own_writes = owed.OwnWrites(producer_id, copied, spans.union(*replayed))
+        return Occasion(mirror, self._log(mirror, own), cause, "", lost, own_writes, found.late, found.late_copies)
 
-    def notice_of_expired(self, mirror: MirrorTopic, pair: TopicPair) -> RecordSet | None:
-        """Return a set that has no records, and stands for those that a former source has deleted before its restore."""
+    async def _fill(self, occasion: Occasion, wanted: Spans, room: float = inf) -> Spans:
+        """Call `RecordSets.fill`. The test records of a drill get a set of their own."""
+        of_drill = owed.test_records(occasion.mirror, occasion.log.topic.topic_id, wanted)
+        tests = await self.sets.fill(occasion._replace(lost={}, is_of_drill=True), of_drill)
+        return spans.union(tests, await self.sets.fill(occasion, spans.without(wanted, of_drill), room))
+
+    def _sets_of(self, mirror: MirrorTopic) -> list[RecordSet]:
+        return [each for each in self._state.sets.values() if each.mirror_topic == mirror.name]
+
+    def after_start(self, verb: Verb, mirror: MirrorTopic, pair: TopicPair) -> dict[str, Stored | None]:
+        """Return the changes of the sets that are stored together with the start of a restore or undo."""
+        sets = self._sets_of(mirror)
+        if verb is Verb.UNDO:
+            starts = {index: log.source_start for index, log in pair.found.partitions.items()}
+            after = [owed.after_undo(each, mirror, starts) for each in sets]
+        else:
+            after = [owed.placed(each, mirror) for each in sets]
+        changed = [new for new, old in zip(after, sets, strict=True) if new != old]
+        notice = self._notice_of_deleted(mirror, pair)
+        return {key_of("set", each.name): each for each in (*changed, notice) if each is not None}
+
+    def _notice_of_deleted(self, mirror: MirrorTopic, pair: TopicPair) -> RecordSet | None:
+        """Return a set that has no records, and stands for those that a former source has deleted before they were read."""
         if not mirror.is_failed_over or pair.own is None or pair.own.topic_id != mirror.source_topic_id:
             return None
-        starts = {index: log.start for index, log in pair.found.logs.items()}
-        known = dict(mirror.stopping.acknowledged_ends)
-        for record_set in (each for each in self._state.sets.values() if is_of_this_failover(each, mirror)):
-            known |= {index: max(known.get(index, 0), some[-1][1]) for index, some in record_set.lost_offsets.items()}
-        if not (count := offsets_beyond(mirror, starts, known)):
+        deleted = uncopied(mirror, {index: log.start for index, log in pair.found.logs.items()})
+        aside = owed.of_former_source(self._sets_of(mirror), mirror.source_topic_id)
+        if not (count := spans.size(spans.without(deleted, aside, spans.below(mirror.stopping.acknowledged_ends)))):
             return None
         return RecordSet(
             # A restore that is repeated replaces it.
@@ -180,8 +197,9 @@ class LastCopies:
                     continue
                 due = spans.common(wanted, spans.below(await end.topics.stable_ends(topic)))
                 key = str(sum(each.end for some in mirror.diverged.values() for each in some))
-                occasion = Occasion(mirror, TopicLog(end, topic), Cause.DIVERGED, key, _kept_tails(mirror, topic_id))
-                aside = await self.sets.fill(occasion, due)
+                occasion = self._occasion(mirror, ClusterTopic(end, topic), Cause.DIVERGED, Continuation({}))
+                is_source = topic_id == mirror.source_topic_id
+                aside = await self._fill(occasion._replace(key=key, is_in_place=is_source), due)
             except KafkaError as error:
                 if error.side is Side.LOCAL:
                     raise
@@ -214,18 +232,6 @@ class LastCopies:
             for index in own.topic.partitions
         }
         return TopicLog(*own, known)
-
-
-def _kept_tails(mirror: MirrorTopic, topic_id: str) -> Spans:
-    """Return the tails of a former source that a restore has kept or trimmed, unless they are secured already."""
-    if topic_id != mirror.topic_id or not mirror.origin.is_restored:
-        return {}
-    ends = mirror.origin.own_until
-    tails = {
-        index: [(each.first, each.end) for each in ranges if each.end == ends.get(index)]
-        for index, ranges in mirror.diverged.items()
-    }
-    return spans.without(tails, mirror.secured.get(topic_id, {}))
 
 
 def progress_of(evidence: OtherCopies) -> str:

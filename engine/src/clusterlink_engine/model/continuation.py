@@ -246,9 +246,3 @@ class Continuation(NamedTuple):
             return {index: log.end for index, log in logs.items()}
         followed = {index: min(log.source_start, log.end) for index, log in logs.items() if self.begins_to_follow}
         return followed | {index: max(end, followed.get(index, 0)) for index, end in trimmed.items()}
-
-    def lacks(self, index: int, first: int, end: int) -> bool:
-        """Return whether the source lacks the records of a partition from the offset `first` to `end`."""
-        log = self.logs.get(index)
-        is_outside = log is not None and (first >= log.common.end or end <= log.source_start or self.begins_to_compact)
-        return is_outside or any(each.first <= first and end <= each.end for each in self.ranges.get(index, ()))

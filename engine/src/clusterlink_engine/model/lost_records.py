@@ -1,4 +1,4 @@
-"""The account of lost records: where each one is now, until when, and whether it can be replayed. Pure.
+"""The account of lost records: where each one is now, and whether it can be replayed. Pure.
 
 `status`, the results of operations, the replay and the warnings before a deletion all speak from `account`. So none of them
 can count a record that is gone, or advise a replay that would be refused.
@@ -15,22 +15,19 @@ from clusterlink_engine.model.replays import ReplayTarget
 from clusterlink_engine.model.spans import Spans
 from clusterlink_engine.model.topic_settings import is_only_compacted
 
-FOR_EVER_MS = 100 * 365 * 86_400_000
+_FOR_EVER_MS = 100 * 365 * 86_400_000
 """A retention of a hundred years has no last day."""
 
 # A working mirror gets replayed records within this time, so that is not worth a word.
 _MIRRORING_MS = 10_000
 
-# No application lacks the other records of such sets: their owner has deleted them, or a topic still has them.
-_SPARE_CAUSES = (Cause.OLDER, Cause.DIVERGED)
-
 INTERRUPTED = "their replay was interrupted, so a key may have an old value until it is complete"
 
 _FROM_TRANSACTIONS = "they are from transactions"
 _WITH_TRANSACTIONS = "some are from transactions, and the topic is compacted"
-_NOT_COUNTED = "they were set aside without their kind, so they may be from transactions"
+NOT_COUNTED = "they were set aside without their kind, so applications may have some of them already"
 _DOUBTFUL = "their keys may have been deleted since, and compaction has removed the evidence"
-_NOT_LOST = "a replay takes only the committed records that a failover has left behind"
+_NOT_LOST = "they are older than the other topic, or were never committed"
 
 
 class RecordStatus(StrEnum):
@@ -44,33 +41,33 @@ class RecordStatus(StrEnum):
     TRANSACTIONAL = "TRANSACTIONAL"
     """A replay takes them only if it names their topic, because an exactly-once application may write them again."""
     WAITING = "WAITING"
-    """A replay is possible after a failback, or after another move."""
+    """A replay is possible when a drill or a move has ended."""
     UNMIRRORED = "UNMIRRORED"
     """They are replayed, but the mirror does not have them yet."""
     UNREPLAYABLE = "UNREPLAYABLE"
     SPARE = "SPARE"
     """No application lacks them."""
     GONE = "GONE"
-    """They have expired or were deleted, in their set or before they reached it."""
+    """They were deleted, in their set or before they reached it."""
 
 
 class Part(NamedTuple):
-    """Lost records of one mirror topic that have the same fate. Times are milliseconds since 1970, or 0.
+    """Lost records of one mirror topic that have the same fate.
 
     Attributes:
-        until: Time from which they may be deleted.
         reason: Why they are not simply replayed, as a clause.
-        saved_at: Time at which a client has saved them.
+        saved_at: Time at which a client has saved them, in milliseconds since 1970, or 0.
+        is_acknowledged: Whether a user has accepted that they stay behind.
     """
 
     topic: str
     status: RecordStatus
     records: int
-    until: int = 0
     reason: str = ""
     is_exact: bool = True
     set_name: str = ""
     saved_at: int = 0
+    is_acknowledged: bool = False
 
     @property
     def is_saved(self) -> bool:
@@ -80,7 +77,7 @@ class Part(NamedTuple):
     @property
     def is_settled(self) -> bool:
         """Whether a link with such records is healthy."""
-        return self.is_saved or self.status is RecordStatus.SPARE
+        return self.is_saved or self.is_acknowledged or self.status is RecordStatus.SPARE
 
 
 class LeftBehind(NamedTuple):
@@ -88,7 +85,6 @@ class LeftBehind(NamedTuple):
 
     kept: int
     deleted: int = 0
-    until: int = 0
 
 
 class TopicLoss(NamedTuple):
@@ -98,14 +94,12 @@ class TopicLoss(NamedTuple):
         mirror: None if it was deleted.
         target: Topic that its applications use now. None without `mirror`.
         sets: Its sets, the oldest first.
-        retention_ms: Time for which the topic of the sets keeps records, or 0 for no limit.
     """
 
     name: str
     mirror: MirrorTopic | None
     target: ReplayTarget | None
     sets: Sequence[RecordSet] = ()
-    retention_ms: int = 0
     left_behind: LeftBehind | None = None
 
 
@@ -113,37 +107,40 @@ def account(loss: TopicLoss, now: int) -> list[Part]:
     """Return what has become of the lost records of a mirror topic. Replayed ones and those of a drill are left out."""
     parts = []
     if left := loss.left_behind:
-        parts.append(Part(loss.name, RecordStatus.LEFT_BEHIND, left.kept, left.until, is_exact=False))
+        parts.append(Part(loss.name, RecordStatus.LEFT_BEHIND, left.kept, is_exact=False))
         parts.append(Part(loss.name, RecordStatus.DELETED, left.deleted, is_exact=False))
     verdict = _verdict(loss, now)
     counted: dict[str, Spans] = {}  # An interrupted command can have put the same records into two sets of one topic.
     for record_set in (each for each in loss.sets if not each.is_of_drill):
-        until = record_set.created_at + loss.retention_ms if loss.retention_ms else 0
         earlier = counted.get(record_set.topic_id, {})
         of_set = _of_set(loss, record_set, verdict, earlier, now)
-        parts += [part._replace(until=until, set_name=record_set.name, saved_at=record_set.saved_at) for part in of_set]
+        is_acknowledged = _is_acknowledged(record_set, loss.mirror)
+        parts += [
+            part._replace(set_name=record_set.name, saved_at=record_set.saved_at, is_acknowledged=is_acknowledged)
+            for part in of_set
+        ]
         if not record_set.gone:
             counted[record_set.topic_id] = spans.union(earlier, record_set.lost_offsets)
     return [part for part in parts if part.records > 0]
 
 
 def deleted_at(source: SourceAtFailover, settings: Mapping[str, str]) -> int:
-    """Return when a former source with some settings may begin to delete the records that were left behind. 0 for never."""
+    """Return when a source with some settings may begin to delete the records that were not copied. 0 for never."""
     retention_ms = int(settings.get("retention.ms", "-1"))
-    if not 0 <= retention_ms < FOR_EVER_MS or is_only_compacted(settings):
+    if not 0 <= retention_ms < _FOR_EVER_MS or is_only_compacted(settings):
         return 0
     behind_since = source.failed_over_at - max(source.lag_ms, 0)
     return min(behind_since, source.heard_at or behind_since) + retention_ms
 
 
-def is_of_this_failover(record_set: RecordSet, mirror: MirrorTopic) -> bool:
-    """Return whether a failback has set records of a mirror topic aside that is still failed over."""
-    is_of_source = (record_set.topic_id, record_set.cause) == (mirror.source_topic_id, Cause.RESTORE)
-    return is_of_source and record_set.loss.at == mirror.failed_over_at > 0
+def _is_acknowledged(record_set: RecordSet, mirror: MirrorTopic | None) -> bool:
+    ends = mirror.stopping.acknowledged_ends if mirror and record_set.is_of_former_source else {}
+    is_of_this_stop = mirror is not None and record_set.loss.at >= mirror.failed_over_at
+    return bool(ends) and is_of_this_stop and not spans.without(record_set.spans, spans.below(ends))
 
 
 def having(parts: Iterable[Part], *statuses: RecordStatus) -> list[Part]:
-    """Return the parts with some statuses, without those that a user has settled by saving them."""
+    """Return the parts with some statuses, without those that a user has saved instead."""
     return [part for part in parts if part.status in statuses and not part.is_saved]
 
 
@@ -169,23 +166,28 @@ def _of_set(
     progress = record_set.loss
     lost = _lost_count(record_set)
     unreplayed_offsets = spans.size(spans.without(record_set.lost_offsets, progress.replayed, counted))
-    unreplayed = max(min(lost - progress.records - progress.doubtful, unreplayed_offsets), 0)
-    others = record_set.tally.records - lost + progress.doubtful
-    waiting = min(unreplayed, record_set.records)
-    kept = min(others, record_set.records - waiting)
-    is_spare = record_set.cause in _SPARE_CAUSES
+    handled = progress.records + progress.doubtful + progress.outdated
+    unreplayed = max(min(lost - handled, unreplayed_offsets), 0)
+    others = record_set.tally.records - lost
+    # Of a mirror, an owner has deleted the others, or its source has them. Those of a former source were never copied.
+    uncopied = others - progress.spare if record_set.cause is Cause.RESTORE else 0
 
+    # If the set has lost some records, they are taken from the least important ones.
+    left = record_set.records
+    waiting = min(unreplayed, left)
     yield from _of_unreplayed(loss, record_set, waiting, verdict)
     yield from _of_landings(loss, record_set, now)
-    if is_spare:
-        yield Part(loss.name, RecordStatus.SPARE, kept)
-    else:
-        yield Part(loss.name, RecordStatus.UNREPLAYABLE, kept, reason=_DOUBTFUL if progress.doubtful else _NOT_LOST)
+    left -= waiting
+    missed = unreplayed - waiting
+    for count, reason in ((progress.doubtful, _DOUBTFUL), (uncopied, _NOT_LOST)):
+        kept = min(count, left)
+        yield Part(loss.name, RecordStatus.UNREPLAYABLE, kept, reason=reason)
+        left -= kept
+        missed += count - kept
+    yield Part(loss.name, RecordStatus.SPARE, min(others - uncopied, left))
     # The topic still has the records of a diverged range, so these are set aside again.
     has_other_copy = record_set.saved_at or record_set.cause is Cause.DIVERGED
-    others_gone = 0 if is_spare else others - kept
-    missed = 0 if has_other_copy else unreplayed - waiting + others_gone
-    yield Part(loss.name, RecordStatus.GONE, max(missed, record_set.missed))
+    yield Part(loss.name, RecordStatus.GONE, max(0 if has_other_copy else missed, record_set.missed))
 
 
 def _lost_count(record_set: RecordSet) -> int:
@@ -205,7 +207,7 @@ def _of_unreplayed(
         yield Part(loss.name, status, records, reason=reason)
     elif census is None:
         is_exact = not spans.without(record_set.spans, record_set.loss.offsets)
-        yield Part(loss.name, RecordStatus.TRANSACTIONAL, records, reason=_NOT_COUNTED, is_exact=is_exact)
+        yield Part(loss.name, RecordStatus.TRANSACTIONAL, records, reason=NOT_COUNTED, is_exact=is_exact)
     else:
         has_plain = bool(record_set.due(skips_transactions=True))
         transactional = min(census.transactional, records) if has_plain else records
@@ -219,10 +221,10 @@ def _of_unreplayed(
 
 def _of_landings(loss: TopicLoss, record_set: RecordSet, now: int) -> Iterator[Part]:
     mirror = loss.mirror
+    if mirror is None or mirror.phase is Phase.STOPPED:  # Then no record of the topic has a mirror.
+        return
     for landing in record_set.loss.landings:
-        if mirror is None:
-            yield Part(loss.name, RecordStatus.UNREPLAYABLE, landing.records, reason=replays.WITHOUT_MIRROR)
-        elif why := replays.delay(mirror, ()):
+        if why := replays.delay(mirror, ()):
             yield Part(loss.name, RecordStatus.WAITING, landing.records, reason=why, is_exact=False)
         elif mirror.paused or mirror.phase is not Phase.ACTIVE or now - landing.at > _MIRRORING_MS:
             yield Part(loss.name, RecordStatus.UNMIRRORED, landing.records)

@@ -207,6 +207,17 @@ def _mirror_to_18(stored: Json) -> Json:
     return mirror
 
 
+def _set_to_18(record_set: Json) -> Json:
+    """Count the records of a mirror as lost, because other clients may have written them. Nothing tells them apart."""
+    loss = record_set.get("loss", {})
+    is_of_mirror = record_set["cause"] in ("UNDO", "REBUILD", "TRIM", "DIVERGED")
+    if not is_of_mirror or record_set.get("is_of_drill") or loss.get("offsets"):
+        return record_set
+    offsets = record_set.get("spans", {})
+    is_of_source = (record_set["cause"], record_set["side"]) == ("DIVERGED", "remote")
+    return {**record_set, "loss": {**loss, "offsets": offsets, "in_place": offsets if is_of_source else {}}}
+
+
 def _renamed(value: Json, names: Mapping[str, str]) -> Json:
     return {names.get(name, name): content for name, content in value.items()}
 
@@ -229,5 +240,10 @@ _STEPS: Mapping[int, Mapping[str, Callable[[Json], Json]]] = {
         "route": _route_to_16,
     },
     17: {"mirror": _mirror_to_17},
-    18: {"link": _link_to_18, "mirror": _mirror_to_18},
+    18: {
+        "link": _link_to_18,
+        "mirror": _mirror_to_18,
+        "operation": lambda operation: _without(operation, "saves_records"),
+        "set": _set_to_18,
+    },
 }

@@ -141,13 +141,17 @@ class Origin(Stored):
     set by a restore, and for a topic that was created there since. Otherwise 0."""
     has_stale_groups: bool = False
     """Whether groups have worked on the topic before it continued. Their offsets up to `start_offsets` are replaced."""
+    test_records: dict[int, tuple[Span, ...]] = Field(default_factory=dict)
+    """Offsets of the tails that the undo of a drill has kept or trimmed."""
     repairs: dict[int, int] = Field(default_factory=dict)
     """Number of repairs by partition. A change makes its owner start the partition again."""
 
     def recreated(self, first_offsets: Mapping[int, int]) -> "Origin":
         """Return the origin of a topic that is created again."""
-        emptied = {"first_ends": {}, "start_offsets": {}, "own_until": {}, "repairs": {}, "has_stale_groups": False}
-        return self.model_copy(update={"first_offsets": dict(first_offsets), **emptied})
+        emptied: dict[str, object] = {
+            name: {} for name in ("first_ends", "start_offsets", "own_until", "test_records", "repairs")
+        }
+        return self.model_copy(update={"first_offsets": dict(first_offsets), "has_stale_groups": False, **emptied})
 
 
 class StopOptions(Stored):

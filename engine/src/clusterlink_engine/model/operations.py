@@ -6,17 +6,12 @@ from typing import NamedTuple
 
 from pydantic import Field
 
-from clusterlink_engine.model.continuation import Continuation, Truncation
+from clusterlink_engine.model.continuation import Continuation
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, StopOptions, TopicDisposal
 from clusterlink_engine.model.stored import Named, Stored
 from clusterlink_engine.model.treatment import Differences, Treatment
 from clusterlink_proto.operations.table import OPERATIONS, OperationSpec, Verb
-
-
-def unsaved(discarded: Iterable[Truncation], saved: Iterable[Truncation]) -> list[int]:
-    """Return the partitions that would lose records of which the user has no copy."""
-    return sorted({cut.partition for cut in set(discarded) - set(saved) if cut.size})
 
 
 def checksum(name: str, direction: Direction) -> int:
@@ -61,12 +56,10 @@ class Accepted(NamedTuple):
     Attributes:
         ends: Its log ends in the caller's own preview. The command is refused if it has received records since.
         may_delete: Whether it may be deleted and copied again.
-        saved: Records of which the caller has a copy. If it is given, the topic may lose no others.
     """
 
     ends: dict[int, int] | None = None
     may_delete: bool = True
-    saved: tuple[Truncation, ...] = ()
 
 
 class Operation(Named):
@@ -99,7 +92,6 @@ class Operation(Named):
 
     skips_transactions: bool = False
     """Whether a replay leaves out the records of transactions, because its user has named no topics."""
-    saves_records: bool = False
     resumes: bool = False
     """Whether a failback still has to resume what is paused. It does not undo a later pause."""
     is_automatic: bool = Field(default=False, exclude=True)

@@ -1,4 +1,4 @@
-"""Stored description of records that were set aside, because they had to give up their offsets. Pure."""
+"""Stored description of records that were set aside, because only one topic had them. Pure."""
 
 from collections.abc import Iterable, Mapping
 from enum import StrEnum
@@ -19,7 +19,9 @@ class Cause(StrEnum):
     """Why records were set aside."""
 
     RESTORE = "RESTORE"
-    """A failback or restore has deleted the former source."""
+    """A former source had them."""
+    FAILURE = "FAILURE"
+    """They are the tail of a failed mirror."""
     UNDO = "UNDO"
     """The undo of a failover has deleted the topic."""
     REBUILD = "REBUILD"
@@ -133,15 +135,19 @@ class Landing(Stored):
 
 
 class LostRecords(Stored):
-    """Records of a former source that applications lack since they have left it, and how far their replay is.
+    """Records of a set that the active topic lacks and that applications are owed, and how far their replay is.
 
     Invariant: `replayed` lies within `offsets`. Each record there was appended, unless it was undecided or gone, or its key
     in a compacted topic has or may have a newer record.
     """
 
     offsets: dict[int, tuple[Span, ...]] = Field(default_factory=dict)
+    in_place: dict[int, tuple[Span, ...]] = Field(default_factory=dict)
+    """Those of them that are not owed at present, because their own topic is the active one."""
+    spare: int = 0
+    """Number of the records that were taken out of `offsets`, because the engine itself has written them."""
     at: int = 0
-    """Time of the failover in milliseconds since 1970, or 0."""
+    """Time of the failover, or else of their discovery, in milliseconds since 1970. 0 if it is unknown."""
     census: Census | None = None
     """None if they were not counted. See `migrations`."""
     replayed: dict[int, tuple[Span, ...]] = Field(default_factory=dict)
@@ -151,14 +157,39 @@ class LostRecords(Stored):
     """Number of the records that were appended."""
     doubtful: int = 0
     """Number of those that a compacted topic did not get, because their keys may have been deleted since."""
+    outdated: int = 0
+    """Number of those that it did not get, because their keys have newer values."""
     position: int = 0
     """Offset in the topic of the sets at which the next page begins."""
     skips_transactions: bool = False
     """Kind of the replay to which `position` and `attempt` belong."""
     attempt: PageAttempt | None = None
     landings: tuple[Landing, ...] = ()
+    stranded: dict[str, dict[int, tuple[Span, ...]]] = Field(default_factory=dict)
+    """Old offsets of the records that were replayed into a topic which applications have left since, by its id."""
+    held: frozenset[Side] = frozenset()
+    """Clusters on which a replay may have left the cleaner held. See `cleaner_holds`."""
 
-    def after_page(self, done: Spans, position: int, landing: Landing | None, doubtful: int = 0) -> "LostRecords":
+    @property
+    def has_begun(self) -> bool:
+        """Whether a replay has worked on them."""
+        return bool(self.attempt or self.replayed or self.plain_replayed)
+
+    def copies_in(self, topic_id: str) -> Spans:
+        """Return the old offsets of the records that this set is responsible for, although a replay has put them into a topic."""
+        landed = (landing.done for landing in self.landings if landing.topic_id == topic_id)
+        is_attempted = self.attempt is not None and self.attempt.topic_id == topic_id
+        attempted = spans.without(self.offsets, self.replayed) if is_attempted else {}
+        return spans.union(self.stranded.get(topic_id, {}), attempted, *landed)
+
+    def stranding(self, topic_id: str, offsets: Spans) -> "LostRecords":
+        """Return the progress with further offsets in `stranded`."""
+        more = spans.union(self.stranded.get(topic_id, {}), offsets)
+        return self.model_copy(update={"stranded": self.stranded | {topic_id: more}}) if more else self
+
+    def after_page(
+        self, done: Spans, position: int, landing: Landing | None, doubtful: int = 0, outdated: int = 0
+    ) -> "LostRecords":
         """Return the progress after a page whose records are all acknowledged. `landing` is None if it had none to append."""
         landings = self.landings
         if landing is not None and landings and _is_same_replay(landings[-1], landing):
@@ -171,6 +202,7 @@ class LostRecords(Stored):
                 field: spans.union(getattr(self, field), done),
                 "records": self.records + (landing.records if landing else 0),
                 "doubtful": self.doubtful + doubtful,
+                "outdated": self.outdated + outdated,
                 "position": position,
                 "attempt": None,
                 "landings": landings,
@@ -178,12 +210,12 @@ class LostRecords(Stored):
         )
 
     def reopened(self, landing: Landing, offsets: Spans) -> "LostRecords":
-        """Return the progress without some old offsets of a landing, because no cluster has their records any more."""
+        """Return the progress without some old offsets of a landing, because the active topic lacks their records."""
         field = _progress_field(skips_transactions=landing.skips_transactions)
         # A page that was begun belongs to a topic that is gone too.
-        return self.model_copy(
-            update={field: spans.without(getattr(self, field), offsets), "position": 0, "attempt": None}
-        )
+        changes = {field: spans.without(getattr(self, field), offsets), "position": 0, "attempt": None}
+        stranded = self.stranding(landing.topic_id, self.copies_in(landing.topic_id) if self.attempt else offsets)
+        return stranded.model_copy(update=changes)
 
 
 def _is_same_replay(landing: Landing, later: Landing) -> bool:
@@ -195,7 +227,7 @@ def _progress_field(*, skips_transactions: bool) -> str:
 
 
 class RecordSet(Named):
-    """Records of one topic that one command has set aside. Its name is its id."""
+    """Records of one topic that were set aside for one cause. Its name is its id."""
 
     link: str
     mirror_topic: str
@@ -228,6 +260,8 @@ class RecordSet(Named):
     """Number of those that were neither replayed nor saved by then. A later replay or save does not return them."""
     saved_at: int = 0
     """Time at which a client has saved all its records, in milliseconds since 1970, or 0."""
+    is_dropped: bool = False
+    """Whether users no longer see it. It stays until its extents are deleted. Its `spans` are not set aside again."""
 
     @property
     def records(self) -> int:
@@ -242,12 +276,14 @@ class RecordSet(Named):
     @property
     def lost_offsets(self) -> Spans:
         """Offsets of its lost records."""
-        return spans.common(self.spans, self.loss.offsets)
+        if self.loss.census is not None and not self.loss.census.records:
+            return {}
+        return spans.without(spans.common(self.spans, self.loss.offsets), self.loss.in_place)
 
     @property
     def to_replay(self) -> Spans:
         """Offsets of its lost records that were not replayed yet."""
-        return {} if self.is_gone else spans.without(self.lost_offsets, self.loss.replayed)
+        return {} if self.is_gone or self.is_dropped else spans.without(self.lost_offsets, self.loss.replayed)
 
     def due(self, *, skips_transactions: bool) -> Spans:
         """Return the offsets that a replay of this kind still has to pass."""
@@ -263,6 +299,15 @@ class RecordSet(Named):
         """Offsets from which the topic of the applications has records that are newer than its lost ones."""
         firsts = {index: some[0][0] for index, some in self.loss.offsets.items()}
         return firsts | (self.loss.census.cuts if self.loss.census else {})
+
+    @property
+    def is_of_former_source(self) -> bool:
+        """Whether it has records of a former source, and no undo has withdrawn it."""
+        return self.cause is Cause.RESTORE and not self.occasion
+
+    def changed_loss(self, **changes: object) -> "RecordSet":
+        """Return the set with other values in `loss`."""
+        return self.with_loss(self.loss.model_copy(update=changes))
 
     def with_loss(self, loss: LostRecords) -> "RecordSet":
         """Return the set with another progress of its replay."""

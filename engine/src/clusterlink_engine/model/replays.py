@@ -12,10 +12,10 @@ from clusterlink_engine.model.applications import is_of_streams
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.names import holds_schemas
+from clusterlink_engine.model.owed import placed
 from clusterlink_engine.model.record_sets import Census, RecordSet
 from clusterlink_engine.model.routes import other_side, source_side
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, has_policy
-from clusterlink_proto.operations.table import Verb
 
 CANNOT_REPLAY = "CANNOT_REPLAY"
 
@@ -131,15 +131,16 @@ def check_settled(mirror: MirrorTopic, sets: Sequence[RecordSet] = ()) -> None:
 
 
 def delay(mirror: MirrorTopic, sets: Sequence[RecordSet]) -> str:
-    """Return why a replay has to wait, as a clause: applications are moving, or the sets of a restore can still grow."""
+    """Return why a replay has to wait, as a clause. Empty unless applications are moving."""
     if mirror.is_in_drill:  # The undo would set the records aside as test data.
         return "it is in a drill. First undo that"
-    if mirror.stop is Verb.FAILOVER:
-        return "it is failed over. First fail back, or undo the failover"
     if mirror.phase not in (Phase.CREATING, Phase.SEEDING, Phase.ACTIVE, Phase.STOPPED):
         return "it is being stopped, reversed, restored or deleted. Wait for that"
-    if any(mirror.unsecured(record_set.topic_id) for record_set in sets):
-        return "they are still being set aside. Wait for that"
+    if any(placed(record_set, mirror) != record_set for record_set in sets):
+        return "it has just been stopped. Wait for a moment"
+    has_other_partitions = any(max(each.to_replay, default=0) >= mirror.partition_count for each in sets)
+    if mirror.is_failed_over and has_other_partitions:
+        return "it lacks some of their partitions. A failback adds these"
     return ""
 
 
@@ -154,7 +155,7 @@ def obstacle(sets: Sequence[RecordSet], target: ReplayTarget, now: int) -> str:
         return f"{target.text} is a mirror topic, which only its link may write"
     needed = {index for record_set in sets for index in record_set.to_replay}
     if missing := needed.difference(target.partitions):
-        return f"{target.text} has no partition {min(missing)}"
+        return f"{target.text} has no partition {min(missing)}. Add it"
     return _of_compaction(sets, target) or _of_size(sets, target) or _of_time(sets, target, now)
 
 

@@ -111,11 +111,6 @@ def deadline(time: int, now: int) -> str:
     return clock(time, now) if time - now < _NEAR_MS else day_of(time)
 
 
-def until(time: int, now: int) -> str:
-    """Return for how long records are kept. The time 0 stands for no limit."""
-    return f"until {deadline(time, now)}" if time else "without a time limit"
-
-
 def ago(time: int, now: int) -> str:
     """Return how long ago something was, such as "11 s ago"."""
     return f"{duration(max((now - time) / 1000, 1))} ago"

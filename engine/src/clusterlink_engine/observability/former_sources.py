@@ -12,8 +12,8 @@ def former_source_metrics(found: Iterable[tuple[MirrorTopic, FormerSource]]) -> 
     """Return the metrics for the former sources that have records that are not here."""
     offsets = GaugeMetricFamily(
         "clusterlink_former_source_unacknowledged_offsets",
-        "Offsets that only the former source of a STOPPED mirror topic has, and that no user has acknowledged. Topics "
-        "that have everything of their former sources have no series.",
+        "Offsets that only the former source of a STOPPED mirror topic has, and that no user has replayed, saved, "
+        "dropped or acknowledged. Topics that have everything of their former sources have no series.",
         labels=["link", "topic"],
     )
     growing = GaugeMetricFamily(

@@ -48,7 +48,6 @@ class LastCopyFacts(NamedTuple):
         kept: Those that stay in a diverged range, by mirror topic.
         older: Number of the deleted ones that are older than the other topic.
         obstacle: Why they cannot be set aside, as a clause. Empty if they can, or need not.
-        expires_at: End of their time in a set, or 0.
         unwanted_readers: Warning about the users who could read them there.
     """
 
@@ -56,7 +55,6 @@ class LastCopyFacts(NamedTuple):
     deleted: Mapping[str, RecordCount] = {}
     kept: Mapping[str, RecordCount] = {}
     obstacle: str = ""
-    expires_at: int = 0
     unwanted_readers: str = ""
     older: int = 0
 

@@ -113,7 +113,7 @@ class Fate(Enum):
     SET_ASIDE = auto()
     DISCARDED = auto()
     CANNOT_BE_SET_ASIDE = auto()
-    """So the command is refused, unless its user saves them."""
+    """So the command is refused."""
     STAY = auto()
     """They cannot be set aside, but the command deletes none, because they lie in diverged ranges."""
 
@@ -134,7 +134,6 @@ class LastCopies(Found):
     side: Side | None
     fate: Fate
     obstacle: str
-    expires_at: int
     at: int
     older: int = 0
 
@@ -238,19 +237,11 @@ class Returning(Found):
 
 
 @dataclass(frozen=True)
-class RecordsToSave(Found):
-    """The operation waits until its client has saved the last copies of some topics."""
-
-    names: Sequence[str]
-
-
-@dataclass(frozen=True)
 class SetAside(Found):
-    """Sets that an operation has written. `replayable` is what a replay of the link would take of them."""
+    """Sets that an operation has written. `parts` is their account."""
 
     sets: Sequence[RecordSet]
-    replayable: Sequence[Part]
-    expires_at: int
+    parts: Sequence[Part]
 
 
 # Failover of a link.
@@ -552,13 +543,11 @@ class RecordsToReplay(Found):
     """Lost records of one mirror topic.
 
     Attributes:
-        lost_at: Times of the failovers that have lost them. 0 stands for an unknown one.
         are_kept: Whether they also stay in a diverged range of the target.
     """
 
     amount: ReplayAmount
     target: ReplayTarget
-    lost_at: Sequence[int]
     are_kept: bool
 
 
@@ -593,10 +582,10 @@ class PartitionsAdded(Found):
 
 @dataclass(frozen=True)
 class NothingToReplay(Found):
-    """A link has no records that a replay takes. `failback` is the command that would set some aside, if there is one."""
+    """A link has no records that a replay takes."""
 
     link: str
-    failback: str
+    is_failed_over: bool
 
 
 @dataclass(frozen=True)
@@ -609,7 +598,8 @@ class Replaying(Found):
 
 @dataclass(frozen=True)
 class Replayed(Found):
-    """A replay is complete."""
+    """A replay is complete. It has left out `outdated` records, because their keys have newer values."""
 
     records: int
     topic_count: int
+    outdated: int = 0

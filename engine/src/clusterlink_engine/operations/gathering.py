@@ -20,7 +20,7 @@ from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.lifecycle.diverged_ranges import all_before_ranges
 from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, TopicPair
 from clusterlink_engine.lifecycle.status.writers import STILL_WRITTEN
-from clusterlink_engine.model import spans
+from clusterlink_engine.model import diverged, spans
 from clusterlink_engine.model.continuation import offsets_of
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.link_scope import FailbackScope, LinkScope, names_of
@@ -225,7 +225,7 @@ class Gatherer:
         if not names:
             return LastCopyFacts(now_ms())
         sets = self._services.last_copies.sets
-        facts = LastCopyFacts(now_ms(), deleted, kept, expires_at=sets.expires_at(now_ms()))
+        facts = LastCopyFacts(now_ms(), deleted, kept)
         facts = facts._replace(older=sum(count.older.records for count in counts))
         if self._request.discards:
             return facts
@@ -239,7 +239,7 @@ class Gatherer:
             return _LastCopyCounts()
         topic = ClusterTopic(pair.site, pair.own)
         deleted = spans.without(offsets_of(self._request.treatment(pair.found).losses), pair.found.late)
-        tails = pair.found.lost
+        tails = spans.union(pair.found.lost, spans.common(deleted, diverged.offsets(pair.found.ranges)))
         parts = (spans.common(deleted, tails), spans.without(deleted, tails), spans.without(tails, deleted))
         newer, older, kept = await all_of(self._services.last_copies.tally(mirror, topic, part) for part in parts)
         return _LastCopyCounts(total([newer, older]), older, kept)

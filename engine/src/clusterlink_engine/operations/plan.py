@@ -17,7 +17,6 @@ NOT_CONFIRMED = "NOT_CONFIRMED"
 NOT_FAILED_OVER = "NOT_FAILED_OVER"
 CLIENTS_RUNNING = "CLIENTS_RUNNING"
 UNATTENDED = "UNATTENDED"
-SAVE_RECORDS = "SAVE_RECORDS"
 
 
 class OperationState(StrEnum):
@@ -84,7 +83,7 @@ class OperationPlan:
     Attributes:
         status: Where it stands.
         steps: What to do now, in this order.
-        discards: Last copies that restores delete, by mirror topic: in a preview all, otherwise those to save.
+        discards: Last copies that restores delete, by mirror topic. Only in a preview.
         notes: Findings of a preview about all that `topics` does not describe.
         topics: Preview of the change of the mirror topics in `results`.
         is_shown_before_steps: Whether a waiting client gets it at once. Otherwise it gets the plan after these steps.
@@ -122,7 +121,3 @@ class OperationPlan:
     def last_copies(self) -> LastCopies | None:
         """The note of a preview about records that only one cluster has, if there are any."""
         return next((note for note in self.notes if isinstance(note, LastCopies)), None)
-
-
-Saved = Mapping[str, Sequence[Truncation]]
-"""Discarded records of which the user has a copy, by mirror topic."""

@@ -139,7 +139,7 @@ class Previews:
         names = {mirror.name for mirror in mirrors}
         for link in sorted({mirror.link for mirror in mirrors}):
             parts = [part for part in self.accounts.in_sets(link) if part.topic in names]
-            yield from judge(SetsLeft(link, parts, now_ms()))
+            yield from judge(SetsLeft(link, parts))
 
     async def _registries(self, mirrors: Sequence[MirrorTopic]) -> list[Finding]:
         """Return a warning for each source with schemas that becomes a mirror, although its registry may be running."""

@@ -15,7 +15,6 @@ from clusterlink_engine.base.errors import ClusterlinkError, FailedPreconditionE
 from clusterlink_engine.lifecycle.reconciler import Reconciler
 from clusterlink_engine.lifecycle.step import alone
 from clusterlink_engine.model.links import Direction
-from clusterlink_engine.model.lost_records import RecordStatus, having
 from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.operations import Operation, checksum
 from clusterlink_engine.model.record_sets import RecordSet
@@ -23,12 +22,10 @@ from clusterlink_engine.operations import findings
 from clusterlink_engine.operations.decisions import attendance
 from clusterlink_engine.operations.findings import FailbackReplaced, Notice, SetAside
 from clusterlink_engine.operations.plan import (
-    SAVE_RECORDS,
     UNATTENDED,
     OperationPlan,
     OperationStage,
     OperationState,
-    Saved,
 )
 from clusterlink_engine.operations.planners.adoptions import AdoptionPlanner
 from clusterlink_engine.operations.planners.failback import FailbackPlanner
@@ -113,11 +110,8 @@ class Operations:
         async with self._state.locked("operation", f"{wanted.kind} {wanted.link}"):
             same = next(iter(self._same(wanted)), None)
             name = same.name if same else f"{wanted.kind.lower().replace('_', '-')}-{token_hex(3)}"
-            operation = wanted.model_copy(update={"name": name, "started_at": now_ms()})
-            if same is not None:  # Who repeats a command may not know that another user wants the records.
-                saves = wanted.saves_records or same.operation.saves_records
-                kept = {"started_at": same.operation.started_at, "saves_records": saves}
-                operation = operation.model_copy(update=kept)
+            started_at = same.operation.started_at if same else now_ms()
+            operation = wanted.model_copy(update={"name": name, "started_at": started_at})
             planner = self.planner(operation, only_reports=only_reports)
             if operation.row.is_stored and not only_reports:
                 await self._state.write(operation)
@@ -125,15 +119,13 @@ class Operations:
             run.operation = operation
             run.planner = planner
             run.plan = replace(run.plan, state=OperationState.RUNNING, reason="", has_started=False)
-            run.saved.clear()  # They may be in the folder of another client.
         return await self._attend(run, _START_SECONDS)
 
-    async def watch(self, name: str, saved: Saved) -> OperationRun:
-        """Return an operation after a new look, for a client that watches it and has saved some records."""
+    async def watch(self, name: str) -> OperationRun:
+        """Return an operation after a new look, for a client that watches it."""
         run = self.get(name)
-        run.saved.update((topic, cuts) for topic, cuts in saved.items() if topic in run.plan.discards)
-        if run.plan.reason == UNATTENDED or (saved and run.plan.reason == SAVE_RECORDS):
-            run.plan = replace(run.plan, state=OperationState.RUNNING, reason="", status=Notice.GOING_ON, discards={})
+        if run.plan.reason == UNATTENDED:
+            run.plan = replace(run.plan, state=OperationState.RUNNING, reason="", status=Notice.GOING_ON)
         return run if run.phase.is_final else await self._attend(run, _WATCH_SECONDS)
 
     def get(self, name: str) -> OperationRun:
@@ -152,17 +144,19 @@ class Operations:
         def is_own(record_set: RecordSet) -> bool:
             name = record_set.mirror_topic
             mirror = self._state.mirrors.get(name)
-            is_past = mirror is None or mirror.phase not in (Phase.CLEARING, Phase.CONTINUING)
+            is_past = mirror is None or mirror.phase not in (Phase.STOPPED, Phase.CLEARING, Phase.CONTINUING)
             is_confirmed = any(checksum(name, direction) in operation.confirmation.topics for direction in Direction)
             return is_past and is_confirmed and record_set.is_complete
 
         sets = self._services.last_copies.sets
-        own = [each for each in sets.list(operation.link) if each.updated_at >= since and is_own(each)]
+        # The engine may have set them aside before the command.
+        own = [
+            each for each in sets.list(operation.link) if (each.updated_at >= since or each.to_replay) and is_own(each)
+        ]
         if not own:
             return None
         parts = [part for some in self._services.accounts.by_set(own).values() for part in some]
-        replayable = having(parts, RecordStatus.REPLAYABLE)
-        return SetAside(own, replayable, sets.expires_at(min(each.created_at for each in own)))
+        return SetAside(own, parts)
 
     def unfinished(self) -> list[OperationRun]:
         """Return the operations that have not ended, the oldest first."""
@@ -212,7 +206,7 @@ class Operations:
         self.reconciler.wake(run.name)
         await wait_for(run.looked, seconds)
         # A client that is told to fetch its user ends, so it does not watch any more.
-        is_left = run.phase is OperationState.WAITING and run.plan.reason not in (UNATTENDED, SAVE_RECORDS)
+        is_left = run.phase is OperationState.WAITING and run.plan.reason != UNATTENDED
         run.watched_at = -inf if is_left else monotonic()
         return run
 
@@ -268,7 +262,7 @@ class Operations:
         operation = run.operation
         before = run.plan
         is_attended = operation.is_unattended or run.is_watched
-        plan = await run.planner.next(run.saved, is_attended=is_attended)
+        plan = await run.planner.next(is_attended=is_attended)
         if not is_attended:
             plan = attendance.without_user(plan, before)
         if plan.state is OperationState.WAITING and _is_forgotten(run):

@@ -1,13 +1,11 @@
 """An operation, and what the engine leader knows about it beyond the stored state."""
 
 import asyncio
-from collections.abc import Sequence
 from dataclasses import dataclass, field
 from math import inf
 from time import monotonic
 from typing import NamedTuple
 
-from clusterlink_engine.model.continuation import Truncation
 from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.operations.findings import Found, Notice
 from clusterlink_engine.operations.plan import OperationPlan, OperationStage, OperationState
@@ -44,7 +42,6 @@ class OperationRun:
     Attributes:
         plan: Result of the last look.
         warnings: Those of all plans so far.
-        saved: Discarded records of which the user has a copy. A new engine leader asks for them again.
         watched_at: Time of the last call of a client that watches.
         looked_at: Time at which the last look ended.
         skips_pause: Whether the next look is due at once.
@@ -56,7 +53,6 @@ class OperationRun:
     planner: Planner
     plan: OperationPlan = field(default_factory=lambda: OperationPlan(status=Notice.STARTING))
     warnings: dict[Found, None] = field(default_factory=dict)
-    saved: dict[str, Sequence[Truncation]] = field(default_factory=dict)
     watched_at: float = -inf
     looked_at: float = -inf
     skips_pause: bool = False

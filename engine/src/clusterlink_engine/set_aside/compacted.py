@@ -8,7 +8,7 @@ reads the log again afterwards, and repeats the producer's record behind its own
     offset 71  key=a  the lost value
     offset 72  key=a  the producer's value, with the header clusterlink.repeated.offset=70
 
-Both steps follow from the log alone, so any later attempt can complete them.
+Both steps follow from the log alone, so any later attempt can complete them. Until then, the cleaner must not remove offset 70.
 """
 
 import asyncio
@@ -66,6 +66,9 @@ class NewestValues:
         self._cuts = {index: record_set.cuts[index] for index in record_set.loss.offsets}
         self._late_copies = record_set.loss.census.late_copies if record_set.loss.census else {}
         self._may_lack_tombstones = now_ms() - record_set.loss.at >= delete_retention_ms
+        siblings = (each for each in sets.list() if each.topic_id == record_set.topic_id)
+        firsts = {index: some[0][0] for index, some in record_set.loss.offsets.items()}
+        self._replayed_before = spans.common(spans.union(*(each.spans for each in siblings)), spans.below(firsts))
         self._position: int | None = 0
         self._last_lost: dict[bytes, int] = {}  # Old offset by key, until the topic has a newer record.
         self._goal: dict[int, int] = {}
@@ -130,10 +133,15 @@ class NewestValues:
             key = _digest(index, record.key or b"")
             if record.offset >= self._cuts[index]:
                 self._newer_records[index] += 1
-                if not spans.contains(self._late_copies, index, record.offset):
+                if not (spans.contains(self._late_copies, index, record.offset) or self._is_older(index, record)):
                     self._last_lost.pop(key, None)
             elif key in self._last_lost:
                 self._older_keys.add(key)
+
+    def _is_older(self, index: int, record: Record) -> bool:
+        """Return whether a record of the topic is the replay of one that came before those of this set."""
+        old_offset = offset_in(record, OLD_OFFSET)
+        return old_offset is not None and spans.contains(self._replayed_before, index, old_offset)
 
     def _is_doubtful(self, index: int, record: Record) -> bool:
         """Return whether the record could bring back a key that was deleted after the failover.

@@ -1,13 +1,15 @@
 """Format of the records in the topic of the sets: the original record, and further headers that say where it was. No I/O."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
 from clusterlink_engine.core.batch_header import TRANSACTIONAL_BIT
+from clusterlink_engine.model.owed import OwnWrites
 from clusterlink_engine.model.record_sets import Census, RecordSet
 from clusterlink_engine.model.replays import is_of_connect
 from clusterlink_engine.model.spans import Span, Spans, contains
+from clusterlink_engine.set_aside.appending import OLD_OFFSET, offset_in
 from clusterlink_engine.wire.protocol.primitives import signed_varint
 from clusterlink_engine.wire.records.batch import Batch
 from clusterlink_engine.wire.records.compression import ZSTD
@@ -43,9 +45,11 @@ class Packer:
     Attributes:
         records: Number of the records that it has got.
         census: That of the set, with the lost ones among these records.
+        spare: Offsets that seemed lost, but have only the engine's own writes.
+        spare_records: Number of the records there.
     """
 
-    def __init__(self, record_set: RecordSet, cluster_id: str, now: int) -> None:
+    def __init__(self, record_set: RecordSet, cluster_id: str, now: int, own: OwnWrites) -> None:
         place = {
             _SET: record_set.name,
             "clusterlink.cluster": cluster_id,
@@ -57,6 +61,10 @@ class Packer:
         self._lost: Spans = record_set.loss.offsets
         self.records = 0
         self.census = record_set.loss.census
+        self.spare: dict[int, list[Span]] = {}
+        self.spare_records = 0
+        self._own = own
+        self._in_spare_run: set[int] = set()
 
     def add(self, batch: Batch, partition: int, wanted: Span, *, is_stable: bool) -> Iterator[Batch]:
         """Add the records of a batch at some offsets, and yield the batches that become full.
@@ -72,11 +80,16 @@ class Packer:
         place = b"".join([*fixed, _text(_OFFSET)])
         timestamp = _text(_TIMESTAMP)
         lost = _LostOfBatch()
+        own_offsets = self._own_offsets(batch, partition)
         for body in bodies_of(batch):
             if not wanted[0] <= body.offset < wanted[1] or body.payload.startswith(_FILLER):
                 continue
             if contains(self._lost, partition, body.offset):
-                lost.add(body)
+                if body.offset in own_offsets:
+                    self._add_spare(partition, body.offset)
+                else:
+                    self._in_spare_run.discard(partition)
+                    lost.add(body)
             count = signed_varint(body.header_count + len(fixed) + 2)
             parts = (body.payload, count, body.headers, place, _text(body.offset), timestamp, _text(body.timestamp))
             rest = b"".join(parts)
@@ -87,6 +100,24 @@ class Packer:
         is_committed = is_stable or not batch.header.attributes & TRANSACTIONAL_BIT
         if self.census is not None and is_committed and lost.records:
             self.census = _counted(self.census, batch, lost)
+
+    def _own_offsets(self, batch: Batch, partition: int) -> Container[int]:
+        """Return the offsets of the records in a batch that the engine has written."""
+        header, own = batch.header, self._own
+        if header.producer_id == own.producer_id and contains(own.copied, partition, header.last_offset):
+            return range(header.base_offset, header.last_offset + 1)
+        if partition not in own.replayed:
+            return ()
+        old_offsets = ((record.offset, offset_in(record, OLD_OFFSET)) for record in records_of(batch))
+        return {offset for offset, old in old_offsets if old is not None and contains(own.replayed, partition, old)}
+
+    def _add_spare(self, partition: int, offset: int) -> None:
+        """Note a spare record. A run goes across gaps, or a compacted topic would need a span for each record."""
+        runs = self.spare.setdefault(partition, [])
+        first = runs.pop()[0] if partition in self._in_spare_run else offset
+        runs.append((first, offset + 1))
+        self._in_spare_run.add(partition)
+        self.spare_records += 1
 
     def flush(self) -> Iterator[Batch]:
         """Yield the batch that is not full yet, if it has records."""

@@ -9,15 +9,17 @@ after a day, so an attempt that continues a page first reads what the log has go
 
 import asyncio
 from collections.abc import Awaitable, Callable, Container, Iterable, Sequence
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from typing import NamedTuple
 
 from clusterlink_engine.admin.log_writer import LogWriter
 from clusterlink_engine.admin.own_producer import ProducerState, init_producer_id, producer_states
 from clusterlink_engine.base.aio import both, now_ms
+from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.model import spans
 from clusterlink_engine.model.record_sets import Landing, LostRecords, PageAttempt, RecordSet
 from clusterlink_engine.set_aside.appending import OLD_OFFSET, append, fingerprint, offset_in
+from clusterlink_engine.set_aside.cleaner import hold_cleaner, release_cleaner
 from clusterlink_engine.set_aside.compacted import ByPartition, NewestValues, let_producers_win
 from clusterlink_engine.set_aside.encoding import UNDECIDED, as_written, is_transactional
 from clusterlink_engine.set_aside.reading import TopicLog, portions
@@ -54,6 +56,7 @@ class _Written(NamedTuple):
     attempt: PageAttempt | None = None
     records: int = 0
     doubtful: int = 0
+    outdated: int = 0
 
 
 class PageWriter:
@@ -74,7 +77,11 @@ class PageWriter:
             StateError: The progress was not stored. Repeat it.
         """
         name = self._replay.set_name
-        async with self._state.locked("set", self._sets.get(name).topic_id):
+        record_set = self._sets.get(name)
+        async with (
+            self._state.locked("replay", record_set.mirror_topic),
+            self._state.locked("set", record_set.topic_id),
+        ):
             before = await self._of_this_kind()
             skips_transactions = before.loss.skips_transactions
             page, position = await self._sets.read(name, before.loss.position)
@@ -87,7 +94,12 @@ class PageWriter:
             if position is not None:
                 done = spans.common(done, spans.below({index: record.offset + 1 for index, record in page}))
             landing = await self._landing(written, done, skips_transactions=skips_transactions)
-            await self._store(lambda loss: loss.after_page(done, position or 0, landing, written.doubtful))
+            await self._store(
+                lambda loss: loss.after_page(done, position or 0, landing, written.doubtful, written.outdated)
+            )
+            if position is None and self._sets.get(name).loss.held:
+                with suppress(KafkaError):  # `Landings` tries again, and notes the result.
+                    await release_cleaner(self._target.site, self._target.topic.name)
 
     async def _of_this_kind(self) -> RecordSet:
         """Return the set. Rewind it if the last replay differed in whether it took transactions, unless a page is begun."""
@@ -124,8 +136,10 @@ class PageWriter:
 
     async def _append_newest(self, loss: LostRecords, lost: ByPartition, newest: NewestValues) -> _Written:
         due, doubtful = newest.select(lost)
+        candidates = sum(map(len, lost.values())) - doubtful
         if not due and loss.attempt is None:
-            return _Written(doubtful=doubtful)
+            return _Written(doubtful=doubtful, outdated=candidates)
+        await self._hold_cleaner(loss)
         # What an earlier attempt has written counts as newer by now, but it may still have overwritten a producer.
         begun = [*due, *(loss.attempt.log_ends if loss.attempt else ())]
         attempt = await self._begin(loss.attempt, _ANY_PRODUCER, {index: newest.read_until[index] for index in begun})
@@ -141,14 +155,26 @@ class PageWriter:
                 counts.append(await let_producers_win(self._target, index, lost.get(index, ()), since, max_bytes))
 
         await _each(attempt.log_ends, write)
-        return _Written(attempt, sum(counts), doubtful)
+        return _Written(attempt, sum(counts), doubtful, max(candidates - sum(counts), 0))
+
+    async def _hold_cleaner(self, loss: LostRecords) -> None:
+        site, topic, _ = self._target
+        if site.cluster.side not in loss.held:
+            await self._store(lambda stored: stored.model_copy(update={"held": stored.held | {site.cluster.side}}))
+        await hold_cleaner(site, topic)
 
     async def _begin(self, earlier: PageAttempt | None, producer_id: int, ends: dict[int, int]) -> PageAttempt:
         """Store an attempt. After a reverse, the other topic has the writes of the earlier one at the same offsets."""
         known = earlier.log_ends if earlier else {}
         since = {index: min(end, known.get(index, end)) for index, end in ends.items()}
         attempt = PageAttempt(topic_id=self._target.topic.topic_id, producer_id=producer_id, log_ends=since)
-        await self._store(lambda loss: loss.model_copy(update={"attempt": attempt}))
+
+        def begun(loss: LostRecords) -> LostRecords:
+            if earlier is not None and earlier.topic_id != attempt.topic_id:
+                loss = loss.stranding(earlier.topic_id, loss.copies_in(earlier.topic_id))
+            return loss.model_copy(update={"attempt": attempt})
+
+        await self._store(begun)
         return attempt
 
     async def _written(

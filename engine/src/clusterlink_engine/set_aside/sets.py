@@ -6,7 +6,9 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
+from math import inf
 from secrets import token_hex
+from time import monotonic
 from types import MappingProxyType
 from typing import NamedTuple
 
@@ -25,10 +27,11 @@ from clusterlink_engine.base.printable import byte_size, counted
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.model import spans
 from clusterlink_engine.model.events import Event, EventKind
-from clusterlink_engine.model.lost_records import FOR_EVER_MS, RecordStatus, TopicLoss, account, having
+from clusterlink_engine.model.lost_records import RecordStatus, TopicLoss, account, having
 from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.model.owed import OwnWrites, dropped, is_still_read
 from clusterlink_engine.model.record_sets import Cause, Census, RecordSet
-from clusterlink_engine.model.spans import Span, Spans
+from clusterlink_engine.model.spans import Spans
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.set_aside.encoding import unpacked
 from clusterlink_engine.set_aside.reading import TopicLog
@@ -57,8 +60,8 @@ _MISSING_SECONDS = 30.0
 # After a failover, applications write to the same disks.
 _MAX_SHARE_OF_FREE = 0.8
 
-# A set that has rested for longer is not continued, because its records would expire too early.
-_RESUME_SHARE = 30
+# Another client may give the topic a time limit, and that of an earlier version has one.
+_SETTINGS_SECONDS = 60.0
 
 # A response ends after so many offsets of other sets, so that a caller does not wait for long.
 _MAX_SKIPPED = 1_000_000
@@ -68,8 +71,10 @@ class Occasion(NamedTuple):
     """Why the records of a topic are set aside. Attempts with the same values fill the same set.
 
     Attributes:
-        lost: Offsets whose records applications lack, because they have left this topic.
+        lost: Offsets whose records applications are owed, unless they are `own`.
+        late: Offsets whose records late batches have brought to the active topic.
         late_copies: See `Census`.
+        is_in_place: Whether this topic is the active one.
     """
 
     mirror: MirrorTopic
@@ -77,7 +82,11 @@ class Occasion(NamedTuple):
     cause: Cause
     key: str
     lost: Spans
+    own: OwnWrites
+    late: Spans = MappingProxyType({})
     late_copies: Spans = MappingProxyType({})
+    is_in_place: bool = False
+    is_of_drill: bool = False
 
 
 class RecordSets:
@@ -91,27 +100,18 @@ class RecordSets:
 
     def list(self, link: str = "") -> Sequence[RecordSet]:
         """Return the sets of a link, or all, the oldest first."""
-        found = (each for each in self._state.sets.values() if link in ("", each.link))
+        found = (each for each in self._state.sets.values() if link in ("", each.link) and not each.is_dropped)
         return sorted(found, key=lambda each: (each.created_at, each.name))
 
     def get(self, name: str) -> RecordSet:
         """Return a set, or raise NotFoundError."""
-        if name not in self._state.sets:
-            text = f'There is no set "{name}". It may have expired; `clusterlink set-aside list` shows the others.'
+        if name not in self._state.sets or self._state.sets[name].is_dropped:
+            text = f'There is no set "{name}". It may have been dropped; `clusterlink set-aside list` shows the others.'
             raise NotFoundError(text, field="id", reason="RECORD_SET_NOT_FOUND")
         return self._state.sets[name]
 
-    @property
-    def retention_ms(self) -> int:
-        """Time for which records stay in a set, or 0 for no limit."""
-        return max(self.topic.retention_ms, 1) if 0 <= self.topic.retention_ms < FOR_EVER_MS else 0
-
-    def expires_at(self, created_at: int) -> int:
-        """Return the time from which brokers may delete the first records of a set, or 0 if they never do."""
-        return created_at + self.retention_ms if self.retention_ms else 0
-
-    async def fill(self, occasion: Occasion, wanted: Spans) -> Spans:
-        """Set records aside for a few seconds, and return all offsets that the set has then. Repeat it for the rest.
+    async def fill(self, occasion: Occasion, wanted: Spans, room: float = inf) -> Spans:
+        """Set records aside for a few seconds or `room` bytes, and return all offsets that sets have then. Repeat it.
 
         Raises:
             FailedPreconditionError: The topic of the sets does not take them.
@@ -123,12 +123,17 @@ class RecordSets:
         slots = self._short_slots if spans.size(wanted) <= _SHORT_OFFSETS else self._slots
         # A replay changes the same record.
         async with self._state.locked("set", occasion.log.topic.topic_id), slots:
-            before = await self._open(occasion)
+            if late := self._without_late(occasion):
+                await self._state.write(*late)
+            kin = await self._kin(occasion)
+            before = next((each for each in reversed(kin) if _can_grow(each, occasion)), None) or _new(occasion)
+            elsewhere = spans.union(*(each.spans for each in kin if each is not before))
             self._filling[before.name] += 1
             try:
-                after = await self._filled(_with_loss(before, occasion), occasion.log, wanted)
+                record_set = _with_loss(before, occasion, elsewhere)
+                after = await self._filled(record_set, occasion, spans.without(wanted, elsewhere), room)
                 if after.extents and after != before:
-                    await self._state.write(after)
+                    await self._state.transact(lambda: self._after_filling(after, occasion))
             finally:
                 self._filling -= Counter([before.name])
         if after.extents and not _is_whole(after, await self.topic.contents()):
@@ -140,41 +145,42 @@ class RecordSets:
                 f"Set aside as {after.name}: {_described(after)}.",
                 "{topics} topics have records set aside.",
             )
-        return after.spans
+        return spans.union(after.spans, elsewhere)
 
-    async def _open(self, occasion: Occasion) -> RecordSet:
-        """Return the set that an earlier attempt has begun, or a new one."""
-        mirror, (end, topic, _), cause, key, *_ = occasion
-        since = now_ms() - self.topic.retention_ms // _RESUME_SHARE if self.topic.retention_ms >= 0 else 0
-        for found in reversed([*self._state.sets.values()]):
-            is_same = (found.topic_id, found.cause, found.occasion) == (topic.topic_id, cause, key)
-            if is_same and found.updated_at > since and _is_whole(found, await self.topic.contents()):
-                return found
-        return RecordSet(
-            name=token_hex(6),
-            link=mirror.link,
-            mirror_topic=mirror.name,
-            source_topic=mirror.source_topic,
-            topic=topic.name,
-            topic_id=topic.topic_id,
-            side=end.cluster.side,
-            cause=cause,
-            occasion=key,
-            is_of_drill=cause is Cause.UNDO and mirror.stopping.options.is_drill,
-        )
+    def _serving(self, occasion: Occasion) -> Sequence[RecordSet]:
+        found = (each for each in self._state.sets.values() if each.topic_id == occasion.log.topic.topic_id)
+        return sorted((each for each in found if _serves(each, occasion)), key=lambda each: each.created_at)
 
-    async def _filled(self, record_set: RecordSet, source: TopicLog, wanted: Spans) -> RecordSet:
+    async def _kin(self, occasion: Occasion) -> Sequence[RecordSet]:
+        """Return the sets whose records need not be set aside again, the oldest first."""
+        contents = await self.topic.contents() if self._serving(occasion) else None
+        return [each for each in self._serving(occasion) if each.is_dropped or _is_whole(each, contents)]
+
+    def _without_late(self, occasion: Occasion) -> Sequence[RecordSet]:
+        """Return the sets that were filled before a late batch arrived, without its records."""
+        return [
+            each.changed_loss(offsets=spans.without(each.loss.offsets, occasion.late))
+            for each in self._serving(occasion)
+            if spans.common(each.loss.offsets, occasion.late)
+        ]
+
+    def _after_filling(self, record_set: RecordSet, occasion: Occasion) -> dict[str, Stored | None]:
+        """Return the changes that store a set. It replaces damaged ones of which it has all records."""
+        damaged = (each for each in self._serving(occasion) if each.gone and not each.loss.has_begun)
+        replaced = [dropped(each, None) for each in damaged if not spans.without(each.spans, record_set.spans)]
+        return {key_of("set", each.name): each for each in (*replaced, record_set)}
+
+    async def _filled(self, record_set: RecordSet, occasion: Occasion, wanted: Spans, room: float) -> RecordSet:
         if missing := spans.without(wanted, record_set.spans):
-            if record_set.extents:
+            if record_set.extents and room == inf:
                 await self.require_room(record_set.tally.size * spans.size(missing) // spans.size(record_set.spans))
             try:
-                record_set = await Slice(self.topic, source, record_set).write(missing)
+                record_set = await Slice(self.topic, occasion.log, record_set, occasion.own, room).write(missing)
             except BrokerRefusedError as error:
                 if is_retriable(error):
                     raise
                 text = f'The records of "{record_set.topic}" cannot be set aside: {error}'
                 raise FailedPreconditionError(text, reason=CANNOT_SET_ASIDE) from error
-            record_set = record_set.model_copy(update={"saved_at": 0})
         return record_set.model_copy(update={"is_complete": not spans.without(wanted, record_set.spans)})
 
     async def require_room(self, size: int) -> None:
@@ -237,47 +243,65 @@ class RecordSets:
             await self._state.change(self._state.sets, name, saved)
 
     async def drop(self, names: Collection[str]) -> None:
-        """Forget sets, and delete their records unless those of other sets come before them.
+        """Give sets up, and delete their records unless those of other sets come before them.
 
         Raises:
             RequestError: A set does not exist, or is being written.
             StateError: Nothing was dropped.
         """
-        dropped = [self.get(name) for name in names]
 
-        def require_idle() -> None:
+        def changes() -> dict[str, Stored | None]:
             if busy := self._filling.keys() & set(names):
                 text = f'The set "{min(busy)}" is still being written, so nothing was dropped. Try again later.'
                 raise FailedPreconditionError(text, field="ids", reason="RECORD_SET_IN_USE")
+            mirrors = self._state.mirrors
+            sets = map(self.get, names)
+            return {key_of("set", each.name): dropped(each, mirrors.get(each.mirror_topic)) for each in sets}
 
-        await self._state.write(gone=[key_of("set", name) for name in names], guard=require_idle)
+        await self._state.transact(changes)
         try:
-            await self._delete_records(dropped)
+            await self._free_dropped()
         except KafkaError as error:
-            log.warning("the records of dropped sets stay until their retention ends: %s", error)
+            log.warning("the records of dropped sets were not deleted yet: %s", error)
 
-    async def _delete_records(self, dropped: Sequence[RecordSet]) -> None:
-        # Only a run from the log start on goes. Other records may belong to sets of a state that was lost.
-        contents = await self.topic.contents()
-        if contents is None or self._filling:
+    async def _free_dropped(self) -> None:
+        """Delete the records before the first set that stays, and forget the dropped sets that nothing needs."""
+        if not any(each.is_dropped for each in self._state.sets.values()):
             return
-        extents = [extent for each in dropped if each.kept_in == contents.topic.topic_id for extent in each.extents]
-        others = [each.extents[0][0] for each in self._state.sets.values() if _has_records(each, contents)]
-        # Sets that were written at the same time share extents, so the first record of another one ends the run.
-        end = min([_end_of_run(contents.start, extents), *others])
-        if end > contents.start:
-            await self.topic.delete_below(contents.topic, end)
+        contents = await self.topic.contents()
+        stored = [each for each in self._state.sets.values() if _has_records(each, contents)]
+        # Records before all known ones may belong to the sets of a state that was lost.
+        if contents and not self._filling and any(each.extents[0][0] <= contents.start for each in stored):
+            end = min((each.extents[0][0] for each in stored if not each.is_dropped), default=contents.end)
+            if end > contents.start:
+                await self.topic.delete_below(contents.topic, end)
+                contents = contents._replace(start=end)
+
+        def is_needed(each: RecordSet) -> bool:
+            is_read = is_still_read(each, self._state.mirrors.get(each.mirror_topic))
+            return not each.is_dropped or is_read or bool(each.loss.held) or _has_records(each, contents)
+
+        await self._state.transact(
+            lambda: {key_of("set", each.name): None for each in self._state.sets.values() if not is_needed(each)}
+        )
 
     async def take_back(self, topic_id: str, cause: Cause) -> None:
         """Drop what was set aside for the deletion of a topic that stays. It raises the errors of `drop`."""
+        if cause is Cause.RESTORE:  # The topic is a former source again, whose records are set aside anyway.
+            return
         if names := [each.name for each in self.list() if (each.topic_id, each.cause) == (topic_id, cause)]:
             await self.drop(names)
 
     async def watch(self) -> None:
-        """Notice the records of sets that have expired or were deleted, again and again."""
+        """Notice the records of sets that were deleted, and keep the topic in order, again and again."""
+        settings_due_at = 0.0
         while True:
             with suppress(ClusterlinkError):  # The next look tries again.
+                if self._state.sets and monotonic() >= settings_due_at:
+                    await self.topic.obstacle()
+                    settings_due_at = monotonic() + _SETTINGS_SECONDS
                 await self.look()
+                await self._free_dropped()
             await asyncio.sleep(_LOOK_SECONDS)
 
     async def look(self) -> None:
@@ -325,15 +349,8 @@ class RecordSets:
     def _report_damage(self, record_set: RecordSet, records: int) -> None:
         how = "deleted" if record_set.is_gone else "partly deleted"
         named = f"The set {record_set.name} with {_described(record_set)}"
-        together = "Sets of {topics} topics are gone."
-        if self._is_early(record_set):
-            text = f'{named} was {how} from the topic "{self.topic.name}" by another client.'
-            self._report(record_set, "SET_LOST", text, together, records_lost=records)
-        elif record_set.is_gone:
-            self._report(record_set, "SET_EXPIRED", f"{named} has expired.", together)
-
-    def _is_early(self, record_set: RecordSet) -> bool:
-        return not 0 < self.expires_at(record_set.created_at) <= now_ms()
+        text = f'{named} was {how} from the topic "{self.topic.name}" by another client, or by a time limit of its cluster.'
+        self._report(record_set, "SET_LOST", text, "Sets of {topics} topics are gone.", records_lost=records)
 
     def _after_damage(self, damaged: Sequence[RecordSet]) -> dict[str, Stored | None]:
         """Return the changes for sets that have lost records. Those of a diverged range are set aside again."""
@@ -343,12 +360,13 @@ class RecordSets:
                 changes[key_of("set", each.name)] = each if each.missed else None
             elif each.gone:
                 changes[key_of("set", each.name)] = each.model_copy(update={"is_complete": False})
-        lost = [each for each in damaged if each.gone and each.cause is Cause.DIVERGED and self._is_early(each)]
+        lost = [each for each in damaged if each.gone]
         for name in {each.mirror_topic for each in lost} & self._state.mirrors.keys():
             mirror, secured = self._state.mirrors[name], {}
             for topic_id, some in mirror.secured.items():
                 secured[topic_id] = spans.without(some, *(_only_in(each) for each in lost if each.topic_id == topic_id))
-            changes[key_of("mirror", name)] = mirror.changed(secured=secured).with_secured({})
+            if secured != mirror.secured:
+                changes[key_of("mirror", name)] = mirror.changed(secured=secured).with_secured({})
         return changes
 
     def report(self, event: Event, together: str) -> None:
@@ -382,21 +400,44 @@ class RecordSets:
         self._journal.add(event, together)
 
 
-def _end_of_run(start: int, extents: Iterable[Span]) -> int:
-    """Return the first offset from `start` on that no extent covers. From 10, (8, 12), (12, 20) and (25, 30) reach 20."""
-    end = start
-    for first, extent_end in sorted(extents):
-        if first > end:
-            break
-        end = max(end, extent_end)
-    assert end >= start
-    return end
+def _serves(record_set: RecordSet, occasion: Occasion) -> bool:
+    """Return whether a set of the same topic counts for an occasion. Those that the engine fills by itself count for all."""
+    is_automatic = record_set.is_of_former_source or record_set.cause in (Cause.FAILURE, Cause.DIVERGED)
+    return is_automatic or _is_for(record_set, occasion)
 
 
-def _with_loss(record_set: RecordSet, occasion: Occasion) -> RecordSet:
+def _is_for(record_set: RecordSet, occasion: Occasion) -> bool:
+    own = (record_set.cause, record_set.occasion, record_set.is_of_drill)
+    return own == (occasion.cause, occasion.key, occasion.is_of_drill)
+
+
+def _can_grow(record_set: RecordSet, occasion: Occasion) -> bool:
+    """Return whether a set takes further records. After a replay or a save, its numbers are final."""
+    is_final = record_set.is_dropped or record_set.saved_at or record_set.loss.has_begun
+    is_of_earlier_stop = 0 < record_set.loss.at < occasion.mirror.failed_over_at
+    return _is_for(record_set, occasion) and not (is_final or is_of_earlier_stop)
+
+
+def _new(occasion: Occasion) -> RecordSet:
+    mirror, (site, topic, _) = occasion.mirror, occasion.log
+    return RecordSet(
+        name=token_hex(6),
+        link=mirror.link,
+        mirror_topic=mirror.name,
+        source_topic=mirror.source_topic,
+        topic=topic.name,
+        topic_id=topic.topic_id,
+        side=site.cluster.side,
+        cause=occasion.cause,
+        occasion=occasion.key,
+        is_of_drill=occasion.is_of_drill,
+    )
+
+
+def _with_loss(record_set: RecordSet, occasion: Occasion, elsewhere: Spans) -> RecordSet:
     """Return a set that knows which of its records are lost ones, before it gets more."""
     loss = record_set.loss
-    offsets = spans.union(loss.offsets, occasion.lost)
+    offsets = spans.union(loss.offsets, spans.without(occasion.lost, elsewhere, record_set.spans))
     if not offsets:
         return record_set
     mirror = occasion.mirror
@@ -409,8 +450,9 @@ def _with_loss(record_set: RecordSet, occasion: Occasion) -> RecordSet:
         # Producers have spread their keys over the partitions of either topic.
         count = min(len(occasion.log.topic.partitions), mirror.partition_count)
         census = Census(partition_count=count, cuts=cuts, late_copies=spans.union(occasion.late_copies))
-    changes = {"offsets": offsets, "at": loss.at or mirror.failed_over_at, "census": census}
-    return record_set.with_loss(loss.model_copy(update=changes))
+    at = loss.at or mirror.failed_over_at or now_ms()
+    in_place = offsets if occasion.is_in_place else loss.in_place
+    return record_set.changed_loss(offsets=offsets, in_place=in_place, at=at, census=census)
 
 
 def _missed(record_set: RecordSet) -> int:

@@ -11,7 +11,7 @@ from clusterlink_engine.admin.joint_requests import jointly, shared
 from clusterlink_engine.admin.log_dirs import free_bytes
 from clusterlink_engine.admin.log_reader import committed_batches
 from clusterlink_engine.admin.log_writer import LogWriter
-from clusterlink_engine.admin.own_topic import POLICY, RETENTION, OwnTopic
+from clusterlink_engine.admin.own_topic import FOR_EVER, POLICY, RETENTION, OwnTopic
 from clusterlink_engine.admin.permission_probe import attempt, verdict
 from clusterlink_engine.admin.single_batches import LogOffset
 from clusterlink_engine.admin.topic_admin import TopicAdmin
@@ -31,7 +31,7 @@ CANNOT_SET_ASIDE = "CANNOT_SET_ASIDE"
 
 _NEEDED = (AclOperation.WRITE, AclOperation.READ, AclOperation.DESCRIBE_CONFIGS)
 
-# A shorter retention than the configured one is better than no copy, if users have the time to save the records.
+# If a cluster insists on a time limit, that is better than no copy, provided that users have the time for a replay.
 _MIN_RETENTION_MS = 86_400_000
 
 
@@ -48,15 +48,14 @@ class SetTopic:
 
     Attributes:
         name: Name of the topic.
-        retention_ms: Time for which it keeps records, as it was last seen. -1 for no limit.
     """
 
     def __init__(self, topics: Topics, admin: TopicAdmin, settings: Settings) -> None:
         """Configure the topic. It is created when the first record is set aside."""
-        self.name, self.retention_ms = settings.set_aside_topic, settings.set_aside.retention_ms
+        self.name = settings.set_aside_topic
         # It must take every record that a mirror takes, and must not lose acknowledged ones.
         others = {name: FORCED[name] for name in ("max.message.bytes", "unclean.leader.election.enable")}
-        self._own = OwnTopic(topics, admin, self.name, settings.state.replication_factor, self.retention_ms, others)
+        self._own = OwnTopic(topics, admin, self.name, settings.state.replication_factor, FOR_EVER, others)
         self._topics, self._cluster = topics, topics.cluster
         self._writer, self._writing = LogWriter(topics.cluster), asyncio.Lock()
 
@@ -66,7 +65,7 @@ class SetTopic:
         try:
             contents = await self.contents()
             if contents is not None and not lacking:
-                return await self._wrong_settings(contents)
+                return await self._wrong_settings()
         except BrokerRefusedError as error:
             if error.code != Code.TOPIC_AUTHORIZATION_FAILED:
                 raise
@@ -87,12 +86,11 @@ class SetTopic:
         codes = await shared(attempt, self._cluster, AclResourceType.TOPIC, operation, (self.name,))
         return verdict(codes[self.name]) is not False
 
-    async def _wrong_settings(self, contents: Contents) -> str:
+    async def _wrong_settings(self) -> str:
         """Correct the settings, and return those that would delete records early. A changed default must not do that."""
-        present = await self._own.correct_settings(may_shorten=contents.start == contents.end)
-        self.retention_ms = int(present[RETENTION])
+        present = await self._own.correct_settings()
         wrong = [name for name in (POLICY, "retention.bytes") if present.get(name) != self._own.settings[name]]
-        if 0 <= self.retention_ms < min(int(self._own.settings[RETENTION]), _MIN_RETENTION_MS):
+        if 0 <= int(present[RETENTION]) < _MIN_RETENTION_MS:
             wrong.append(RETENTION)
         needed = " and ".join(f"{name}={self._own.settings[name]}" for name in wrong)
         return f'the local topic "{self.name}" needs {needed}' if wrong else ""
@@ -116,7 +114,7 @@ class SetTopic:
     async def _prepared(self) -> Contents:
         topic = await self._own.present()
         contents = Contents(topic, *await self._own.ends(topic))
-        if why := await self._wrong_settings(contents):
+        if why := await self._wrong_settings():
             raise FailedPreconditionError(f"Records cannot be set aside, because {why}.", reason=CANNOT_SET_ASIDE)
         return contents
 

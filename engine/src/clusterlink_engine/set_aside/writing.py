@@ -9,6 +9,7 @@ from time import monotonic
 from clusterlink_engine.base.aio import all_of, now_ms
 from clusterlink_engine.base.errors import BrokerRefusedError
 from clusterlink_engine.model import spans
+from clusterlink_engine.model.owed import OwnWrites
 from clusterlink_engine.model.record_sets import RecordCount, RecordSet, total
 from clusterlink_engine.model.spans import Span, Spans
 from clusterlink_engine.set_aside.encoding import Packer
@@ -31,9 +32,11 @@ _MAX_EXTENTS = 500
 class Slice:
     """Writes of one set between two stores of its record."""
 
-    def __init__(self, topic: SetTopic, log: TopicLog, record_set: RecordSet) -> None:
+    def __init__(self, topic: SetTopic, log: TopicLog, record_set: RecordSet, own: OwnWrites, room: float) -> None:
+        """Prepare the writes. They end soon after the set has grown by `room` bytes."""
+        self._room = room
         self._topic, self._log, self._set = topic, log, record_set
-        self._packer = Packer(record_set, log.site.cluster.cluster_id, now_ms())
+        self._packer = Packer(record_set, log.site.cluster.cluster_id, now_ms(), own)
         self._target: TopicInfo | None = None
         self._written: Span | None = None
         self._tally, self._size = RecordCount(), 0
@@ -56,10 +59,16 @@ class Slice:
                         (first, await self._copy(index, (first, end), stable[index], until))
                     )
         await self._append(self._packer.flush())
+        loss = self._set.loss
+        found = {
+            "census": self._packer.census,
+            "offsets": spans.without(loss.offsets, self._packer.spare),
+            "spare": loss.spare + self._packer.spare_records,
+        }
         changes: dict[str, object] = {
             "spans": spans.union(self._set.spans, gone, done),
             "tally": total([self._set.tally, self._tally._replace(size=self._size)]),
-            "loss": self._set.loss.model_copy(update={"census": self._packer.census}),
+            "loss": loss.model_copy(update=found),
         }
         if self._target is not None and self._written is not None:
             changes |= {
@@ -72,7 +81,8 @@ class Slice:
 
     def _is_over(self, until: float) -> bool:
         """Return whether to end the slice. A set without records is not stored, so the next slice would start again."""
-        return monotonic() > until and bool(self._set.extents or self._packer.records)
+        is_used_up = monotonic() > until or self._size > self._room
+        return is_used_up and bool(self._set.extents or self._packer.records)
 
     async def _copy(self, index: int, span: Span, stable_end: int, until: float) -> int:
         """Copy a span until a time, and return the offset that was reached."""

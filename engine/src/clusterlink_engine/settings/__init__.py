@@ -183,11 +183,11 @@ class Events(Section):
 
 
 class SetAside(Section):
-    """Records that had to give up their offsets. Their topic is named like the state topic, followed by `-set-aside`."""
+    """Records that the active topics lack. Their topic is named like the state topic, followed by `-set-aside`."""
 
-    retention_ms: int = Field(default=30 * 24 * 60 * 60 * 1000, ge=60 * 60 * 1000)
-    """Time in milliseconds for which they are kept. Default 2592000000, which is 30 days, and at least one hour.
-    A shorter time applies only when the topic is empty."""
+    max_bytes: int = Field(default=10 * 1024**3, ge=1024)
+    """Size of the waiting records of a link up to which the engine sets more aside by itself. Default 10 GiB. It
+    protects the local disks from a former source whose producers go on. A failback or undo is not bound by it."""
 
 
 class Replication(Section):

@@ -16,11 +16,11 @@ from starlette.types import Receive, Scope, Send
 
 from clusterlink_engine.api.errors import FailedCall, plain_error, refusal_of
 from clusterlink_engine.api.plain import from_plain, to_json
+from clusterlink_engine.api.record_lines import lines
 from clusterlink_engine.api.request_limits import admit_list, check_sizes
 from clusterlink_engine.base.errors import ClusterlinkError, InvalidArgumentError, NotFoundError, PermissionDeniedError
 from clusterlink_engine.web.backend import JSON, Backend, require_json
 from clusterlink_proto import v1
-from clusterlink_proto.discarded import line
 
 _JSON_LINES = "application/jsonl"
 
@@ -63,7 +63,7 @@ class JsonApi:
                     check_sizes(message)
                 reply = await backend.execute(caller, service.name, method.name, message)
                 async with backend.turns:
-                    response = _response(message, reply, request.headers)
+                    response = _response(reply, request.headers)
                 del reply  # It can be as large as the response.
                 await backend.respond(caller, response, send)
         except ClusterlinkError as error:
@@ -96,28 +96,21 @@ def error_response(refusal: FailedCall) -> Response:
     return Response(json.dumps(plain_error(refusal)), status, headers, JSON)
 
 
-def _response(request: Message, response: Message | FailedCall, headers: Headers) -> Response:
+def _response(response: Message | FailedCall, headers: Headers) -> Response:
     if isinstance(response, FailedCall):
         return error_response(response)
-    if headers.get("accept") == _JSON_LINES:
-        if isinstance(response, v1.ReadRecordSetResponse):
-            text = "".join(line(response.source_topic, record.partition, record) for record in response.records)
-            return _part_of_file(text, response.next_position if response.HasField("next_position") else -1)
-        if isinstance(request, v1.ReadDiscardedRecordsRequest) and isinstance(
-            response, v1.ReadDiscardedRecordsResponse
-        ):
-            # A link that can restore has no prefix.
-            text = "".join(line(request.name, request.partition, record) for record in response.records)
-            return _part_of_file(text, response.next_offset)
+    if headers.get("accept") == _JSON_LINES and isinstance(response, v1.ReadRecordSetResponse):
+        return _part_of_file(response)
     return Response(to_json(response), media_type=JSON)
 
 
-def _part_of_file(text: str, next_offset: int) -> Response:
-    """Return records in the format of `--save-to`, with the offset for the next request in a header, or -1 after a set.
+def _part_of_file(page: v1.ReadRecordSetResponse) -> Response:
+    """Return records as `set-aside save` writes them, with the position for the next request in a header, or -1 at the end.
 
     The console joins the parts. So the engine never has a whole file in memory, and the limits of the API apply to each part.
     """
-    return Response(text, headers={"next-offset": str(next_offset)}, media_type=_JSON_LINES)
+    position = page.next_position if page.HasField("next_position") else -1
+    return Response("".join(lines(page)), headers={"next-offset": str(position)}, media_type=_JSON_LINES)
 
 
 def _method(request: Request) -> tuple[Any, Any]:

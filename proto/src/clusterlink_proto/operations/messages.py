@@ -4,10 +4,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from clusterlink_proto import v1
-from clusterlink_proto.operations.options import OPTIONS, OptionType
+from clusterlink_proto.operations.options import OPTIONS
 from clusterlink_proto.operations.table import OperationSpec, Verb
 
-_BY_FIELD = {option.field: option for option in OPTIONS.values() if option.type is not OptionType.FOLDER}
+_BY_FIELD = {option.field: option for option in OPTIONS.values()}
 _ACTION = "MIRROR_TOPIC_ACTION_"
 
 ACTIONS = {number: Verb(name.removeprefix(_ACTION)) for name, number in v1.MirrorTopicAction.items() if number}

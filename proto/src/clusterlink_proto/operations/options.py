@@ -15,8 +15,6 @@ class OptionType(StrEnum):
     OFFSET = auto()
     CHOICE = auto()
     NAMES = auto()
-    FOLDER = auto()
-    """The client uses it itself, and sends nothing."""
 
 
 class Clients(Flag):
@@ -185,13 +183,6 @@ DISCARD = Option(
     "Records that the other cluster lacks are not set aside.",
     needs_admin=True,  # A caller who may not save records may not destroy them either.
 )
-SAVE_TO = Option(
-    "save_to",
-    "Also save the records that the topics lose in this folder, in one file of JSON lines for each topic.",
-    type=OptionType.FOLDER,
-    clients=_SCRIPTS,
-    needs_admin=True,
-)
 UNATTENDED = Option(
     "unattended",
     "Let the engine move applications also while no client watches. Otherwise it goes on until they have to move, and "
@@ -236,7 +227,6 @@ _ALL = (
     START_OFFSET,
     DIFFERENCES,
     DISCARD,
-    SAVE_TO,
     UNATTENDED,
     ACCEPT_RISKS,
     TOPIC_DISPOSAL,

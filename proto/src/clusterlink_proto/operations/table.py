@@ -127,7 +127,7 @@ class OperationSpec(NamedTuple):
 
 
 _WAITS = (o.TOGETHER, o.QUIET_FOR, o.IGNORE_GROUPS, o.WAIT_FOR_COPY)
-_IN_PLACE = (o.DIFFERENCES, o.DISCARD, o.SAVE_TO)
+_IN_PLACE = (o.DIFFERENCES, o.DISCARD)
 
 _REVERSE = OperationSpec(
     Verb.REVERSE_AND_START,

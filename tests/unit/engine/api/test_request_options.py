@@ -3,10 +3,10 @@
 import pytest
 
 from clusterlink_engine.api.request_options import operation_with, options_of
-from clusterlink_proto.operations.options import SAVE_TO, OptionType
+from clusterlink_proto.operations.options import OptionType
 from clusterlink_proto.operations.table import OPERATIONS
 
-_CASES = [(row, option) for row in OPERATIONS.values() for option in row.options if option is not SAVE_TO]
+_CASES = [(row, option) for row in OPERATIONS.values() for option in row.options]
 
 
 def _value(row, option):

@@ -178,10 +178,10 @@ def test_each_kind_of_problem_names_a_runbook_that_exists():
     assert [page for page in RUNBOOKS.values() if not (Path(__file__).parents[4] / page).exists()] == []
 
 
-def test_the_advice_for_saving_records_deletes_nothing():
-    saving = "clusterlink mirror truncate-and-restore --dry-run --save-to saved"
-    assert advice(Remedy.RESTORE, "dr", "t").command == f"{saving} t --link dr"
-    assert command_for_all(Remedy.RESTORE, "dr") == f"{saving} --link dr --all"
+def test_the_advice_for_a_restore_deletes_nothing():
+    preview = "clusterlink mirror truncate-and-restore --dry-run"
+    assert advice(Remedy.RESTORE, "dr", "t").command == f"{preview} t --link dr"
+    assert command_for_all(Remedy.RESTORE, "dr") == f"{preview} --link dr --all"
     assert not command_for_all(Remedy.FAILOVER, "dr")
 
 

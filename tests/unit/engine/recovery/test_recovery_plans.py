@@ -6,10 +6,9 @@ import pytest
 
 from clusterlink_engine.base.errors import FailedPreconditionError, Side
 from clusterlink_engine.checks.actions import FAILBACK, UNDO
-from clusterlink_engine.lifecycle.commands.restore import require_saved
 from clusterlink_engine.model import replays
 from clusterlink_engine.model.common_end import Common
-from clusterlink_engine.model.continuation import Continuation, LogPair, Truncation
+from clusterlink_engine.model.continuation import Continuation, LogPair
 from clusterlink_engine.model.link_scope import LinkScope
 from clusterlink_engine.model.links import Direction, LinkMode
 from clusterlink_engine.model.mirrors import MAX_NEW_COPIES, Phase, SourceAtFailover, Stopping
@@ -18,8 +17,8 @@ from clusterlink_engine.model.record_sets import Cause, RecordCount, RecordSet
 from clusterlink_engine.operations import findings
 from clusterlink_engine.operations.decisions import adoptions, failback, failover, restores
 from clusterlink_engine.operations.decisions.failback import Consent
-from clusterlink_engine.operations.facts import ComparedTopic, FailoverOutlook, TopicsAtWork, Validation
-from clusterlink_engine.operations.plan import SAVE_RECORDS, UNFINISHED, OperationPlan, TopicResult
+from clusterlink_engine.operations.facts import ComparedTopic, FailoverOutlook, TopicsAtWork
+from clusterlink_engine.operations.plan import UNFINISHED, OperationPlan, TopicResult
 from clusterlink_engine.operations.words import long
 from clusterlink_proto.operations.table import Verb
 from tests.support.routes import route_now
@@ -114,19 +113,6 @@ def test_only_the_topics_of_the_preview_may_be_deleted_and_only_some_at_a_time()
     accepted = {name: command.accepted for name, command in restores.candidates(request, mirrors, mirrors).items()}
     assert accepted.pop("equal")[:2] == ({0: 10}, False)
     assert [each[:2] for each in accepted.values()] == [({0: 15}, True)] * MAX_NEW_COPIES
-
-
-def test_no_restore_starts_before_the_client_has_saved_all_that_it_deletes():
-    request = _request().model_copy(update={"saves_records": True})
-    commands = restores.candidates(request, [_FAILED_OVER], [])
-    lost = (Truncation(0, 10, 5),)
-    waiting = restores.plan(request, commands, [Validation("t", None, lost)], {"t": [Truncation(0, 10, 4)]})
-    assert (waiting.reason, waiting.steps, waiting.discards) == (SAVE_RECORDS, (), {"t": lost})
-    (step,) = restores.plan(request, commands, [Validation("t", None, lost)], {"t": lost}).steps
-    assert step.accepted.saved == lost
-    require_saved(step, "orders", lost)
-    with pytest.raises(FailedPreconditionError, match="more records since they were saved"):
-        require_saved(step, "orders", [cut._replace(size=cut.size + 1) for cut in lost])
 
 
 def test_a_route_without_mirror_topics_does_not_prevent_a_failover():

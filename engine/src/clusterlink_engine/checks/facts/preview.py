@@ -92,7 +92,6 @@ class SetsLeft(NamedTuple):
 
     link: str
     parts: Sequence[Part]
-    at: int
 
 
 class Rebuild(NamedTuple):

@@ -11,6 +11,7 @@ from clusterlink_engine.coordination.group import Member
 from clusterlink_engine.coordination.lost_processes import LostProcess
 from clusterlink_engine.lifecycle.status.overview import LinkNow, Snapshot, TopicNow
 from clusterlink_engine.model import failovers, switchovers
+from clusterlink_engine.model.lost_records import Part
 from clusterlink_engine.model.protection import Protection
 from clusterlink_engine.model.reach import CutOff
 from clusterlink_engine.model.routes import Route, other_side
@@ -37,6 +38,13 @@ class LinkStatus(NamedTuple):
     link: LinkNow
     at: int
     missing: Mapping[Requirement, Finding] = {}
+
+
+class LostRecords(NamedTuple):
+    """Account of the lost records of a link, which may have been deleted."""
+
+    link: str
+    parts: Sequence[Part]
 
 
 class TopicStatus(NamedTuple):

@@ -19,7 +19,7 @@ from clusterlink_engine.checks.facts.preview import (
 )
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
-from clusterlink_engine.checks.screens.lost import amount, kept_until
+from clusterlink_engine.checks.screens import lost
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.links import EARLIEST
 from clusterlink_engine.model.lost_records import RecordStatus
@@ -78,10 +78,10 @@ def no_set_is_left(facts: SetsLeft) -> Iterator[Finding]:
     """Check that no records wait in the sets of mirror topics that are deleted, because they cannot be replayed then."""
     if parts := [part for part in facts.parts if not part.is_settled and part.status is not RecordStatus.GONE]:
         sets = some_of(list(dict.fromkeys(f"{part.set_name} of {part.topic}" for part in parts)))
-        save = command_line("set-aside save", [facts.link, "saved/"])
+        step = lost.next_step(facts.link, parts)
+        first = f" First: {step.command}" if step and step.command else ""
         text = (
-            f"These sets have {amount(parts)} {kept_until(parts, facts.at)}: {sets}. Without their mirror topics, they cannot "
-            f"be replayed. To save them: {save}"
+            f"These sets have {lost.amount(parts)}: {sets}. Without their mirror topics, they can only be saved.{first}"
         )
         yield Finding("SETS_LEFT", Severity.WARNING, text)
 

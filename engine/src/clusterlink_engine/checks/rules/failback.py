@@ -50,7 +50,7 @@ def records_can_be_set_aside(facts: Failover) -> Iterator[Finding]:
     if facts.topics and facts.cannot_set_aside:
         text = (
             f"Records cannot be set aside, because {facts.cannot_set_aside}. A failback or an undo would be refused if "
-            "only one cluster has some, unless you save or discard them."
+            "only one cluster has some, unless you discard them."
         )
         yield Finding("SET_ASIDE", Severity.WARNING, text, command_line("link check", [facts.link.name]))
 

@@ -116,11 +116,13 @@ def records_arrive(facts: TopicStatus) -> Iterator[Finding]:
     """Check that no records of a mirror topic are missing, different or late."""
     topic, now, _, described = facts
     is_active, former, lag = topic.entered.state in _COPYING, topic.former_source, topic.lag
-    if former is not None and former.unacknowledged:
+    if former is not None and (former.unsecured or former.is_written):
         more = ", and it is still receiving more" if former.is_written else ""
         text = f"The former source has {counted(former.records, 'offset')} that this topic does not have{more}."
         if former.last_write_at:
             text += f" Its last record came {ago(former.last_write_at, now)}."
+        if former.obstacle:
+            text += f" Not all are set aside, because {former.obstacle}."
         severity = Severity.ERROR if former.is_growing else Severity.WARNING
         found = _found(topic, "FORMER_SOURCE_WRITTEN", severity, text, former.since.timestamp() * 1000)
         yield found._replace(follows_failover=topic.mirror.stop is Verb.FAILOVER)

@@ -1,5 +1,6 @@
 """Say where a link stands whose source is down, that is in a drill, or that is failed over."""
 
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
@@ -63,6 +64,20 @@ class Disaster(NamedTuple):
     kept_until: int = 0
 
     @property
+    def set_aside(self) -> list[Part]:
+        """Records that wait in sets."""
+        return [part for part in self.parts if part.set_name and not part.is_settled]
+
+    @property
+    def all_records(self) -> RecordTotal | None:
+        """`records`, and after a failover also those that are set aside by now."""
+        if self.records is None or self.stage != FAILED_OVER:
+            return self.records
+        return self.records._replace(
+            by_topic=Counter(self.records.by_topic) + Counter(lost.total(self.set_aside).by_topic)
+        )
+
+    @property
     def written(self) -> list[str]:
         """Topics to whose former sources a producer still writes, the latest first."""
         running = [name for name, source in self.former_sources.items() if source.is_written]
@@ -109,7 +124,7 @@ def _drill(link: str, disaster: Disaster, recovery: Recovery, clusters: Clusters
     headline = f"{link}: DRILL since {since}. Production runs at {clusters.remote}, and has no current copy."
     traces = disaster.traces or DrillTraces(disaster.since, {})
     rows = [Row("Test data", _cost_of_undo(traces, clusters))] if traces.records else []
-    rows += _earlier_losses(disaster, now)
+    rows += _set_aside(disaster)
     written = traces.written if now - traces.last_write_at < _RUNNING_MS else ()
     if recovery.command != UNDO.command(link):
         rows.append(Row(NEXT, recovery.next_step, recovery.command))
@@ -150,8 +165,12 @@ def _failed_over(link: str, disaster: Disaster, recovery: Recovery, clusters: Cl
     if written := disaster.written:
         last = ago(disaster.former_sources[written[0]].last_write_at, now)
         rows.append(Row(NOW, f"A producer still writes to {few(written)} there (last record {last}). Move it."))
+    elif disaster.can_fail_back and disaster.is_source_up:
+        rows.append(_step(recovery))
+    elif (step := lost.next_step(link, disaster.set_aside)) and step.command:
+        rows.append(step)
     elif disaster.can_fail_back:
-        rows.append(_step(recovery, _when_to_fail_back(disaster, now)))
+        rows.append(_step(recovery, "When it is back:"))
     else:
         rows.append(Row(NEXT, recovery.next_step, recovery.command))
     return Screen(headline, rows, FAILED_OVER)
@@ -165,30 +184,21 @@ def _losses(disaster: Disaster, clusters: Clusters, now: int) -> Iterator[Row]:
         text += ", and growing"
     elif disaster.is_source_up and last_writes.get(latest):
         text += f", the last one {ago(last_writes[latest], now)} ({latest})"
-    yield Row("Left behind", text)
+    is_all_aside = disaster.is_source_up and not having(disaster.parts, RecordStatus.LEFT_BEHIND)
+    if not (is_all_aside and disaster.set_aside):
+        yield Row("Left behind", text)
     if deleted := having(disaster.parts, RecordStatus.DELETED):
         records = records_of(lost.total(deleted)._replace(is_exact=False))
         yield Row("GONE", f"{records}, which {clusters.remote} has deleted before they were copied")
-    yield from _earlier_losses(disaster, now)
+    yield from _set_aside(disaster)
+    for obstacle in sorted({source.obstacle for source in disaster.former_sources.values() if source.obstacle})[:1]:
+        yield Row("AT RISK", f"The engine sets no more aside, because {obstacle}.")
 
 
-def _earlier_losses(disaster: Disaster, now: int) -> Iterator[Row]:
-    if waiting := having(disaster.parts, RecordStatus.WAITING):
-        yield Row("Set aside", f"{lost.amount(waiting)} of an earlier failover, {lost.kept_until(waiting, now)}")
-
-
-def _when_to_fail_back(disaster: Disaster, now: int) -> str:
-    expiring = [part for part in having(disaster.parts, RecordStatus.LEFT_BEHIND) if part.until]
-    if not expiring:
-        return "" if disaster.is_source_up else "When it is back:"
-    first = min(expiring, key=lambda part: part.until)
-    if first.until <= now:
-        urgency = f"because it may delete those of {first.topic} at any moment:"
-        return f"At once, {urgency}" if disaster.is_source_up else f"As soon as it is back, {urgency}"
-    end = deadline(first.until, now)
-    if disaster.is_source_up:
-        return f"Before the retention of {first.topic} ends ({end}):"
-    return f"When it is back (it keeps {first.topic} until {end}):"
+def _set_aside(disaster: Disaster) -> Iterator[Row]:
+    if waiting := [part for part in disaster.set_aside if part.status is not RecordStatus.GONE]:
+        yield Row("Set aside", records_of(lost.total(waiting)))
+    yield from lost.gone(disaster.set_aside)
 
 
 def _step(recovery: Recovery, text: str = "") -> Row:

@@ -3,7 +3,6 @@
 import argparse
 import sys
 from collections.abc import Iterable, Sequence
-from pathlib import Path
 from typing import Any
 
 import grpc
@@ -37,7 +36,6 @@ def add(mirror: Any) -> None:
     """Add the commands."""
     for verb in (Verb.RESTORE, Verb.REPAIR, Verb.ADOPT):
         parser = add_mirror_command(mirror, OPERATIONS[verb], _change)
-        parser.set_defaults(save_to=None)
         if verb is Verb.ADOPT and (link := parser.option("--link")):
             link.required = True
         waiting.add_options(parser, started="the operation has started")
@@ -53,7 +51,7 @@ def run(channel: grpc.Channel, options: argparse.Namespace) -> int:
     """Show the preview of a restore, undo, repair or adoption, ask once, and watch the operation."""
     request = preview_request(options, options.row)
     preview: v1.Operation = ask(channel, request)
-    require_copies(options, preview)
+    require_copies(preview)
     due = _due(preview)
     has_refusals = _has_failures(channel, options, preview.changes.results)
     if has_refusals and not (due and _may_leave_some_out(options)):
@@ -61,7 +59,7 @@ def run(channel: grpc.Channel, options: argparse.Namespace) -> int:
     _say_what_needs_nothing(options, preview)
     if due and brief.applies(options, preview):
         return _undo_briefly(channel, options, request, preview)
-    code = _dry_run(channel, options, preview) if options.dry_run else _carry_out(channel, options, request, preview)
+    code = _dry_run(options, preview) if options.dry_run else _carry_out(channel, options, request, preview)
     return code or (EXIT_FAILURE if has_refusals else 0)
 
 
@@ -92,8 +90,7 @@ def _say_what_needs_nothing(options: argparse.Namespace, preview: v1.Operation) 
             print(f"Nothing to do for {result.mirror_topic.name}: {result.mirror_topic.note}.", file=sys.stderr)
 
 
-def _dry_run(channel: grpc.Channel, options: argparse.Namespace, preview: v1.Operation) -> int:
-    save_all(channel, map(_restore_of, _due(preview)), options.save_to)
+def _dry_run(options: argparse.Namespace, preview: v1.Operation) -> int:
     for text in preview.warnings:
         print_warning(text)
     _show(options, _accepted(preview), preview.copy_estimate if preview.HasField("copy_estimate") else None)
@@ -127,9 +124,7 @@ def _undo_briefly(
     request: v1.StartOperationRequest,
     preview: v1.Operation,
 ) -> int:
-    stopped = [*map(_restore_of, _due(preview))]
     if options.dry_run:
-        save_all(channel, stopped, options.save_to)
         brief.show_dry_run(preview)
         return 0
     if not brief.is_agreed(options, preview):
@@ -137,7 +132,7 @@ def _undo_briefly(
     found = waiting.carry_out(channel, options, request, preview, is_brief=True)
     if found.state == v1.OPERATION_STATE_WAITING:
         return _say_why_it_waits(found)
-    results = waiting.results_of(found, [each.mirror_topic.name for each in stopped])
+    results = waiting.results_of(found, [each.name for each in _due(preview)])
     if troubled := [result for result in results if result.reason or result.mirror_topic.error]:
         return _finish(channel, options, troubled)
     print(brief.result(preview, found) if found.digest.HasField("screen") else found.text)
@@ -191,18 +186,6 @@ def _is_confirmed(options: argparse.Namespace, results: Sequence[v1.MirrorTopicR
     if preview.copy_estimate.is_long or preview.copy_estimate.lacks_disk_space:
         lines.append(preview.copy_estimate.text)
     return is_confirmed(options, "\n".join([*lines, *preview.warnings]))
-
-
-def save_all(channel: grpc.Channel, restores: Iterable[v1.TopicTruncation], folder: Path | None) -> None:
-    """Save the records that the restores of a preview would delete, if there is a folder for them.
-
-    Raises:
-        UsageError: A file cannot be written.
-    """
-    if folder is not None:
-        with waiting.saving(channel, folder) as saver:
-            for found in (found for found in restores if found.messages_truncated):
-                print(saver.save_first(found), file=sys.stderr)
 
 
 def _show(

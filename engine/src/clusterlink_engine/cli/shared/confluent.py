@@ -45,7 +45,7 @@ def add_options(parser: Parser) -> None:
         add(*_NO_VALIDATE, dest="--no-validate", action="store_true")
         for name in _IGNORED_OF_CONNECTIONS:
             add(name, dest=name)
-    if parser.option("--save-to") is not None:
+    if parser.option("--differences") is not None:
         add("--include-partitions", action="store_true")  # They are always shown.
 
 

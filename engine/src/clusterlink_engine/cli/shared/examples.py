@@ -40,7 +40,7 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "mirror truncate-and-restore": (
         "clusterlink mirror truncate-and-restore orders --dry-run",
         "clusterlink mirror truncate-and-restore orders",
-        "clusterlink mirror truncate-and-restore --link dr --all --save-to saved",
+        "clusterlink mirror truncate-and-restore --link dr --all",
     ),
     "mirror repair": (
         "clusterlink mirror repair orders --differences keep",
@@ -98,7 +98,7 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "failover": ("clusterlink failover dr --dry-run", "clusterlink failover dr", "clusterlink failover dr --undo"),
     "failback": (
         "clusterlink failback dr --dry-run",
-        "clusterlink failback dr --save-to saved",
+        "clusterlink failback dr --differences keep",
         "clusterlink failback dr --differences keep",
     ),
     "replay": (

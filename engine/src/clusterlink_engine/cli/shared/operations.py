@@ -2,7 +2,6 @@
 
 import argparse
 from collections.abc import Iterable
-from pathlib import Path
 from typing import Any
 
 from clusterlink_engine.base.errors import FailedPreconditionError
@@ -19,7 +18,6 @@ _ARGUMENTS: dict[OptionType, dict[str, Any]] = {
     OptionType.COUNT: {"type": int, "metavar": "COUNT", "default": 0},
     OptionType.OFFSET: {"metavar": "OFFSET", "default": "earliest"},
     OptionType.NAMES: {"action": "append", "metavar": "NAME"},
-    OptionType.FOLDER: {"type": Path, "metavar": "DIR"},
 }
 
 
@@ -61,11 +59,10 @@ def flags_of(options: Iterable[Option]) -> str:
     return " and ".join(option.flag for option in options)
 
 
-def require_copies(options: argparse.Namespace, preview: v1.Operation) -> None:
+def require_copies(preview: v1.Operation) -> None:
     """Raise FailedPreconditionError before a user is asked about a preview whose start the engine would refuse."""
-    if preview.confirmation.cannot_set_aside and options.save_to is None:
-        saving = "save them with --save-to, or " if options.parser.option("--save-to") else ""
-        advice = f"Correct that. Otherwise an admin can {saving}delete them for good with --discard."
+    if preview.confirmation.cannot_set_aside:
+        advice = "Correct that. Otherwise an admin can delete them for good with --discard."
         text = " ".join(filter(None, ["Nothing was changed.", preview.last_copies_text, advice]))
         raise FailedPreconditionError(text, reason="CANNOT_SET_ASIDE")
 

@@ -5,21 +5,18 @@ import math
 import shutil
 import sys
 import time
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager, nullcontext
+from collections.abc import Callable, Iterable
 from functools import partial
-from pathlib import Path
 from typing import Self, TypeVar
 
 import grpc
 
-from clusterlink_engine.base.printable import command_line, printable
+from clusterlink_engine.base.printable import printable
 from clusterlink_engine.cli.shared import brief
-from clusterlink_engine.cli.shared.common import UsageError, ask, seconds
+from clusterlink_engine.cli.shared.common import ask, seconds
 from clusterlink_engine.cli.shared.output import print_prose
 from clusterlink_proto import v1
-from clusterlink_proto.discarded import Saver
-from clusterlink_proto.follow import ABSENT_SECONDS, SAVED, Follower, Pace
+from clusterlink_proto.follow import ABSENT_SECONDS, Follower, Pace
 
 EXIT_WAITING = 3
 
@@ -121,35 +118,14 @@ def carry_out(
 
     If it `is_brief` and the operation has a screen, that says what becomes of the records that were set aside.
     """
-    folder = getattr(options, "save_to", None)
-    with (
-        Wait(options.timeout, is_brief=is_brief) as wait,
-        saving(channel, folder) if folder else nullcontext() as saver,
-    ):
-        follower = Follower(request, preview, partial(ask, channel), _code_of, saver)
+    follower = Follower(request, preview, partial(ask, channel), _code_of)
+    with Wait(options.timeout, is_brief=is_brief) as wait:
         for text, stage in follower.follow(wait.pause, until_started=not options.wait):
-            if stage.startswith(SAVED):
-                wait.clear()
-                print(text, file=sys.stderr)
-            else:
-                wait.show(text, stage)
+            wait.show(text, stage)
     found = follower.operation
-    if found.record_sets_text and not (folder or (is_brief and found.digest.HasField("screen"))):
+    if found.record_sets_text and not (is_brief and found.digest.HasField("screen")):
         print_prose("\n".join(map(printable, found.record_sets_text.splitlines())))
-    elif folder and options.wait and preview.sets_aside and found.state == v1.OPERATION_STATE_RUNNING:
-        print(f"More records may be set aside. `{command_line('set-aside save')}` saves them later.", file=sys.stderr)
     return found
-
-
-@contextmanager
-def saving(channel: grpc.Channel, folder: Path) -> Iterator[Saver]:
-    """Provide what saves records in a folder, and turn the errors of its files into a UsageError."""
-    try:
-        yield Saver(partial(ask, channel), folder)
-    except BrokenPipeError:
-        raise
-    except OSError as error:
-        raise UsageError(f"{folder}: the records cannot be saved there: {error.strerror}; none was lost") from error
 
 
 def _code_of(error: Exception) -> grpc.StatusCode | None:

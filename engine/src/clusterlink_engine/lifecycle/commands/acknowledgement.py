@@ -22,8 +22,9 @@ async def acknowledge_former_source(
     """
 
     def acknowledged(mirror: MirrorTopic) -> MirrorTopic | Unchanged:
-        found, reading = watch.of(mirror), watch.reading(mirror)
-        return transitions.acknowledge(mirror, reading.ends if reading and found and found.unacknowledged else {})
+        reading = watch.reading(mirror)
+        is_due = reading is not None and watch.of(mirror) and reading.unacknowledged(mirror)
+        return transitions.acknowledge(mirror, reading.ends if reading and is_due else {})
 
     async with state.locked("mirror", name, validate_only=validate_only):
         return await apply_one(state, name, link, acknowledged, validate_only=validate_only)

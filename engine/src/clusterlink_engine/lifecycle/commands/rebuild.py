@@ -9,7 +9,7 @@ from clusterlink_engine.base.printable import command_line, some_of
 from clusterlink_engine.lifecycle.commands.foreign_writes import ForeignWrites
 from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
-from clusterlink_engine.lifecycle.commands.restore import losses, require_saved
+from clusterlink_engine.lifecycle.commands.restore import losses
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.last_copies import LastCopies
 from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, Continuations, TopicPair
@@ -87,7 +87,6 @@ class Rebuilds:
                     return Outcome(name, mirror, truncations=lacking, idle_ends=ends, pair=pair)
                 if present:
                     await self._foreign.require_none(mirror, present, wanted.accepted.ends or {})
-                require_saved(wanted, name, lacking)
                 await self._state.transact(partial(self._rebuild_changes, name, source.topic_id, given_up))
                 log.info("mirror topic %s is deleted and mirrored again from the start", name)
             elif validate_only or mirror.phase not in (Phase.CLEARING, Phase.CREATING):

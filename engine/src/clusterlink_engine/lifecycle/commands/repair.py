@@ -11,7 +11,7 @@ from clusterlink_engine.base.errors import ClusterlinkError, FailedPreconditionE
 from clusterlink_engine.base.printable import command_line, counted, some_of
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
-from clusterlink_engine.lifecycle.commands.restore import given_up_by, losses, require_saved
+from clusterlink_engine.lifecycle.commands.restore import given_up_by, losses
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.last_copies import LastCopies
 from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, Continuations, TopicPair
@@ -73,7 +73,6 @@ class Repairs:
             if found.tail:  # Waiting clients would get acknowledgements for records in the range.
                 check_not_awaited(mirror, state.routes.values(), "A repair")
             truncations = losses(wanted, found)
-            require_saved(wanted, name, truncations)
             if validate_only:
                 return Outcome(name, mirror, truncations=truncations, trimmed=treatment.trim_sizes, pair=pair)
             await self._require_final(pair, pair.own, wanted)

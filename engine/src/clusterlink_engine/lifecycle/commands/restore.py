@@ -39,8 +39,8 @@ from clusterlink_engine.model.active_side import has_moved
 from clusterlink_engine.model.continuation import Continuation, Truncation, offsets_of
 from clusterlink_engine.model.links import EARLIEST, Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
-from clusterlink_engine.model.operations import Operation, unsaved
-from clusterlink_engine.model.record_sets import RecordSet
+from clusterlink_engine.model.operations import Operation
+from clusterlink_engine.model.owed import with_test_records
 from clusterlink_engine.model.spans import Spans
 from clusterlink_engine.model.specs import check_start_offset
 from clusterlink_engine.model.stored import Stored
@@ -58,18 +58,6 @@ log = logging.getLogger(__name__)
 def losses(wanted: Operation, found: Continuation) -> list[Truncation]:
     """Return the records that a request deletes, and that the other topic lacks."""
     return [cut._replace(is_of_mirror=wanted.kind is not Verb.RESTORE) for cut in wanted.treatment(found).losses]
-
-
-def require_saved(wanted: Operation, name: str, deleted: Collection[Truncation]) -> None:
-    """Raise FailedPreconditionError if the caller wants a copy of all records that a topic loses, and lacks some."""
-    if wanted.accepted.saved and (partitions := unsaved(deleted, wanted.accepted.saved)):
-        topic = "former source of" if wanted.kind is Verb.RESTORE else "topic"
-        raise FailedPreconditionError(
-            f'The {topic} "{name}" has received more records since they were saved (partition {some_of(partitions)}), '
-            "so it was not changed. Stop its producers, and try again.",
-            field="saved",
-            reason="RECORDS_NOT_SAVED",
-        )
 
 
 async def given_up_by(wanted: Operation, last_copies: LastCopies, mirror: MirrorTopic, pair: TopicPair) -> Spans:
@@ -121,7 +109,6 @@ class Restores:
                 await require_unwritten(site.cluster, own, wanted.accepted.ends, found.ends)
             _require_possible(wanted, name, treatment, site)
             saved = await _saved_offsets(pair, name, is_deleted=is_deleted)
-            require_saved(wanted, name, truncations)
             if validate_only:
                 return Outcome(name, mirror, truncations=truncations, trimmed=treatment.trim_sizes, pair=pair)
             if own is not None:
@@ -135,11 +122,7 @@ class Restores:
             change = await self._change(
                 mirror, pair, wanted, await given_up_by(wanted, self._last_copies, mirror, pair)
             )
-            notice = self._last_copies.notice_of_expired(mirror, pair)
-            if wanted.kind is Verb.UNDO:
-                starts = {index: each.source_start for index, each in found.partitions.items()}
-                await self._last_copies.withdraw_tails(mirror, starts)
-            await state.transact(lambda: self._records(change(state.mirror(name)), saved, notice))
+            await state.transact(lambda: self._records(change(state.mirror(name)), saved, wanted.kind, pair))
             log.info(
                 "%s of mirror topic %s: the topic %s", wanted.kind, name, "is re-created" if is_deleted else "continues"
             )
@@ -154,18 +137,6 @@ class Restores:
         """
         pair = await self._compare(mirror, wanted)
         return Outcome(mirror.name, mirror, truncations=losses(wanted, pair.found), pair=pair)
-
-    async def secure_tails(self, name: str) -> bool:
-        """Set aside what a failover has left behind, while the restore of its topic waits. Return whether that is done.
-
-        It raises the errors of `preview` and of `LastCopies.secure_tails`.
-        """
-        async with self._state.locked("mirror", name):
-            mirror = self._state.mirror(name)
-            if not mirror.is_failed_over or mirror.phase is not Phase.STOPPED:
-                return True
-            site, own, _, found = await self._continuations.of(mirror, Verb.RESTORE)
-            return own is None or await self._last_copies.secure_tails(mirror, ClusterTopic(site, own), found)
 
     async def require_stopped(self, mirror: MirrorTopic, verb: Verb, accepted: Ends) -> None:
         """Check that no client writes to the topic that becomes the mirror. See `Writers.require_stopped`."""
@@ -249,12 +220,13 @@ class Restores:
             desired = desired_settings({**present, **block}, include=(), overrides={})
             if is_deleted:
                 return changed
-            return transitions.in_place(changed, treatment, now_ms(), desired=desired, warnings=warnings)
+            changed = transitions.in_place(changed, treatment, now_ms(), desired=desired, warnings=warnings)
+            return with_test_records(changed, found.tails) if stored.is_in_drill else changed
 
         return change
 
     def _records(
-        self, changed: MirrorTopic | Unchanged, saved: SavedOffsets, notice: RecordSet | None
+        self, changed: MirrorTopic | Unchanged, saved: SavedOffsets, verb: Verb, pair: TopicPair
     ) -> dict[str, Stored | None]:
         if isinstance(changed, Unchanged):
             return {}
@@ -264,8 +236,8 @@ class Restores:
         gone = [*state.partition_keys(name), *state.group_keys({name})] if changed.topic_id else []
         if changed.link in state.older and not has_moved({**state.mirrors, name: changed}.values(), changed.link):
             gone.append(key_of("older", changed.link))
-        notices = {key_of("set", notice.name): notice} if notice else {}
-        return {**dict.fromkeys(gone), **notices, key_of("mirror", name): changed, key_of("offsets", name): saved}
+        sets = self._last_copies.after_start(verb, state.mirror(name), pair)
+        return {**dict.fromkeys(gone), **sets, key_of("mirror", name): changed, key_of("offsets", name): saved}
 
 
 def _lacks_records_since_drill(mirror: MirrorTopic, found: Continuation) -> bool:

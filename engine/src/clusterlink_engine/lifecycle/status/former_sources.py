@@ -27,12 +27,14 @@ from clusterlink_engine.base.retries import Trouble
 from clusterlink_engine.coordination.worker import LocalWorker
 from clusterlink_engine.events.journal import Add
 from clusterlink_engine.lifecycle.status.writers import Writers
+from clusterlink_engine.model import spans
 from clusterlink_engine.model.events import Event, EventKind
-from clusterlink_engine.model.former_source import FormerSource
+from clusterlink_engine.model.former_source import FormerSource, uncopied
 from clusterlink_engine.model.lag import MAX_RECORDS
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase, SourceAtFailover, by_flow
-from clusterlink_engine.model.topic_settings import BLOCK, CLEANUP_POLICY, is_mirror
+from clusterlink_engine.model.spans import Spans
+from clusterlink_engine.model.topic_settings import BLOCK, is_mirror
 from clusterlink_engine.state.view import View
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error
@@ -58,8 +60,6 @@ _RUNNING_SECONDS = 5.0
 # Topics of which one read finds out whether they have grown by records, or only by the markers of transactions.
 _MAX_INSPECTED = 20
 
-_RETENTION_SETTINGS = ("retention.ms", CLEANUP_POLICY)
-
 _REQUEST_SECONDS = 5.0
 
 # A former source counts as growing for this time after a log end has moved. It is longer than any delay.
@@ -75,8 +75,7 @@ class FormerSourceEnds:
 
     Attributes:
         ends: High watermarks by partition. Empty if the topic was deleted.
-        starts: Log starts by partition. They and `retention` are only read if it has records that are not here.
-        retention: Settings that say when it deletes records.
+        starts: Log starts by partition. They are only read if it has records that are not here.
         successor_id: Id of the topic that has its name, if it was re-created. `ends` are those of that topic then.
         read_at: Time at which the last complete read began.
         error: Why the last read was not complete. Empty if it was.
@@ -86,11 +85,13 @@ class FormerSourceEnds:
         trouble: Failed reads, while they are a problem.
         is_open: Whether it was seen to accept records while the engine had left it blocked.
         drill_ends: Log ends of the topic that is in a drill, not of its source.
+        secured: Offsets below which all its records that are not here are set aside.
+        waiting: Offsets of those that still wait for a user.
+        obstacle: See `FormerSource`.
     """
 
     ends: dict[int, int] = field(default_factory=dict)
     starts: dict[int, int] = field(default_factory=dict)
-    retention: Mapping[str, str] = field(default_factory=dict)
     successor_id: str = ""
     read_at: datetime | None = None
     error: str = ""
@@ -100,6 +101,22 @@ class FormerSourceEnds:
     trouble: Trouble | None = None
     is_open: bool = False
     drill_ends: Mapping[int, int] = field(default_factory=dict)
+    secured: Mapping[int, int] = field(default_factory=dict)
+    waiting: Spans = field(default_factory=dict)
+    obstacle: str = ""
+
+    def only_there(self, mirror: MirrorTopic) -> Spans:
+        """Return the offsets that the former source has, and the topic of its mirror topic does not."""
+        offsets = spans.below(self.ends) if self.successor_id else uncopied(mirror, self.ends)
+        return spans.without(offsets, spans.below(self.starts))
+
+    def unacknowledged(self, mirror: MirrorTopic) -> Spans:
+        """Return those of them that no user has acknowledged."""
+        return spans.without(self.only_there(mirror), spans.below(mirror.stopping.acknowledged_ends))
+
+    def unsecured(self, mirror: MirrorTopic) -> Spans:
+        """Return those of them that are neither acknowledged nor set aside."""
+        return spans.without(self.unacknowledged(mirror), spans.below(self.secured))
 
 
 class FormerSources:
@@ -127,9 +144,13 @@ class FormerSources:
         reading = self.reading(mirror)
         if mirror.is_in_drill or reading is None or reading.since is None:
             return None
-        if not (records := _only_there(mirror, reading, {})):
+        if not (records := _count(reading.only_there(mirror))):
             return None
-        source = FormerSource(records, _unacknowledged(mirror, reading), False, reading.since)
+        unsecured = reading.unsecured(mirror)
+        unsettled = spans.union(unsecured, spans.common(reading.unacknowledged(mirror), reading.waiting))
+        source = FormerSource(
+            records, _count(unsettled), False, reading.since, unsecured=_count(unsecured), obstacle=reading.obstacle
+        )
         if reading.grew_at is None:
             return source
         age = datetime.now(UTC) - reading.grew_at
@@ -140,16 +161,16 @@ class FormerSources:
             is_written=is_recent and not reading.error,
         )
 
-    def amounts(self, mirror: MirrorTopic) -> tuple[int, int] | None:
-        """Return how many uncopied offsets a former source has, and how many it has deleted. None unless it was read."""
+    def uncopied(self, mirror: MirrorTopic) -> tuple[Spans, Spans]:
+        """Return the uncopied offsets that a former source has and that are not secured, and those that it has deleted."""
         reading = self.reading(mirror)
+        source = mirror.stopping.source_at_failover
+        at_failover = uncopied(mirror, source.ends if source else {})
         if reading is None or reading.read_at is None:
-            return None
-        kept = _only_there(mirror, reading, {})
-        if reading.successor_id or not reading.ends:  # The topic is gone, with all that it was known to have.
-            source = mirror.stopping.source_at_failover
-            return kept, offsets_beyond(mirror, source.ends if source else {}, {})
-        return kept, offsets_beyond(mirror, reading.ends, {}) - kept
+            return at_failover, {}
+        kept = spans.without(reading.only_there(mirror), spans.below(reading.secured))
+        is_gone = reading.successor_id or not reading.ends
+        return kept, at_failover if is_gone else uncopied(mirror, reading.starts)
 
     def during_drill(self, mirror: MirrorTopic, now: int) -> SourceAtFailover:
         """Return what is known of the source of a drill, for a real failover at some time."""
@@ -265,7 +286,7 @@ class FormerSources:
             if successor and reading.successor_id != successor.topic_id:
                 self._readings[_key(mirror)] = FormerSourceEnds(successor_id=successor.topic_id, is_open=True)
         written, _ = await both(
-            self._written(cluster, read, existing, ends), self._read_limits(cluster, read, existing, ends)
+            self._written(cluster, read, existing, ends), self._read_starts(cluster, read, existing, ends)
         )
         for mirror in mirrors:
             name = mirror.source_topic
@@ -308,35 +329,30 @@ class FormerSources:
         verdicts = await all_of(map(has_only_markers, inspected))
         return before.keys() - compress(inspected, verdicts)
 
-    async def _read_limits(
+    async def _read_starts(
         self, cluster: Cluster, mirrors: Collection[MirrorTopic], topics: Mapping[str, TopicInfo], ends: _Offsets
     ) -> None:
-        """Read the log starts and the retention of the former sources that have records which are not here."""
+        """Read the log starts of the former sources that have records which are not here."""
         readings = {
             mirror.source_topic: reading
             for mirror in mirrors
-            if (reading := self._readings[_key(mirror)]).successor_id
-            or offsets_beyond(mirror, ends[mirror.source_topic], {})
+            if (reading := self._readings[_key(mirror)]).successor_id or uncopied(mirror, ends[mirror.source_topic])
         }
-        (starts, _), retentions = await both(
-            _offsets(cluster, [topics[name] for name in readings], log_starts),
-            _settings(cluster, list(readings), _RETENTION_SETTINGS),
-        )
+        starts, _ = await _offsets(cluster, [topics[name] for name in readings], log_starts)
         for name, reading in readings.items():
             reading.starts |= starts[name]
-            reading.retention = retentions.get(name, reading.retention)
 
     def _note(self, mirror: MirrorTopic, reading: FormerSourceEnds, ends: Mapping[int, int]) -> None:
         """Take new log ends, and report an event if they are the first with unacknowledged records."""
         now = datetime.now(UTC)
-        was_reported = reading.since is not None and _unacknowledged(mirror, reading) > 0
+        was_reported = reading.since is not None and bool(reading.unacknowledged(mirror))
         self._writers.seen(mirror.source_topic, reading.successor_id or mirror.source_topic_id, ends)
         reading.ends = {**reading.ends, **ends}
         if mirror.is_in_drill:
             return
-        if reading.since is None and _only_there(mirror, reading, {}):
+        if reading.since is None and reading.only_there(mirror):
             reading.since = now
-        if not was_reported and (records := _unacknowledged(mirror, reading)) and mirror.phase is Phase.STOPPED:
+        if not was_reported and (records := _count(reading.unacknowledged(mirror))) and mirror.phase is Phase.STOPPED:
             reading.since = now
             event = Event(
                 time=now,
@@ -349,18 +365,8 @@ class FormerSources:
             self._add(event, "The former sources of {topics} topics have records that are not here.")
 
 
-def offsets_beyond(mirror: MirrorTopic, ends: Mapping[int, int], acknowledged: Mapping[int, int]) -> int:
-    """Return how many offsets below the log ends of a former source were neither copied nor acknowledged.
-
-    A partition that was added to the former source counts from its start. One whose copy has no known end is left out.
-    """
-    firsts = mirror.origin.first_offsets
-    records = sum(
-        max(end - max(mirror.end_offsets.get(index, 0), firsts.get(index, 0), acknowledged.get(index, 0)), 0)
-        for index, end in ends.items()
-        if index in mirror.end_offsets or index >= mirror.partition_count
-    )
-    return min(records, MAX_RECORDS)
+def _count(offsets: Spans) -> int:
+    return min(spans.size(offsets), MAX_RECORDS)
 
 
 def _is_left_blocked(mirror: MirrorTopic) -> bool:
@@ -373,17 +379,6 @@ async def _settings(
     with suppress(KafkaError, TimeoutError):  # The last result counts.
         return await asyncio.wait_for(topic_settings(cluster, topics, names), _REQUEST_SECONDS) if topics else {}
     return {}
-
-
-def _unacknowledged(mirror: MirrorTopic, reading: FormerSourceEnds) -> int:
-    return _only_there(mirror, reading, mirror.stopping.acknowledged_ends)
-
-
-def _only_there(mirror: MirrorTopic, reading: FormerSourceEnds, acknowledged: Mapping[int, int]) -> int:
-    firsts = {index: max(acknowledged.get(index, 0), reading.starts.get(index, 0)) for index in reading.ends}
-    if not reading.successor_id:
-        return offsets_beyond(mirror, reading.ends, firsts)
-    return min(sum(max(end - firsts[index], 0) for index, end in reading.ends.items()), MAX_RECORDS)
 
 
 async def _successors(cluster: Cluster, topics: Collection[TopicInfo]) -> dict[str, TopicInfo]:

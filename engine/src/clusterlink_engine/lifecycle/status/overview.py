@@ -208,7 +208,7 @@ class Overview:
     def _changed(self, changes: Mapping[str, Stored | None]) -> None:
         if keys := [key for key in changes if key.startswith(("link/", "mirror/"))]:
             self._changed_names.update(key.partition("/")[2] for key in keys)
-        if keys or any(key.startswith("route/") for key in changes):
+        if keys or any(key.startswith(("route/", "set/")) for key in changes):
             self.outdate()
 
     def outdate(self) -> None:

@@ -30,7 +30,6 @@ from clusterlink_engine.model import admission, failovers, switchovers
 from clusterlink_engine.model.admission import NOT_READY, failback_refusal
 from clusterlink_engine.model.link_scope import FailbackScope, LinkScope, names_of, without_route
 from clusterlink_engine.model.links import EARLIEST, Direction
-from clusterlink_engine.model.lost_records import Part, RecordStatus, having
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.operations import Confirmation, Operation, checksum
 from clusterlink_engine.model.routes import Route, SwitchoverResult
@@ -69,9 +68,6 @@ _QUIET_MS = 5000
 # With `--unattended`, no user confirms that they have stopped, so the wait is longer.
 _UNATTENDED_QUIET_MS = 60_000
 
-# A restore can wait for hours, for a forgotten consumer or for the copies of other topics.
-_URGENT_MS = 86_400_000
-_URGENT_AT_ONCE = 25
 
 # Obstacles that end by themselves on a cluster that has just returned.
 _PASSING_REASONS = ("CONSUMER_GROUP_IN_USE_ERROR", NOT_READY)
@@ -244,16 +240,10 @@ def _obstacles(errors: Sequence[ClusterlinkError]) -> list[Found]:
     return [findings.GroupsStillThere(tuple(groups)), *others] if groups else others
 
 
-def expiring(parts: Iterable[Part], now: int) -> list[str]:
-    """Return the first few topics whose former sources may soon delete the records that were left behind."""
-    urgent = [part for part in having(parts, RecordStatus.LEFT_BEHIND) if 0 < part.until < now + _URGENT_MS]
-    return [part.topic for part in sorted(urgent, key=lambda part: part.until)[:_URGENT_AT_ONCE]]
-
-
 def begins_to_restore(failback: Failback, plan: OperationPlan) -> bool:
     """Return whether a plan leads to the first restore. All former sources must be unused then, or none is changed."""
     has_begun = any(mirror.origin.is_restored for mirror in failback.scope.away)
-    return bool(plan.steps or plan.discards) and not has_begun and not failback.is_preview
+    return bool(plan.steps) and not has_begun and not failback.is_preview
 
 
 def behind(scope: FailbackScope) -> list[MirrorTopic]:

@@ -111,8 +111,7 @@ def _without_replay(scope: LinkScope, names: Collection[str]) -> frozenset[str]:
     """Return those of some mirror topics whose lost records no replay will return."""
 
     def is_final(mirror: MirrorTopic) -> bool:
-        has_no_failback = bool(scope.link.topic_prefix) or mirror.renamed
-        return has_no_failback or bool(owner_of(mirror.name, is_compacted=has_policy(mirror.desired, "compact")))
+        return bool(owner_of(mirror.name, is_compacted=has_policy(mirror.desired, "compact")))
 
     return frozenset(mirror.name for mirror in scope.mirrors if is_final(mirror)).intersection(names)
 

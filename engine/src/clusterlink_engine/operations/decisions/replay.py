@@ -1,4 +1,4 @@
-"""Decide the replay of the records that a failover has lost. `model.replays` has its refusals."""
+"""Decide the replay of the records that applications lack. `model.replays` has its refusals."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -13,15 +13,14 @@ from clusterlink_engine.base.errors import (
     is_retriable,
 )
 from clusterlink_engine.base.printable import command_line
-from clusterlink_engine.checks.actions import FAILBACK
 from clusterlink_engine.model import spans
 from clusterlink_engine.model.admission import NOT_READY
 from clusterlink_engine.model.link_scope import LinkScope
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.lost_records import Part, RecordStatus
-from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.operations import Confirmation, Operation, checksum
-from clusterlink_engine.model.record_sets import Cause, RecordSet, by_mirror_topic
+from clusterlink_engine.model.record_sets import RecordSet, by_mirror_topic
 from clusterlink_engine.model.replays import CANNOT_REPLAY, ReplayTarget, former_partition_count
 from clusterlink_engine.operations import findings
 from clusterlink_engine.operations.decisions.progress import CHANGED_SINCE, plan_of
@@ -35,8 +34,8 @@ SetsByTopic = Mapping[str, Sequence[RecordSet]]
 
 _NAMED_STATUSES = [RecordStatus.REPLAYABLE, RecordStatus.TRANSACTIONAL]
 
-# If it waited, it would go on in the middle of the failback, and count as a producer that has to be stopped.
-FAILED_OVER = TopicResult("CANCELLED", "it was failed over; repeat the replay when that has ended")
+# Its user has agreed to a write to the other cluster.
+FAILED_OVER = TopicResult("CANCELLED", "it was failed over; repeat the replay")
 ENDED_EARLIER = TopicResult("CANCELLED", "the replay has failed or was cancelled; repeat it to go on")
 
 
@@ -95,22 +94,21 @@ def _key(record_set: RecordSet) -> int:
     return checksum(record_set.name, Direction.REMOTE_TO_LOCAL)
 
 
-def nothing_to_do(mirror: MirrorTopic, scope: LinkScope, all_sets: Iterable[RecordSet]) -> TopicResult:
+def nothing_to_do(mirror: MirrorTopic, all_sets: Iterable[RecordSet]) -> TopicResult:
     """Return the result for a mirror topic that has no records to replay."""
     of_topic = [record_set for record_set in all_sets if record_set.mirror_topic == mirror.name]
     sets = [record_set for record_set in of_topic if record_set.link == mirror.link]
-    failback = FAILBACK.command_if_accepted(scope)
-    if mirror.phase is Phase.STOPPED and failback:
-        note = f"no lost records are set aside; when the old cluster has returned, `{failback}` does that"
-    elif any(record_set.is_gone for record_set in sets):
+    if any(record_set.is_gone for record_set in sets):
         note = "the records of its sets are gone"
     elif any(record_set.loss.replayed for record_set in sets):
         note = "its lost records were replayed already"
     elif sets:
-        note = "its sets have no records beyond the end of its mirror at a failover"
+        note = "its sets have no records that applications lack"
     elif of_topic:
         save = command_line("set-aside save", [of_topic[0].link, "saved/"])
         note = f'its sets belong to the earlier link "{of_topic[0].link}", so they can only be saved, with `{save}`'
+    elif mirror.is_failed_over:
+        note = "no records of it are set aside; the engine does that as soon as it can read its former source"
     else:
         note = "no records of it are set aside"
     return TopicResult(note=note)
@@ -150,9 +148,8 @@ def preview(request: Operation, facts: ReplayFacts, scope: LinkScope | None) -> 
     )
     if scope is None or results:
         return plan
-    has_stopped = any(mirror.is_failed_over for mirror in scope.mirrors)
-    failback = FAILBACK.command_if_accepted(scope) if has_stopped else ""
-    return replace(plan, status=findings.NothingToReplay(request.link, failback))
+    is_failed_over = any(mirror.is_failed_over for mirror in scope.mirrors)
+    return replace(plan, status=findings.NothingToReplay(request.link, is_failed_over))
 
 
 def _is_taken(request: Operation, record_set: RecordSet) -> bool:
@@ -166,17 +163,17 @@ def _warnings(request: Operation, facts: ReplayFacts, due: Sequence[str]) -> Ite
     transactional = {part.topic for part in facts.parts if part.status is RecordStatus.TRANSACTIONAL}
     if not request.skips_transactions and (names := tuple(name for name in due if name in transactional)):
         yield findings.FromTransactions(names)
-    statuses = [RecordStatus.UNREPLAYABLE]
+    statuses = [RecordStatus.UNREPLAYABLE, RecordStatus.GONE]
     if request.is_for_all:
         statuses += [RecordStatus.TRANSACTIONAL, RecordStatus.WAITING]
     meant = [part for part in facts.parts if request.is_for_all or part.topic in due]
-    if parts := [part._replace(saved_at=0) for part in meant if part.status in statuses]:
+    if parts := [part._replace(saved_at=0) for part in meant if part.status in statuses and not part.is_acknowledged]:
         yield findings.LeftOut(tuple(parts))
 
 
 def _to_replay(amount: ReplayAmount, sets: Sequence[RecordSet], target: ReplayTarget) -> Found:
-    are_kept = any(each.topic_id == target.topic_id and each.cause is Cause.DIVERGED for each in sets)
-    return findings.RecordsToReplay(amount, target, [each.loss.at for each in sets], are_kept)
+    are_kept = any(each.topic_id == target.topic_id for each in sets)
+    return findings.RecordsToReplay(amount, target, are_kept)
 
 
 def _amount(parts: Sequence[Part], target: ReplayTarget) -> ReplayAmount:
@@ -204,13 +201,15 @@ def refused_by_broker(error: BrokerRefusedError) -> FailedPreconditionError:
 
 def plan(request: Operation, results: Mapping[str, TopicResult], sets_by_topic: SetsByTopic) -> OperationPlan:
     """Return how far a replay is."""
-    records = sum(_appended(request, record_set) for sets in sets_by_topic.values() for record_set in sets)
+    sets = [record_set for some in sets_by_topic.values() for record_set in some]
+    records = sum(_appended(request, record_set) for record_set in sets)
     progress = plan_of(results, OperationStage.COPYING, has_started=False)
     if progress.state is OperationState.RUNNING:
         return replace(progress, status=findings.Replaying(records, progress.status))
     if progress.state is not OperationState.DONE:
         return progress
-    return replace(progress, status=findings.Replayed(records, len(sets_by_topic)))
+    outdated = sum(record_set.loss.outdated for record_set in sets)
+    return replace(progress, status=findings.Replayed(records, len(sets_by_topic), outdated))
 
 
 def _appended(request: Operation, record_set: RecordSet) -> int:

@@ -82,7 +82,7 @@ def last_copies(request: Operation, topics: _Topics, facts: LastCopyFacts) -> fi
     else:
         fate = Fate.STAY
     side = _side_of([topic for topic in topics if topic.mirror.name in counts])
-    return findings.LastCopies(counts, side, fate, facts.obstacle, facts.expires_at, facts.at, facts.older)
+    return findings.LastCopies(counts, side, fate, facts.obstacle, facts.at, facts.older)
 
 
 def described(plan: OperationPlan, request: Operation, facts: RestoreFacts) -> OperationPlan:

@@ -6,17 +6,15 @@ has received records since. It is also refused if it would delete a topic that t
 never had a record.
 
 The step of the deletion then sets aside all records that only this topic has. If it cannot, the topic stays. It skips this only
-with `--discard`, or for records that the user has saved.
+with `--discard`.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import replace
 
 from clusterlink_engine.model.mirrors import MAX_NEW_COPIES, MirrorTopic
-from clusterlink_engine.model.operations import Accepted, Confirmation, Operation, checksum, loss_of, unsaved
+from clusterlink_engine.model.operations import Accepted, Confirmation, Operation, checksum, loss_of
 from clusterlink_engine.operations.facts import ComparedTopic, Validation
-from clusterlink_engine.operations.findings import RecordsToSave
-from clusterlink_engine.operations.plan import SAVE_RECORDS, OperationPlan, OperationStage, Saved
+from clusterlink_engine.operations.plan import OperationPlan, OperationStage
 
 AT_ONCE = 250
 """Restores in one plan. They share their requests, and the user can still cancel those of later plans."""
@@ -53,19 +51,7 @@ def candidates(
     return commands
 
 
-def plan(
-    request: Operation, commands: Mapping[str, Operation], validations: Iterable[Validation], saved: Saved
-) -> OperationPlan:
-    """Return the commands that have passed their dry run as steps, or wait until the client has saved what they delete."""
-    last_copies = {validation.name: validation.last_copies for validation in validations if not validation.error}
-    if request.saves_records:
-        missing = {name: records for name, records in last_copies.items() if unsaved(records, saved.get(name, ()))}
-        if missing:
-            waiting = OperationPlan.waiting(OperationStage.RESTORING, SAVE_RECORDS, RecordsToSave(list(missing)))
-            return replace(waiting, discards=missing)
-    steps = []
-    for name, records in last_copies.items():
-        command = commands[name]
-        accepted = command.accepted._replace(saved=records if request.saves_records else ())
-        steps.append(command.step(command.kind, [name], accepted=accepted))
+def plan(commands: Mapping[str, Operation], validations: Iterable[Validation]) -> OperationPlan:
+    """Return the commands that have passed their dry run as steps."""
+    steps = [commands[validation.name] for validation in validations if not validation.error]
     return OperationPlan(stage=OperationStage.RESTORING, steps=steps)

@@ -10,7 +10,7 @@ from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.operations.decisions import adoptions as decide
 from clusterlink_engine.operations.decisions.progress import CHANGED_SINCE, plan_of
 from clusterlink_engine.operations.gathering import Gatherer, result_of
-from clusterlink_engine.operations.plan import UNFINISHED, OperationPlan, OperationStage, Saved, TopicResult
+from clusterlink_engine.operations.plan import UNFINISHED, OperationPlan, OperationStage, TopicResult
 from clusterlink_engine.operations.services import LeaderServices
 from clusterlink_engine.operations.steps import Step
 from clusterlink_proto.operations.table import Verb
@@ -39,7 +39,7 @@ class AdoptionPlanner:
             estimate = await services.estimates.of(decide.comparison(services.state.link(self._request.link), new))
         return decide.preview(results, estimate, at)
 
-    async def next(self, saved: Saved, *, is_attended: bool) -> OperationPlan:  # noqa: ARG002 - it moves no application
+    async def next(self, *, is_attended: bool) -> OperationPlan:  # noqa: ARG002 - it moves no application
         """Start the confirmed adoptions, and look at those that have not ended."""
         services = self._services
         if not self._has_begun:

@@ -2,20 +2,17 @@
 
 import asyncio
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import replace
 
-from clusterlink_engine.base.aio import all_of, now_ms
-from clusterlink_engine.base.errors import ClusterlinkError
+from clusterlink_engine.base.aio import now_ms
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
-from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.operations import Confirmation, Operation
 from clusterlink_engine.operations.decisions import failback as decide
 from clusterlink_engine.operations.decisions import restores
 from clusterlink_engine.operations.decisions.failback import Consent, Failback
 from clusterlink_engine.operations.findings import Notice
 from clusterlink_engine.operations.gathering import Gatherer, compared_in
-from clusterlink_engine.operations.plan import OperationPlan, OperationStage, OperationState, Saved
+from clusterlink_engine.operations.plan import OperationPlan, OperationStage, OperationState
 from clusterlink_engine.operations.services import LeaderServices
 from clusterlink_engine.operations.steps import Step
 from clusterlink_engine.operations.taking import change_mode
@@ -33,7 +30,6 @@ class FailbackPlanner:
         self._only_reports = only_reports
         self._gather = Gatherer(services, request)
         self._restored: set[str] = set()
-        self._secured: set[str] = set()  # Topics whose records were set aside before their restores.
         self._restored_at = 0  # Time at which all its restores were complete.
 
     async def preview(self) -> OperationPlan:
@@ -41,17 +37,17 @@ class FailbackPlanner:
         failback = self._look(Consent.PREVIEW)
         former_sources = await self._gather.former_sources(failback.scope)
         decide.require_treatable(failback, compared_in(former_sources))
-        stage = await self._current_stage(failback, {}, is_attended=True)
+        stage = await self._current_stage(failback, is_attended=True)
         if stage.state is OperationState.DONE:
             return replace(stage, confirmation=Confirmation(at=failback.began_at))
         facts = await self._gather.restore_facts(former_sources)
         return decide.preview(failback, stage, facts, await self._gather.direct_clients(failback.scope))
 
-    async def next(self, saved: Saved, *, is_attended: bool) -> OperationPlan:
+    async def next(self, *, is_attended: bool) -> OperationPlan:
         """Return the plan of the first stage that is not complete."""
         failback = self._look(Consent.CONFIRMED)
         decide.require_restored(failback, self._restored)
-        plan = await self._current_stage(failback, saved, is_attended=is_attended)
+        plan = await self._current_stage(failback, is_attended=is_attended)
         if self._only_reports and not plan.state.is_final:  # A failback is stored until its end, and this one was not.
             return OperationPlan(OperationState.CANCELLED, "CANCELLED", status=Notice.ENDED_EARLIER)
         if self._request.resumes and plan.stage is not OperationStage.PREPARING:
@@ -86,11 +82,11 @@ class FailbackPlanner:
         await state.change(state.operations, request.name, resumed)
         self._request = request.model_copy(update={"resumes": False})
 
-    async def _current_stage(self, failback: Failback, saved: Saved, *, is_attended: bool) -> OperationPlan:
+    async def _current_stage(self, failback: Failback, *, is_attended: bool) -> OperationPlan:
         plan = (
             await self._prepare(failback)
             or await self._settle(failback)
-            or await self._restore(failback, saved)
+            or await self._restore(failback)
             or await self._catch_up(failback)
             or await self._switch_over(failback, is_attended=is_attended)
             or await self._reverse(failback, is_attended=is_attended)
@@ -107,7 +103,7 @@ class FailbackPlanner:
         reversing = await self._gather.at_work(decide.being_reversed(failback.scope))
         return decide.settle(failback.scope, reversing)
 
-    async def _restore(self, failback: Failback, saved: Saved) -> OperationPlan | None:
+    async def _restore(self, failback: Failback) -> OperationPlan | None:
         request = failback.request
         scope = failback.scope
         if not scope.stopped:
@@ -116,23 +112,10 @@ class FailbackPlanner:
         commands = restores.candidates(request, scope.stopped, scope.whole.mirrors, is_confirmed=is_confirmed)
         validations = await self._gather.validations(commands)
         copying = await self._gather.at_work([mirror for mirror in scope.away if mirror.is_restoring])
-        plan = decide.restore(failback, restores.plan(request, commands, validations, saved), validations, copying)
+        plan = decide.restore(failback, restores.plan(commands, validations), validations, copying)
         if decide.begins_to_restore(failback, plan):
             await self._gather.require_unused(scope.stopped)
-        if is_confirmed and not (plan.steps or request.discards or self._only_reports):
-            await self._secure_expiring(scope.stopped)
         return plan
-
-    async def _secure_expiring(self, waiting: Sequence[MirrorTopic]) -> None:
-        """Set the records of waiting topics aside if their retention may end first. The question has promised to keep them."""
-
-        async def secure(name: str) -> None:
-            with suppress(ClusterlinkError):  # The next look tries again, and the restore reports what lasts.
-                if await self._services.changes.restores.secure_tails(name):
-                    self._secured.add(name)
-
-        parts = self._services.accounts.at_former_sources(each for each in waiting if each.name not in self._secured)
-        await all_of(map(secure, decide.expiring(parts, now_ms())))
 
     async def _catch_up(self, failback: Failback) -> OperationPlan | None:
         topics = await self._gather.described(failback.scope.away)

@@ -10,7 +10,7 @@ from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.operations.decisions import failover as decide
 from clusterlink_engine.operations.gathering import Gatherer
-from clusterlink_engine.operations.plan import OperationPlan, OperationState, Saved
+from clusterlink_engine.operations.plan import OperationPlan, OperationState
 from clusterlink_engine.operations.planners.topics import TopicPlanner
 from clusterlink_engine.operations.services import LeaderServices
 from clusterlink_engine.operations.steps import Step
@@ -48,14 +48,14 @@ class FailoverPlanner:
         )
         return await self._with_result(scope, decide.preview(self._request, scope, topics, facts, at))
 
-    async def next(self, saved: Saved, *, is_attended: bool) -> OperationPlan:
+    async def next(self, *, is_attended: bool) -> OperationPlan:
         """Return the steps that are left. It asks no cluster, so the lost one causes no delay."""
         if self._direct is None and (direct := decide.direct(self._request, self._gather.scope())):
             self._direct = self._planner_of(direct)
         if self._direct is None:
             topics = OperationPlan(OperationState.DONE)
         else:
-            topics = await self._direct.next(saved, is_attended=is_attended)
+            topics = await self._direct.next(is_attended=is_attended)
         # Topics stop while they are looked at. With an earlier scope, they would seem done and yet not failed over.
         scope = self._gather.scope()
         plan = decide.next_plan(self._request, scope, topics, only_reports=self._only_reports)

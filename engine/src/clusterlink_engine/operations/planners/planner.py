@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import Protocol
 
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
-from clusterlink_engine.operations.plan import OperationPlan, Saved
+from clusterlink_engine.operations.plan import OperationPlan
 from clusterlink_engine.operations.steps import Step
 
 
@@ -14,7 +14,7 @@ class Planner(Protocol):
     async def preview(self) -> OperationPlan:
         """Return what the operation would do, with the confirmation for that."""
 
-    async def next(self, saved: Saved, *, is_attended: bool) -> OperationPlan:
+    async def next(self, *, is_attended: bool) -> OperationPlan:
         """Return what is left of what the user has confirmed."""
 
     def took(self, outcomes: Sequence[Outcome]) -> None:

@@ -1,4 +1,4 @@
-"""Plan and write the replay of the records that a failover has lost. Its progress is stored with their sets."""
+"""Plan and write the replay of the records that applications lack. Its progress is stored with their sets."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
@@ -15,7 +15,7 @@ from clusterlink_engine.model.record_sets import RecordSet
 from clusterlink_engine.model.replays import ReplayTarget
 from clusterlink_engine.operations.decisions import replay as decide
 from clusterlink_engine.operations.gathering import Gatherer
-from clusterlink_engine.operations.plan import UNFINISHED, OperationPlan, Saved, TopicResult
+from clusterlink_engine.operations.plan import UNFINISHED, OperationPlan, TopicResult
 from clusterlink_engine.operations.services import LeaderServices
 from clusterlink_engine.operations.steps import Step
 from clusterlink_engine.operations.words import long
@@ -23,7 +23,6 @@ from clusterlink_engine.set_aside.compacted import NewestValues
 from clusterlink_engine.set_aside.reading import TopicLog
 from clusterlink_engine.set_aside.replay import PageWriter, Replay
 from clusterlink_engine.wire.error_codes import Code
-from clusterlink_proto.operations.table import Verb
 
 # Topics that are read or written at the same time. Each holds one page.
 _AT_ONCE = 8
@@ -41,7 +40,6 @@ class ReplayPlanner:
     def __init__(self, services: LeaderServices, request: Operation, *, only_reports: bool = False) -> None:
         self._state = services.state
         self._sets = services.last_copies.sets
-        self._suggestions = services.suggestions
         self._accounts = services.accounts
         self._landings = services.landings
         self._request = request
@@ -65,7 +63,7 @@ class ReplayPlanner:
         parts = [part for some in self._accounts.by_set(all_sets).values() for part in some]
         return decide.preview(request, decide.ReplayFacts(at, results, sets, targets, parts), scope)
 
-    async def next(self, saved: Saved, *, is_attended: bool) -> OperationPlan:  # noqa: ARG002 - it moves no application
+    async def next(self, *, is_attended: bool) -> OperationPlan:  # noqa: ARG002 - it moves no application
         """Write pages of the confirmed sets for some seconds."""
         until = monotonic() + _LOOK_SECONDS
         if not self._results:
@@ -102,9 +100,7 @@ class ReplayPlanner:
 
         async def check(name: str) -> TopicResult:
             if name not in sets:
-                mirror = self._state.mirror(name, self._request.link)
-                scope = self._suggestions.scope_of(self._state.link(mirror.link), [mirror])
-                return decide.nothing_to_do(mirror, scope, self._sets.list())
+                return decide.nothing_to_do(self._state.mirror(name, self._request.link), self._sets.list())
             targets[name], _ = await self._target(sets[name])
             return TopicResult()
 
@@ -131,7 +127,7 @@ class ReplayPlanner:
             mirror = self._state.mirrors.get(name)
             if self._only_reports:
                 return decide.ENDED_EARLIER
-            if mirror is not None and mirror.stop is Verb.FAILOVER:
+            if mirror is not None and mirror.failed_over_at > self._request.started_at:
                 return decide.FAILED_OVER
             if monotonic() > until:
                 return TopicResult(UNFINISHED)
@@ -151,7 +147,7 @@ class ReplayPlanner:
 
     async def _settle_landings_before(self, name: str, target: ReplayTarget) -> None:
         """Find out what has become of the replays into an earlier topic, while no new records can be mistaken for theirs."""
-        for record_set in [each for each in self._state.sets.values() if each.mirror_topic == name]:
+        for record_set in [each for each in self._sets.list() if each.mirror_topic == name]:
             if any(landing.topic_id != target.topic_id for landing in record_set.loss.landings):
                 await self._landings.settle(record_set.name)
 

@@ -13,7 +13,7 @@ from clusterlink_engine.operations.decisions import topics as decide
 from clusterlink_engine.operations.decisions.progress import Tracker, awaits_copy, confirmed, foreseen
 from clusterlink_engine.operations.facts import Preview
 from clusterlink_engine.operations.gathering import Gatherer, result_of
-from clusterlink_engine.operations.plan import OperationPlan, Saved, TopicResult
+from clusterlink_engine.operations.plan import OperationPlan, TopicResult
 from clusterlink_engine.operations.services import LeaderServices
 from clusterlink_engine.operations.steps import Step
 from clusterlink_proto.operations.table import Verb
@@ -41,12 +41,12 @@ class TopicPlanner:
         facts = await self._gather.restore_facts([outcome for outcome in outcomes if outcome.name in changing])
         return decide.preview(request, results, changing.values(), effects, facts, at)
 
-    async def next(self, saved: Saved, *, is_attended: bool) -> OperationPlan:  # noqa: ARG002 - the runner holds the steps back
+    async def next(self, *, is_attended: bool) -> OperationPlan:  # noqa: ARG002 - the runner holds the steps back
         """Look at the mirror topics that are not done, and start those that can start."""
         tracker = self._tracker = self._tracker or await self._begin()
         names = tracker.look(await self._services.descriptions.of(tracker.unfinished()))
         if self._request.row.makes_mirrors and names:
-            return await self._restore(tracker, self._stored(names), saved)
+            return await self._restore(tracker, self._stored(names))
         return replace(tracker.plan(), steps=decide.steps(self._request, tracker, names))
 
     def took(self, outcomes: Sequence[Outcome]) -> None:
@@ -88,7 +88,7 @@ class TopicPlanner:
         results = decide.first_results(request, names, targets, others)
         return Tracker(request, targets, results, has_started=self._only_reports)
 
-    async def _restore(self, tracker: Tracker, mirrors: Sequence[MirrorTopic], saved: Saved) -> OperationPlan:
+    async def _restore(self, tracker: Tracker, mirrors: Sequence[MirrorTopic]) -> OperationPlan:
         request = self._request
         if not self._are_unused and request.kind is not Verb.REPAIR:
             try:
@@ -100,7 +100,7 @@ class TopicPlanner:
         commands = restores.candidates(request, mirrors, self._services.state.mirrors_of(mirrors[0].link))
         validations = await self._gather.validations(commands)
         self.took([Outcome(each.name, None, each.error) for each in validations if each.error])
-        batch = restores.plan(request, commands, validations, saved)
+        batch = restores.plan(commands, validations)
         if batch.reason:
             return replace(
                 tracker.plan(), state=batch.state, reason=batch.reason, status=batch.status, discards=batch.discards

@@ -211,7 +211,7 @@ def fate_of(finding: findings.LastCopies) -> str:
     if finding.fate is Fate.SET_ASIDE:
         count = total(finding.counts.values())
         seconds = max(count.size / _BYTES_PER_SECOND + count.records / _RECORDS_PER_SECOND, 1)
-        return f"They are set aside {_until(finding.expires_at)}: {byte_size(count.size)}, about {duration(seconds)}."
+        return f"They are set aside: {byte_size(count.size)}, about {duration(seconds)}."
     obstacle = f"They cannot be set aside, because {finding.obstacle}."
     if finding.fate is Fate.STAY:
         return f"{obstacle} Until they are, their mirrors delete no old records."
@@ -316,20 +316,13 @@ def _returning(finding: findings.Returning) -> str:
 
 
 @text.register
-def _records_to_save(finding: findings.RecordsToSave) -> str:
-    return f"Waiting for the client to save the records of {listed(finding.names)} (--save-to)."
-
-
-@text.register
 def _set_aside(finding: findings.SetAside) -> str:
     count = total(each.tally for each in finding.sets)
     link = min(each.link for each in finding.sets)
     topics = counted(len({each.mirror_topic for each in finding.sets}), "topic")
-    was, them = ("was", "it") if count.records == 1 else ("were", "them")
-    save = command_line("set-aside save", [link, "saved/"])
-    saving = f"{_records(count)} of {topics} {was} set aside {_until(finding.expires_at)}. Save {them}: {save}"
-    replay = lost.next_step(link, finding.replayable)
-    return f"{saving}\n{replay.text} {replay.command}" if replay else saving
+    amount = f"{_records(count)} of {topics} {'was' if count.records == 1 else 'were'} set aside."
+    step = lost.next_step(link, finding.parts)
+    return f"{amount} {step.text} {step.command}".rstrip() if step else amount
 
 
 def _topics(names: Sequence[str]) -> str:
@@ -346,10 +339,6 @@ def _records(count: RecordCount, noun: str = "record") -> str:
 
 def _time(cost: Estimate) -> str:
     return f"about {duration(max(cost.seconds, 1))}"
-
-
-def _until(expires_at: int) -> str:
-    return f"until {day_of(expires_at)}" if expires_at else "without a time limit"
 
 
 # Failover of a link.
@@ -569,13 +558,8 @@ def _compared_with_source(finding: findings.ComparedWithSource) -> str:
 
 @text.register
 def _records_to_replay(finding: findings.RecordsToReplay) -> str:
-    days = {day_of(at) if at else "" for at in finding.lost_at}
-    is_of_one_day = len(days) == 1 and all(days)
-    cause = f"the failover of {min(days)} lost" if is_of_one_day else "only a former source had"
     are = "is" if finding.amount.records == 1 else "are"
-    sentence = (
-        f"{_amount(finding.amount)} that {cause} {are} appended to {finding.target.text}, after its newer records."
-    )
+    sentence = f"{_amount(finding.amount)} {are} appended to {finding.target.text}, after its newer records."
     if finding.target.is_compacted:
         sentence += " It is compacted, so it gets only the last record of each key that has no newer one."
     return (
@@ -602,7 +586,13 @@ def _replaying(finding: findings.Replaying) -> str:
 
 @text.register
 def _replayed(finding: findings.Replayed) -> str:
-    return f"Replayed: {counted(finding.records, 'record')} of {counted(finding.topic_count, 'topic')}."
+    replayed = f"Replayed: {counted(finding.records, 'record')} of {counted(finding.topic_count, 'topic')}."
+    return f"{replayed} Left out: {outdated(finding)}." if finding.outdated else replayed
+
+
+def outdated(finding: findings.Replayed) -> str:
+    """Say how many records a replay has rightly left out."""
+    return f"{counted(finding.outdated, 'record')} whose keys have newer values in a compacted topic"
 
 
 @text.register
@@ -629,9 +619,9 @@ def _partitions_added(finding: findings.PartitionsAdded) -> str:
 @text.register
 def _nothing_to_replay(finding: findings.NothingToReplay) -> str:
     sentence = f'The link "{finding.link}" has no records to replay.'
-    if not finding.failback:
+    if not finding.is_failed_over:
         return sentence
-    return f"{sentence} When the old cluster has returned, `{finding.failback}` sets the lost ones aside."
+    return f"{sentence} The engine sets lost records aside as soon as it can read the old cluster."
 
 
 def replayed_set(record_set: RecordSet, side: Side) -> str:

@@ -29,7 +29,6 @@ from clusterlink_engine.model.screens import (
     few,
     missing_text,
     records_of,
-    until,
 )
 from clusterlink_engine.operations import findings
 from clusterlink_engine.operations.findings import Fate, Found, Notice
@@ -162,12 +161,11 @@ def outcome(scene: Scene) -> Screen | None:
     if isinstance(status, findings.FailedBack):
         return _failed_back(status, scene) if status.topic_count else None
     if isinstance(status, findings.Replayed):
-        headline = f"Replayed {counted(status.records, 'record')}."
-    elif scene.request.kind is Verb.UNDO:
+        return _replayed(status, scene)
+    if scene.request.kind is Verb.UNDO:
         headline = f"Undone: the link mirrors {counted(plan.done, 'topic')} again."
-    else:
-        return None
-    return Screen(headline, [*_notes(scene), *_for_lost_records(scene, NEXT)])
+        return Screen(headline, [*_notes(scene), *_for_lost_records(scene, NEXT)])
+    return None
 
 
 def in_progress(scene: Scene, lag: str) -> Screen:
@@ -307,9 +305,7 @@ def _last_copies(finding: findings.LastCopies, side: Side, scene: Scene) -> Row:
     counts = {name: count.records for name, count in finding.counts.items()}
     records = records_of(RecordTotal(counts, total(finding.counts.values()).is_exact))
     text = f"{records} that only {scene.clusters.name(side)} has"
-    if finding.fate is Fate.SET_ASIDE:
-        text += f", {until(finding.expires_at, scene.now)}"
-    labels = {Fate.DISCARDED: "LOST FOR GOOD", Fate.CANNOT_BE_SET_ASIDE: "Only in files"}
+    labels = {Fate.DISCARDED: "LOST FOR GOOD", Fate.CANNOT_BE_SET_ASIDE: "Cannot keep"}
     lines = [text, long.newer_records(finding), long.older_records(finding)]
     return Row(labels.get(finding.fate, "Keeps"), "\n".join(filter(None, lines)))
 
@@ -384,6 +380,12 @@ def _replay_question(scene: Scene) -> Screen:
         doubled = "twice if an exactly-once application repeats them"
     rows.append(Row("Consumers", f"get them late and out of order, {doubled}"))
     return Screen(f"Append {at_most}{records} to {topics} at {cluster}?", [*rows, *left_out, *_notes(scene)])
+
+
+def _replayed(status: findings.Replayed, scene: Scene) -> Screen:
+    rows = [Row("Left out", long.outdated(status))] if status.outdated else []
+    rows += [*lost.left_out("Left out", scene.parts), *_notes(scene), *_for_lost_records(scene, NEXT)]
+    return Screen(f"Replayed {counted(status.records, 'record')}.", rows)
 
 
 def _to_replay(finding: findings.RecordsToReplay) -> str:

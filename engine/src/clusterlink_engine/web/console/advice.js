@@ -25,20 +25,20 @@ const ACTIONS = {
   CHECK_LINK: { role: "viewer", isForMany: true, asksNothing: true, run: ([{ link }]) => checkLink(link) },
   PAUSE_LINK: { role: "operator", run: reading("LinkService/GetLink", pauseLink) },
   FAILOVER_ALL: { role: "operator", run: ([{ link }], done) => failOver(link, done) },
-  FAILBACK: { role: "operator", run: ([{ link }], done, role) => failBack(link, role, done) },
+  FAILBACK: { role: "operator", run: ([{ link }], done) => failBack(link, done) },
   FAILOVER: changing("FAILOVER"),
   ACKNOWLEDGE: changing("ACKNOWLEDGE"),
   CANCEL: { role: "operator", run: ([problem], done) => cancelTopic(problem, done) },
   REBUILD: { role: "admin", run: ([problem], done) => rebuildTopic(problem, done) },
   CLEAR_WARNINGS: { role: "operator", run: reading("MirrorTopicService/GetMirrorTopic", clearWarnings) },
-  RESTORE: { role: "operator", run: ([problem], done, role) => restore(problem, role, done) },
+  RESTORE: { role: "operator", run: ([problem], done) => restore(problem, done) },
   UNDO_FAILOVER: {
     role: "operator",
     isForMany: true,
-    run: ([{ link }], done, role) => restore({ link }, role, done, "UNDO_FAILOVER"),
+    run: ([{ link }], done) => restore({ link }, done, "UNDO_FAILOVER"),
   },
-  REPAIR: { role: "operator", run: ([problem], done, role) => restore(problem, role, done, "REPAIR") },
-  TRIM: { role: "admin", run: ([problem], done, role) => restore(problem, role, done, "TRIM") },
+  REPAIR: { role: "operator", run: ([problem], done) => restore(problem, done, "REPAIR") },
+  TRIM: { role: "admin", run: ([problem], done) => restore(problem, done, "TRIM") },
   DESCRIBE_ROUTE: { page: ({ name }) => ["routes", name] },
   CANCEL_SWITCHOVER: { role: "operator", run: ([problem], done) => cancelSwitchover(problem, done) },
 };
@@ -88,7 +88,7 @@ function control({ code, label, effect }, problems, { role, path, query, refresh
     return href !== address(path, query) && h("a", { key: code, class: "button", href }, label);
   }
   if (!action || !may(role, action.role)) return null;
-  const onclick = () => action.run(problems, refresh, role);
+  const onclick = () => action.run(problems, refresh);
   const text = action.asksNothing ? label : `${label}\u00a0…`;
   return h("button", { key: code, type: "button", class: buttonClass(code), title: `This ${effect}.`, onclick }, text);
 }

@@ -43,14 +43,13 @@ export async function call(method, request = {}, signal = undefined) {
 /**
  * Read some records, as lines of the file that the command line saves.
  *
- * @param {string} name ReadDiscardedRecords or ReadRecordSet.
- * @param {object} request Fields of its request.
+ * @param {object} request Fields of ReadRecordSet.
  * @param {AbortSignal} signal Cancels the call.
  * @returns {Promise<{lines: Blob, next: number}>} Part of the file, and the offset for the next request.
  * @throws {ApiError} The call failed.
  */
-export async function readLines(name, request, signal) {
-  const method = `MirrorTopicService/${name}`;
+export async function readLines(request, signal) {
+  const method = "MirrorTopicService/ReadRecordSet";
   const response = await post(method, request, signal, "application/jsonl");
   if (!response.ok) await parse(method, response);
   const next = response.headers.get("Next-Offset");

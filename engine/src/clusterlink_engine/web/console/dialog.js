@@ -20,8 +20,6 @@ const PREVIEW_MS = 3_000;
  * @property {string} [confirm] Text of the button that runs the command. Without it, the command cannot run.
  * @property {boolean} [isDangerous] Whether data or work can be lost.
  * @property {boolean} [isFinal] Whether the preview is not repeated, because it takes long.
- * @property {{label: string, run: function(AbortSignal): Promise<void>}} [step] Optional step before the command, such
- *   as a download. It changes nothing, so closing the dialog cancels it.
  */
 
 /**
@@ -53,7 +51,6 @@ class CommandDialog {
     this._result = null;
     this._isBusy = false;
     this._isClosed = false;
-    this._step = null; // Cancels the step in progress.
     this._closed = new AbortController();
     this._progress = "";
   }
@@ -62,7 +59,6 @@ class CommandDialog {
     this._element.onclose = () => {
       this._isClosed = true;
       this._feed?.stop();
-      this._step?.abort();
       this._closed.abort();
       render(this._element); // Nothing that was typed in stays, such as a password.
     };
@@ -104,23 +100,6 @@ class CommandDialog {
     event.preventDefault();
     if (this._feed || this._result) return;
     this._startPreview();
-    this._draw();
-  }
-
-  async _take(step) {
-    if (this._step) return;
-    this._step = new AbortController();
-    const { signal } = this._step;
-    this._error = null;
-    this._draw();
-    try {
-      await step.run(signal);
-    } catch (error) {
-      this._error = error;
-    }
-    if (signal.aborted) return;
-    this._step = null;
-    this._feed?.refresh();
     this._draw();
   }
 
@@ -196,22 +175,13 @@ class CommandDialog {
     if (this._result) return close("Close");
     if (!this._feed)
       return [close("Cancel"), h("button", { key: "preview", type: "submit", class: "main" }, "Preview")];
-    const isWorking = this._isBusy || Boolean(this._step);
-    const step =
-      preview?.step &&
-      h(
-        "button",
-        { key: "step", type: "button", disabled: this._isBusy, onclick: () => this._take(preview.step) },
-        this._step ? "Working …" : preview.step.label,
-      );
-    if (!preview?.confirm) return [close(preview ? "Close" : "Cancel"), step];
+    if (!preview?.confirm) return close(preview ? "Close" : "Cancel");
     const kind = preview.isDangerous ? "main dangerous" : "main";
     return [
       close(this._progress ? "Stop watching" : "Cancel"),
-      step,
       h(
         "button",
-        { key: "run", type: "button", class: kind, disabled: isWorking, onclick: () => this._run() },
+        { key: "run", type: "button", class: kind, disabled: this._isBusy, onclick: () => this._run() },
         this._isBusy ? "Working …" : preview.confirm,
       ),
     ];

@@ -19,7 +19,6 @@ _TYPES: Mapping[OptionType, tuple[Any, ...]] = {
     OptionType.COUNT: (cty.NUMBER, validators.at_least(0)),
     OptionType.OFFSET: (cty.STRING, validators.start_offset),
     OptionType.NAMES: (cty.set_of(cty.STRING),),
-    OptionType.FOLDER: (cty.STRING,),
 }
 
 _NAMED_TOPICS = required("Names of mirror topics of the link.", cty.set_of(cty.STRING), validators.not_empty)

@@ -13,7 +13,6 @@ from clusterlink_provider.framework.provider import ActionContext, Context
 from clusterlink_provider.resources.actions.attributes import preview_request, schema_of
 from clusterlink_provider.resources.actions.mirror_changes import later_records
 from clusterlink_provider.resources.actions.running import ActionRun, WithoutRules
-from clusterlink_provider.resources.actions.saving import saving
 from clusterlink_provider.resources.session import Session
 
 _ROW: Final = OPERATIONS[Verb.FAILBACK]
@@ -37,8 +36,6 @@ class FailbackAction(WithoutRules):
             return
         plan = preview.plan
         notes = [later_records(preview, config)] if plan.discards else []
-        if plan.discards and config["save_to"]:
-            notes.append(f"The records that the topics lose are saved in {config['save_to']}.")
         texts = [*plan.preview, *notes, *plan.warnings] or [plan.text]
         context.diagnostics.warning(f"Failback of the link {config['link']}", "\n".join(texts))
 
@@ -48,9 +45,8 @@ class FailbackAction(WithoutRules):
         request.use_latest_preview = True
         preview = run.session.client.preview_operation(request)
         del preview.confirmation.risk_codes[:]  # Only `accept_risks` accepts risks: the user has seen an earlier plan.
-        with saving(run, config) as saver:
-            follower = run.follower(request, preview, saver)
-            yield from run.follow(follower, lambda: _REPEAT)
+        follower = run.follower(request, preview)
+        yield from run.follow(follower, lambda: _REPEAT)
         found = follower.operation
         if found.state == v1.OPERATION_STATE_RUNNING:
             raise DiagnosticError.of(

@@ -18,7 +18,6 @@ from clusterlink_provider.framework.schema import Attribute
 from clusterlink_provider.resources import cutover_texts
 from clusterlink_provider.resources.actions.attributes import preview_request, schema_of
 from clusterlink_provider.resources.actions.running import ActionRun, WithoutRules
-from clusterlink_provider.resources.actions.saving import saving
 from clusterlink_provider.resources.following import UNFINISHED
 from clusterlink_provider.resources.session import Session
 from clusterlink_provider.resources.texts import counted, some_of
@@ -33,9 +32,7 @@ def later_records(preview: v1.Operation, config: Object) -> str:
     """Return what a plan has to add to the engine's preview of a restore or undo, because the apply comes later."""
     fate = "deleted for good" if config.get("discard") else "set aside"
     if preview.confirmation.cannot_set_aside:
-        if not config.get("save_to"):
-            return "So the apply fails, and deletes nothing. Correct that, or set `save_to` or `discard`."
-        fate = "only saved"
+        return "So the apply fails, and deletes nothing. Correct that, or set `discard`."
     if config.get("differences") == "refuse":
         return "If records arrive before the apply, it fails."
     if config.get("differences") in ("keep", "trim"):
@@ -147,11 +144,10 @@ class MirrorTopicAction(WithoutRules):
             raise DiagnosticError.of(
                 "Mirror topics not found", f"{_reasons(missing)} Nothing was changed.", ("mirror_topics",)
             )
-        with saving(run, config) as saver:
-            follower = run.follower(request, preview, saver)
-            yield from run.follow(
-                follower, lambda: self._known(follower.operation), lambda: self._count(follower.operation)
-            )
+        follower = run.follower(request, preview)
+        yield from run.follow(
+            follower, lambda: self._known(follower.operation), lambda: self._count(follower.operation)
+        )
         found = follower.operation
         done = [
             result.mirror_topic

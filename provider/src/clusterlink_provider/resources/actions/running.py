@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from clusterlink_proto import follow, v1
 from clusterlink_provider.engine_errors import EngineError
@@ -14,9 +14,6 @@ from clusterlink_provider.framework.schema import Attribute, optional, required
 from clusterlink_provider.resources import durations, stop_options, validators
 from clusterlink_provider.resources.following import code_of
 from clusterlink_provider.resources.session import Session, require
-
-if TYPE_CHECKING:
-    from clusterlink_proto.discarded import Saver
 
 _LOOK_SECONDS: Final = 0.5
 
@@ -92,11 +89,9 @@ class ActionRun:
         if self._pace.is_due(stage):
             yield text
 
-    def follower(
-        self, request: v1.StartOperationRequest, preview: v1.Operation, saver: "Saver | None"
-    ) -> follow.Follower:
+    def follower(self, request: v1.StartOperationRequest, preview: v1.Operation) -> follow.Follower:
         """Return the client of an operation that has not started yet."""
-        return follow.Follower(request, preview, self.session.client.call_operation, code_of, saver)
+        return follow.Follower(request, preview, self.session.client.call_operation, code_of)
 
     def follow(
         self, follower: follow.Follower, known: Callable[[], str], count: Callable[[], str] = str

@@ -35,8 +35,7 @@ class TruncateAndRestoreAction(MirrorTopicAction):
             )
 
     def caution(self, session: Session, preview: v1.Operation, config: Object) -> str:
-        """Return what is lost or saved, and on which cluster."""
-        saved = f"The records that the topics lose are saved in {config['save_to']}." if config["save_to"] else ""
+        """Return what is lost, and on which cluster."""
         cluster = session.cluster(config["link"], is_remote=config["direction"] == convert.REVERSED)
         where = f"The former source topics are on {cluster}."
         return " ".join(
@@ -46,7 +45,6 @@ class TruncateAndRestoreAction(MirrorTopicAction):
                     where,
                     _loss(preview),
                     later_records(preview, config),
-                    saved,
                     preview.copy_estimate.text,
                     *preview.warnings,
                 ],

@@ -1,12 +1,10 @@
-/** The dialog of every operation of the engine: show its preview, start it, watch it, and save records for it. */
+/** The dialog of every operation of the engine: show its preview, start it, and watch it. */
 
-import { ApiError, call, readLines } from "../api.js";
+import { ApiError, call } from "../api.js";
 import { openDialog } from "../dialog.js";
 import { h } from "../dom.js";
 import { duration } from "../format.js";
 import { caution, prose } from "../parts.js";
-import { saveFile } from "./record_sets.js";
-import { may } from "./roles.js";
 
 const SERVICE = "OperationService";
 const LOOK_MS = 500;
@@ -22,45 +20,27 @@ const ABSENT_MS = 60_000;
  * @param {function(object): object} command.describe Converts the engine's preview to that of a dialog.
  * @param {function(object): string|object} [command.started] Describes an operation as soon as it needs no client.
  *   Without it, the dialog watches to the end.
- * @param {{link: string, file: string, role: string}} [command.saving] For the download of discarded records.
  * @param {function(): void} done Called after each change.
  */
-export function openOperation({ request, describe, started, saving, ...dialog }, done) {
+export function openOperation({ request, describe, started, ...dialog }, done) {
   let preview = null;
-  // Truncations by mirror topic at the time of the download.
-  let saved = null;
-  const isSaved = ({ name, truncations }) => JSON.stringify(truncations) === JSON.stringify(saved?.get(name));
-  const save = async (losing, signal) => {
-    await download(saving, losing, signal);
-    saved = new Map([...(saved ?? []), ...losing.map(({ name, truncations }) => [name, truncations])]);
-  };
   openDialog({
     ...dialog,
     isInterruptible: true,
     preview: async (values, signal) => {
       preview = await call(`${SERVICE}/StartOperation`, { ...request(values), validate_only: true }, signal);
       const shown = describe(preview);
-      const losing = losses(preview);
-      if (!losing.length) return shown;
-      const isComplete = losing.every(isSaved);
-      return {
-        ...shown,
-        body: [shown.body, downloaded(saving.role, saved, isComplete)],
-        step: may(saving.role, "admin") && { label: "Download the records", run: (stop) => save(losing, stop) },
-        confirm: (saved || preview.confirmation.cannot_set_aside) && !isComplete ? "" : shown.confirm,
-      };
+      return preview.confirmation.cannot_set_aside ? { ...shown, confirm: "" } : shown;
     },
     run: async (values, { report, signal }) => {
-      const start = { ...request(values), confirmation: preview.confirmation, save_records: saved !== null };
+      const start = { ...request(values), confirmation: preview.confirmation };
       let found = await call(`${SERVICE}/StartOperation`, start, signal);
       let heardAt = Date.now();
       while (isRunning(found) && !(started && found.has_started)) {
         report(progress(found));
-        const due = found.records_to_save.map(discards);
-        if (!due.every(isSaved)) await save(due.filter((one) => !isSaved(one)), signal);
         await new Promise((resolve) => setTimeout(resolve, LOOK_MS));
         try {
-          found = await watch(start, found, due, signal);
+          found = await watch(start, found, signal);
           heardAt = Date.now();
         } catch (error) {
           if (!["UNREACHABLE", "UNAVAILABLE"].includes(error.code) || Date.now() - heardAt > ABSENT_MS) throw error;
@@ -121,41 +101,15 @@ function discards({ mirror_topic: { name }, partitions }) {
 }
 
 function isRunning({ state, reason }) {
-  return state === "RUNNING" || (state === "WAITING" && ["UNATTENDED", "SAVE_RECORDS"].includes(reason));
+  return state === "RUNNING" || (state === "WAITING" && reason === "UNATTENDED");
 }
 
-async function watch(start, { id, has_started: hasStarted }, due, signal) {
-  const saved = due.map(({ name, truncations }) => ({ mirror_topic: name, partitions: truncations }));
+async function watch(start, { id, has_started: hasStarted }, signal) {
   try {
-    return await call(`${SERVICE}/WatchOperation`, { id, saved }, signal);
+    return await call(`${SERVICE}/WatchOperation`, { id }, signal);
   } catch (error) {
     if (error.reason !== "OPERATION_NOT_FOUND") throw error;
     // The engine has a new leader. Only a change that has waited for a first copy still has to start.
     return call(`${SERVICE}/StartOperation`, { ...start, resume: hasStarted || !start.wait_for_copy }, signal);
   }
-}
-
-function downloaded(role, saved, isComplete) {
-  if (!may(role, "admin")) return h("p", null, "With the role admin, you can download these records first.");
-  if (!saved) return null;
-  if (isComplete) {
-    return h("p", { role: "status" }, "The records are downloaded. Check that your browser has saved them.");
-  }
-  return caution("The topic has received more records. Stop its producers, and download the records again.");
-}
-
-/** Let the browser save the discarded records as one file. An error leaves no incomplete file. */
-async function download({ link, file }, losing, signal) {
-  const parts = [];
-  for (const { name, truncations } of losing) {
-    for (const { partition, offset_truncated_to: start, messages_truncated: count, of_mirror } of truncations) {
-      const request = { name, link, partition, of_mirror, offset: start, end_offset: start + count };
-      while (request.offset < request.end_offset) {
-        const { lines, next } = await readLines("ReadDiscardedRecords", request, signal);
-        parts.push(lines);
-        request.offset = next;
-      }
-    }
-  }
-  saveFile(file, parts);
 }

@@ -12,7 +12,7 @@ const MAX_NAME = 230;
 const SAVE_MS = 60_000;
 
 /** Ask whether to download a set as one file. An error leaves no incomplete file. */
-export function downloadSet({ id, mirror_topic: name, records }) {
+export function downloadSet({ id, mirror_topic: name, records, is_of_drill: isOfDrill }) {
   openDialog({
     title: `Download the records of ${name}`,
     isInterruptible: true,
@@ -23,11 +23,11 @@ export function downloadSet({ id, mirror_topic: name, records }) {
     run: async (_, { signal }) => {
       const parts = [];
       for (let position = 0; position >= 0; ) {
-        const { lines, next } = await readLines("ReadRecordSet", { id, position }, signal);
+        const { lines, next } = await readLines({ id, position }, signal);
         parts.push(lines);
         position = next;
       }
-      saveFile(name, parts);
+      saveFile(`${name.slice(0, MAX_NAME)}${isOfDrill ? "~drill" : ""}.jsonl`, parts);
       await call("MirrorTopicService/MarkRecordSetSaved", { id, records });
       return "The records are downloaded. Check that your browser has saved them.";
     },
@@ -52,8 +52,8 @@ export function dropSet({ id, link, mirror_topic: name, records }, done) {
 }
 
 /** Let the browser save lines as a file. */
-export function saveFile(name, parts) {
+function saveFile(name, parts) {
   const href = URL.createObjectURL(new Blob(parts, { type: "application/jsonl" }));
-  Object.assign(document.createElement("a"), { href, download: `${name.slice(0, MAX_NAME)}.jsonl` }).click();
+  Object.assign(document.createElement("a"), { href, download: name }).click();
   setTimeout(() => URL.revokeObjectURL(href), SAVE_MS);
 }

@@ -24,7 +24,7 @@ export function failOver(link, done) {
 }
 
 /** Ask whether to return a link to its remote cluster. */
-export function failBack(link, role, done) {
+export function failBack(link, done) {
   const describe = (found) => ({
     body: sentences(found.preview.length ? found.preview : [found.text], found.warnings),
     confirm: !found.plan.is_done && (discardsRecords(found) ? "Discard them and fail back" : "Fail back"),
@@ -40,7 +40,6 @@ export function failBack(link, role, done) {
       return { failback: { link, ...others }, unattended };
     },
     describe,
-    saving: { link, file: link, role },
   };
   openOperation(command, done);
 }

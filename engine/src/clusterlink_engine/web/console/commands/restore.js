@@ -20,11 +20,10 @@ const COMMANDS = {
  * Ask whether to let existing topics continue as mirrors.
  *
  * @param {{link: string, name: string}} target One mirror topic, or without a name all of the link that it applies to.
- * @param {string} role Role of the user.
  * @param {function(): void} done Called after the change.
  * @param {string} code Code of the action.
  */
-export function restore({ link, name }, role, done, code = "TRUNCATE_AND_RESTORE") {
+export function restore({ link, name }, done, code = "TRUNCATE_AND_RESTORE") {
   const { action = code, ...own } = COMMANDS[code];
   const { title, all, label, verb = label, done: result, fields, values, preset } = { ...OPERATIONS[action], ...own };
   const target = name ? { names: [name] } : { all: true };
@@ -48,7 +47,6 @@ export function restore({ link, name }, role, done, code = "TRUNCATE_AND_RESTORE
     request: (chosen) => ({ change: { action, link, ...target, ...requestFields(fields, chosen) } }),
     describe,
     started: ({ changes }) => summary(changes.results, result),
-    saving: { link, file: name ?? link, role },
   };
   openOperation(command, done);
 }

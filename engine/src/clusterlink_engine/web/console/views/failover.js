@@ -55,9 +55,9 @@ export function nextSteps(screen, context) {
 /** Describe the button that does the same as a command, if there is one. */
 function button(command, link, { status, role, refresh }) {
   const buttons = {
-    [`clusterlink failback ${link}`]: ["Fail back", () => failBack(link, role, refresh)],
+    [`clusterlink failback ${link}`]: ["Fail back", () => failBack(link, refresh)],
     [`clusterlink failover ${link}`]: ["Fail over", () => failOver(link, refresh)],
-    [`clusterlink failover ${link} --undo`]: ["End the drill", () => restore({ link }, role, refresh, "UNDO_FAILOVER")],
+    [`clusterlink failover ${link} --undo`]: ["End the drill", () => restore({ link }, refresh, "UNDO_FAILOVER")],
     [`clusterlink replay ${link}`]: ["Replay", () => replay({ link }, refresh)],
   };
   const [label, onclick] = buttons[command] ?? [];

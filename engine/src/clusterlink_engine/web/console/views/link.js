@@ -117,15 +117,15 @@ function about(summary, problems, { feeds, role, refresh }) {
         isAllowed("PROMOTE") &&
           button("Promote all\u00a0…", () => change("PROMOTE", { link: found.name, all: true }, refresh)),
         isAllowed("UNDO_FAILOVER") &&
-          button("Undo the failover\u00a0…", () => restore({ link: found.name }, role, refresh, "UNDO_FAILOVER")),
+          button("Undo the failover\u00a0…", () => restore({ link: found.name }, refresh, "UNDO_FAILOVER")),
         isAllowed("RESTORE") &&
-          button("Restore all\u00a0…", () => restore({ link: found.name }, role, refresh), "RESTORE"),
+          button("Restore all\u00a0…", () => restore({ link: found.name }, refresh), "RESTORE"),
       ],
       button("Check", () => checkLink(found.name)),
       may(role, "admin") && [
         button("Change\u00a0…", () => changeLink(found, refresh)),
         found.auto_create_mirror_topics?.enable &&
-          button("Adopt topics\u00a0…", () => restore({ link: found.name }, role, refresh, "ADOPT")),
+          button("Adopt topics\u00a0…", () => restore({ link: found.name }, refresh, "ADOPT")),
         found.mode === "DESTINATION" &&
           !found.topic_prefix &&
           button("Allow failback\u00a0…", () => allowFailback(found, refresh)),

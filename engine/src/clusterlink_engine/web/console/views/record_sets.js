@@ -9,13 +9,14 @@ import { commandLine, section } from "../parts.js";
 import { table } from "../table.js";
 
 const CAUSES = {
-  RESTORE: "Failback or restore",
+  RESTORE: "Former source",
   UNDO: "Undo",
   REBUILD: "Rebuild",
   DELETE: "Deletion",
   TRIM: "Trim",
   OLDER: "Older than its source",
   DIVERGED: "Diverged range",
+  FAILURE: "Failed mirror",
 };
 
 /** Describe the sets of the status, or those of one link. Nothing if there are none. */
@@ -37,7 +38,6 @@ export function recordSetSection({ status, role, refresh, query }, link = undefi
     { title: "Records", numeric: true, cell: (one) => number(one.records) },
     { title: "Size", numeric: true, cell: (one) => byteSize(one.bytes) },
     { title: "Status", cell: (one) => one.parts.map(describePart) },
-    { title: "Last day", cell: (one) => (one.expires_at ? h("time", null, one.expires_at.slice(0, 10)) : "none") },
     may(role, "operator") && { title: "Commands", cell: commands },
   ].filter(Boolean);
   const more = status.value.record_set_count - all.length;

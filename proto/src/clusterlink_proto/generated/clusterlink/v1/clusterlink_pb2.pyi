@@ -2918,7 +2918,7 @@ class FormerSource(google.protobuf.message.Message):
     records: builtins.int
     """Number of their offsets. 0 if the former source was deleted or re-created."""
     unacknowledged_records: builtins.int
-    """Number of those offsets that no user has acknowledged."""
+    """Number of those offsets whose records no user has replayed, saved, dropped or acknowledged."""
     growing: builtins.bool
     """Whether the former source has received records in the last minute."""
     error: builtins.str
@@ -2947,59 +2947,6 @@ class FormerSource(google.protobuf.message.Message):
 global___FormerSource = FormerSource
 
 @typing.final
-class ReadDiscardedRecordsRequest(google.protobuf.message.Message):
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
-
-    NAME_FIELD_NUMBER: builtins.int
-    LINK_FIELD_NUMBER: builtins.int
-    PARTITION_FIELD_NUMBER: builtins.int
-    OFFSET_FIELD_NUMBER: builtins.int
-    END_OFFSET_FIELD_NUMBER: builtins.int
-    OF_MIRROR_FIELD_NUMBER: builtins.int
-    name: builtins.str
-    link: builtins.str
-    partition: builtins.int
-    offset: builtins.int
-    """First offset to return: `offset_truncated_to` at first, then `next_offset`."""
-    end_offset: builtins.int
-    """Offset to stop before: `offset_truncated_to` plus `messages_truncated`."""
-    of_mirror: builtins.bool
-    """As in PartitionTruncation."""
-    def __init__(
-        self,
-        *,
-        name: builtins.str = ...,
-        link: builtins.str = ...,
-        partition: builtins.int = ...,
-        offset: builtins.int = ...,
-        end_offset: builtins.int = ...,
-        of_mirror: builtins.bool = ...,
-    ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["end_offset", b"end_offset", "link", b"link", "name", b"name", "of_mirror", b"of_mirror", "offset", b"offset", "partition", b"partition"]) -> None: ...
-
-global___ReadDiscardedRecordsRequest = ReadDiscardedRecordsRequest
-
-@typing.final
-class ReadDiscardedRecordsResponse(google.protobuf.message.Message):
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
-
-    RECORDS_FIELD_NUMBER: builtins.int
-    NEXT_OFFSET_FIELD_NUMBER: builtins.int
-    next_offset: builtins.int
-    """Offset for the next request. The partition is complete when this is `end_offset`."""
-    @property
-    def records(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___DiscardedRecord]: ...
-    def __init__(
-        self,
-        *,
-        records: collections.abc.Iterable[global___DiscardedRecord] | None = ...,
-        next_offset: builtins.int = ...,
-    ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["next_offset", b"next_offset", "records", b"records"]) -> None: ...
-
-global___ReadDiscardedRecordsResponse = ReadDiscardedRecordsResponse
-
-@typing.final
 class DiscardedRecord(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 
@@ -3017,7 +2964,7 @@ class DiscardedRecord(google.protobuf.message.Message):
     value: builtins.bytes
     """Not set if it is null."""
     partition: builtins.int
-    """Only in a set: the partition that had the record."""
+    """Partition that had the record."""
     @property
     def headers(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___RecordHeader]: ...
     def __init__(
@@ -3041,7 +2988,7 @@ global___DiscardedRecord = DiscardedRecord
 
 @typing.final
 class RecordSet(google.protobuf.message.Message):
-    """Records of one topic that one command has set aside."""
+    """Records of one topic that the engine has set aside. They stay until they are dropped."""
 
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 
@@ -3057,7 +3004,6 @@ class RecordSet(google.protobuf.message.Message):
     BYTES_FIELD_NUMBER: builtins.int
     NEWER_RECORDS_FIELD_NUMBER: builtins.int
     CREATED_AT_FIELD_NUMBER: builtins.int
-    EXPIRES_AT_FIELD_NUMBER: builtins.int
     IS_COMPLETE_FIELD_NUMBER: builtins.int
     HAS_LOST_RECORDS_FIELD_NUMBER: builtins.int
     REPLAYED_RECORDS_FIELD_NUMBER: builtins.int
@@ -3065,6 +3011,7 @@ class RecordSet(google.protobuf.message.Message):
     GONE_RECORDS_FIELD_NUMBER: builtins.int
     SAVED_AT_FIELD_NUMBER: builtins.int
     PARTS_FIELD_NUMBER: builtins.int
+    IS_OF_DRILL_FIELD_NUMBER: builtins.int
     id: builtins.str
     link: builtins.str
     """The link and its mirror topic may not exist any more."""
@@ -3075,8 +3022,8 @@ class RecordSet(google.protobuf.message.Message):
     topic: builtins.str
     topic_id: builtins.str
     cause: builtins.str
-    """RESTORE, UNDO, REBUILD or DELETE if the topic was deleted. TRIM, or OLDER if it began to follow a source that had
-    deleted them. DIVERGED for one side of a diverged range.
+    """RESTORE for a former source, and FAILURE for a failed mirror. UNDO, REBUILD or DELETE if the topic was deleted. TRIM, or
+    OLDER if it began to follow a source that had deleted them. DIVERGED for one side of a diverged range.
     """
     records: builtins.int
     bytes: builtins.int
@@ -3086,19 +3033,17 @@ class RecordSet(google.protobuf.message.Message):
     is_complete: builtins.bool
     """False while it is being written, or if its command was interrupted and has deleted nothing."""
     has_lost_records: builtins.bool
-    """Whether it has records that a failover has lost, and that were not replayed yet."""
+    """Whether it has records that applications lack, and that were not replayed yet."""
     replayed_records: builtins.int
     """Number of its records that were appended to the topic of the applications."""
     replay_obstacle: builtins.str
     """Why a replay of its lost records would be refused now, as a clause. Empty if the engine knows no reason."""
     gone_records: builtins.int
-    """Number of its records that have expired, or that another client has deleted. `records` does not count them."""
+    """Number of its records that another client has deleted. `records` does not count them."""
+    is_of_drill: builtins.bool
+    """Whether it has the test records of a drill."""
     @property
     def created_at(self) -> google.protobuf.timestamp_pb2.Timestamp: ...
-    @property
-    def expires_at(self) -> google.protobuf.timestamp_pb2.Timestamp:
-        """Time from which its first records may be gone. Not set if there is no limit."""
-
     @property
     def saved_at(self) -> google.protobuf.timestamp_pb2.Timestamp:
         """Time at which a client has last saved it. Not set if none has."""
@@ -3122,7 +3067,6 @@ class RecordSet(google.protobuf.message.Message):
         bytes: builtins.int = ...,
         newer_records: builtins.int = ...,
         created_at: google.protobuf.timestamp_pb2.Timestamp | None = ...,
-        expires_at: google.protobuf.timestamp_pb2.Timestamp | None = ...,
         is_complete: builtins.bool = ...,
         has_lost_records: builtins.bool = ...,
         replayed_records: builtins.int = ...,
@@ -3130,9 +3074,10 @@ class RecordSet(google.protobuf.message.Message):
         gone_records: builtins.int = ...,
         saved_at: google.protobuf.timestamp_pb2.Timestamp | None = ...,
         parts: collections.abc.Iterable[global___RecordSetPart] | None = ...,
+        is_of_drill: builtins.bool = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["created_at", b"created_at", "expires_at", b"expires_at", "saved_at", b"saved_at"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["bytes", b"bytes", "cause", b"cause", "cluster", b"cluster", "created_at", b"created_at", "expires_at", b"expires_at", "gone_records", b"gone_records", "has_lost_records", b"has_lost_records", "id", b"id", "is_complete", b"is_complete", "link", b"link", "mirror_topic", b"mirror_topic", "newer_records", b"newer_records", "parts", b"parts", "records", b"records", "replay_obstacle", b"replay_obstacle", "replayed_records", b"replayed_records", "saved_at", b"saved_at", "source_topic", b"source_topic", "topic", b"topic", "topic_id", b"topic_id"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["created_at", b"created_at", "saved_at", b"saved_at"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["bytes", b"bytes", "cause", b"cause", "cluster", b"cluster", "created_at", b"created_at", "gone_records", b"gone_records", "has_lost_records", b"has_lost_records", "id", b"id", "is_complete", b"is_complete", "is_of_drill", b"is_of_drill", "link", b"link", "mirror_topic", b"mirror_topic", "newer_records", b"newer_records", "parts", b"parts", "records", b"records", "replay_obstacle", b"replay_obstacle", "replayed_records", b"replayed_records", "saved_at", b"saved_at", "source_topic", b"source_topic", "topic", b"topic", "topic_id", b"topic_id"]) -> None: ...
 
 global___RecordSet = RecordSet
 
@@ -3144,7 +3089,7 @@ class RecordSetPart(google.protobuf.message.Message):
     RECORDS_FIELD_NUMBER: builtins.int
     REASON_FIELD_NUMBER: builtins.int
     status: builtins.str
-    """REPLAYABLE; TRANSACTIONAL if a replay takes them only if it names their topic; WAITING for a failback or another move;
+    """REPLAYABLE; TRANSACTIONAL if a replay takes them only if it names their topic; WAITING for the end of a move;
     UNMIRRORED after a replay, until the mirror has them too; UNREPLAYABLE; SAVED; SPARE if no application lacks them; GONE.
     Replayed records and those of a drill have no part.
     """
@@ -3203,7 +3148,6 @@ class ReadRecordSetRequest(google.protobuf.message.Message):
     ID_FIELD_NUMBER: builtins.int
     POSITION_FIELD_NUMBER: builtins.int
     id: builtins.str
-    """If it is empty, the call only checks the role of the caller."""
     position: builtins.int
     """0 at first, then `next_position`."""
     def __init__(
@@ -6493,7 +6437,6 @@ class StartOperationRequest(google.protobuf.message.Message):
     VALIDATE_ONLY_FIELD_NUMBER: builtins.int
     CONFIRMATION_FIELD_NUMBER: builtins.int
     UNATTENDED_FIELD_NUMBER: builtins.int
-    SAVE_RECORDS_FIELD_NUMBER: builtins.int
     WAIT_FOR_COPY_FIELD_NUMBER: builtins.int
     USE_LATEST_PREVIEW_FIELD_NUMBER: builtins.int
     RESUME_FIELD_NUMBER: builtins.int
@@ -6501,10 +6444,6 @@ class StartOperationRequest(google.protobuf.message.Message):
     """Only returns the preview."""
     unattended: builtins.bool
     """Whether applications are blocked or moved also while no client watches."""
-    save_records: builtins.bool
-    """Whether it waits with the reason SAVE_RECORDS before it deletes records. If they are set aside, a client can save
-    `record_sets` afterwards instead.
-    """
     wait_for_copy: builtins.bool
     """Whether a promote or reverse waits for the first copy of a mirror topic. Otherwise it refuses that topic."""
     use_latest_preview: builtins.bool
@@ -6542,13 +6481,12 @@ class StartOperationRequest(google.protobuf.message.Message):
         validate_only: builtins.bool = ...,
         confirmation: global___Confirmation | None = ...,
         unattended: builtins.bool = ...,
-        save_records: builtins.bool = ...,
         wait_for_copy: builtins.bool = ...,
         use_latest_preview: builtins.bool = ...,
         resume: builtins.bool = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["change", b"change", "confirmation", b"confirmation", "failback", b"failback", "failover", b"failover", "operation", b"operation"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["change", b"change", "confirmation", b"confirmation", "failback", b"failback", "failover", b"failover", "operation", b"operation", "resume", b"resume", "save_records", b"save_records", "unattended", b"unattended", "use_latest_preview", b"use_latest_preview", "validate_only", b"validate_only", "wait_for_copy", b"wait_for_copy"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["change", b"change", "confirmation", b"confirmation", "failback", b"failback", "failover", b"failover", "operation", b"operation", "resume", b"resume", "unattended", b"unattended", "use_latest_preview", b"use_latest_preview", "validate_only", b"validate_only", "wait_for_copy", b"wait_for_copy"]) -> None: ...
     def WhichOneof(self, oneof_group: typing.Literal["operation", b"operation"]) -> typing.Literal["failover", "failback", "change"] | None: ...
 
 global___StartOperationRequest = StartOperationRequest
@@ -6604,7 +6542,7 @@ class Confirmation(google.protobuf.message.Message):
     changes_mode: builtins.bool
     """Whether the link becomes BIDIRECTIONAL."""
     cannot_set_aside: builtins.bool
-    """Whether it would delete last copies that cannot be set aside. Then it starts only with `discard` or `save_records`."""
+    """Whether it would delete last copies that cannot be set aside. Then it starts only with `discard`."""
     @property
     def time(self) -> google.protobuf.timestamp_pb2.Timestamp: ...
     @property
@@ -6647,40 +6585,15 @@ class WatchOperationRequest(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 
     ID_FIELD_NUMBER: builtins.int
-    SAVED_FIELD_NUMBER: builtins.int
     id: builtins.str
-    @property
-    def saved(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___SavedRecords]:
-        """Entries of `records_to_save` that the caller has saved."""
-
     def __init__(
         self,
         *,
         id: builtins.str = ...,
-        saved: collections.abc.Iterable[global___SavedRecords] | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["id", b"id", "saved", b"saved"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["id", b"id"]) -> None: ...
 
 global___WatchOperationRequest = WatchOperationRequest
-
-@typing.final
-class SavedRecords(google.protobuf.message.Message):
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
-
-    MIRROR_TOPIC_FIELD_NUMBER: builtins.int
-    PARTITIONS_FIELD_NUMBER: builtins.int
-    mirror_topic: builtins.str
-    @property
-    def partitions(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___PartitionTruncation]: ...
-    def __init__(
-        self,
-        *,
-        mirror_topic: builtins.str = ...,
-        partitions: collections.abc.Iterable[global___PartitionTruncation] | None = ...,
-    ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["mirror_topic", b"mirror_topic", "partitions", b"partitions"]) -> None: ...
-
-global___SavedRecords = SavedRecords
 
 @typing.final
 class GetOperationRequest(google.protobuf.message.Message):
@@ -6734,7 +6647,6 @@ class Operation(google.protobuf.message.Message):
     STARTED_AT_FIELD_NUMBER: builtins.int
     CHANGES_FIELD_NUMBER: builtins.int
     PLAN_FIELD_NUMBER: builtins.int
-    RECORDS_TO_SAVE_FIELD_NUMBER: builtins.int
     PREVIEW_FIELD_NUMBER: builtins.int
     COPY_ESTIMATE_FIELD_NUMBER: builtins.int
     CONFIRMATION_FIELD_NUMBER: builtins.int
@@ -6800,10 +6712,6 @@ class Operation(google.protobuf.message.Message):
         """Only for the failover or failback of a link."""
 
     @property
-    def records_to_save(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___TopicTruncation]:
-        """With the reason SAVE_RECORDS: what to read with ReadDiscardedRecords."""
-
-    @property
     def preview(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
         """Only in a preview: sentences about all that `changes` does not describe."""
 
@@ -6844,7 +6752,6 @@ class Operation(google.protobuf.message.Message):
         started_at: google.protobuf.timestamp_pb2.Timestamp | None = ...,
         changes: global___ChangeMirrorTopicsResponse | None = ...,
         plan: global___RecoveryPlan | None = ...,
-        records_to_save: collections.abc.Iterable[global___TopicTruncation] | None = ...,
         preview: collections.abc.Iterable[builtins.str] | None = ...,
         copy_estimate: global___CopyEstimate | None = ...,
         confirmation: global___Confirmation | None = ...,
@@ -6856,7 +6763,7 @@ class Operation(google.protobuf.message.Message):
         digest: global___Digest | None = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["_seconds_left", b"_seconds_left", "changes", b"changes", "confirmation", b"confirmation", "copy_estimate", b"copy_estimate", "digest", b"digest", "plan", b"plan", "seconds_left", b"seconds_left", "started_at", b"started_at"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["_seconds_left", b"_seconds_left", "caller", b"caller", "can_cancel", b"can_cancel", "changes", b"changes", "confirmation", b"confirmation", "copy_estimate", b"copy_estimate", "digest", b"digest", "done_count", b"done_count", "has_started", b"has_started", "id", b"id", "kind", b"kind", "last_copies_text", b"last_copies_text", "link", b"link", "loses_records", b"loses_records", "mirror_topic_count", b"mirror_topic_count", "plan", b"plan", "preview", b"preview", "reason", b"reason", "record_sets", b"record_sets", "record_sets_text", b"record_sets_text", "records_to_save", b"records_to_save", "seconds_left", b"seconds_left", "sets_aside", b"sets_aside", "stage", b"stage", "started_at", b"started_at", "state", b"state", "text", b"text", "title", b"title", "warnings", b"warnings"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["_seconds_left", b"_seconds_left", "caller", b"caller", "can_cancel", b"can_cancel", "changes", b"changes", "confirmation", b"confirmation", "copy_estimate", b"copy_estimate", "digest", b"digest", "done_count", b"done_count", "has_started", b"has_started", "id", b"id", "kind", b"kind", "last_copies_text", b"last_copies_text", "link", b"link", "loses_records", b"loses_records", "mirror_topic_count", b"mirror_topic_count", "plan", b"plan", "preview", b"preview", "reason", b"reason", "record_sets", b"record_sets", "record_sets_text", b"record_sets_text", "seconds_left", b"seconds_left", "sets_aside", b"sets_aside", "stage", b"stage", "started_at", b"started_at", "state", b"state", "text", b"text", "title", b"title", "warnings", b"warnings"]) -> None: ...
     def WhichOneof(self, oneof_group: typing.Literal["_seconds_left", b"_seconds_left"]) -> typing.Literal["seconds_left"] | None: ...
 
 global___Operation = Operation

@@ -1,0 +1,195 @@
+"""Each acknowledged record that the active topic lacks is set aside at once, and replayed once, whatever the cause."""
+
+from collections import Counter
+
+import pytest
+
+from clusterlink_proto import v1
+from tests.support import produce, set_aside, topics
+from tests.support.cutover import RECORDS, as_json, linked, logged_errors, wait_for_state
+from tests.support.produce import Record
+from tests.support.set_aside import in_topic
+from tests.support.waiting import wait_until
+
+
+@pytest.fixture
+def old(source_cluster):
+    return source_cluster
+
+
+@pytest.fixture
+def new(destination_cluster):
+    return destination_cluster
+
+
+@pytest.fixture
+def engine(old, start_engine, topic_name):
+    yield (engine := linked(old, start_engine(), topic_name, [topic_name], mode=v1.LINK_MODE_BIDIRECTIONAL))
+    assert all("FAILED FOREIGN_WRITE" in line for line in logged_errors(engine))
+
+
+def write(cluster, name, *values):
+    """Write records whose values begin with their keys."""
+    produce.write(cluster.bootstrap_servers, name, [Record(value[:1].encode(), value.encode()) for value in values])
+
+
+def written(cluster, name):
+    """Count the values of `write` in a topic."""
+    return Counter(each.value.decode() for each in in_topic(cluster, name) if each.value[:1] == each.key)
+
+
+def waiting(engine):
+    parts = (part for each in as_json(engine, "set-aside", "list").get("sets", []) for part in each["parts"])
+    return sum(part["records"] for part in parts if part["status"] == "REPLAYABLE")
+
+
+def wait_for(engine, records):
+    wait_until(lambda: waiting(engine) == records, f"{records} records to be replayable")
+
+
+def follow_the_advice(engine):
+    (problem,) = (each for each in as_json(engine, "status", code=1)["problems"] if each["code"] == "RECORDS_WAITING")
+    return engine.run(*problem["actions"][0]["command"].split()[1:], "--yes").stdout
+
+
+def wait_until_healthy(engine):
+    wait_until(lambda: not engine.status().problem_count, "a healthy status")
+
+
+def test_a_tail_outlives_its_source_and_needs_no_failback(old, new, engine, topic_name):
+    name = topic_name
+    engine.run("failover", "link", "--yes")
+    write(old, name, "a1", "b1")
+    write(new, name, "c1")
+    wait_for(engine, 2)
+    topics.delete_records(old.bootstrap_servers, name, {0: RECORDS + 2})
+    assert topics.settings(new.bootstrap_servers, set_aside.topic_of(engine))["retention.ms"] == "-1"
+    assert "Replayed 2 records." in follow_the_advice(engine)
+    write(old, name, "d1")
+    wait_for(engine, 1)
+    engine.run("failback", "link", "--yes")
+    assert "Replayed 1 record." in follow_the_advice(engine)
+    wait_until_healthy(engine)
+    assert written(old, name) == Counter(["a1", "b1", "c1", "d1"])
+
+
+@pytest.mark.change
+def test_a_producer_is_forgotten_after_a_promote(old, new, start_engine, topic_name):
+    name = f"east.{topic_name}"
+    topics.create(old.bootstrap_servers, topic_name)
+    engine = start_engine()
+    engine.create_link("link", old.bootstrap_servers, topic_prefix="east.")
+    engine.create_mirror("link", topic_name)
+    wait_for_state(engine, [name], "ACTIVE")
+    engine.run("mirror", "promote", name, "--yes")
+    write(old, topic_name, "a1", "b1")
+    wait_for(engine, 2)
+    engine.kill()
+    engine.start()
+    follow_the_advice(engine)
+    wait_until_healthy(engine)
+
+    write(old, topic_name, "dropped")
+    wait_for(engine, 1)
+    engine.run("set-aside", "drop", "link", "--all", "--yes")
+    write(old, topic_name, "c1")
+    wait_for(engine, 1)
+    follow_the_advice(engine)
+    wait_until_healthy(engine)
+    assert [each.value for each in set_aside.replayed(new, name)] == [b"a1", b"b1", b"c1"]
+
+
+@pytest.mark.nightly(but="replay-rebuild|replay-failover")
+@pytest.mark.change
+@pytest.mark.parametrize("order", ["replay-rebuild", "rebuild-replay", "replay-failover", "failover-replay"])
+def test_a_write_to_a_mirror_reaches_production_once(old, new, engine, topic_name, order):
+    name = topic_name
+    write(new, name, "stray1", "stray2")
+    write(old, name, "a1", "b1", "c1")
+    wait_for_state(engine, [name], "FAILED")
+    wait_for(engine, 2)
+    if order.startswith("replay"):
+        assert "Replayed 2 records." in follow_the_advice(engine)
+    if "rebuild" in order:
+        engine.run("mirror", "rebuild", name, "--yes")
+    else:
+        engine.run("failover", "link", "--yes")
+        engine.run("failback", "link", "--yes")
+    if waiting(engine):
+        follow_the_advice(engine)
+    wait_until_healthy(engine)
+    assert written(old, name) == Counter(["stray1", "stray2", "a1", "b1", "c1"])
+
+
+@pytest.mark.change
+def test_an_undo_after_a_replay_doubles_nothing(old, new, engine, topic_name):
+    name = topic_name
+    engine.run("failover", "link", "--yes")
+    write(old, name, "a1", "b1")
+    write(new, name, "c1")
+    wait_for(engine, 2)
+    follow_the_advice(engine)
+    engine.run("failover", "link", "--undo", "--yes")
+    assert "Replayed 1 record." in follow_the_advice(engine)
+    wait_until_healthy(engine)
+    assert written(old, name) == Counter(["a1", "b1", "c1"])
+
+
+@pytest.mark.change
+def test_a_failover_offers_the_source_side_of_a_kept_range(old, new, engine, topic_name):
+    name = topic_name
+    write(new, name, "stray1", "stray2")
+    wait_for_state(engine, [name], "FAILED")
+    engine.run("mirror", "repair", name, "--differences", "keep", "--yes")
+    write(old, name, "a1", "b1", "c1")
+    wait_until(lambda: len(set_aside.aside(engine, new, name)) == 4 and "c1" in written(new, name), "both sides")
+    engine.run("failover", "link", "--yes")
+    wait_for(engine, 2)
+    follow_the_advice(engine)
+    assert [each.value for each in set_aside.replayed(new, name)] == [b"a1", b"b1"]
+
+
+@pytest.mark.change
+def test_a_compacted_topic_gets_the_newest_values_and_its_configs_back(old, new, start_engine, topic_name):
+    name = topic_name
+    topics.create(old.bootstrap_servers, name, config={"cleanup.policy": "compact"}, is_empty=True)
+    engine = start_engine()
+    engine.create_link("link", old.bootstrap_servers)
+    engine.create_mirror("link", name)
+    wait_for_state(engine, [name], "ACTIVE")
+    engine.run("failover", "link", "--yes")
+    own = topics.own_settings(new.bootstrap_servers, name)
+    write(old, name, "a1", "a2", "b1")
+    write(new, name, "b2")
+    wait_for(engine, 3)
+    printed = " ".join(follow_the_advice(engine).split())
+    assert "Replayed 1 record. Left out 2 records whose keys have newer values" in printed
+    write(old, name, "a3")
+    wait_for(engine, 1)
+    follow_the_advice(engine)
+    assert [each.value for each in sorted(in_topic(new, name))] == [b"b2", b"a2", b"a3"]
+    wait_until(lambda: topics.own_settings(new.bootstrap_servers, name) == own, "the owner's configs")
+
+
+@pytest.mark.change
+def test_status_says_when_the_bound_is_reached(old, new, start_engine, topic_name):
+    name = topic_name
+    engine = linked(old, start_engine(settings={"set_aside": {"max_bytes": 2000}}), name, [name])
+    engine.run("failover", "link", "--yes")
+    produce.write(old.bootstrap_servers, name, produce.random_bytes(5))
+    wait_for(engine, 5)
+    write(old, name, "a1")
+    wait_until(lambda: "set_aside.max_bytes" in engine.run("status", code=1).stdout, "the bound to be named")
+    assert "Replayed 5 records." in follow_the_advice(engine)
+    wait_for(engine, 1)
+
+
+@pytest.mark.nightly(but="recopy")
+@pytest.mark.change
+@pytest.mark.parametrize("choice", ["recopy", "keep", "trim"])
+def test_the_records_of_a_drill_are_not_owed_and_have_their_own_file(new, engine, topic_name, tmp_path, choice):
+    engine.run("failover", "link", "--drill", "--yes")
+    write(new, topic_name, "test1")
+    engine.run("failover", "link", "--undo", "--differences", choice, "--yes")
+    assert "1 test record" in engine.run("set-aside", "save", "link", str(tmp_path)).stderr
+    assert ([path.name for path in tmp_path.iterdir()], waiting(engine)) == ([f"{topic_name}~drill.jsonl"], 0)
