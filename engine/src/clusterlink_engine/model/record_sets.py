@@ -176,7 +176,7 @@ class LostRecords(Stored):
         return bool(self.attempt or self.replayed or self.plain_replayed)
 
     def copies_in(self, topic_id: str) -> Spans:
-        """Return the old offsets of the records that this set is responsible for, although a replay has put them into a topic."""
+        """Return the old offsets of its records that a replay has put into a topic, and that it may have to offer again."""
         landed = (landing.done for landing in self.landings if landing.topic_id == topic_id)
         is_attempted = self.attempt is not None and self.attempt.topic_id == topic_id
         attempted = spans.without(self.offsets, self.replayed) if is_attempted else {}
