@@ -14,9 +14,9 @@ from confluent_kafka import Producer
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.verify.reading import UNCOMMITTED, Clients, Topic
 from clusterlink_proto import v1
-from tests.support import aging, produce, sources, topics
+from tests.support import aging, groups, produce, sources, topics
 from tests.support.engine import EngineProcess
-from tests.support.waiting import MAX_WAIT
+from tests.support.waiting import MAX_WAIT, wait_until
 
 pytestmark = pytest.mark.change
 
@@ -145,13 +145,16 @@ def test_purged_records_of_kafka_streams_are_no_difference_at_rest(
     topics.create(source, name, config={"retention.ms": "-1"})
     produce.write(source, name, produce.varied(20))
     engine = start_engine()
-    sync = v1.ConsumerOffsetSync(enable=True, group_filters=[v1.Filter(name=topic_name)])
+    sync = v1.ConsumerOffsetSync(enable=True, interval_ms=1000, group_filters=[v1.Filter(name=topic_name)])
     engine.create_link("link", source, consumer_offset_sync=sync)
     engine.create_mirror("link", name)
     engine.wait_until_caught_up(name, source_cluster)
     topics.delete_records(source, name, {0: aging.LOG_END + 15})
     engine.verify("link", "--at-rest")
-    assert topics.log_starts(destination_cluster.bootstrap_servers, name) == {0: aging.LOG_START}
+    mirror = destination_cluster.bootstrap_servers
+    assert topics.log_starts(mirror, name) == {0: aging.LOG_START}
+    groups.commit(source, topic_name, name, {0: aging.LOG_END + 15})
+    wait_until(lambda: topics.log_starts(mirror, name) == {0: aging.LOG_END + 15}, "the purge to follow the offset")
 
 
 @pytest.mark.nightly

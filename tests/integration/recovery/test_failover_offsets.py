@@ -4,7 +4,6 @@ import pytest
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AclOperation, AclPermissionType
 
-from clusterlink_engine.model.properties import OFFSET_WAIT_MS
 from tests.support import cutover, groups, rights, topics, ways
 from tests.support.clusters import DESTINATION, SOURCE
 from tests.support.cutover import add_records, as_json, linked, offset_errors
@@ -44,17 +43,22 @@ def test_offsets_are_never_ahead_of_the_output(source_cluster, destination_clust
     assert "and repeats at least 40 records that it has committed since" in preview
     assert "SKIP" not in preview
 
-    engine.pause(output)  # A paused mirror holds nothing back.
+    assert output in offset_errors(engine)["OFFSETS_WAIT"]
+    groups.commit(here, f"{topic_name}-new", inbox, {0: 60})  # Without an offset, it would start at the end.
+    start = topics.log_starts(there, inbox)
+    wait_until(lambda: groups.committed(there, f"{topic_name}-new", inbox, 1) == start, "the log start")
+
+    engine.pause(output)  # A paused mirror holds nothing back, so the group is named.
     wait_until_copied(60)
-    engine.resume(output)
-    engine.run("link", "update", "link", "--config", f"{OFFSET_WAIT_MS}=500")
-    groups.commit(here, topic_name, inbox, {0: 70})
-    wait_until_copied(70)
-    wait_until(lambda: output in offset_errors(engine).get("OFFSETS_AHEAD", ""), "the report")
     assert "MAY SKIP RECORDS" in engine.run("mirror", "failover", *names, "--dry-run").stderr
+    engine.resume(output)
+    assert engine.stop() == 0
+    engine = start_engine(state_topic=engine.state_topic)
+    wait_until(lambda: "OFFSETS_WAIT" in offset_errors(engine), "the wait")
+    assert "would skip records" in engine.run("link", "readiness", "link", code=1).stdout
     other.commit_transaction(60)
     wait_until(lambda: not offset_errors(engine), "the report to end")
-    assert "SKIP" not in engine.run("mirror", "failover", *names, "--dry-run").stderr
+    wait_until(lambda: "SKIP" not in engine.run("mirror", "failover", *names, "--dry-run").stderr, "the warning to end")
 
 
 def test_the_last_committed_offset_is_copied_while_the_next_transaction_is_open(
@@ -126,9 +130,6 @@ def test_a_coordinator_that_hangs_delays_only_its_own_groups(start_cluster, star
         def at(offset):
             return {name for name in names if groups.committed(there, name, topic_name, 1) == {0: offset}}
 
-        def is_alarmed():
-            return "OFFSETS_AHEAD" in engine.log()
-
         for name in names:
             groups.commit(here, name, topic_name, {0: 11})
         wait_until(lambda: at(11) == set(names), "all groups")
@@ -143,10 +144,7 @@ def test_a_coordinator_that_hangs_delays_only_its_own_groups(start_cluster, star
         for offset in (12, 13, 14):
             for name in names:
                 groups.commit(here, name, topic_name, {0: offset})
-            wait_until(
-                lambda offset=offset: at(offset) == others or is_alarmed(), "the groups of the other coordinator"
-            )
-            assert not is_alarmed()
+            wait_until(lambda offset=offset: at(offset) == others, "the groups of the other coordinator")
         ages = {
             one["name"]: one["offsets_age_ms"] for one in as_json(engine, "link", "group", "list", "link")["groups"]
         }
@@ -180,9 +178,9 @@ def test_a_source_that_dies_during_the_wait_leaves_the_safe_offsets(
     start_cluster, destination_cluster, start_engine, topic_name
 ):
     source, engine = start_cluster(), start_engine()
-    *_, copied = _with_held_output(source, destination_cluster, engine, topic_name, config={OFFSET_WAIT_MS: "10000"})
+    *_, copied = _with_held_output(source, destination_cluster, engine, topic_name)
     source.nodes[0].kill()
-    wait_until(lambda: _age(engine) > 16_000 or copied() != {0: 20}, "the end of the wait")
+    wait_until(lambda: _age(engine) > 16_000 or copied() != {0: 20}, "further runs")
     assert copied() == {0: 20}
 
 
@@ -196,7 +194,10 @@ def test_an_output_that_is_failed_over_first_still_holds_offsets_back(
     age = _age(engine)
     wait_until(lambda: _age(engine) > age + 3000 or copied() != {0: 20}, "further runs")
     assert copied() == {0: 20}
+    assert output in offset_errors(engine)["OUTPUT_LEFT_BEHIND"]
     other.abort_transaction(30)
+    engine.run("mirror", "delete", output, "--yes")
+    wait_until(lambda: copied() == {0: 60}, "the advice to help")
 
 
 @pytest.mark.nightly

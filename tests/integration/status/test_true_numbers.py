@@ -207,8 +207,7 @@ def test_only_committed_records_behind_a_transaction_delay_groups(
     source_cluster, destination_cluster, start_engine, topic_name
 ):
     held, other = names = f"{topic_name}-a", f"{topic_name}-b"
-    config = {"consumer.offset.sync.max.wait.ms": "600000"}
-    linked(source_cluster, start_engine(), topic_name, names, config=config)
+    linked(source_cluster, start_engine(), topic_name, names)
     slow, exact = (transactional(source_cluster, name) for name in names)
     slow.begin_transaction()
     slow.produce(held, b"open")

@@ -17,9 +17,8 @@ from clusterlink_engine.model.links import Link, RemoteCluster
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.synced import SyncedGroup
 from clusterlink_engine.security.connection import Security
-from clusterlink_engine.sync import group_offsets, offset_writer
+from clusterlink_engine.sync import offset_writer
 from clusterlink_engine.sync.consumer_offsets import ConsumerOffsetSyncTask
-from clusterlink_engine.sync.group_offsets import PlannedCommits
 from clusterlink_engine.sync.offset_writer import Mirrors
 from clusterlink_engine.sync.task import (
     CONSUMER_GROUP_IN_USE_ERROR,
@@ -292,45 +291,3 @@ async def test_one_refused_group_delays_no_other(
         assert groups.metadata(there, other, topic_name, 1) == {0: ("short", None)}
     assert groups.metadata(there, wordy, topic_name, 1) == {0: ("", None)}
     assert groups.committed(there, wordy, topic_name, 1) == {0: 40}
-
-
-@pytest.mark.nightly
-async def test_offsets_of_a_group_that_rests_do_not_expire(
-    source_cluster: KafkaCluster,
-    start_cluster: Callable[..., KafkaCluster],
-    connect: Client,
-    topic_name: str,
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    """On a cluster that forgets after a minute, with rounds that repeat at once what they had committed."""
-    settings = {"offsets.retention.minutes": 1, "offsets.retention.check.interval.ms": 1000}
-    here, there = source_cluster.bootstrap_servers, start_cluster(settings=settings, past=DESTINATION).bootstrap_servers
-    for bootstrap in (here, there):
-        topics.create(bootstrap, topic_name)
-    rests, forgotten = f"{topic_name}-rests", "forgotten"
-    groups.commit(here, rests, topic_name, {0: 20})
-    monkeypatch.setattr(offset_writer, "_REPEAT_SECONDS", 0.0)
-    task = (await _rounds(await connect(Side.REMOTE, here), await connect(Side.LOCAL, there), topic_name)).task
-
-    async def synced() -> bool:
-        return await task.work() == [] and groups.committed(there, rests, topic_name, 1) == {0: 20}
-
-    await wait_until_async(synced, "the group to be synced")
-    groups.commit(there, forgotten, topic_name, {0: 20})  # later than the first one of the other
-    plans: list[PlannedCommits] = []
-
-    def watched(*arguments: Any) -> PlannedCommits:
-        plans.append(plan(*arguments))
-        return plans[-1]
-
-    plan = group_offsets.plan
-    monkeypatch.setattr(offset_writer, "plan", watched)
-
-    async def expired() -> bool:
-        await task.work()
-        return groups.committed(there, forgotten, topic_name, 1) == {}
-
-    await wait_until_async(expired, "the other group to expire", deadline=180)
-    assert plans
-    assert not [found.changes for found in plans if found.changes]  # it was there in each round
-    assert all(found.repeats for found in plans)

@@ -135,7 +135,7 @@ def test_a_copy_that_follows_the_end_of_a_first_copy_does_not_travel_back(
     wanted = east.offsets()
     east.link(west)
     slow = {"cluster.link.io.max.bytes.per.second": "80000", "replica.fetch.max.bytes": "10000"}
-    west.link(east, config={**slow, "consumer.offset.sync.max.wait.ms": "0"})
+    west.link(east, config=slow)
     copies = set()
 
     def has_arrived():

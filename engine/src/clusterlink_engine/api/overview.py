@@ -178,7 +178,7 @@ class OverviewMethods:
             topics = {offset.mirror_topic for offset in group.offsets}
             ages = (age for sync in syncs if (age := sync.age(group.name, topics)) is not None)
             group.offsets_age_ms = age_ms(max(ages, default=None))
-            group.may_skip_records = any(sync.ages.may_skip(group.name, topics) for sync in syncs)
+            group.may_skip_records = any(sync.may_skip(group.name, topics) for sync in syncs)
         return response
 
     async def _describe_groups(

@@ -1,7 +1,5 @@
 """Start of a mirror's log. It follows the start of the source's log, and moves past fillers to delete them."""
 
-from collections import deque
-
 from clusterlink_engine.core.events import PartitionStep, Warn
 from clusterlink_engine.core.memory import Memory, StoreRequest
 from clusterlink_engine.model.states import MirrorWarning
@@ -24,27 +22,22 @@ class LogStart:
         trimmed_to: See `memory.Memory`.
         lacks_records: Whether there is a warning that the mirror starts later than its source.
         has_own_retention: Whether only the retention of the mirror deletes records. Fillers are still deleted.
+        kept_from: Offset from which records stay although the source has deleted them. See `model.repartition`.
         is_moving: Whether the mirror's cluster is deleting records.
     """
 
-    def __init__(
-        self, first_offset: int, memory: Memory, store_request: StoreRequest, *, lacks_records: bool, delay_ms: int = 0
-    ) -> None:
+    def __init__(self, first_offset: int, memory: Memory, store_request: StoreRequest, *, lacks_records: bool) -> None:
         """Start with the values that an earlier owner stored. See `Partition` for the arguments."""
         self.at = self.source = -1
         self.fillers = memory.fillers if memory.fillers[1] >= first_offset else (0, first_offset)
         self.trimmed_to = memory.trimmed_to
         self.lacks_records = lacks_records
         self.has_own_retention = False
+        self.kept_from: int | None = None
         self.is_moving = False
         self._first_offset = first_offset
         self._store_request = store_request
         self._refused = 0  # Deletions while it finishes.
-        self._delay_ms = delay_ms
-        self._postponed: deque[tuple[int, int]] = (
-            deque()
-        )  # Log starts of the source, with the time at which each is due.
-        self._due = 0
 
     @property
     def is_seeding(self) -> bool:
@@ -80,26 +73,13 @@ class LogStart:
             # The last batch stays, so that the broker keeps the link's producer.
             written = (log_end - 1) // TRIM_STEP * TRIM_STEP
             return written if written > first else 0
-        followed = min(self._due, self.source) if self._delay_ms else self.source
+        followed = self.source if self.kept_from is None else min(self.kept_from, self.source)
         target = end if self.has_own_retention else max(followed, end)
         return target if target <= log_end else 0
 
-    def source_seen(self, offset: int, now: int) -> None:
-        """Process the log start in a response of the source.
-
-        Only responses end a delay. So the records stay while the source is down, and are there for a failover.
-        """
-        before, self.source = self.source, max(offset, self._first_offset)
-        if self._delay_ms:
-            if self.source > max(before, self.at):
-                self._postponed.append((now + self._delay_ms, self.source))
-            while self._postponed and self._postponed[0][0] <= now:
-                self._due = self._postponed.popleft()[1]
-
-    @property
-    def due_at(self) -> int | None:
-        """Time from which a response of the source lets the next delayed deletion begin. None if none is delayed."""
-        return self._postponed[0][0] if self._postponed else None
+    def source_seen(self, offset: int) -> None:
+        """Process the log start in a response of the source."""
+        self.source = max(offset, self._first_offset)
 
     def count_without_fillers(self, first: int, end: int) -> int:
         """Return the number of offsets in a range for which no fillers are planned. The others are already counted as lost."""

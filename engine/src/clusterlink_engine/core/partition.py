@@ -96,7 +96,6 @@ class Partition:
         memory: Memory = Memory(),  # noqa: B008 - immutable
         complete_at: int = 0,
         lacks_records: bool = False,
-        trim_delay_ms: int = 0,
         diverged: tuple[int, int] = (0, 0),
     ) -> None:
         """Start in the state PROBING.
@@ -111,7 +110,6 @@ class Partition:
             memory: Memory that an earlier owner stored.
             complete_at: Value that an earlier owner stored. See LostTombstones.
             lacks_records: Value that an earlier owner stored. See LogStart.
-            trim_delay_ms: Time for which the mirror keeps records that the source has deleted.
             diverged: First offset and end of the last range in which the mirror has its own records.
         """
         self.name = name
@@ -142,9 +140,7 @@ class Partition:
         # Newest timestamp in the last source batch before `log_end`, in milliseconds. -1 if unknown.
         self._newest_timestamp = -1
         self._ownership = LogOwnership(name, producer_id, start_offset)
-        self._log_start = LogStart(
-            first_offset, memory, self._store_request, lacks_records=lacks_records, delay_ms=trim_delay_ms
-        )
+        self._log_start = LogStart(first_offset, memory, self._store_request, lacks_records=lacks_records)
 
     def __repr__(self) -> str:
         fill = f" filling {self._fill.first}..{self._fill.end}" if self._fill is not None else ""
@@ -157,6 +153,11 @@ class Partition:
     def retain(self, *, by_itself: bool) -> None:
         """Set whether the retention of the mirror deletes its records. Otherwise its log start follows the source."""
         self._log_start.has_own_retention = by_itself
+
+    def keep_purged(self, offset: int | None) -> bool:
+        """Set `LogStart.kept_from`, and return whether it has changed."""
+        has_changed, self._log_start.kept_from = offset != self._log_start.kept_from, offset
+        return has_changed
 
     def fill_by(self, filling: MarkerFilling) -> None:
         """Set how gaps are filled from now on."""
@@ -271,11 +272,6 @@ class Partition:
         return start.fillers_end, 0 if start.has_own_retention else start.source
 
     @property
-    def trim_due_at(self) -> int | None:
-        """See `LogStart.due_at`."""
-        return self._log_start.due_at
-
-    @property
     def is_empty(self) -> bool:
         """Whether the mirror has no record of the source yet."""
         return self.log_end <= max(self.log_start, self._log_start.fillers[1])
@@ -365,7 +361,7 @@ class Partition:
         self.source_high_watermark = response.high_watermark
         self.source_last_stable = response.last_stable
         log_start = response.log_start
-        self._log_start.source_seen(log_start, response.now)
+        self._log_start.source_seen(log_start)
         self._source.skip_comparisons(log_start, self.log_end)
         if log_start > self.fetch_offset:
             return self._overtaken(log_start)

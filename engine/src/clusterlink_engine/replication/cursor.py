@@ -281,6 +281,11 @@ class Cursor:
             self.core.retain(by_itself=by_itself)
             self.fetch.ask_again()
 
+    def keep_purged(self, offset: int | None) -> None:
+        """See `Partition.keep_purged`."""
+        if self.core.keep_purged(offset):
+            self.fetch.ask_again()  # Only a response starts a deletion, and responses leave out an idle partition.
+
     def fill_gaps(self, until: int, *, fills_holes: bool) -> None:
         """Set which gaps get fillers. See `GapDivision`."""
         gaps = self.core.gaps

@@ -50,7 +50,6 @@ class FetchState(Generic[C]):
         self.leader_until = 0.0
         self._cursor = cursor
         self._source_name = source_name
-        self._trim_due_at: int | None = None
 
     @property
     def leader(self) -> int:
@@ -69,11 +68,6 @@ class FetchState(Generic[C]):
         if core.log_state is not LogState.PROBING:
             self.retry.reset()
         self.lag.seen(now, high_watermark)
-        due_at = core.trim_due_at
-        if due_at is not None and due_at != self._trim_due_at:
-            # Only a response starts a delayed deletion, and responses leave out an idle partition.
-            asyncio.get_running_loop().call_later((due_at - now) / 1000 + 1, self.ask_again)
-        self._trim_due_at = due_at
 
     def failed(self, code: int) -> None:
         """Back off after the source returned an error for this partition."""

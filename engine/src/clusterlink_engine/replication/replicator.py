@@ -8,7 +8,6 @@ from clusterlink_engine.admin.log_dirs import log_start_interval
 from clusterlink_engine.base.aio import Tasks
 from clusterlink_engine.core.memory import Memory, newest_epoch
 from clusterlink_engine.core.partition import Partition
-from clusterlink_engine.model.applications import purge_delay_ms
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic, PartitionProgress, Phase
 from clusterlink_engine.model.numbers import whole_number
@@ -225,7 +224,6 @@ class Replicator:
             memory=Memory(progress.source_epochs, progress.fillers, progress.trimmed_to),
             complete_at=progress.complete_at,
             lacks_records=MirrorWarning.RECORDS_MAY_BE_MISSING in progress.warnings,
-            trim_delay_ms=purge_delay_ms(self._link, mirror),
             diverged=next(((each.first, each.end) for each in reversed(mirror.diverged.get(index, ()))), (0, 0)),
         )
         if mirror.phase is Phase.SEEDING:

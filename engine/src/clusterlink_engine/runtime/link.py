@@ -1,7 +1,6 @@
 """Runtime of one link: its remote cluster, replication flows and sync tasks."""
 
 import asyncio
-import time
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from functools import partial
@@ -11,10 +10,12 @@ from clusterlink_engine.admin.topic_admin import TopicAdmin
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.base.aio import Tasks
 from clusterlink_engine.base.errors import ClusterUnavailableError, KafkaError, Side, WrongClusterError
+from clusterlink_engine.model import repartition
 from clusterlink_engine.model.acls import Acl
+from clusterlink_engine.model.applications import is_of_streams
 from clusterlink_engine.model.group_waits import keeps_earlier_offsets
 from clusterlink_engine.model.links import Direction, Link, LinkMode, RemoteCluster
-from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Phase
+from clusterlink_engine.model.mirrors import MIRRORED, STARTING, MirrorTopic, Phase
 from clusterlink_engine.model.properties import (
     CHAINED_WRITES,
     CLIENT_BUDGET_MS,
@@ -48,7 +49,8 @@ from clusterlink_engine.sync.task import SyncTask
 from clusterlink_engine.sync.topic_configs import TopicConfigSyncTask
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.records.splitting import Splitter
-from clusterlink_proto.operations.table import Verb
+
+_PURGE_SECONDS = 5.0
 
 _NO_CONTACT = "The engine has not reached the remote cluster yet. Run `clusterlink connect` at its site."
 
@@ -236,7 +238,9 @@ class LinkRuntime:
             store=listeners.leader.store,
             groups=lambda: self._view().groups,
             forget=listeners.leader.forget_groups,
-            failed_over_within=partial(self._failed_over, direction),
+            outputs=partial(self._outputs, direction),
+            is_following=lambda topic: self._following(direction, topic) is not None,
+            failed_over=partial(self._failed_over, direction),
             is_moving=self._is_moving,
             is_mirror=lambda topic: is_mirrored(self._view(), Direction.REMOTE_TO_LOCAL, topic),
         )
@@ -307,6 +311,7 @@ class LinkRuntime:
         """Start the flow to the local cluster. The other one starts when it has partitions."""
         self.is_started = True
         self.inbound.start()
+        self._tasks.start(f"purging the repartition topics of link {self.name}", self._follow_purges())
         if self._local.has_other_hosts:
             self._tasks.start(f"probing the brokers of link {self.name}", self.probe.run())
 
@@ -319,6 +324,19 @@ class LinkRuntime:
                 if grants:
                     flow.start()
                 flow.replication.mirror(mirror, grants)
+        self._keep_purged(mirror)
+
+    async def _follow_purges(self) -> None:
+        while True:
+            await asyncio.sleep(_PURGE_SECONDS)
+            for mirror in filter(None, map(self._view().mirrors.get, self.topics())):
+                self._keep_purged(mirror)
+
+    def _keep_purged(self, mirror: MirrorTopic) -> None:
+        if is_of_streams(mirror.source_topic):
+            offsets = repartition.kept_from(self._now(), mirror, self._view().groups)
+            for cursor in self.cursors(mirror.name):
+                cursor.keep_purged(offsets.get(cursor.index))
 
     def retire(self, topic: str) -> None:
         """Stop mirroring a topic."""
@@ -480,25 +498,26 @@ class LinkRuntime:
         )
 
     def _copying(self, direction: Direction, topic: str) -> Collection[int] | None:
-        """Return the partitions of a mirror topic that are expected to catch up, or None if it was failed over."""
+        """Return the partitions of a mirror topic that are being copied, or None if it was really failed over."""
         view = self._view()
         mirror = view.mirrors.get(topic)
-        if mirror is not None and mirror.stop is Verb.FAILOVER:
+        if mirror is not None and mirror.is_failed_over:
             return None
         if mirror is None or not self._is_synced(direction, topic):
             return ()
         return set(range(mirror.partition_count)) - view.failures(mirror).keys()
 
-    def _failed_over(self, direction: Direction, seconds: float) -> list[MirrorTopic]:
-        """Return the topics of a direction that were failed over in the last seconds."""
-        since = (time.time() - seconds) * 1000
+    def _outputs(self, direction: Direction) -> list[MirrorTopic]:
+        """Return the mirror topics of a direction whose sources production may write to."""
         return [
             mirror
             for mirror in self._view().mirrors_of(self.name)
-            if mirror.direction is direction
-            and (source := mirror.stopping.source_at_failover) is not None
-            and source.failed_over_at > since
+            if mirror.direction is direction and (mirror.phase in (*STARTING, *MIRRORED) or mirror.is_in_drill)
         ]
+
+    def _failed_over(self, direction: Direction) -> list[MirrorTopic]:
+        mirrors = self._view().mirrors_of(self.name)
+        return [mirror for mirror in mirrors if mirror.direction is direction and mirror.is_failed_over]
 
     def _following(self, direction: Direction, topic: str) -> MirrorTopic | None:
         """Return the record of a mirror topic while it follows its source in this direction, also if it is paused."""

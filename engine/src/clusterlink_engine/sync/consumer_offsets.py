@@ -6,31 +6,79 @@ the parts on which an earlier run still works. So a coordinator that does not re
 """
 
 import asyncio
+import logging
 import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Hashable, Mapping, Sequence
+from dataclasses import dataclass
 from functools import partial
 
 from clusterlink_engine.admin.consumer_groups import SHARE, list_groups
-from clusterlink_engine.base.aio import all_of
+from clusterlink_engine.base.aio import all_of, both
 from clusterlink_engine.base.errors import KafkaError, StateUnavailableError
-from clusterlink_engine.base.printable import duration, some_of
+from clusterlink_engine.base.printable import command_line, some_of
 from clusterlink_engine.model.filters import remote_prefixes
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic
-from clusterlink_engine.model.properties import OFFSET_WAIT_MS, value_of
 from clusterlink_engine.sync.group_settings import GroupSettingsSync
 from clusterlink_engine.sync.moving_groups import MovingGroups, OtherSite
 from clusterlink_engine.sync.offset_ages import OffsetAges
+from clusterlink_engine.sync.offset_renewal import OffsetRenewal
 from clusterlink_engine.sync.offset_writer import Mirrors, OffsetWriter
-from clusterlink_engine.sync.output_gate import OutputGate, OutputLostError
+from clusterlink_engine.sync.output_gate import OutputGate, OutputLostError, OutputWait
 from clusterlink_engine.sync.returned_offsets import Offered, ReturnedOffsets
 from clusterlink_engine.sync.source_offsets import SourceOffsets, SourceOffsetSnapshot, group_prefix
-from clusterlink_engine.sync.task import NOTHING_SELECTED, OFFSETS_AHEAD, MirrorSyncTask, TaskError, task_error
+from clusterlink_engine.sync.task import (
+    NOTHING_SELECTED,
+    OFFSETS_WAIT,
+    OUTPUT_LEFT_BEHIND,
+    MirrorSyncTask,
+    TaskError,
+    task_error,
+)
 from clusterlink_engine.wire.cluster import Cluster
+
+log = logging.getLogger(__name__)
+
+# Time for which one run waits for mirror topics. Then it reports the wait, and the next run continues it.
+_WAIT_SECONDS = 30.0
+
+_UPKEEP_SECONDS = 1.0
+_UPKEEP_RETRY_SECONDS = 10.0
 
 Part = Callable[[], Awaitable[list[TaskError]]]
 """Part of a run. It returns its errors."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Reading:
+    """What a run has read of one coordinator at the source, until it is committed.
+
+    Attributes:
+        link: Link at that time.
+        mirrors: Mirror topics for which it was read.
+        snapshot: Offsets of the groups.
+        moving: Those groups that move between two sites.
+        other: What the other site has of them.
+        offered: What it offers for them.
+        wait: What has to arrive first.
+        has_moved: Whether it has any offset that is not known to be safe to copy.
+    """
+
+    link: Link
+    mirrors: Sequence[MirrorTopic]
+    snapshot: SourceOffsetSnapshot
+    moving: Collection[str]
+    other: OtherSite | None
+    offered: Offered | None
+    wait: OutputWait
+    has_moved: bool
+
+    def applies_to(self, link: Link, mirrors: Sequence[MirrorTopic]) -> bool:
+        """Return whether it selects the same groups as a link, and all its topics are still synchronized."""
+        ids = {mirror.name: mirror.topic_id for mirror in mirrors}
+        is_same = all(ids.get(each.name) == each.topic_id for each in self.mirrors)
+        return is_same and link.consumer_offset_sync == self.link.consumer_offset_sync
 
 
 class ConsumerOffsetSyncTask(MirrorSyncTask):
@@ -71,6 +119,9 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
         self._destination = destination
         self._moving = MovingGroups(self._source, destination, link, mirrors, self._writer, self.ages, may_write)
         self._returned = ReturnedOffsets(source, destination, mirrors.is_mirror, may_write)
+        self._renewal = OffsetRenewal(destination, mirrors, self._writer, self.is_gone, may_write)
+        self._waiting: dict[int, _Reading] = {}  # By coordinator at the source.
+        self._has_passed = False  # Whether offsets have passed a mirror topic that holds none.
         # Parts that are running, and the errors of each part when it last ended. A key begins with the coordinator at
         # the source, or with None.
         self._running: set[tuple[Hashable, ...]] = set()
@@ -104,6 +155,14 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
         """Return whether a group is known to have no offsets on the source of a mirror topic, or is not selected."""
         return topic in self._surveyed and not self.ages.knows(group, topic)
 
+    def may_skip(self, group: str, topics: Collection[str]) -> bool:
+        """Return whether a group may skip records of some mirror topics, or their results, after a failover."""
+        return self._is_ahead(group, topics) or self.ages.skipped(group, topics) > 0
+
+    def _is_ahead(self, group: str, topics: Collection[str]) -> bool:
+        records = (self._mirrors.group(topic, group) for topic in topics)
+        return any(record.is_ahead for record in records if record is not None)
+
     def age(self, group: str | None = None, topics: Collection[str] | None = None) -> float | None:
         """Return the age in seconds of the oldest copied offset of a group, or of all groups. None if it is unknown."""
         true_at = self.ages.true_at(group, self._mirrors.following() if topics is None else topics)
@@ -111,7 +170,7 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
 
     @property
     def _stuck_seconds(self) -> float:
-        return super()._stuck_seconds + value_of(self._link().config, OFFSET_WAIT_MS) / 1000
+        return super()._stuck_seconds + _WAIT_SECONDS
 
     def _success_time(self) -> float:
         return time.time() - (self.age(topics={mirror.name for mirror in self._mirrors.all()}) or 0.0)
@@ -135,11 +194,33 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
 
     # Periodic runs.
 
+    async def run(self) -> None:
+        """Run the task periodically, and do the work that needs no source also while the link is paused."""
+        await both(super().run(), self._keep_up())
+
+    async def _keep_up(self) -> None:
+        while True:
+            await asyncio.sleep(_UPKEEP_SECONDS)
+            try:
+                await self.upkeep()
+            except (KafkaError, StateUnavailableError) as error:
+                log.info("cannot renew the offsets of link %s: %s", self._link().name, error)
+                await asyncio.sleep(_UPKEEP_RETRY_SECONDS)
+
+    async def upkeep(self) -> None:
+        """Do the work that is due, and that needs no source. It raises KafkaError and StateUnavailableError."""
+        if self._has_passed and self._gate.holds_all(self._mirrors.outputs()):
+            self._has_passed = False
+            self.run_now()  # Previews name the groups until a run has checked them again.
+        if self.is_enabled:
+            await self._renewal.renew_if_due()
+
     async def work(self) -> list[TaskError] | None:
         """Synchronize the groups on all mirror topics."""
         mirrors = self._mirrors.all()
         if not mirrors and not self._has_two_sites:
             self._results.clear()
+            self._waiting.clear()
             self._surveyed.intersection_update(self._mirrors.following())
             self.ages.keep(self._mirrors.following(), None, ())
             return []
@@ -154,6 +235,7 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
         if nodes:
             self._results = {key: errors for key, errors in self._results.items() if key[0] is None or key[0] in nodes}
             self._selected = {node: groups for node, groups in self._selected.items() if node in nodes}
+            self._waiting = {node: reading for node, reading in self._waiting.items() if node in nodes}
             self._topics = {node: topics for node, topics in self._topics.items() if node in nodes}
             if not any(await all_of([self._copy(node, mirrors) for node in nodes])):
                 return None
@@ -185,23 +267,23 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
             self._topics[node] = {name: {topic for topic, _ in offsets} for name, offsets in snapshot.offsets.items()}
             parts[node, "settings"] = partial(self._settings.sync, snapshot.types, group_prefix(link))
             parts[node, "skipped"] = partial(self._count_skipped, snapshot, mirrors)
-            moving = self._moving_among(snapshot)
-            other, offered, unread = await self._read_other_site(moving, snapshot, mirrors)
-            has_moved = (offered is not None and offered.has_offers) or (
-                other is not None and _has_moved(snapshot, other)
+            reading, unread = self._waiting.get(node), list[TaskError]()
+            if reading is None or not reading.applies_to(link, mirrors):
+                reading, unread = await self._reading_of(snapshot, link, mirrors)
+            else:
+                self._note_seen(snapshot)
+            if held := await self._await_output(node, reading):
+                parts[node, "renewed"] = partial(self._renew, snapshot)
+                return [*snapshot.errors, *unread, held]
+            if reading.snapshot is not snapshot:
+                self.run_now()  # The newer offsets follow at once.
+            if reading.offered is not None:
+                parts[node, "returned"] = partial(self._returned.take, reading.offered)
+            writes, errors = await self._writes(
+                reading.snapshot, reading.other, reading.moving, reading.mirrors, is_ahead=reading.wait.is_ahead
             )
-            try:
-                late = await self._await_output(snapshot, mirrors, has_moved=has_moved)
-            except OutputLostError:
-                return snapshot.errors
-            if late:
-                # This fails if the source is gone. The output will never arrive then, so the older offsets must stay.
-                await self._source.read(node, link, mirrors, is_last=False)
-            if offered is not None:
-                parts[node, "returned"] = partial(self._returned.take, offered)
-            writes, errors = await self._writes(snapshot, other, moving, mirrors, is_ahead=bool(late))
             parts.update(((node, *key), part) for key, part in writes.items())
-            return [*errors, *unread, *late]
+            return [*errors, *unread]
 
         if not await self._once((node,), prepare):
             return False
@@ -209,6 +291,32 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
             del self._results[key]
         await all_of([self._once(key, part) for key, part in parts.items()])
         return True
+
+    async def _reading_of(
+        self, snapshot: SourceOffsetSnapshot, link: Link, mirrors: Sequence[MirrorTopic]
+    ) -> tuple[_Reading, list[TaskError]]:
+        """Complete a snapshot with what else has to be read before the wait for its output."""
+        moving = self._moving_among(snapshot)
+        other, offered, unread = await self._read_other_site(moving, snapshot, mirrors)
+        has_moved = self._note_seen(snapshot)
+        has_moved |= offered is not None and offered.has_offers
+        has_moved |= other is not None and _has_moved(snapshot, other)
+        wait = OutputWait(self._mirrors.outputs() if has_moved else ())
+        return _Reading(link, mirrors, snapshot, moving, other, offered, wait, has_moved), unread
+
+    def _note_seen(self, snapshot: SourceOffsetSnapshot) -> bool:
+        """Note the offsets of a snapshot, and return whether any of them is not known to be safe to copy."""
+        has_moved = False
+        for name, offsets in snapshot.offsets.items():
+            is_copied = self.ages.seen(name, offsets, snapshot.read_at, has_members=name in snapshot.working)
+            has_moved = has_moved or not is_copied or self._is_ahead(name, {topic for topic, _ in offsets})
+        return has_moved
+
+    async def _renew(self, snapshot: SourceOffsetSnapshot) -> list[TaskError]:
+        """Keep the groups of a snapshot from being without valid offsets while theirs wait."""
+        groups = snapshot.offsets.keys() - snapshot.shared - self._moving_among(snapshot).keys()
+        await self._renewal.renew({name: snapshot.offsets[name].keys() for name in groups})
+        return []
 
     async def _read_other_site(
         self, moving: Mapping[str, str], snapshot: SourceOffsetSnapshot, mirrors: Sequence[MirrorTopic]
@@ -273,35 +381,25 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
         parts, errors = await self._writes(SourceOffsetSnapshot(0.0), other, local, mirrors)
         return [*errors, *await _errors_of_all(list(parts.values()))]
 
-    async def _await_output(
-        self, snapshot: SourceOffsetSnapshot, mirrors: Sequence[MirrorTopic], *, has_moved: bool = False
-    ) -> list[TaskError]:
-        """Wait until the offsets of a snapshot may be copied. Return an error if they are copied too early.
-
-        `has_moved` says that groups have other new offsets.
-
-        Raises:
-            OutputLostError: They must not be copied.
-        """
-        moved = [
-            name
-            for name, offsets in snapshot.offsets.items()
-            if not self.ages.seen(name, offsets, snapshot.read_at, has_members=name in snapshot.working)
-        ]
-        seconds = value_of(self._link().config, OFFSET_WAIT_MS) / 1000
-        if not (moved or has_moved):
-            return []
-        # Terraform and scripts fail over the topics of an application one by one.
-        await self._gate.require_complete(self._mirrors.failed_over_within(seconds))
-        behind = await self._gate.wait(mirrors, seconds)
-        if not behind:
-            return []
-        text = (
-            f"Offsets of consumer groups were copied although these mirror topics had not caught up after {duration(seconds)}: "
-            f"{some_of(behind)}. After a failover, groups that write to them may skip records. This ends when they have "
-            f"caught up; the property {OFFSET_WAIT_MS} sets the time."
-        )
-        return [TaskError(OFFSETS_AHEAD, text)]
+    async def _await_output(self, node: int, reading: _Reading) -> TaskError | None:
+        """Wait for some time until the offsets of a reading may be copied. Return why they may not."""
+        self._waiting.pop(node, None)
+        if not reading.has_moved:
+            return None
+        try:
+            await self._gate.advance(reading.wait, min(self.interval_ms / 1000, _WAIT_SECONDS))
+            if not reading.wait.behind:
+                # Terraform and scripts fail over the topics of an application one by one.
+                await self._gate.require_complete(self._mirrors.failed_over())
+        except OutputLostError as lost:
+            return _left_behind(str(lost), reading.link.name)
+        if not reading.wait.behind:
+            self._has_passed |= reading.wait.is_ahead
+            return None
+        self._waiting[node] = reading
+        names = some_of([mirror.name for mirror in reading.wait.behind])
+        text = f"Newer offsets are copied when these mirror topics have what the groups may have written: {names}."
+        return TaskError(OFFSETS_WAIT, text)
 
     async def _count_skipped(self, snapshot: SourceOffsetSnapshot, mirrors: Sequence[MirrorTopic]) -> list[TaskError]:
         """Note which groups are below the start of a mirror topic, while its source still has these records."""
@@ -325,10 +423,14 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
                 self.ages.skips(name, topic, records)
         return []
 
+    def _has_failed(self, node: int) -> bool:
+        """Return whether the last run may have missed groups of a coordinator."""
+        return any(error.code not in (OFFSETS_WAIT, OUTPUT_LEFT_BEHIND) for error in self._results.get((node,), ()))
+
     async def _finish(self, nodes: Collection[int], mirrors: Sequence[MirrorTopic]) -> list[TaskError]:
         """Do what needs the groups of all coordinators."""
         names = {mirror.name for mirror in mirrors}
-        is_complete = self._topics.keys() >= set(nodes) and not any(self._results.get((node,)) for node in nodes)
+        is_complete = self._topics.keys() >= set(nodes) and not any(map(self._has_failed, nodes))
         present = {name: topics for groups in self._topics.values() for name, topics in groups.items()}
         following = self._mirrors.following()
         self.ages.keep(following, present if is_complete else None, names)
@@ -353,7 +455,7 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
             KafkaError: The source does not respond.
         """
         link, selected = self._link(), set[str]()
-        prefix = group_prefix(link)
+        prefix, is_ahead = group_prefix(link), not self._gate.holds_all(self._mirrors.outputs())
 
         async def copy(node: int) -> list[TaskError]:
             snapshot = await self._source.read(node, link, mirrors, is_last=True)
@@ -362,13 +464,22 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
                 return snapshot.errors
             moving = self._moving_among(snapshot).keys() & snapshot.offsets.keys()
             other = await self._moving.read(moving, snapshot.working, mirrors) if moving else None
-            writes, errors = await self._writes(snapshot, other, moving, mirrors, is_last=True)
+            writes, errors = await self._writes(snapshot, other, moving, mirrors, is_ahead=is_ahead, is_last=True)
             readers = {name: kind for name, kind in snapshot.types.items() if prefix + name in snapshot.offsets}
             settings = partial(self._settings.sync, readers, prefix, at_once=True)
             return [*errors, *await _errors_of_all([*writes.values(), settings])]
 
         errors = await _errors_of_all([partial(copy, node) for node in await self._source.coordinators()])
         return [*errors, *await self._source.unlisted(link, selected)]
+
+
+def _left_behind(topic: str, link: str) -> TaskError:
+    text = (
+        f'Newer offsets are not copied, because "{topic}" was failed over without records that the groups may have '
+        f"written. Fail over the other topics too: `{command_line('failover', [link])}`. If no copied group writes to "
+        f"that topic, run `{command_line('mirror delete', [topic])}`, which keeps it."
+    )
+    return TaskError(OUTPUT_LEFT_BEHIND, text, is_retriable=False)
 
 
 def _has_moved(snapshot: SourceOffsetSnapshot, other: OtherSite) -> bool:

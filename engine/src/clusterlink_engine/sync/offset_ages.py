@@ -18,7 +18,6 @@ class _Copy:
         true_at: Last time at which the source is known to have had the copied offsets. While none are copied, the time
             at which the first ones were seen.
         offsets: Copied offsets by partition. None if this process has not copied any.
-        is_ahead: Whether they were copied before the records that the group has written.
         is_left_alone: Whether the group works on the mirror topic, so that its offsets there are no copy.
         behind: Records that it would repeat with these offsets of its own. 0 if it has members there.
         newest_at: Time of the newest offsets that were to be copied. Older ones must not replace them.
@@ -30,7 +29,6 @@ class _Copy:
 
     true_at: float
     offsets: Mapping[int, Committed] | None = None
-    is_ahead: bool = False
     is_left_alone: bool = False
     behind: int = 0
     newest_at: float = 0.0
@@ -47,7 +45,7 @@ class OffsetAges:
         self._groups: dict[str, dict[str, _Copy]] = {}
 
     def seen(self, group: str, source: Offsets, at: float, *, has_members: bool = False) -> bool:
-        """Note the offsets that a group had at the source, and return whether they were all copied safely before."""
+        """Note the offsets that a group had at the source, and return whether they were all copied before."""
         copies, is_known = self._groups.setdefault(group, {}), True
         topics = by_topic(source)
         for topic, offsets in topics.items():
@@ -57,7 +55,7 @@ class OffsetAges:
             copy.at_source, copy.is_idle = offsets, not has_members and at - copy.moved_at > _IDLE_SECONDS
             if copy.offsets == offsets:
                 copy.true_at = max(copy.true_at, at)
-            is_known = is_known and copy.offsets == offsets and not copy.is_ahead
+            is_known = is_known and copy.offsets == offsets
         return is_known
 
     def newer(self, group: str, source: Offsets, at: float) -> Offsets:
@@ -68,12 +66,10 @@ class OffsetAges:
             copy.newest_at = max(copy.newest_at, at)
         return {key: value for key, value in source.items() if copies[key[0]].newest_at == at}
 
-    def copied(
-        self, group: str, topic: str, offsets: Mapping[int, Committed] | None, at: float, *, is_ahead: bool
-    ) -> None:
+    def copied(self, group: str, topic: str, offsets: Mapping[int, Committed] | None, at: float) -> None:
         """Note that offsets are on the mirror topic now. None if they are not, because the mirror lacks their records."""
         copy = self._groups.setdefault(group, {}).setdefault(topic, _Copy(at))
-        copy.offsets, copy.is_ahead, copy.is_left_alone = offsets, is_ahead, False
+        copy.offsets, copy.is_left_alone = offsets, False
         if offsets is not None:
             copy.true_at = at
 
@@ -140,10 +136,6 @@ class OffsetAges:
     def skipped(self, group: str, topics: Collection[str]) -> int:
         """Return the number of records that a group would skip, because mirror topics start after its offsets."""
         return sum(copy.skipped for copy in self._copies(group, topics))
-
-    def may_skip(self, group: str, topics: Collection[str] | None = None) -> bool:
-        """Return whether a group may skip records after a failover, for that reason or because it is ahead of its output."""
-        return any(copy.is_ahead or copy.skipped for copy in self._copies(group, topics))
 
     def _copies(self, group: str | None, topics: Collection[str] | None) -> Iterable[_Copy]:
         groups = self._groups.values() if group is None else [self._groups.get(group, {})]

@@ -11,7 +11,7 @@ To avoid overwriting offsets that a group has committed on the mirror itself:
 import asyncio
 from collections import Counter, defaultdict, deque
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import closing
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
 from sys import maxsize
 
@@ -34,7 +34,6 @@ from clusterlink_engine.model.links import Link, LinkMode
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.synced import SyncedGroup
 from clusterlink_engine.sync.group_offsets import (
-    REPEAT_SECONDS,
     LogRange,
     PlannedCommits,
     known_commits,
@@ -83,14 +82,17 @@ class Mirrors:
         all: Returns the mirror topics to synchronize now.
         following: Returns the mirror topics that follow their sources, also paused ones.
         is_synced: Returns whether a mirror topic is still synchronized.
-        copying: Returns the partitions of a mirror topic that are expected to catch up. None after a failover.
+        copying: Returns the partitions of a mirror topic that are being copied. None after a real failover.
         logs: Returns log start and log end of the partitions of a mirror topic, without failed
             partitions.
         group: Returns the stored record of a group on a mirror topic.
         store: Stores such records.
         groups: Returns the names of all stored records.
         forget: Deletes records by name.
-        failed_over_within: Returns the topics that were failed over in the last seconds.
+        outputs: Returns the mirror topics whose sources production may write to, also those that are paused, have
+            failed, are starting or are in a drill.
+        is_following: Returns whether a topic is among `following`.
+        failed_over: Returns the topics that were really failed over.
         is_moving: Returns whether a switchover looks after the offsets of a group, so that the sync must not.
         is_mirror: Returns whether a local topic is the mirror of any link now.
     """
@@ -104,7 +106,9 @@ class Mirrors:
     store: Callable[[Sequence[SyncedGroup]], Awaitable[None]]
     groups: Callable[[], Collection[str]]
     forget: Callable[[Sequence[str]], Awaitable[None]]
-    failed_over_within: Callable[[float], Sequence[MirrorTopic]] = lambda _: ()
+    outputs: Callable[[], Sequence[MirrorTopic]] = tuple
+    is_following: Callable[[str], bool] = lambda _: True
+    failed_over: Callable[[], Sequence[MirrorTopic]] = tuple
     is_moving: Callable[[str], bool] = lambda _: False
     is_mirror: Callable[[str], bool] = lambda _: False
 
@@ -153,9 +157,6 @@ class OffsetWriter:
         self._forgetting = asyncio.Lock()
         self._turns: defaultdict[int, asyncio.Lock] = defaultdict(asyncio.Lock)  # By coordinator.
         self._in_flight: set[asyncio.Future[None]] = set()
-        # Time of the last commit of this process, by group and partition, on the clock of the event
-        # loop.
-        self._committed_at: dict[str, dict[TopicPartition, float]] = {}
         self._replaced: dict[str, Mapping[TopicPartition, Committed | None]] = {}  # By the last commit of each group.
         self._settled: set[str] = set()  # Groups whose last commit got a response, so no commit is pending in a broker.
         # Length of the shortest metadata that the destination has rejected, and when longer metadata is tried again,
@@ -196,7 +197,7 @@ class OffsetWriter:
             names: The groups.
             snapshot: Their offsets at the source.
             mirrors: Mirror topics for which the snapshot was read.
-            is_ahead: Whether mirror topics lack records that were written before these offsets.
+            is_ahead: Whether mirror topics that hold no offsets may lack records that were written before these.
             is_last: Whether no later run can make up for a commit that was left out.
             decided_logs: For groups that move between two sites: the logs for which their copies were announced. A commit
                 that follows a later log end would count as a change by the group.
@@ -217,10 +218,11 @@ class OffsetWriter:
             groups = await self._plan(node, wanted, snapshot, {mirror.name: mirror for mirror in mirrors}, logs, errors)
             if decided_logs is None:
                 _drop_agreements(groups)
+            _mark_ahead(groups, is_ahead=is_ahead)
             await self.store([record for group in groups for record in group.records.values()])
             await self._carry_out(node, groups, logs, errors)
             for group in groups:
-                self._note(group, by_topic(wanted[group.name]), logs, snapshot.read_at, is_ahead=is_ahead)
+                self._note(group, by_topic(wanted[group.name]), logs, snapshot.read_at)
         if is_last and (lacking := [f'"{group.name}"' for group in groups if group.lacking]) and not errors:
             errors.append(TaskError(NO_EFFECT, f"The last offsets of these groups are not copied: {some_of(lacking)}."))
         return errors
@@ -231,8 +233,6 @@ class OffsetWriter:
         source: Mapping[str, Mapping[int, Committed]],
         logs: Mapping[TopicPartition, LogRange],
         read_at: float,
-        *,
-        is_ahead: bool,
     ) -> None:
         kept, behind = {topic for topic, _ in group.plan.kept}, _behind(group, group.plan)
         for topic, offsets in source.items():
@@ -240,7 +240,7 @@ class OffsetWriter:
                 self._ages.left_alone(group.name, topic, 0 if group.is_in_use else behind[topic])
             elif topic not in group.lacking:
                 is_whole = all(value.offset <= logs.get((topic, index), (0, -1))[1] for index, value in offsets.items())
-                self._ages.copied(group.name, topic, offsets if is_whole else None, read_at, is_ahead=is_ahead)
+                self._ages.copied(group.name, topic, offsets if is_whole else None, read_at)
 
     async def forget_unused(self, topics: Collection[str]) -> None:
         """Delete the records of groups that have no offsets on these mirror topics any more.
@@ -256,7 +256,6 @@ class OffsetWriter:
                 await self._mirrors.forget(unused[start : start + _STORED_AT_ONCE])
         for name in unused:
             group = name.partition("/")[2]
-            self._committed_at.pop(group, None)
             self._replaced.pop(group, None)
             self._settled.discard(group)
 
@@ -279,6 +278,19 @@ class OffsetWriter:
                 ]
                 for start in range(0, len(records), _STORED_AT_ONCE):
                     await self._mirrors.store(records[start : start + _STORED_AT_ONCE])
+
+    @contextmanager
+    def committing(self, group: str) -> Iterator[None]:
+        """Surround each commit, so that `settle` waits for it. After an error, it may still be pending in a broker."""
+        self._settled.discard(group)
+        sent: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._in_flight.add(sent)
+        try:
+            yield
+        finally:
+            self._in_flight.discard(sent)
+            sent.set_result(None)
+        self._settled.add(group)
 
     async def settle(self) -> None:
         """Wait for the commits that were sent. A topic that is not synchronized any more gets no further one."""
@@ -355,8 +367,6 @@ class OffsetWriter:
         }
 
     def _planned(self, group: _Group, present: Offsets, logs: Mapping[TopicPartition, LogRange]) -> PlannedCommits:
-        now = asyncio.get_running_loop().time()
-        committed_at = self._committed_at.get(group.name, {})
         return plan(
             {(topic, index): value for topic, offsets in group.source.items() for index, value in offsets.items()},
             present,
@@ -366,7 +376,7 @@ class OffsetWriter:
                 for topic, record in group.records.items()
                 for index, marks in record.written.items()
             },
-            lambda key: now - committed_at.get(key, -REPEAT_SECONDS) >= REPEAT_SECONDS,
+            lambda _: False,
         )
 
     def _prepare(self, group: _Group, present: Mapping[str, Mapping[int, Committed]]) -> None:
@@ -403,7 +413,7 @@ class OffsetWriter:
         self, node: int, groups: Sequence[_Group], logs: Mapping[TopicPartition, LogRange], errors: list[TaskError]
     ) -> None:
         """Commit the offsets of the groups of one coordinator, over temporary connections."""
-        waiting = deque(group for group in groups if group.plan.changes or group.plan.repeats)
+        waiting = deque(group for group in groups if group.plan.changes)
 
         async def work() -> None:
             try:
@@ -431,27 +441,18 @@ class OffsetWriter:
             return []  # The coordinator has moved, and the next run uses the new one. Or another process leads now.
         now = self._planned(group, started(present) if group.is_shared else present, logs)
         errors = self._kept(group, now) if now.kept.keys() - group.plan.kept.keys() else []
-        if not (now.changes or now.repeats) or not await self._may_write():
+        if not now.changes or not await self._may_write():
             return errors
         offsets = {
             key: value
-            for key, value in [*group.plan.changes.items(), *group.plan.repeats.items()]
-            if (key in now.changes or key in now.repeats) and self._mirrors.is_synced(key[0])
+            for key, value in group.plan.changes.items()
+            if key in now.changes and self._mirrors.is_synced(key[0])
         }
         if not offsets or self._mirrors.is_moving(group.name):
             return errors
-        self._settled.discard(group.name)
-        sent: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._in_flight.add(sent)
-        try:
+        with self.committing(group.name):
             codes = await commit(connection, group.name, offsets)
-        finally:
-            self._in_flight.discard(sent)
-            sent.set_result(None)
-        self._settled.add(group.name)
         group.lacking = {key[0] for key in group.plan.changes if codes.get(key) != 0}
-        at = asyncio.get_running_loop().time()
-        self._committed_at.setdefault(group.name, {}).update((key, at) for key, code in codes.items() if not code)
         replaced = {key: present.get(key) for key in now.changes if codes.get(key) == 0}
         if replaced and self._replaced.get(group.name) == replaced:
             request = "AlterShareGroupOffsets" if group.is_shared else "OffsetCommit"
@@ -519,6 +520,15 @@ def _behind(group: _Group, found: PlannedCommits) -> Counter[str]:
 
 def _some(partitions: Collection[TopicPartition]) -> str:
     return some_of([f"{topic}-{index}" for topic, index in sorted(partitions)], 1)
+
+
+def _mark_ahead(groups: Sequence[_Group], *, is_ahead: bool) -> None:
+    """Note in the records which offsets are about to pass a mirror topic. Offsets that stay do not become ahead."""
+    for group in groups:
+        for topic, record in group.records.items():
+            has_passed = is_ahead and (record.is_ahead or topic in group.lacking)
+            if has_passed != record.is_ahead:
+                group.records[topic] = record.model_copy(update={"is_ahead": has_passed})
 
 
 def _drop_agreements(groups: Sequence[_Group]) -> None:

@@ -4,11 +4,15 @@ An application commits an offset after it has written the results of the records
 that were read are below the log ends that are read afterwards. If the mirror topics have reached these ends, a failover
 makes the application process some records again, and skip none. Records of open transactions need not arrive: see
 `uncommitted`.
+
+No timer ends the wait. But a mirror that is paused, has failed or is in its first copy holds no offsets, because one such
+topic would make all groups repeat for ever. Offsets that pass it are stored as ahead, and previews name their groups.
 """
 
 import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass, field
 from functools import partial
 
 from clusterlink_engine.admin import partitions as logs
@@ -37,7 +41,22 @@ Ends = dict[TopicPartition, int]
 
 
 class OutputLostError(Exception):
-    """A mirror topic was failed over before it had the results of the offsets. They must not be copied."""
+    """A mirror topic, which it names, was failed over before it had the results of the offsets. They must not be copied."""
+
+
+@dataclass(slots=True)
+class OutputWait:
+    """Wait of the offsets that were read at one moment.
+
+    Attributes:
+        behind: Mirror topics that may still lack records that were written before.
+        ends: What they have to reach. An end is read once, so that a mirror that always lags still gets there.
+        is_ahead: Whether a partition was not waited for, because it holds no offsets.
+    """
+
+    behind: Sequence[MirrorTopic]
+    ends: Ends = field(default_factory=dict)
+    is_ahead: bool = False
 
 
 class OutputGate:
@@ -53,7 +72,7 @@ class OutputGate:
 
         Args:
             source: Source cluster.
-            copying: Returns the partitions of a mirror topic that are expected to catch up. None after a failover.
+            copying: Returns the partitions of a mirror topic that are being copied. None after a real failover.
             logs_of: Returns log start and log end of the partitions of a mirror topic.
         """
         self._source = source
@@ -65,48 +84,64 @@ class OutputGate:
 
     async def require_complete(self, failed_over: Sequence[MirrorTopic]) -> None:
         """Raise OutputLostError unless topics that were failed over have all that their former sources have now."""
-        ends = (
-            await self._reads.ask(",".join(mirror.name for mirror in failed_over), failed_over) if failed_over else {}
-        )
+        ends = await self._ends_of(failed_over)
         for mirror in failed_over:
+            settled = {**mirror.end_offsets, **mirror.stopping.acknowledged_ends}
             if any(
-                end > mirror.end_offsets.get(index, 0) for (name, index), end in ends.items() if name == mirror.name
+                ends.get((mirror.name, index), 0) > settled.get(index, 0) for index in range(mirror.partition_count)
             ):
                 raise OutputLostError(mirror.name)
 
-    async def wait(self, mirrors: Sequence[MirrorTopic], seconds: float) -> list[str]:
-        """Wait until mirror topics have what their sources have now. Return those that do not after some time.
+    def holds_all(self, mirrors: Sequence[MirrorTopic]) -> bool:
+        """Return whether offsets would wait for all partitions of some mirror topics."""
+        return all(len(self._holding(mirror)) == mirror.partition_count for mirror in mirrors)
+
+    def _holding(self, mirror: MirrorTopic) -> list[int]:
+        """Return the partitions for which offsets wait. One whose log is unknown does, as after a restart."""
+        copying, first_ends = self._copying(mirror.name) or (), mirror.origin.first_ends
+        logs_now = self._logs_of(mirror.name) if copying and first_ends else {}
+        return [index for index in copying if index not in logs_now or logs_now[index][1] >= first_ends.get(index, 0)]
+
+    async def advance(self, wait: OutputWait, seconds: float) -> None:
+        """Wait until no mirror topic is behind. Return after some time at the latest, so that the caller can report it.
 
         Raises:
             OutputLostError: See there.
         """
         clock = asyncio.get_running_loop().time
         until, look_at = clock() + seconds, clock() + min(_HELD_SECONDS, seconds / 2)
-        backoff, turns = Delays(_FIRST_SECONDS, _LONGEST_SECONDS), Turns()
-        ends: Ends = {}
-        behind = unknown = list(mirrors)
-        while True:
-            if unknown:
-                # Calls that wait for the same request share it.
-                ends = {**await self._reads.ask(",".join(mirror.name for mirror in unknown), unknown), **ends}
-            if clock() >= look_at and seconds:
-                ends |= await self._before_uncommitted(behind, ends)
+        backoff = Delays(_FIRST_SECONDS, _LONGEST_SECONDS)
+        unknown = await self._compare(wait)
+        while wait.behind:
+            wait.ends = {**await self._ends_of(unknown), **wait.ends}
+            if clock() >= look_at:
+                wait.ends |= await self._before_uncommitted(wait.behind, wait.ends)
                 look_at = clock() + _HELD_SECONDS
-            lagging, unknown = [], []
-            for mirror in behind:
-                await turns.share()
-                if (partitions := self._copying(mirror.name)) is None:
-                    raise OutputLostError(mirror.name)
-                wanted = [(index, ends.get((mirror.name, index))) for index in partitions]
-                present = self._logs_of(mirror.name) if any(end for _, end in wanted) else {}
-                if any(end is None or end > present.get(index, (0, 0))[1] for index, end in wanted):
-                    lagging.append(mirror)
-                if any(end is None for _, end in wanted):
-                    unknown.append(mirror)
-            behind = lagging
-            if not behind or clock() >= until:
-                return [mirror.name for mirror in behind]
+            unknown = await self._compare(wait)
+            if not wait.behind or clock() >= until:
+                return
             await backoff.wait()
+
+    async def _compare(self, wait: OutputWait) -> list[MirrorTopic]:
+        """Remove the mirror topics that have arrived from a wait, and return those with an end that is unknown."""
+        lagging, unknown, turns = [], [], Turns()
+        for mirror in wait.behind:
+            await turns.share()
+            if self._copying(mirror.name) is None:
+                raise OutputLostError(mirror.name)
+            wanted = {index: wait.ends.get((mirror.name, index)) for index in self._holding(mirror)}
+            wait.is_ahead |= len(wanted) < mirror.partition_count
+            present = self._logs_of(mirror.name) if any(wanted.values()) else {}
+            if any(end is None or end > present.get(index, (0, 0))[1] for index, end in wanted.items()):
+                lagging.append(mirror)
+            if None in wanted.values():
+                unknown.append(mirror)
+        wait.behind = lagging
+        return unknown
+
+    async def _ends_of(self, mirrors: Sequence[MirrorTopic]) -> Ends:
+        # Calls that wait for the same request share it.
+        return await self._reads.ask(",".join(mirror.name for mirror in mirrors), mirrors) if mirrors else {}
 
     async def _before_uncommitted(self, mirrors: Sequence[MirrorTopic], ends: Ends) -> Ends:
         """Return the log ends of the mirror partitions that lack only records of open transactions."""

@@ -47,8 +47,10 @@ NOTHING_SELECTED = "NOTHING_SELECTED"
 """The task works, but its filters select nothing."""
 OFFSET_METADATA_TOO_LARGE = "OFFSET_METADATA_TOO_LARGE"
 """The local cluster refuses the text that a group committed with an offset. The offset is committed without it."""
-OFFSETS_AHEAD = "OFFSETS_AHEAD"
-"""Offsets were copied before the records that their groups have written, so a failover may skip records."""
+OFFSETS_WAIT = "OFFSETS_WAIT"
+"""The task works, but newer offsets wait for mirror topics that may lack what their groups have written."""
+OUTPUT_LEFT_BEHIND = "OUTPUT_LEFT_BEHIND"
+"""Newer offsets are not copied, because a topic was failed over without records that their groups may have written."""
 REGISTRY_LOCKED = "REGISTRY_LOCKED"
 """Applications have moved to the local cluster, but its schema registry does not accept new schemas yet."""
 REGISTRY_REFUSED = "REGISTRY_REFUSED"
@@ -106,7 +108,7 @@ class TaskError:
     @property
     def is_note(self) -> bool:
         """Whether this is a note about a task that works."""
-        return self.code in (CLOSES_RESOURCES, LEFT_ALONE, NOTHING_SELECTED, VALUE_ADJUSTED)
+        return self.code in (CLOSES_RESOURCES, LEFT_ALONE, NOTHING_SELECTED, OFFSETS_WAIT, VALUE_ADJUSTED)
 
     @property
     def leaves_old_offsets(self) -> bool:

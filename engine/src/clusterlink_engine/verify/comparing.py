@@ -145,7 +145,7 @@ def compare(
         own_until: Offset below which the mirror has its own records, because it was the source when
             they were written. `read_uncommitted` consumers also see aborted records there.
         has_own_retention: Whether the mirror may start at any offset.
-        keeps_purged: Whether the mirror keeps records for some minutes after the source has deleted them.
+        keeps_purged: Whether the mirror keeps records for a while after the source has deleted them.
         diverged: Ranges in which the mirror has its own records. Each counts as one difference, and is not read.
         compacted: Whether one of the topics is compacted.
         options: Options of the verification.

@@ -7,7 +7,7 @@ from functools import partial
 
 from pydantic import BaseModel, ConfigDict
 
-from clusterlink_engine.model.applications import purge_delay_ms
+from clusterlink_engine.model import repartition
 from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.security import msk_iam
@@ -144,7 +144,7 @@ def _reports(job: Job, source: Topic, copy: Topic, progress: Progress) -> Iterat
             partition,
             mirror.origin.first_offsets.get(partition, 0),
             own_until=mirror.origin.own_until.get(partition, 0),
-            keeps_purged=purge_delay_ms(job.link, mirror) > 0,
+            keeps_purged=bool(repartition.owners(job.link, mirror)),
             has_own_retention=bool(mirror.own_retention),
             diverged=[(each.first, each.end) for each in mirror.diverged.get(partition, ())],
             options=job.options,

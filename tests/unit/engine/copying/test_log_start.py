@@ -50,18 +50,13 @@ def test_a_failover_completes_although_the_fillers_cannot_be_deleted() -> None:
     assert start.prepare_finish(40) is None
 
 
-def test_a_delayed_deletion_waits_for_a_response_of_the_source_after_the_delay() -> None:
-    request = StoreRequest()
-    start = LogStart(0, Memory(), request, lacks_records=False, delay_ms=1000)
+def test_purged_records_stay_until_the_copied_offset_has_passed_them() -> None:
+    start = LogStart(0, Memory(), StoreRequest(), lacks_records=False)
     start.at = 0
-    for offset, now, target, due_at in [
-        (10, 0, 0, 1000),
-        (20, 999, 0, 1000),
-        (20, 1000, 10, 1999),
-        (20, 5000, 20, None),
-    ]:
-        start.source_seen(offset, now)
-        assert (start.target(40, is_finishing=False), start.due_at) == (target, due_at)
+    start.source_seen(20)
+    for kept_from, target in [(0, 0), (10, 10), (30, 20), (None, 20)]:
+        start.kept_from = kept_from
+        assert start.target(40, is_finishing=False) == target
 
 
 def test_fillers_are_deleted_while_they_are_written() -> None:

@@ -21,6 +21,7 @@ from clusterlink_engine.sync.group_offsets import (
     with_restored,
 )
 from clusterlink_engine.sync.offset_ages import OffsetAges
+from clusterlink_engine.sync.offset_renewal import renewed
 from clusterlink_engine.sync.offset_writer import OffsetWriter, _Group
 from clusterlink_engine.wire.error_codes import Code
 from tests.support.stored import with_fields
@@ -231,11 +232,11 @@ def test_the_age_of_offsets_is_the_time_since_the_source_was_known_to_have_them(
     ages = OffsetAges()
     assert not ages.seen("g", _at(5), 10)
     assert ages.true_at("g") == 10, "nothing is copied, since at least then"
-    ages.copied("g", "orders", {0: Committed(5, "")}, 10, is_ahead=False)
+    ages.copied("g", "orders", {0: Committed(5, "")}, 10)
     assert ages.seen("g", _at(5), 20)
     assert not ages.seen("g", _at(9), 30)
     assert (ages.true_at("g"), ages.offsets("g", "orders")) == (20, {0: 5})
-    ages.copied("g", "orders", None, 30, is_ahead=False)  # The mirror ends before 9.
+    ages.copied("g", "orders", None, 30)  # The mirror ends before 9.
     assert ages.true_at() == 20
     ages.left_alone("g", "orders")
     assert ages.true_at() is None
@@ -245,17 +246,36 @@ def test_a_group_is_idle_without_members_and_recent_commits_once_its_offsets_are
     ages, idle = OffsetAges(), []
     for offset, at, has_members in ((5, 10, False), (5, 20, True), (9, 30, False), (9, 80, False), (9, 91, False)):
         ages.seen("g", _at(offset), at, has_members=has_members)
-        ages.copied("g", "orders", {0: Committed(offset, "")}, at, is_ahead=False)
+        ages.copied("g", "orders", {0: Committed(offset, "")}, at)
         idle.append(ages.is_idle("g", "orders"))
     assert idle == [True, False, False, False, True]
-    ages.copied("g", "orders", None, 92, is_ahead=False)
+    ages.copied("g", "orders", None, 92)
     assert not ages.is_idle("g", "orders")
 
 
-def test_offsets_that_were_copied_too_early_are_checked_again():
-    ages = OffsetAges()
-    ages.copied("g", "orders", {0: Committed(5, "")}, 10, is_ahead=True)
-    assert (ages.seen("g", _at(5), 20), ages.may_skip("g")) == (False, True)
+def test_only_offsets_that_change_get_ahead_of_a_mirror_and_a_complete_wait_ends_that():
+    records = {topic: SyncedGroup(name=f"{topic}/g", topic_id="d") for topic in ("busy", "idle")}
+    group = _Group("g", {}, records, PlannedCommits())
+    for changed, is_ahead, expected in (({"busy"}, True, {"busy"}), (set(), True, {"busy"}), (set(), False, set())):
+        group.lacking = changed
+        offset_writer._mark_ahead([group], is_ahead=is_ahead)
+        assert {topic for topic, record in group.records.items() if record.is_ahead} == expected
+
+
+@pytest.mark.parametrize(
+    ("there", "marks", "log_start", "expected"),
+    [
+        (Committed(50, "bits"), [mark_of(Committed(50, "bits"))], None, Committed(50, "bits")),
+        (Committed(50, "bits"), [mark_of(Committed(50, "bits"))], 70, Committed(70, "")),
+        (Committed(60, ""), [(50, 0)], 70, None),  # The group's own.
+        (UNDECIDED, [(50, 0)], 10, None),
+        (None, [(40, 0), (50, 0)], 10, Committed(40, "")),  # Expired.
+        (None, [], 10, Committed(10, "")),  # The first copy waits.
+        (None, [], None, None),
+    ],
+)
+def test_a_renewal_leaves_no_group_without_a_valid_offset(there, marks, log_start, expected):
+    assert renewed(there, marks, log_start) == expected
 
 
 def test_a_group_is_forgotten_only_when_all_coordinators_have_responded():

@@ -57,7 +57,8 @@ def repeated_records(facts: Failover) -> Iterator[Finding]:
     command = command_line("link group list", [facts.link.name])
     if names := [group.name for group in groups if group.may_skip and not group.skipped]:
         text = (
-            f"The copied offsets of these groups are ahead of their output, so they may skip records: {_names(names)}."
+            "The offsets of these groups were copied while a mirror topic was paused, failed or in its first copy. If they "
+            f"write to it, they would skip records: {_names(names)}. This ends when all mirror topics have caught up."
         )
         yield Finding(code, Severity.ERROR, text, command, names)
     elif names := [group.name for group in groups if group.records < 0]:

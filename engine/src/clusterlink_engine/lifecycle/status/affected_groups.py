@@ -66,7 +66,7 @@ async def copied_groups(
         ids, sync = {mirror.name: mirror.topic_id for mirror in some}, local_worker.flow(some[0]).offset_sync
         repeated: defaultdict[str, list[int]] = defaultdict(list)
         ranges, misread = {mirror.name: mirror.visible_ranges for mirror in some if mirror.diverged}, Counter[str]()
-        committed = Counter[str]()
+        committed, used = Counter[str](), defaultdict[str, list[str]](list)
         link, own = view.links[some[0].link], sync.ages.with_own_offsets(ids)
         synced = _selected(link, {*own, *(key.partition("/")[2] for key in view.groups)})
         for key, record in list(view.groups.items()):
@@ -76,6 +76,7 @@ async def copied_groups(
                 continue
             if group in synced and sync.is_gone(group, topic):
                 continue
+            used[group].append(topic)
             if topic in ranges:
                 stored = {index: min(marks)[0] for index, marks in record.written.items()}
                 ends = {index: lag.source_end for index, lag in lags[topic].items()}
@@ -97,7 +98,9 @@ async def copied_groups(
         for group, counts in sorted(repeated.items()):
             records = -1 if -1 in counts else sum(counts)
             # What the sync has last seen of a group that it no longer copies may be out of date.
-            skips = (sync.ages.may_skip(group, ids), sync.ages.skipped(group, ids)) if group in synced else (False, 0)
+            skips = (
+                (sync.may_skip(group, used[group]), sync.ages.skipped(group, ids)) if group in synced else (False, 0)
+            )
             age = sync.age(group, ids)
             affected = AffectedGroup(group, group in synced, records, age, *skips, misread[group], committed[group])
             found.append(affected._replace(behind=own.get(group, 0)))

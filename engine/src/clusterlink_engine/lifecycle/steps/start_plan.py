@@ -9,6 +9,7 @@ from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.topic_limits import Candidate, TopicLimits
 from clusterlink_engine.admin.topic_offsets import read_offsets
 from clusterlink_engine.admin.topics import Topics
+from clusterlink_engine.base.aio import both
 from clusterlink_engine.base.errors import BrokerRefusedError, FailedPreconditionError
 from clusterlink_engine.model.links import EARLIEST, LATEST
 from clusterlink_engine.model.mirrors import MirrorTopic
@@ -25,11 +26,13 @@ class StartPlan:
 
     Attributes:
         first_offsets: First offset of each partition that does not start at 0.
+        first_ends: See `Origin`.
         stage: FILLING if gaps get fillers.
         settings: Settings with which the topic is created for its seeding. Empty if no seeding is necessary.
     """
 
     first_offsets: dict[int, int] = field(default_factory=dict)
+    first_ends: dict[int, int] = field(default_factory=dict)
     stage: GapStage = GapStage.NONE
     settings: Mapping[str, str] = field(default_factory=dict)
 
@@ -82,10 +85,7 @@ async def plan_start(
         # The others start at offset 0, like partitions that are added later. They follow the log start of their source
         # when it has a leader again. Any other start needs an offset of each partition.
         topic = led
-    starts = await source.log_starts(topic)
-    # The end matters only if mirroring starts there, or for an empty compacted topic, which needs no seeding.
-    needs_ends = is_compacted or start != EARLIEST
-    ends = await read_offsets(cluster, topic, logs.last_stable_offsets) if needs_ends else {}
+    starts, ends = await both(source.log_starts(topic), read_offsets(cluster, topic, logs.last_stable_offsets))
     wanted = dict(starts)
     if start == LATEST:
         wanted |= {index: end for index, end in ends.items() if index < older}
@@ -96,12 +96,12 @@ async def plan_start(
         )
         wanted = {index: offset if offset >= 0 else ends[index] for index, offset in found.items()}
     first = {index: max(offset, starts[index]) for index, offset in wanted.items() if max(offset, starts[index]) > 0}
-    has_records = any(end > first.get(index, 0) for index, end in ends.items())
+    first_ends = {index: end for index, end in ends.items() if end > first.get(index, 0)}
     new = Candidate(mirror.name, mirror.partition_count, mirror.replication_factor)
-    if is_compacted and has_records and has_cleaner and await removes_fillers(limits, new):
-        return StartPlan(first, GapStage.FILLING, filling_settings(settings))
+    if is_compacted and first_ends and has_cleaner and await removes_fillers(limits, new):
+        return StartPlan(first, first_ends, GapStage.FILLING, filling_settings(settings))
     # Some clusters never change the policy of a topic, and tiered storage allows only `delete`.
-    return StartPlan(first, settings=trimmable(settings)) if first else StartPlan()
+    return StartPlan(first, first_ends, settings=trimmable(settings) if first else {})
 
 
 async def removes_fillers(limits: TopicLimits, new: Candidate) -> bool:

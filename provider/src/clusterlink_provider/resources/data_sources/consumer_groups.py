@@ -16,8 +16,8 @@ _GROUP: Final = {
         cty.NUMBER,
     ),
     "may_skip_records": computed(
-        "Whether the offsets were copied before the mirror topics had what the group had written by then. After a failover, "
-        "these results would be missing.",
+        "Whether the offsets were copied while a mirror topic was paused, failed or in its first copy. After a failover, "
+        "what the group has written to it would be missing.",
         cty.BOOL,
     ),
 }

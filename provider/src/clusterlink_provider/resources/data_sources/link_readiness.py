@@ -23,7 +23,11 @@ _FINDING: Final = {
 
 _GROUP: Final = {
     "name": computed("Name of the group on the cluster of the mirror topics.", cty.STRING),
-    "records_read_again": computed("Most records that the group would read again. Null if unknown.", cty.NUMBER),
+    "records_read_again": computed(
+        "Records after the copied offsets of the group. It reads those again that it has read at the source; the others are "
+        "its backlog. Null if unknown.",
+        cty.NUMBER,
+    ),
 }
 
 
