@@ -120,7 +120,7 @@ def test_failover_restore_and_return(
         # The planned return.
         own = {topic: topics.log_ends(dr.bootstrap_servers, topic) for topic in TOPICS}
         for topic in TOPICS:
-            engine.run("mirror", "reverse-and-start", topic)
+            engine.run("mirror", "reverse-and-start", topic, "--direction", "REMOTE_TO_LOCAL")
         _write(primary, 4)
         for topic in TOPICS:
             assert_becomes_equal(primary, dr, topic, raw=False, own_until=own[topic])

@@ -119,7 +119,7 @@ def test_a_disaster_with_a_new_topic_and_its_failback(pipeline, process, primary
     edited = config(servers, ["orders", "later", "born-here"], link='timeouts = { update = "3m" }')
     pipeline.step(edited, {LINK: "update"})
     process.run("failback", "dr", "--yes")
-    process.run("mirror", "reverse-and-start", "born-here", "--link", "dr", "--yes")
+    process.run("mirror", "reverse-and-start", "born-here", "--link", "dr", "--yes", "--direction", "REMOTE_TO_LOCAL")
     runs_idle(pipeline)
     mirrors = [pipeline.state[copy(name)] for name in ("orders", "later", "born-here")]
     assert {(mirror["status"], mirror["direction"]) for mirror in mirrors} == {("ACTIVE", "REMOTE_TO_LOCAL")}

@@ -78,7 +78,7 @@ def restore(process: EngineProcess, standby: KafkaCluster) -> None:
 
 
 def reverse(process: EngineProcess, primary: KafkaCluster) -> None:
-    process.run("mirror", "reverse-and-start", "orders", "--link", "dr", "--yes")
+    process.run("mirror", "reverse-and-start", "orders", "--link", "dr", "--yes", "--direction", "REMOTE_TO_LOCAL")
     process.wait_until_caught_up("orders", primary)
 
 

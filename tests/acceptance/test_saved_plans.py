@@ -281,7 +281,7 @@ def test_a_moved_topic_is_not_made_a_mirror_after_a_lost_state(repository, desti
     engine.run(*advice.split("`")[-2].split()[1:])
     wait_for_state(engine, [topic_name], "ACTIVE")
     repo.apply()
-    engine.run("mirror", "reverse-and-start", topic_name, "--yes")
+    engine.run("mirror", "reverse-and-start", topic_name, "--yes", "--direction", "REMOTE_TO_LOCAL")
     repo.expect_no_changes()
     assert len(in_topic(repo.source, topic_name)) == 25
 

@@ -18,7 +18,8 @@ def promote(engine, topic):
 
 
 def reverse(engine, topic, new_source):
-    engine.run("mirror", "reverse-and-start", topic)
+    is_back = engine.mirror(topic).direction == v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE
+    engine.run("mirror", "reverse-and-start", topic, "--direction", "REMOTE_TO_LOCAL" if is_back else "LOCAL_TO_REMOTE")
     engine.wait_until_caught_up(topic, new_source)
 
 

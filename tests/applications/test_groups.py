@@ -42,8 +42,8 @@ def test_a_share_group_that_has_finished_repeats_nothing_after_a_reverse_and_a_f
     move.link("--mode", "BIDIRECTIONAL")
     move.work(150, 1)
     move.application.stop()
-    for _ in range(2):
-        move.run("reverse-and-start")
+    for direction in ("LOCAL_TO_REMOTE", "REMOTE_TO_LOCAL"):
+        move.run("reverse-and-start", "--direction", direction)
         assert not move.warnings()
         assert move.finish() == EXACT
         move.source, move.destination = move.destination, move.source

@@ -169,7 +169,7 @@ def test_the_source_fails_under_load_and_returns(
     for name in names:
         engine.run("mirror", "truncate-and-restore", name, "--yes", "--no-wait")
     _wait_for_all(engine, names, v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE)
-    engine.run("mirror", "reverse-and-start", "--link", "primary", "--all", "--yes")
+    engine.run("mirror", "reverse-and-start", "--link", "primary", "--all", "--yes", "--direction", "REMOTE_TO_LOCAL")
     _wait_for_all(engine, names, v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL)
     for name in names:
         produce.write(source, name, produce.varied(5))

@@ -8,6 +8,7 @@ from confluent_kafka.admin import AclOperation, AclPermissionType
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
+from clusterlink_proto.operations.table import Verb
 from tests.exactness.test_kinds_of_source import assert_exact
 from tests.support import groups, rights, sources, topics, ways
 from tests.support.clusters import DESTINATION, AgedCluster
@@ -243,7 +244,10 @@ def test_least_rights_of_failback(
     engine.run(*reverse, "--ignore-transactions")
     rights.grant(secured.bootstrap_servers, "turner", needed)
     for direction in (v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE, v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL):
-        wait_until(lambda: engine.reverse(topic_name), "the rights to be known")
+        wait_until(
+            lambda to=direction: engine.change(Verb.REVERSE_AND_START, topic_name, direction=to),
+            "the rights to be known",
+        )
         wait_until(
             lambda wanted=direction: (  # type: ignore[misc]
                 engine.mirror(topic_name).direction == wanted and engine.state(topic_name) == "ACTIVE"

@@ -542,7 +542,7 @@ class FakeEngine:
         return topic
 
     def _reverse(self, topic: v1.MirrorTopic, request: v1.ChangeMirrorTopicsRequest) -> v1.MirrorTopic:
-        if request.direction == topic.direction:
+        if (request.direction or v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE) == topic.direction:
             return topic
         is_paused = request.action == v1.MIRROR_TOPIC_ACTION_REVERSE_AND_PAUSE
         if note := _judge(topic, Verb.REVERSE_AND_PAUSE if is_paused else Verb.REVERSE_AND_START):

@@ -206,7 +206,7 @@ class EngineClient:
     def change_mirror_topics(
         self, request: v1.ChangeMirrorTopicsRequest, *, seconds: float, retry: bool = True
     ) -> v1.ChangeMirrorTopicsResponse:
-        """Change many mirror topics. It is safe to repeat the call, except for a reverse without a direction."""
+        """Change many mirror topics. It is safe to repeat the call."""
         action = f"change mirror topics of the link {request.link}"
         return self._call(request, v1.ChangeMirrorTopicsResponse, action, seconds, retry=retry)
 

@@ -50,8 +50,9 @@ class Operator:
         self._api.change(Verb.RESTORE, "orders")
         self._wait_until(lambda topic: topic.state == v1.MIRROR_TOPIC_STATE_ACTIVE)
 
-    def reverse(self, *, paused: bool = False) -> None:
-        self._api.change(Verb.REVERSE_AND_PAUSE if paused else Verb.REVERSE_AND_START, "orders")
+    def reverse(self, *, paused: bool = False, back: bool = False) -> None:
+        direction = v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL if back else v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE
+        self._api.change(Verb.REVERSE_AND_PAUSE if paused else Verb.REVERSE_AND_START, "orders", direction=direction)
         self._wait_until(lambda topic: not topic.stop)
 
     def _wait_until(self, is_done: Callable[[v1.MirrorTopic], bool]) -> None:
@@ -106,7 +107,7 @@ def test_old_status_does_not_stop_a_restored_mirror_topic(
     applied.run("apply", "-refresh-only", "-auto-approve")
     assert (applied.state[ORDERS]["status"], applied.state[ORDERS]["direction"]) == ("ACTIVE", "LOCAL_TO_REMOTE")
     refuses_to_stop(applied, fake_engine)
-    operator.reverse()
+    operator.reverse(back=True)
     refuses_to_stop(applied, fake_engine)
     applied.refresh()
     assert (applied.state[ORDERS]["status"], applied.state[ORDERS]["direction"]) == ("ACTIVE", "REMOTE_TO_LOCAL")
@@ -152,7 +153,7 @@ def test_status_that_was_never_applied_does_not_stop_a_restored_mirror_topic(
     operator.fail_over()
     operator.restore()
     if is_back:
-        operator.reverse()
+        operator.reverse(back=True)
     refuses_to_stop(applied, fake_engine)
     applied.run("apply", "-json", "early.tfplan", check=False).error("Mirror topic was reversed")
     assert fake_engine.count(Verb.FAILOVER) == 1

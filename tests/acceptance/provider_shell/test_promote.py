@@ -186,9 +186,9 @@ resource "clusterlink_mirror_topic" "o" {{
     fake_engine.groups = [v1.AffectedGroup(name="billing", synchronized=True, records=5)]
     found = {warning["summary"]: warning["detail"] for warning in terraform.plan().diagnostics("warning")}
     del found["Terraform cannot undo this"]
-    del found["Applications may still use the source of the mirror topics of the link a"]
-    (of_single_previews,) = found.values()
-    assert "The same applies to 4 other mirror topics" in of_single_previews
+    (only_warning,) = found.values()
+    assert "billing" in only_warning
+    assert "other mirror topics of the link a" in only_warning
     terraform.write(LINK)
     assert titles(terraform.plan()) == {"Topic keeps unlimited retention"}
     assert "GetMirrorTopic" not in fake_engine.calls

@@ -4,7 +4,7 @@ import pytest
 
 from tests.support import aging, compare, reading, topics
 from tests.support.clusters import DESTINATION
-from tests.support.cutover import RECORDS, add_records, linked, wait_for_state
+from tests.support.cutover import RECORDS, add_records, linked, wait_for_detail, wait_for_state
 from tests.support.mirrored import refused
 from tests.support.waiting import wait_until
 
@@ -139,7 +139,9 @@ def test_a_chain_and_a_fan_out(source_cluster, destination_cluster, start_cluste
         lambda: topics.settings(b, topic_name)[mark] == topics.settings(c, names[1])[mark] != before, "the change"
     )
     at_b.wait_until_caught_up(topic_name, source_cluster)
-    at_c.run("mirror", "promote", *names)
+    at_c.run("mirror", "promote", *names, "--no-wait")
+    wait_for_detail(at_c, topic_name, "its source is itself a mirror")
+    at_c.run("mirror", "failover", topic_name, "--yes")
     wait_for_state(at_c, names, "STOPPED")
     offsets = _offsets(source_cluster, topic_name)
     assert len(offsets) == aging.VISIBLE_RECORDS + RECORDS + 50

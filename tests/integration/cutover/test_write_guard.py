@@ -11,6 +11,7 @@ from confluent_kafka.admin import AclBinding, AclOperation, AclPermissionType, R
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
+from clusterlink_proto.operations.table import Verb
 from tests.support import produce, rights, sources, topics
 from tests.support.clusters import DESTINATION, AgedCluster
 from tests.support.engine import EngineProcess
@@ -437,7 +438,7 @@ def test_a_topic_that_became_the_source_can_be_written_to(
     _mirrored(engine, source_cluster, secured, topic_name)
     rights.wait_for(secured.bootstrap_servers, topic_name, _may_write(topic_name), _guard(topic_name))
     for direction in (v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE, v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL):
-        engine.reverse(topic_name)
+        engine.change(Verb.REVERSE_AND_START, topic_name, direction=direction)
         _wait_until_turned(engine, topic_name, direction)
         if direction == v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE:
             assert rights.present(secured.bootstrap_servers, topic_name) == {_may_write(topic_name)}

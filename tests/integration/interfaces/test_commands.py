@@ -177,8 +177,8 @@ def test_failback(
     assert_becomes_equal(destination_cluster, source_cluster, topic_name, raw=False)
 
     own = topics.log_ends(there, topic_name)
-    engine.run("mirror", "reverse-and-start", topic_name, "--dry-run")
-    home = engine.run("mirror", "reverse-and-start", topic_name)
+    engine.run("mirror", "reverse-and-start", topic_name, "--dry-run", "--direction", "REMOTE_TO_LOCAL")
+    home = engine.run("mirror", "reverse-and-start", topic_name, "--direction", "REMOTE_TO_LOCAL")
     assert home.stdout.splitlines()[1].split()[1:3] == ["done", "ACTIVE"]
     assert engine.mirror(topic_name).direction == v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL
     assert "is a mirror topic as before" not in home.stderr

@@ -50,14 +50,14 @@ def test_topics_that_are_created_after_a_failover_return_with_their_groups(
 
     engine.run("mirror", "truncate-and-restore", *_ALL)
     _wait_for_mirror(engine, new)
-    preview = engine.run("mirror", "reverse-and-start", *_ALL, "--dry-run").stderr
+    preview = engine.run("mirror", "reverse-and-start", *_ALL, "--dry-run", "--direction", "REMOTE_TO_LOCAL").stderr
     assert f"stay behind: {unrelated}." in preview
     assert f"clusterlink mirror create {unrelated} --link dr --direction LOCAL_TO_REMOTE" in preview
     assert not topics.exists(source_cluster.bootstrap_servers, unrelated)
 
     engine.run("mirror", "create", unrelated, "--link", "dr", "--direction", "LOCAL_TO_REMOTE")
     wait_for_state(engine, [unrelated], "ACTIVE")
-    engine.run("mirror", "reverse-and-start", *_ALL)
+    engine.run("mirror", "reverse-and-start", *_ALL, "--direction", "REMOTE_TO_LOCAL")
     assert all(_is_equal(source_cluster, destination_cluster, name) for name in (first, unrelated, new))
     assert groups.committed(source_cluster.bootstrap_servers, topic_name, new, 1) == {0: 7}
 
@@ -80,7 +80,7 @@ def test_local_topics_are_copied_only_while_the_local_cluster_is_active(
     engine.start()
     _wait_for_mirror(engine, active)
 
-    engine.run("mirror", "reverse-and-start", *_ALL)
+    engine.run("mirror", "reverse-and-start", *_ALL, "--direction", "REMOTE_TO_LOCAL")
     _new_topic(destination_cluster, late)
     engine.run("mirror", "reverse-and-start", *_ALL)
     _new_topic(destination_cluster, again)
@@ -124,7 +124,10 @@ def test_filters_that_are_newer_than_the_reverse_copy_only_newer_topics(
     engine.run("mirror", "create", first, "--link", "dr")
     engine.run("mirror", "reverse-and-start", first)
     _new_topic(destination_cluster, older)
-    assert "stay behind" in engine.run("mirror", "reverse-and-start", *_ALL, "--dry-run").stderr
+    assert (
+        "stay behind"
+        in engine.run("mirror", "reverse-and-start", *_ALL, "--dry-run", "--direction", "REMOTE_TO_LOCAL").stderr
+    )
     engine.run("link", "update", "dr", "--include-topics", f"{topic_name}-*")
     wait_until(lambda: "older topics" in engine.log(), "the older topics to be stored")
     _new_topic(destination_cluster, newer)
@@ -158,7 +161,7 @@ def test_a_primary_that_was_built_again_is_failed_back_to(start_cluster, destina
     engine.run("mirror", "truncate-and-restore", *_ALL)
     engine.run("mirror", "rebuild", reversed_before, "--yes")
     wait_for_state(engine, names, "ACTIVE")
-    engine.run("mirror", "reverse-and-start", *_ALL)
+    engine.run("mirror", "reverse-and-start", *_ALL, "--direction", "REMOTE_TO_LOCAL")
     assert all(_is_equal(rebuilt, destination_cluster, name) for name in names)
     assert groups.committed(rebuilt.bootstrap_servers, topic_name, failed_over, 1) == {0: 22}
     add_records(rebuilt, failed_over, 5)

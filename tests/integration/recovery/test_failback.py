@@ -11,6 +11,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_engine.model.topic_settings import FORCED
 from clusterlink_proto import v1
+from clusterlink_proto.operations.table import Verb
 from tests.support import groups, produce, reading, topics
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
@@ -47,7 +48,7 @@ def test_there_and_back_again(
         settings = topics.settings(source_cluster.bootstrap_servers, topic_name)
         assert (settings["compression.type"], settings["retention.ms"]) == ("producer", "-1")
         ends = topics.log_ends(destination_cluster.bootstrap_servers, topic_name)
-        engine.reverse(topic_name)
+        engine.change(Verb.REVERSE_AND_START, topic_name, direction=HOME)
         _wait_until_turned(engine, topic_name, HOME)
         write(source_cluster, topic_name, 20 + number)
         assert_becomes_equal(source_cluster, destination_cluster, topic_name, raw=False, own_until=ends)
@@ -187,7 +188,7 @@ def test_an_old_primary_that_went_its_own_way_is_restored(
     assert engine.mirror(topic_name).direction == AWAY
 
     own = topics.log_ends(there, topic_name)
-    engine.reverse(topic_name)
+    engine.change(Verb.REVERSE_AND_START, topic_name, direction=HOME)
     _wait_until_turned(engine, topic_name, HOME)
     write(source_cluster, topic_name, 4)
     assert_becomes_equal(source_cluster, destination_cluster, topic_name, raw=False, own_until=own)

@@ -89,19 +89,19 @@ def test_a_disaster_takes_two_commands(source_cluster, destination_cluster, star
         assert len(reading.keys_and_values(destination_cluster.bootstrap_servers, name)) == 26
 
 
-def test_a_reverse_of_all_topics_swaps_each_of_mixed_directions(source_cluster, start_engine, topic_name):
+def test_a_repeated_reverse_changes_nothing(source_cluster, start_engine, topic_name):
     engine, names = start_engine(), [f"{topic_name}-{suffix}" for suffix in "ab"]
     _mirrored(engine, source_cluster, names, "--mode", "BIDIRECTIONAL")
     engine.run("mirror", "reverse-and-start", names[0])
-    reverse, warning = ("mirror", "reverse-and-start", "--link", "dr", "--all"), f"{names[1]} will be LOCAL_TO_REMOTE"
-    assert warning not in engine.run(*reverse, "--direction", "REMOTE_TO_LOCAL", "--dry-run").stderr
-    assert warning in engine.run(*reverse, "--yes").stderr
-    assert _directions(engine) == [("ACTIVE", "REMOTE_TO_LOCAL"), ("ACTIVE", "LOCAL_TO_REMOTE")]
+    reverse = ("mirror", "reverse-and-start", "--link", "dr", "--all", "--yes")
+    assert "to swap it back" in " ".join(engine.run(*reverse).stdout.split())
+    assert _directions(engine) == [("ACTIVE", "LOCAL_TO_REMOTE")] * 2
 
     request = v1.ChangeMirrorTopicsRequest(action=v1.MIRROR_TOPIC_ACTION_REVERSE_AND_START, link="dr", all=True)
     assert [result.reason for result in engine.mirror_topics.ChangeMirrorTopics(request).results] == ["", ""]
-    swapped = [("ACTIVE", "LOCAL_TO_REMOTE"), ("ACTIVE", "REMOTE_TO_LOCAL")]
-    wait_until(lambda: _directions(engine) == swapped, "the API to swap them too")
+    assert _directions(engine) == [("ACTIVE", "LOCAL_TO_REMOTE")] * 2
+    engine.run(*reverse, "--direction", "REMOTE_TO_LOCAL")
+    assert _directions(engine) == [("ACTIVE", "REMOTE_TO_LOCAL")] * 2
 
 
 @pytest.mark.nightly

@@ -83,7 +83,7 @@ def test_a_kept_tail_is_never_silent_and_no_group_enters_it(
     assert "diverged range" in engine.verify("link", code=1).stdout
     assert "up to 30 records of the source" in engine.run("mirror", "failover", name, "--dry-run").stderr
     assert "diverged ranges" in engine.run("mirror", "clear-warnings", name).stdout
-    engine.run("mirror", "reverse-and-start", name, "--no-wait")
+    engine.run("mirror", "reverse-and-start", name, "--no-wait", "--direction", "REMOTE_TO_LOCAL")
     wait_for_detail(engine, name, "has not passed")
 
     groups.commit(new.bootstrap_servers, group, name, {0: RECORDS + 5})

@@ -51,7 +51,7 @@ def test_a_reverse_keeps_the_records_that_the_mirror_never_had(
     _wait_for_retention(source_cluster, topic_name, _PRIMARY)
     engine.verify("dr", "--at-rest")
 
-    engine.run("mirror", "reverse-and-start", topic_name)
+    engine.run("mirror", "reverse-and-start", topic_name, "--direction", "REMOTE_TO_LOCAL")
     _copy(engine, topic_name, source_cluster, destination_cluster)
     assert topics.log_starts(source_cluster.bootstrap_servers, topic_name) == {0: aging.LOG_START}
     assert not engine.mirror(topic_name).kept_retention
@@ -75,15 +75,15 @@ def test_each_cluster_keeps_its_retention(
             destination_cluster, topic_name, {"retention.ms": str(milliseconds), "retention.bytes": "-1"}
         )
 
-    for source, mirror in there_and_back:
-        engine.run("mirror", "reverse-and-start", topic_name)
+    for direction, (source, mirror) in zip(("LOCAL_TO_REMOTE", "REMOTE_TO_LOCAL"), there_and_back, strict=True):
+        engine.run("mirror", "reverse-and-start", topic_name, "--direction", direction)
         check(source, mirror)
         engine.kill()
         engine.start()
     engine.run("mirror", "failover", topic_name, "--yes")
     engine.run("mirror", "truncate-and-restore", topic_name, "--yes")
     check(*there_and_back[0])
-    engine.run("mirror", "reverse-and-start", topic_name)
+    engine.run("mirror", "reverse-and-start", topic_name, "--direction", "REMOTE_TO_LOCAL")
     check(*there_and_back[1])
 
 
@@ -95,7 +95,7 @@ def test_a_retention_that_was_raised_after_a_reverse_stays(
     engine.run("mirror", "reverse-and-start", topic_name)
     topics.alter(destination_cluster.bootstrap_servers, topic_name, _PRIMARY)
     _wait_for_retention(destination_cluster, topic_name, _PRIMARY)
-    engine.run("mirror", "reverse-and-start", topic_name)
+    engine.run("mirror", "reverse-and-start", topic_name, "--direction", "REMOTE_TO_LOCAL")
     _copy(engine, topic_name, source_cluster, destination_cluster)
     assert engine.mirror(topic_name).kept_retention == _PRIMARY
     _wait_for_retention(destination_cluster, topic_name, _PRIMARY)

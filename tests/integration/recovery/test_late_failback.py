@@ -92,7 +92,7 @@ def test_a_link_becomes_bidirectional_after_a_failover_and_discarded_records_are
     for name in names:
         engine.wait_until_caught_up(name, destination_cluster)
     assert "it was restored already" in engine.run("mirror", "truncate-and-restore", same).stderr
-    engine.run("mirror", "reverse-and-start", *names, "--together")
+    engine.run("mirror", "reverse-and-start", *names, "--together", "--direction", "REMOTE_TO_LOCAL")
     assert not cutover.logged_errors(engine)
 
 

@@ -60,7 +60,7 @@ def _count_requests(engine, source, destination, proxy, prefix, count):
         many_topics.write(cluster.bootstrap_servers, names, 2)
     run("failback with records to set aside", "failback", link, "--differences", "keep", "--yes")
     run("reverse", "mirror", "reverse-and-start", *everything, "--ignore-groups")
-    engine.run("mirror", "reverse-and-start", *everything, "--ignore-groups")
+    engine.run("mirror", "reverse-and-start", *everything, "--ignore-groups", "--direction", "REMOTE_TO_LOCAL")
     run("promote", "mirror", "promote", *everything, "--ignore-groups", "--block-producers")
     run("delete", "mirror", "delete", *everything)
     return counted

@@ -117,7 +117,7 @@ def test_markers_are_named_after_reverses_a_drill_and_a_failback(
     engine.run("mirror", "reverse-and-start", former)
     engine.wait_until_caught_up(former, destination_cluster)
     _wait_until_named(engine)  # The topic with the markers is the source now.
-    engine.run("mirror", "reverse-and-start", former)
+    engine.run("mirror", "reverse-and-start", former, "--direction", "REMOTE_TO_LOCAL")
     engine.wait_until_caught_up(former, source_cluster)
     _wait_until_named(engine, former)
 

@@ -20,9 +20,11 @@ def operation_with(row: OperationSpec, given: Mapping[str, Any], *, is_dry_run: 
     chosen = given.get(o.DIFFERENCES.name)
     differences = Differences[(chosen or row.differences or "recopy").upper()]
     asks_for_deletion = chosen == "recopy"
+    # A reverse that swapped whatever it finds would turn the topics back when it is repeated.
+    default_direction = Direction.LOCAL_TO_REMOTE if row.verb.is_reverse else None
     return Operation(
         kind=row.verb,
-        direction=Direction(given[o.DIRECTION.name]) if has(o.DIRECTION) else None,
+        direction=Direction(given[o.DIRECTION.name]) if has(o.DIRECTION) else default_direction,
         options=StopOptions(
             quiet_ms=given.get(o.QUIET_FOR.name, 0),
             blocks_producers=has(o.BLOCK_PRODUCERS),

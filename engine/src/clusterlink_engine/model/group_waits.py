@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from math import inf
 
-from clusterlink_engine.base.printable import counted, shown_name, some_of
+from clusterlink_engine.base.printable import command_line, counted, shown_name, some_of
 from clusterlink_engine.model.applications import WorkingGroup
 from clusterlink_engine.model.mirrors import MirrorTopic
 
@@ -134,8 +134,10 @@ class GroupWatch:
         return at
 
 
-def left_behind(at_source: Mapping[str, Mapping[int, int]], at_mirror: Mapping[str, Mapping[int, int]]) -> str | None:
-    """Return which groups would lose their place on a topic. Both arguments have groups that the link does not copy.
+def left_behind(
+    link: str, at_source: Mapping[str, Mapping[int, int]], at_mirror: Mapping[str, Mapping[int, int]]
+) -> str | None:
+    """Return which groups would lose their place on a topic. `at_source` has those that the link does not copy.
 
     A group that has moved already, and was then excluded from the filters, is at least as far on the mirror.
     """
@@ -148,7 +150,7 @@ def left_behind(at_source: Mapping[str, Mapping[int, int]], at_mirror: Mapping[s
         return None
     return (
         f"the link does not copy these groups, so they would not continue where they are at the source: {_quoted(names)}. "
-        f"To copy them, select them with `clusterlink link update --include-groups`. {IGNORE_GROUPS}"
+        f"To copy them, run `{command_line('link update', [link], include_groups='*')}`. {IGNORE_GROUPS}"
     )
 
 

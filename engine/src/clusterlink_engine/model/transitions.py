@@ -180,10 +180,11 @@ def stop_when_equal(
         stop: The operation.
         options: What the user has chosen.
         joint_stop: Mirror topics with which this one stops, unless it belongs to a joint stop already.
-        to: Direction after a reverse. It makes the command repeatable after its end. None to reverse in any case.
+        to: Direction after a reverse. It makes the command repeatable after its end. None for a switchover.
     """
     if to is mirror.direction and mirror.stop is None:
-        return IN_PROGRESS if mirror.phase is Phase.REVERSING else Unchanged("it had this direction already")
+        note = f"it has the direction {to} already; to swap it back, give the direction {to.reversed}"
+        return IN_PROGRESS if mirror.phase is Phase.REVERSING else Unchanged(note)
     if to is mirror.direction and mirror.is_being_reversed:
         raise error_of(mirror, OTHER_STOP)
     if to is not None and mirror.phase is Phase.REVERSING:

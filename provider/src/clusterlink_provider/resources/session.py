@@ -262,6 +262,7 @@ class Session:
         planned_routes: Routes that the plan creates and destroys.
         planned_copies: Topics that the plan copies from their start.
         planned_stops: Number of promotes and failovers that the plan has had so far, by link and status.
+        cutover_warnings: Number of promotes of the plan that have had a cause for a warning, by link and cause.
         plan_errors: Number of times that a limit of the whole plan was exceeded, so that it is reported once.
         operator_warnings: Number of resources that had a reason to warn of what operators did, by link.
         problem_warnings: Number of resources that have looked for the problems of their link, by link.
@@ -290,6 +291,7 @@ class Session:
         self.planned_routes = PlannedNames()
         self.planned_copies = PlannedCopies(client)
         self.planned_stops = Tally()
+        self.cutover_warnings = Tally()
         self.plan_errors = Tally()
         self.missing_sources = Tally()
         self.operator_warnings = Tally()

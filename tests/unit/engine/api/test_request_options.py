@@ -19,4 +19,5 @@ def _value(row, option):
 def test_an_option_is_not_lost(row, option):
     given = {option.name: _value(row, option)}
     returned = options_of(operation_with(row, given, is_dry_run=False))
-    assert {name: value for name, value in returned.items() if value} == given
+    defaults = {"direction": "LOCAL_TO_REMOTE"} if row.verb.is_reverse else {}
+    assert {name: value for name, value in returned.items() if value} == defaults | given

@@ -56,5 +56,5 @@ def test_a_block_stays_only_if_no_possible_writer_can_get_more_input():
 def test_a_group_that_is_not_copied_is_left_behind_unless_it_has_moved():
     at_source = {"moved": {0: 5}, "stale": {0: 5, 1: 5}, "unknown": {0: 0}}
     at_mirror = {"moved": {0: 5}, "stale": {0: 9, 1: 4}}
-    assert 'source: "stale", "unknown". ' in (left_behind(at_source, at_mirror) or "")
-    assert left_behind({"moved": {0: 5}}, at_mirror) is None
+    assert 'source: "stale", "unknown". ' in (left_behind("l", at_source, at_mirror) or "")
+    assert left_behind("l", {"moved": {0: 5}}, at_mirror) is None

@@ -191,7 +191,9 @@ def test_a_command_can_be_repeated_in_every_phase_that_it_has_caused(command):
 @pytest.mark.parametrize("stop", [Verb.REVERSE_AND_START, Verb.REVERSE_AND_PAUSE])
 def test_a_reverse_with_a_direction_is_never_reversed_back(stop):
     there, back = (_stop(stop, to=direction) for direction in (Direction.LOCAL_TO_REMOTE, Direction.REMOTE_TO_LOCAL))
-    assert back(mirror_topic(phase="ACTIVE")) == Unchanged("it had this direction already")
+    assert back(mirror_topic(phase="ACTIVE")) == Unchanged(
+        "it has the direction REMOTE_TO_LOCAL already; to swap it back, give the direction LOCAL_TO_REMOTE"
+    )
     later = _closure(there(mirror_topic(phase="ACTIVE")), partial(_steps, leaving_out=_SETBACKS))
     assert {mirror.phase for mirror in later} == {
         Phase.PROMOTING,

@@ -55,7 +55,7 @@ def source_is_original(facts: Applications) -> Iterator[Finding]:
     """Check that the source of a promote or reverse is not itself a mirror topic, whose lag it cannot wait for."""
     names = [mirror.name for mirror in facts.mirrors if mirror.lag.source_is_mirror]
     if names and facts.change.kind is not Verb.FAILOVER:
-        text = f"{some_of(names)}: {SOURCE_IS_MIRROR} To get all records, promote the source first."
+        text = f"{some_of(names)}: {SOURCE_IS_MIRROR} The operation waits until you promote the source."
         yield Finding("SOURCE_IS_MIRROR", Severity.UNKNOWN, text)
 
 

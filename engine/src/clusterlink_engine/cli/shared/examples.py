@@ -33,7 +33,10 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
         "clusterlink mirror failover --link dr --all --dry-run",
         "clusterlink mirror failover --link dr --all --yes",
     ),
-    "mirror reverse-and-start": ("clusterlink mirror reverse-and-start orders",),
+    "mirror reverse-and-start": (
+        "clusterlink mirror reverse-and-start orders",
+        "clusterlink mirror reverse-and-start orders --direction REMOTE_TO_LOCAL",
+    ),
     "mirror reverse-and-pause": ("clusterlink mirror reverse-and-pause orders",),
     "mirror unblock-producers": ("clusterlink mirror unblock-producers --link dr --all",),
     "mirror acknowledge": ("clusterlink mirror acknowledge orders", "clusterlink mirror acknowledge --link dr --all"),

@@ -110,7 +110,9 @@ class CutoverGroups:
         at_source = await _offsets(flow.source.cluster, mirror.source_topic)
         for name in select(sync.group_filters, list(at_source)) if sync.enable else ():
             del at_source[name]
-        return left_behind(at_source, await _offsets(flow.destination.cluster, mirror.name)) if at_source else None
+        if not at_source:
+            return None
+        return left_behind(mirror.link, at_source, await _offsets(flow.destination.cluster, mirror.name))
 
 
 async def _offsets(cluster: Cluster, topic: str) -> dict[str, dict[int, int]]:

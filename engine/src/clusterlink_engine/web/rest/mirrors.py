@@ -93,7 +93,7 @@ async def change(call: Call, action: Action) -> Listing | ErrorResponse:
     request.link = link.name
     request.names.extend(name for name in names if name not in results)
     if action in _REVERSALS:
-        request.direction = view.away  # Without it, a repeated request would reverse the mirror topics again.
+        request.direction = view.away  # As in Confluent's API, the cluster of the request gets the source.
     if request.names:
         response: v1.ChangeMirrorTopicsResponse = await call.client.send(request)
         results |= {result.name: result for result in response.results}

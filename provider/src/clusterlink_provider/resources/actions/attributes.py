@@ -40,8 +40,8 @@ def _attribute(row: OperationSpec, option: Option) -> Attribute:
     text = row.text_of(option)
     if not option.choices:
         return optional(f"{text} Default `false`." if option.type is OptionType.FLAG else text, *_TYPES[option.type])
-    # An action must be safe to invoke again, and would otherwise reverse the direction each time.
-    declare = required if option.name == DIRECTION.name else optional
+    # An action must be safe to invoke again, and a restore would otherwise turn the topics each time.
+    declare = required if option.name == DIRECTION.name and not row.verb.is_reverse else optional
     return declare(text, cty.STRING, validators.one_of(*option.values))
 
 

@@ -12,8 +12,8 @@ from clusterlink_provider.resources.mirror_topic.convert import FINAL, REVERSED
 from clusterlink_provider.resources.session import Session
 
 BLOCK_ADVICE: Final = (
-    "The block stays after the destroy, and the engine cannot lift it then. To lift it first, apply block_producers = false, "
-    "or run `clusterlink mirror unblock-producers`."
+    "The block is the topic config max.message.bytes=78. It stays after the destroy, and you must then reset that config "
+    "yourself. To lift it first, apply block_producers = false, or run `clusterlink mirror unblock-producers`."
 )
 
 

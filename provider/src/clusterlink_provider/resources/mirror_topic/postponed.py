@@ -82,7 +82,7 @@ def warn(diagnostics: Diagnostics, wanted: Object, why: str) -> None:
     link, topic = wanted["link"], wanted["source_topic"]
     advice = (
         f" If the topic was created on the local cluster, copy it back with `clusterlink mirror create {topic} --link {link} "
-        "--direction LOCAL_TO_REMOTE`, and reverse it when its applications have moved."
+        "--direction LOCAL_TO_REMOTE`, and reverse it to REMOTE_TO_LOCAL when its applications have moved."
     )
     if why == _NOT_CONNECTED:
         advice = ""

@@ -127,7 +127,11 @@ def _preview(
         context.diagnostics.warning(f"The source of the link {link} still responds", preview.source_text, ("status",))
     codes, text = {said.code for said in preview.applications}, cutover_texts.applications(preview)
     if is_promote and codes - {"LAST_WRITE"}:
-        context.diagnostics.warning(f"Applications may still use the source of {subject}", text, ("status",))
+        # The texts of two topics differ in their numbers, but only a new cause or group is worth another warning.
+        causes = {*codes - {"LAST_WRITE"}, *(("group", group.name) for group in preview.groups)}
+        if [cause for cause in causes if session.cutover_warnings.add((link, cause)) == 1]:
+            text += f"\n\nThis may also concern other mirror topics of the link {link}."
+            context.diagnostics.warning(f"Applications may still use the source of {subject}", text, ("status",))
     elif text and (preview.groups_error or any(group.records or group.may_skip_records for group in preview.groups)):
         verb = "skip" if any(group.may_skip_records for group in preview.groups) else "repeat"
         context.diagnostics.warning(f"Consumer groups may {verb} records of {subject}", text, ("status",))
