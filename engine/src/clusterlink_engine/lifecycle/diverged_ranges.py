@@ -40,7 +40,7 @@ async def groups_before_range(context: LeaderContext, mirror: MirrorTopic, *, ha
     starts, ends = await both(source.topics.log_starts(topic), source.topics.stable_ends(topic))
     committed = await committed_offsets(source.cluster, topic.name, with_undecided=False)
     committed = {**committed, **await _start_offsets(source.cluster, topic.name)}  # Other callers have the same result.
-    groups = list(committed) if has_gateways else select(sync.group_filters, committed)
+    groups = list(committed) if has_gateways else select(sync.selection, committed)
     for index, (*_, last) in sorted(mirror.diverged.items()):
         where = f"offset {last.end} of {mirror.name}-{index}, where a diverged range ends"
         if has_gateways and ends.get(index, 0) < last.end:

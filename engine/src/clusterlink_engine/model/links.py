@@ -12,6 +12,7 @@ from clusterlink_engine.model.stored import Named, Stored
 from clusterlink_engine.security.connection import RemoteSecurity, Security, Tls
 from clusterlink_engine.security.proxy import Proxy, to_connectors
 from clusterlink_engine.security.sasl import Sasl
+from clusterlink_proto.link.filters import ANY
 from clusterlink_proto.link.table import FIELDS
 
 EARLIEST, LATEST = "earliest", "latest"
@@ -79,7 +80,17 @@ class ConsumerOffsetSync(Stored):
     group_prefix: bool = False
     """Whether the names of groups get the link's topic prefix on the local cluster. Requires a prefix."""
     group_filters: tuple[Filter, ...] = ()
-    """Sorted filters, with at least one INCLUDE if the synchronization is enabled."""
+    """Sorted filters as the user has written them. See `selection`."""
+
+    @property
+    def selects_all(self) -> bool:
+        """Whether no filter includes names, which means all groups that are not excluded."""
+        return all(entry.filter_type == "EXCLUDE" for entry in self.group_filters)
+
+    @property
+    def selection(self) -> tuple[Filter, ...]:
+        """Filters that select the groups to copy."""
+        return (Filter(name=ANY), *self.group_filters) if self.selects_all else self.group_filters
 
 
 class AclSync(Stored):

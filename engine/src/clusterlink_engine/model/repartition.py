@@ -23,7 +23,7 @@ def owners(link: Link, mirror: MirrorTopic) -> list[str]:
         return []
     prefix = link.topic_prefix if sync.group_prefix else ""
     ids = [topic[:end] for end, character in enumerate(topic) if character == "-"]
-    return [prefix + group for group in select(sync.group_filters, ids)]
+    return [prefix + group for group in select(sync.selection, ids)]
 
 
 def kept_from(link: Link, mirror: MirrorTopic, groups: Mapping[str, SyncedGroup]) -> dict[int, int]:

@@ -109,7 +109,7 @@ class SourceOffsets:
             described = await describe_listed(self.cluster, node)
             listed = {group.group_id: group.type for group in described}
             working = {group.group_id for group in described if group.has_members}
-            selected = await asyncio.to_thread(_selected, link.consumer_offset_sync.group_filters, listed, working)
+            selected = await asyncio.to_thread(_selected, link.consumer_offset_sync.selection, listed, working)
             snapshot.types = {name: listed[name] for name in selected[:_MAX_LISTED]}
             committed: dict[str, Offsets] = {}
             size = done = 0

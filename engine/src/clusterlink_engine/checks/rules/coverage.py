@@ -64,7 +64,7 @@ def inputs(facts: Cutover) -> Iterator[Finding]:
     sources, mirrored = {mirror.source_topic for mirror in facts.mirrors}, set(coverage.mirrored)
     mirrored.update(coverage.topics.value.copies if coverage.topics.value else ())
     readers: dict[str, str] = {}
-    for group in sorted(select(sync.group_filters, topics)):
+    for group in sorted(select(sync.selection, topics)):
         if group in named or not sources.isdisjoint(topics[group]):
             readers = dict.fromkeys(topics[group] - mirrored, group) | readers
     if names := sorted(readers):

@@ -110,7 +110,7 @@ def unsynced_groups(facts: Cutover) -> Iterator[Finding]:
     sources, prefix = {mirror.source_topic for mirror in facts.mirrors}, group_prefix(link)
     groups = {group.name: group for group in known.value.groups if not group.topics.isdisjoint(sources)}
     sync, copied = link.consumer_offset_sync, {group.name for group in facts.coverage.copied_groups}
-    selected = set(select(sync.group_filters, groups) if sync.enable else ())
+    selected = set(select(sync.selection, groups) if sync.enable else ())
     gap = known.value.gap or (None if sources <= known.value.topics else "Some topics are newer than the comparison.")
     for names, what, command in (
         (

@@ -44,7 +44,7 @@ async def groups_with_members(
             error = f"The {source.cluster.side} cluster did not respond within {_ASK_SECONDS:g} s."
         else:
             error = str(failure or error)
-            synced = set(select(sync.group_filters, backlogs) if sync.enable else ())
+            synced = set(select(sync.selection, backlogs) if sync.enable else ())
             found += [AffectedGroup(name, name in synced, records) for name, records in backlogs.items()]
     return found, error
 
@@ -111,7 +111,7 @@ def _selected(link: Link, groups: Collection[str]) -> set[str]:
     """Return those groups on the cluster of the mirror whose offsets a link copies."""
     sync, prefix = link.consumer_offset_sync, group_prefix(link)
     names = {group.removeprefix(prefix): group for group in groups}
-    return {names[name] for name in select(sync.group_filters, names)} if sync.enable else set()
+    return {names[name] for name in select(sync.selection, names)} if sync.enable else set()
 
 
 def _between(copied: Mapping[int, int], at_source: Mapping[int, int], lags: Mapping[int, PartitionLag]) -> int:

@@ -144,7 +144,7 @@ async def _look(link: Link, remote: Cluster | None) -> _Found:
         for node in (await remote.metadata([])).brokers:
             groups = await list_groups(remote, node)
             if link.consumer_offset_sync.enable:
-                filters = link.consumer_offset_sync.group_filters
+                filters = link.consumer_offset_sync.selection
                 found.groups.update(await asyncio.to_thread(select, filters, groups))
             offsets, _ = await fetch_offsets(remote, node, sorted(groups)[:MAX_RESOURCES])
             for group, at in offsets.items():
