@@ -4,10 +4,6 @@ import re
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from clusterlink_engine.model.links import Link
-from clusterlink_engine.model.mirrors import MirrorTopic
-from clusterlink_engine.model.properties import OFFSET_WAIT_MS, value_of
-
 # Ends of the names that Kafka Streams gives its internal topics. Those with "subscription" are for foreign-key joins.
 _REPARTITION = re.compile(r"-repartition$|-subscription-(registration|response)(-\d+)?-topic$", re.IGNORECASE)
 _CHANGELOG = "-changelog"
@@ -22,18 +18,6 @@ def is_purged_by_streams(topic: str, settings: Mapping[str, str]) -> bool:
     """Return whether only Kafka Streams deletes records of a topic. It does after it has committed their offsets."""
     limits = (settings.get(name, "-1") for name in ("retention.ms", "retention.bytes"))
     return bool(_REPARTITION.search(topic)) and all(limit == "-1" for limit in limits)
-
-
-def purge_delay_ms(link: Link, mirror: MirrorTopic) -> int:
-    """Return for how long a mirror keeps records that Kafka Streams has purged from its source.
-
-    The copied offsets are older than the purge. After a failover, the application needs the records from these offsets
-    on, because their results may not have been mirrored.
-    """
-    sync = link.consumer_offset_sync
-    if not sync.enable or not is_purged_by_streams(mirror.source_topic, mirror.desired):
-        return 0
-    return 2 * (sync.interval_ms + value_of(link.config, OFFSET_WAIT_MS))
 
 
 class WorkingGroup(NamedTuple):

@@ -514,6 +514,10 @@ class MirrorTopic(Named):
         kept = {name: value for name, value in self.origin.kept_settings.items() if name in FORCED}
         return kept | desired_settings(source, include=include, overrides=self.overrides)
 
+    def with_first_ends(self, ends: Mapping[int, int]) -> "MirrorTopic":
+        """Return the record of a new topic that knows where its first copy ends."""
+        return self.model_copy(update={"origin": self.origin.model_copy(update={"first_ends": dict(ends)})})
+
     def with_source_retention(self, retention: Mapping[str, str]) -> "MirrorTopic":
         """Return the record that remembers the retention of its source, if the mirror does not get it at a failover."""
         is_synced = retention.keys() <= self.desired.keys()

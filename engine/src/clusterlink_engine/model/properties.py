@@ -63,18 +63,12 @@ class TextProperty:
 MAX_BYTES_PER_SECOND = "cluster.link.io.max.bytes.per.second"
 CLIENTS_FIRST = "destination.clients.first"
 CLIENT_BUDGET_MS = "destination.clients.max.response.ms"
-GROUP_WAIT_MS = "promote.group.wait.ms"
-OFFSET_WAIT_MS = "consumer.offset.sync.max.wait.ms"
 REPLICATION_FACTOR = "mirror.topic.replication.factor"
 ADOPT = "mirror.topic.adopt"
 AUTO_REPAIR = "mirror.topic.auto.repair"
 CHAINED_WRITES = "destination.chained.writes"
 CLIENT_RACK = "client.rack"
 MAX_FAILOVER_MS = "failover.max.unprotected.ms"
-
-# Longer than the defaults of what a link waits for. Kafka Connect commits every 60 s, and may need 5 s for that. Kafka
-# Streams commits every 30 s. A transaction times out after 60 s, which its coordinator notices within 10 s.
-_LONGER_THAN_CLIENTS_MS = 90_000
 
 _INT32 = 2**31 - 1
 _MAX_DIGITS = 19
@@ -196,24 +190,6 @@ PROPERTIES: Mapping[str, Property | TextProperty] = {
             0,
             2**53,
             "milliseconds after a failover from which topics without a second copy are a problem; 0 means never",
-            is_live=True,
-        ),
-        Property(
-            GROUP_WAIT_MS,
-            _LONGER_THAN_CLIENTS_MS,
-            0,
-            _INT32,
-            "milliseconds that a promote waits for a consumer group that has members and unprocessed records, but "
-            "commits no offsets; set it above the longest commit interval of your applications",
-            is_live=True,
-        ),
-        Property(
-            OFFSET_WAIT_MS,
-            _LONGER_THAN_CLIENTS_MS,
-            0,
-            _INT32,
-            "milliseconds that offsets of consumer groups wait until the mirror topics have everything that was written "
-            "before them; then they are copied anyway, and the task reports that a failover may skip records",
             is_live=True,
         ),
     )

@@ -361,4 +361,4 @@ async def _moved_groups(link: Link, mirror: MirrorTopic, pair: TopicPair) -> lis
             index not in before or before[index].offset < now.offset for index, now in at_new_source[group].items()
         )
 
-    return [printable(group) for group in select(sync.group_filters, at_new_source) if has_moved(group)]
+    return [printable(group) for group in select(sync.selection, at_new_source) if has_moved(group)]

@@ -146,7 +146,9 @@ class Creation:
             desired=mirror.desired_from(source, link.topic_config_sync.include),
             seed=seed if begin.settings else None,
         )
-        return lambda stored: created(stored).with_source_retention(retention_of(source))
+        return lambda stored: (
+            created(stored).with_first_ends(begin.first_ends).with_source_retention(retention_of(source))
+        )
 
     async def _settings(self, mirror: MirrorTopic, flow: ReplicationFlow, source: Mapping[str, str]) -> dict[str, str]:
         """Return the settings of a mirror topic while it is mirrored. `source` contains the settings of its source topic."""

@@ -60,7 +60,7 @@ class CutoverGroups:
             for mirror in self._state.mirrors_of(link.name)
             if mirror.direction is flow.direction and mirror.phase in MIRRORED
         }
-        positions = await working_groups(flow.source.cluster, link.consumer_offset_sync.group_filters, followed)
+        positions = await working_groups(flow.source.cluster, link.consumer_offset_sync.selection, followed)
         if not positions:
             return GroupVerdict()
         now, groups = asyncio.get_running_loop().time, self._groups.get((link.link_id, flow.direction))
@@ -108,7 +108,7 @@ class CutoverGroups:
         """
         flow, sync = self._local_worker.flow(mirror), self._state.links[mirror.link].consumer_offset_sync
         at_source = await _offsets(flow.source.cluster, mirror.source_topic)
-        for name in select(sync.group_filters, list(at_source)) if sync.enable else ():
+        for name in select(sync.selection, list(at_source)) if sync.enable else ():
             del at_source[name]
         if not at_source:
             return None
