@@ -14,8 +14,8 @@ from tests.operators import rest
 from tests.operators.consumers import GROUP
 from tests.operators.repertoire import UNDO
 from tests.operators.scenes import REQUIRED
+from tests.operators.shell import Printed
 from tests.operators.snapshot import LOCAL, Snapshot, Violation
-from tests.operators.stage import Printed
 from tests.support import groups
 
 _EXIT_WAITING = 3

@@ -12,7 +12,7 @@ def shrink(lines, fails):
     for topic in dict.fromkeys(found[1] for line in lines if (found := _TOPIC.match(line))):
         fewer = [line for line in lines if not re.search(rf"{re.escape(topic)}(\s|$)", line)]
         lines = fewer if fails(fewer) else lines
-    lines = _without_some(lines, fails)
+    lines = without_some(lines, fails)
     for index in range(len(lines)):
         head, parts = _split(lines[index])
 
@@ -20,11 +20,11 @@ def shrink(lines, fails):
             return [*lines[:index], " ".join([head, *kept]), *lines[index + 1 :]]
 
         if parts:
-            lines = with_parts(_without_some(parts, lambda kept, with_parts=with_parts: fails(with_parts(kept))))
+            lines = with_parts(without_some(parts, lambda kept, with_parts=with_parts: fails(with_parts(kept))))
     return lines
 
 
-def _without_some(items, fails):
+def without_some(items, fails):
     """Remove items from the end on, in ever smaller chunks."""
     size = len(items)
     while size:

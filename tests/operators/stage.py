@@ -1,19 +1,13 @@
 """Real parts of a play: two clusters, the network between them, engines, a connector, a gateway and Terraform."""
 
-import io
 import os
 import re
 import shutil
-import sys
-import threading
-import time
-from contextlib import ExitStack, chdir, redirect_stderr, redirect_stdout
+from contextlib import ExitStack
 from pathlib import Path
 from tempfile import mkdtemp
-from typing import NamedTuple
 from unittest.mock import patch
 
-from clusterlink_engine.cli import main
 from clusterlink_engine.configs import link_properties
 from clusterlink_engine.devkit import ports
 from clusterlink_engine.devkit.settings import SASL
@@ -21,7 +15,7 @@ from clusterlink_proto import v1
 from clusterlink_proto.channel import Tls
 from tests.acceptance.resident import ResidentProvider
 from tests.acceptance.terraform import Terraform
-from tests.operators import logs, other_team, scenes
+from tests.operators import logs, other_team, scenes, shell
 from tests.operators.scenes import ENGINE_USER, INBOUND, LINK_USER, PASSWORD, REMOTE_PREFIX, TWO_SITES, Scene
 from tests.operators.schemas import Registries
 from tests.operators.snapshot import LINK, LOCAL, REMOTE, ROUTE, Mirror, Place, Snapshot
@@ -41,7 +35,8 @@ _PROMPT = {
     "log.cleaner.backoff.ms": 200,
 }
 # A broker that restarts gives a topic the settings of a deleted one of the same name, unless a snapshot lies between.
-_SNAPSHOTS = {"metadata.log.max.snapshot.interval.ms": 1000}
+SNAPSHOTS = {"metadata.log.max.snapshot.interval.ms": 1000}
+AUTO_CREATE = {"auto.create.topics.enable": True}  # Kafka's default, which the other test clusters lack.
 _GATEWAY_PORTS = 8
 
 # The second site mirrors this topic of the local cluster. Like that of the other team, no step of a play touches it.
@@ -51,15 +46,6 @@ _BYSTANDERS = (other_team.TOPIC, _OWN_TOPIC, REMOTE_PREFIX + _OWN_TOPIC)
 SYNC_MS = 200
 """Interval of the offset sync, where a play has to wait for it."""
 _ROUNDS = re.compile(r'clusterlink_task_rounds_total\{.*"ConsumerOffsetSync".*\} (\d+)')
-
-
-class Printed(NamedTuple):
-    """Outcome of a command. It `was_interrupted` if the operator stopped waiting for it with Ctrl-C."""
-
-    code: int
-    stdout: str
-    stderr: str
-    was_interrupted: bool
 
 
 class Stage:
@@ -109,7 +95,7 @@ class Stage:
     def _launch(self, side, past):
         # With users, a cluster has an authorizer. Clients without a password are super users.
         self.clusters[side] = clusters.AgedCluster(
-            settings=_PROMPT | _SNAPSHOTS,
+            settings=_PROMPT | SNAPSHOTS | AUTO_CREATE,
             past=past,
             users={ENGINE_USER: PASSWORD, LINK_USER: PASSWORD},
             name=f"play-{side}",
@@ -317,26 +303,8 @@ class Stage:
         """Run a command in this process, and press Ctrl-C if it still waits after some seconds."""
         known = self.addresses | {"$REMOTE_ID": self.clusters[REMOTE].cluster_id}
         arguments = [*(known.get(word, word) for word in words), "--engine", self.engine.endpoint]
-        sleep, own, end = time.sleep, threading.current_thread(), time.monotonic() + seconds
-        interrupts = []
-
-        def sleep_or_interrupt(pause):
-            if threading.current_thread() is own and time.monotonic() > end:
-                interrupts.append(pause)
-                raise KeyboardInterrupt
-            sleep(pause)
-
-        out, err = io.StringIO(), io.StringIO()
-        with (
-            redirect_stdout(out),
-            redirect_stderr(err),
-            patch.object(sys, "stdin", io.StringIO()),
-            patch.object(time, "sleep", sleep_or_interrupt),
-            chdir(self.directory),
-            self._trusting(),
-        ):
-            code = main.main(arguments)
-        return Printed(code, out.getvalue(), err.getvalue(), bool(interrupts))
+        with self._trusting():
+            return shell.run(arguments, self.directory, seconds)
 
     def read_set_aside(self):
         """Return the records that the engine has set aside."""
