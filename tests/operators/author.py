@@ -246,9 +246,9 @@ class Author:
         if goal in ("its flag --cancel", "its flag --delete-topic") and not variant:
             variant = goal.removeprefix("its flag --")
         if variant == "cancel" and command.startswith("mirror reverse"):
-            yield f"clusterlink {command} {name} --quiet-for 1h"
+            yield f"clusterlink {command} {name} --quiet-for 1h" + " --direction REMOTE_TO_LOCAL" * mirror.is_reversed
         words += [f"--{variant}"] * bool(variant)
-        if "--direction" in flags and (goal == "its flag --direction" or "--all" in words[0]):
+        if "--direction" in flags and (goal == "its flag --direction" or "--all" in words[0] or mirror.is_reversed):
             words.append(f"--direction {'REMOTE_TO_LOCAL' if mirror.is_reversed else 'LOCAL_TO_REMOTE'}")
         words += [f"--to {mirror.place.side}"] * ("--to" in flags)
         words += [f"--topic {name}"] * ("--topic" in flags and goal != "its flag --all-topics")

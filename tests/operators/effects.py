@@ -194,7 +194,8 @@ def _stop(command, before, now, snapshot):
         return
     if (now.state == "FAILED" and command.printed.code != 0) or before.is_stopped:
         return
-    if vars(command.options).get("direction") == ("LOCAL_TO_REMOTE" if before.is_reversed else "REMOTE_TO_LOCAL"):
+    is_outward = vars(command.options).get("direction") != "REMOTE_TO_LOCAL"
+    if command.name != "mirror promote" and is_outward == before.is_reversed:
         yield from ["it was reversed again"] * (now.source != before.source and not before.is_pending)
         return
     if command.name == "mirror promote":
@@ -238,7 +239,8 @@ def _undo(command, before, now, snapshot):
 
 
 def _repair(command, before, now, snapshot):
-    if now.state == "FAILED" or now.message.topic_id != before.message.topic_id:
+    is_replaced = now.message.topic_id != before.message.topic_id
+    if now.state == "FAILED" or (is_replaced and command.options.differences != "recopy"):
         yield "it does not continue"
     if command.options.differences == "trim" and now.message.diverged_ranges:
         yield "it still has diverged ranges"

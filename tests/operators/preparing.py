@@ -117,7 +117,7 @@ class Preparer:
         if self._snapshot.route is None and mirror.is_reversed:  # The clients of a new route are on the remote cluster.
             yield from self._reversible(name)
             if self._mirror(name).is_reversed:
-                yield f"clusterlink mirror reverse-and-start {name}"
+                yield f"clusterlink mirror reverse-and-start {name} --direction REMOTE_TO_LOCAL"
         yield from self.serve_route(name)
 
     def _imported(self, name):

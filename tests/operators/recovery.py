@@ -75,6 +75,8 @@ def _problems(play):
 def _is_accepted(play, problem):
     """Return whether an operator lives with a problem. One who grants no optional rights has chosen to keep no history."""
     lacks_history = problem.code == "ENGINE_WARNING" and "Events are not stored" in problem.reason
+    if problem.code == "RECORDS_WAITING":  # The ledger does not know replays, so invariant 8 sees to them.
+        return True
     if problem.state == "SCHEMA_VERSIONS_DIFFER":  # Only the owners of a subject can choose, and all stays readable.
         return True
     return problem.code in _REMINDERS or (lacks_history and play.stage.scene.permissions == REQUIRED)
