@@ -10,7 +10,7 @@ from tests.operators.disasters.applications import LAGGING
 from tests.operators.disasters.verdicts import violation
 
 _EXIT_WAITING = 3
-_PATIENCE_SECONDS = 20  # Then the operator presses Ctrl-C, and reads what the command waits for.
+_TIMEOUT_SECONDS = 20  # Then the operator presses Ctrl-C, and reads what the command waits for.
 _READING_SECONDS = 1  # The engine needs a moment to see that a cause is gone.
 _HESITATING_SECONDS = 10  # For a problem that may end by itself.
 _RETRY_SECONDS = 5
@@ -75,7 +75,7 @@ class User:
         told, has_interrupted = "", False
         for _ in range(_MAX_ATTEMPTS):
             was_killed = self.kill_after is not None
-            printed = self._attempt(site, words, self._max_wait if has_interrupted else _PATIENCE_SECONDS)
+            printed = self._attempt(site, words, self._max_wait if has_interrupted else _TIMEOUT_SECONDS)
             text = " ".join(f"{printed.stdout} {printed.stderr}".split())
             told += text
             if "failed unexpectedly" in text:
