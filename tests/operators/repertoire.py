@@ -107,7 +107,7 @@ def commands():
             action.option_strings[0]: action
             for action in parser._actions
             if action.option_strings
-            and action.dest not in (*GLOBAL, "help", "save_to")
+            and action.dest not in (*GLOBAL, "help")
             and action.help != argparse.SUPPRESS
             if (name, action.dest) not in ((UNDO, "skip_offsets"), (UNDO, "drill"))
         }
