@@ -6,7 +6,7 @@ from clusterlink_engine import __version__
 from clusterlink_engine.checks.actions import Remedy, advice, command_for_all
 from clusterlink_engine.checks.advice import AFTER_THE_OUTAGE, KINDS, NEED_BOTH_CLUSTERS, RUNBOOKS
 from clusterlink_engine.checks.facts.described import Described
-from clusterlink_engine.checks.facts.status import LostRecords, RouteNow, TopicStatus
+from clusterlink_engine.checks.facts.status import LinkStatus, LostRecords, RouteNow, TopicStatus
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.problems import Problem, of_topic
 from clusterlink_engine.checks.screens import lost
@@ -94,7 +94,9 @@ def _allowed(found: Problem) -> set[str]:
         return {Remedy.CANCEL_SWITCHOVER} if facts.can_cancel else set()
     if isinstance(facts, TopicStatus):
         return set(facts.described.allowed_actions) - (NEED_BOTH_CLUSTERS if facts.is_source_down else set())
-    return set(Remedy)
+    is_failed_over = isinstance(facts, LinkStatus) and any(topic.mirror.is_failed_over for topic in facts.link.topics)
+    # A failback needs the remote cluster, so a pause does not end that problem.
+    return {remedy for remedy in Remedy if not (is_failed_over and remedy is Remedy.PAUSE_LINK)}
 
 
 def status_without_leader(why: str) -> v1.Status:

@@ -185,6 +185,7 @@ async def _tried(leader: Leader, request: Any, link: Link, stored: Link | None, 
     described.validation_note = note
     if request.contact_remote_cluster or not request.validate_only:
         described.consequences.extend(_registry_warnings(leader, link.name))
+        described.consequences.extend(consequences(await leader.sides.look(link)))
     if stored is not None:
         described.consequences.extend(consequences(LinkChange(stored, link, [*leader.state.mirrors_of(link.name)])))
     if stored is None or _features(stored) != _features(link):

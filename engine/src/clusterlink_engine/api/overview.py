@@ -206,7 +206,10 @@ class OverviewMethods:
 
 async def all_problems(leader: Leader, snapshot: Snapshot, routes: Sequence[RouteNow]) -> list[Problem]:
     """Return all problems in an overview and on routes."""
-    turns, found = Turns(), [*leader.certificates.problems(), *leader.services.accounts.problems()]
+    turns, found = (
+        Turns(),
+        [*leader.certificates.problems(), *leader.sides.problems(), *leader.services.accounts.problems()],
+    )
     coordinator = leader.coordinator
     engine = EngineStatus(
         snapshot,

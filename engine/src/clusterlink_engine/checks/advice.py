@@ -86,6 +86,7 @@ KINDS: Mapping[str, ProblemKind] = {
         "If the source will be back soon, wait: copying continues by itself. If your applications must go on now, fail over.",
         (Remedy.CHECK_LINK, Remedy.FAILOVER_ALL),
     ),
+    "ONE_CLUSTER": ProblemKind("Both sides of link {} are one cluster", "", (Remedy.CHECK_LINK,)),
     "FORMER_SOURCE_DOWN": ProblemKind(
         "The former source of {} does not respond",
         "Nothing is mirrored from there any more. Keep producers away from it when it is back.",
@@ -315,7 +316,7 @@ _RUNBOOKS: Mapping[str, tuple[str, ...]] = {
     ),
     "source-is-down": (
         *("SOURCE_DOWN", "REMOTE_DOWN", "SOURCE_PARTLY_DOWN", "MIRROR_CLUSTER_DOWN", "SOURCE_UNREADABLE"),
-        *("LINK_FAILED", "LOGIN_REFUSED", "BOOTSTRAP_DOWN", "CONNECTOR_FAILING"),
+        *("LINK_FAILED", "LOGIN_REFUSED", "BOOTSTRAP_DOWN", "CONNECTOR_FAILING", "ONE_CLUSTER"),
     ),
     "failback-after-a-disaster": ("FORMER_SOURCE_DOWN", "STOP_INCOMPLETE", "NO_SECOND_COPY", "DRILL"),
     "certificate-expires": ("CERTIFICATE_EXPIRES",),

@@ -14,6 +14,7 @@ from clusterlink_engine.base.printable import printable
 from clusterlink_engine.checks.facts import schemas
 from clusterlink_engine.checks.facts.certificates import Certificates
 from clusterlink_engine.checks.facts.move import Commits, Coverage, Cutover, Failover, MaxLag, Principals, Topic
+from clusterlink_engine.checks.facts.status import Sides
 from clusterlink_engine.checks.facts.survey import Survey, mirrored_topics, own_users
 from clusterlink_engine.checks.finding import MAX_TEXT, Finding, Severity, one_for_each_code
 from clusterlink_engine.checks.rules.access import authorizers
@@ -62,6 +63,7 @@ class Readiness:
         tasks: Tasks,
         protection: Callable[[Route], Protection] = lambda _: Protection(),
         certificates: Callable[[Link], Certificates] = lambda _: Certificates((), 0),
+        sides: Callable[[Link], Sides] = lambda link: Sides(link, is_one_cluster=False),
         set_aside_obstacle: Callable[[], Awaitable[str]] | None = None,
     ) -> None:
         """Start without any knowledge. `tasks` continue the readings that take longer than a caller waits."""
@@ -70,6 +72,7 @@ class Readiness:
         self._lags = lags
         self._protection = protection
         self._certificates = certificates
+        self._sides = sides
         self._set_aside_obstacle, self._cannot_set_aside = set_aside_obstacle, ""
         self._missing_for_failback = missing_for_failback
         self._local_security = local_security
@@ -159,7 +162,7 @@ class Readiness:
                 mirrors = [topic.mirror for topic in failover.topics if topic.mirror.direction is direction]
                 cutover = self._cutover(failover.link, direction, survey, mirrors, failover.copied_groups)
                 facts += [cutover.coverage, cutover, *([cutover.access] if mirrors else [])]
-            facts += [self._certificates(failover.link)] if only is None else []
+            facts += [self._certificates(failover.link), self._sides(failover.link)] if only is None else []
             # Comparing thousands of ACLs with thousands of topics takes too long for the event loop.
             return Report(failover, one_for_each_code(await asyncio.to_thread(judge, *facts)))
 

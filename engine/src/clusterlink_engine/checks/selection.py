@@ -28,14 +28,15 @@ _BY_KIND = {kind: [rule for rule in RULES if rule.kind is kind] for kind in {rul
 
 GATHERED: Mapping[str, tuple[type, ...]] = {
     "link check": get_args(LinkFact),
-    "link create": (preview.SelectedTopics, preview.ChosenFeatures),
-    "link update": (preview.SelectedTopics, preview.ChosenFeatures, preview.LinkChange),
+    "link create": (preview.SelectedTopics, preview.ChosenFeatures, status.Sides),
+    "link update": (preview.SelectedTopics, preview.ChosenFeatures, preview.LinkChange, status.Sides),
     "status": (
         status.EngineStatus,
         status.LinkStatus,
         status.TopicStatus,
         status.RouteNow,
         status.LostRecords,
+        status.Sides,
         Certificates,
     ),
     "mirror describe": (status.TopicStatus,),
@@ -44,7 +45,7 @@ GATHERED: Mapping[str, tuple[type, ...]] = {
     "mirror delete": (preview.RemovalRequest, preview.SetsLeft),
     "link delete": (preview.RemovalRequest, preview.SetsLeft),
     "route describe": (status.RouteNow,),
-    "link readiness": (Failover, Cutover, Coverage, Principals, Certificates),
+    "link readiness": (Failover, Cutover, Coverage, Principals, Certificates, status.Sides),
     "mirror failover": (
         Failover,
         Cutover,

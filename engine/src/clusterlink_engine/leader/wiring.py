@@ -17,6 +17,7 @@ from clusterlink_engine.checks.descriptions import Descriptions
 from clusterlink_engine.checks.drills import Drills
 from clusterlink_engine.checks.facts.link.gathering import EngineSettings
 from clusterlink_engine.checks.link_check import LinkCheck
+from clusterlink_engine.checks.one_cluster_watch import OneClusterWatch
 from clusterlink_engine.checks.permission_watch import PermissionWatch
 from clusterlink_engine.checks.readiness import Readiness
 from clusterlink_engine.checks.suggestions import Suggestions
@@ -50,6 +51,7 @@ from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
 from clusterlink_engine.lifecycle.status.event_recorder import EventRecorder
 from clusterlink_engine.lifecycle.status.former_sources import FormerSources
 from clusterlink_engine.lifecycle.status.lags import Lags
+from clusterlink_engine.lifecycle.status.last_contacts import keep_last_contacts
 from clusterlink_engine.lifecycle.status.overview import Overview
 from clusterlink_engine.lifecycle.status.sizes import Sizes
 from clusterlink_engine.lifecycle.status.state_tracker import StateTracker
@@ -119,6 +121,7 @@ class Status:
         """Start the loops."""
         tasks.start("states", self.state_tracker.run())
         tasks.start("lags", self.lags.run())
+        tasks.start("storing last contacts", keep_last_contacts(self._context, self.lags))
         tasks.start("watching former sources", self.former_sources.run())
         tasks.start("watching diverged ranges", diverged_ranges.forget_deleted(self._context))
         tasks.start("overview", self.overview.run())
@@ -242,6 +245,7 @@ class Leader:
         self.routing = Routing(self, parts, tasks)
 
         self.certificates = CertificateWatch(parts, settings, self.local, self.routing.gateways)
+        self.sides = OneClusterWatch(state, self.local, settings.state.topic)
         engine_settings = EngineSettings(
             settings.local_cluster.bootstrap_servers,
             settings.local_cluster,
@@ -265,6 +269,7 @@ class Leader:
             tasks=tasks,
             protection=self.routing.protection,
             certificates=self.certificates.facts,
+            sides=self.sides.facts,
             set_aside_obstacle=set_topic.obstacle,
         )
         self.services = self._services(parts)
@@ -326,6 +331,7 @@ class Leader:
         self._tasks.start("listing older source topics", older_sources.add_missing(self.state))
         self._tasks.start("first contacts of inbound links", self._first_contacts.run())
         self._tasks.start("repairing mirror topics", self.commands.bulk_changes.repairs.keep())
+        self._tasks.start("comparing the sides of links", self.sides.run())
         self._tasks.start("watching sets", self.sets.watch())
         self._tasks.start("setting lost records aside", self._lost_tails.run())
         self._tasks.start("watching replayed records", self.services.landings.run())

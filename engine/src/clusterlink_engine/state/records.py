@@ -15,6 +15,7 @@ from pydantic import BaseModel, ConfigDict, ValidationError
 from clusterlink_engine.base.errors import StateError, StateTooNewError
 from clusterlink_engine.model import migrations
 from clusterlink_engine.model.active_side import OlderTopics
+from clusterlink_engine.model.contacts import LastContacts
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.migrations import STATE_FORMAT
 from clusterlink_engine.model.mirrors import (
@@ -66,6 +67,7 @@ KINDS: dict[str, type[Stored]] = {
     "operation": Operation,
     "set": RecordSet,
     "modes": RegistryModes,
+    "contact": LastContacts,
     "claim": Claim,
 }
 

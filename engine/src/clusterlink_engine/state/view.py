@@ -5,6 +5,7 @@ from typing import Any
 
 from clusterlink_engine.model import diverged
 from clusterlink_engine.model.active_side import OlderTopics
+from clusterlink_engine.model.contacts import LastContacts
 from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import (
     DetachedMirror,
@@ -52,6 +53,7 @@ class View:
         self.operations: dict[str, Operation] = {}
         self.sets: dict[str, RecordSet] = {}
         self.modes: dict[str, RegistryModes] = {}
+        self.contacts: dict[str, LastContacts] = {}
         self.listeners: list[Listener] = []
         # Partitions that have failed, or have warnings or fillers, by mirror topic and partition number.
         self._notable: dict[str, dict[int, PartitionProgress]] = {}
@@ -73,6 +75,7 @@ class View:
             "operation": self.operations,
             "set": self.sets,
             "modes": self.modes,
+            "contact": self.contacts,
         }
 
     def apply(self, changes: Mapping[str, Stored | None]) -> None:

@@ -7,6 +7,7 @@ import pytest
 from clusterlink_engine.base.errors import Side, StateError, StateTooNewError
 from clusterlink_engine.model.acls import Acl
 from clusterlink_engine.model.active_side import OlderTopics
+from clusterlink_engine.model.contacts import Contact, LastContacts
 from clusterlink_engine.model.links import (
     Link,
     RemoteCluster,
@@ -117,6 +118,7 @@ RECORD_SET = RecordSet(
     extents=((0, 4),),
 )
 MODES = RegistryModes(name="l", locked=("",), borrowed={"remote": {"s": ""}}, hiding=[("local", "s", 2, 58)])
+CONTACTS = LastContacts(name="l", topics={"0a": Contact(5, {0: 7})})
 CLAIM = records.Claim(instance_id="i", host="h", pid=1, version="0.1.0")
 
 
@@ -167,6 +169,7 @@ def test_every_kind_is_covered() -> None:
             OPERATION,
             RECORD_SET,
             MODES,
+            CONTACTS,
             CLAIM,
         )
     ] == list(records.KINDS.values())

@@ -11,6 +11,7 @@ from clusterlink_engine.coordination.group import Member
 from clusterlink_engine.coordination.lost_processes import LostProcess
 from clusterlink_engine.lifecycle.status.overview import LinkNow, Snapshot, TopicNow
 from clusterlink_engine.model import failovers, switchovers
+from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.lost_records import Part
 from clusterlink_engine.model.protection import Protection
 from clusterlink_engine.model.reach import CutOff
@@ -38,6 +39,13 @@ class LinkStatus(NamedTuple):
     link: LinkNow
     at: int
     missing: Mapping[Requirement, Finding] = {}
+
+
+class Sides(NamedTuple):
+    """Link, and whether its remote cluster is known to be the local one."""
+
+    link: Link
+    is_one_cluster: bool
 
 
 class LostRecords(NamedTuple):

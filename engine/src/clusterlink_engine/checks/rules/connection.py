@@ -63,11 +63,16 @@ def advertised_brokers(facts: Brokers) -> Iterator[Finding]:
 
 @rule(Identity, "CLUSTER_ID")
 def cluster_id(facts: Identity) -> Iterator[Finding]:
-    """Check that the remote cluster is the expected one, and is not the local cluster unless the link has a prefix."""
+    """Check that the remote cluster is the expected one, and is not the local cluster. A prefix makes that a warning."""
     found, severity = facts.cluster_id, Severity.ERROR
     if facts.is_unexpected:
         text = f"the cluster id is {found or '(none)'}, but {facts.expected} was expected; check the bootstrap servers"
-    elif facts.is_local is None:
+    elif facts.is_local and facts.has_prefix:
+        text, severity = (
+            f"{found} is the local cluster itself, so the link copies nothing to another site",
+            Severity.WARNING,
+        )
+    elif facts.is_local is None and not facts.has_prefix:
         text = f"{found} may be the local cluster itself: {HOW_TO_TELL}"
     elif facts.is_local:
         text = f"{found} is the local cluster itself; a mirror topic would have the name of its source"

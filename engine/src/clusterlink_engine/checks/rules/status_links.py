@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from clusterlink_engine.base.errors import AuthenticationFailedError, WrongClusterError
 from clusterlink_engine.base.printable import counted, duration, listed, printable, some_of
 from clusterlink_engine.base.retries import CONNECTOR_FAILING, Stall
-from clusterlink_engine.checks.facts.status import EngineStatus, LinkStatus
+from clusterlink_engine.checks.facts.status import EngineStatus, LinkStatus, Sides
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.permissions import AUTHENTICATION
 from clusterlink_engine.checks.rule import rule
@@ -14,6 +14,7 @@ from clusterlink_engine.lifecycle.status.overview import LinkNow
 from clusterlink_engine.model.lag import Heard, all_heard
 from clusterlink_engine.model.lag_text import missing_records
 from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.properties import MAX_FAILOVER_MS, value_of
 from clusterlink_engine.model.quotas import READ_QUOTA, quota_text
 from clusterlink_engine.model.states import PARTLY_SILENT, LinkState, MirrorTopicState
@@ -94,6 +95,10 @@ def remote_responds(facts: LinkStatus) -> Iterator[Finding]:
         code, severity = _of_unavailable(link)
         text = f"{error} {_silence_text(heard, now)}" if heard else error
         yield Finding(code, severity, text + missing, state=state, since=since)
+    elif state is LinkState.PAUSED and link.error is not None and _needs_remote(link):
+        code, severity = _of_unavailable(link)
+        since = link.lag.heard_at if link.lag is not None else 0
+        yield Finding(code, severity, error + missing, state=LinkState.UNAVAILABLE, since=since)
     elif state is LinkState.ACTIVE and heard is not None:
         code, shown = (
             ("SOURCE_PARTLY_DOWN", PARTLY_SILENT) if _is_partly_silent(heard, now) else ("SOURCE_DOWN", "SILENT")
@@ -101,6 +106,17 @@ def remote_responds(facts: LinkStatus) -> Iterator[Finding]:
         stalls = [*link.stalls, *(stall for topic in link.topics for stall in topic.stalls)]
         text = f"{_silence_text(heard, now)} {stall_text(stalls, now)}".rstrip()
         yield Finding(code, Severity.UNKNOWN, text + missing, state=shown, since=heard.oldest)
+
+
+@rule(Sides, "ONE_CLUSTER")
+def sides_differ(facts: Sides) -> Iterator[Finding]:
+    """Check that the two sides of a link are different clusters."""
+    if facts.is_one_cluster:
+        text = (
+            f"Its remote cluster at {some_of(facts.link.remote.bootstrap_servers)} is the engine's local cluster, so no other "
+            "site gets a copy. Check its bootstrap servers, and that the provider or command uses the other site's engine."
+        )
+        yield Finding("ONE_CLUSTER", Severity.ERROR, text, state="ONE_CLUSTER")
 
 
 @rule(LinkStatus, "BOOTSTRAP_DOWN")
@@ -210,6 +226,13 @@ def _retrying(code: str, stalls: Sequence[Stall], now: int) -> Finding:
     return Finding(code, Severity.ERROR, stall_text(stalls, now), state="RETRYING", since=stalls[0].since)
 
 
+def _needs_remote(link: LinkNow) -> bool:
+    """Return whether a link will use its remote cluster again. After a promote, that cluster may be gone for good."""
+    return any(
+        topic.mirror.stop is not Verb.PROMOTE or topic.mirror.phase is not Phase.STOPPED for topic in link.topics
+    )
+
+
 def _of_unavailable(link: LinkNow) -> tuple[str, Severity]:
     # In a drill, the remote cluster is still production's.
     copied = [
@@ -231,6 +254,8 @@ def _silence(link: LinkNow, now: int) -> Heard | None:
     # A source that never responded has some time, because mirroring may have just started.
     asked = [topic for topic in link.topics if topic.entered.state in _COPIED and topic.age_ms(now) > _SILENT_MS]
     heard = all_heard(topic.heard for topic in asked if READ_QUOTA not in topic.quotas)
+    if heard is not None and not heard.oldest and link.lag is not None:  # These fetches have begun during the outage.
+        heard = heard._replace(oldest=link.lag.heard_at)
     return heard if heard is not None and now - heard.oldest > _SILENT_MS else None
 
 

@@ -272,7 +272,8 @@ class Links:
         self.check_empty(name)
         topics = {mirror.name for mirror in self._state.mirrors_of(name)}
         mirrors = [key_of("mirror", topic) for topic in topics]
-        keys = key_of("acls", name), key_of("modes", name), key_of("older", name), key_of("older", record_name(name))
+        keys = [key_of(kind, name) for kind in ("acls", "modes", "contact", "older")]
+        keys.append(key_of("older", record_name(name)))
         own = [key for key in keys if self._state.get(key) is not None]
         former = [key_of("former", topic) for topic, record in self._state.former.items() if record.link == name]
         changes: dict[str, Stored | None] = dict.fromkeys(

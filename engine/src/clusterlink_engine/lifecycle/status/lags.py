@@ -11,6 +11,7 @@ from clusterlink_engine.lifecycle.status.log_ends import Offsets, copied_ends, r
 from clusterlink_engine.lifecycle.status.log_heads import LogHeads
 from clusterlink_engine.lifecycle.status.writers import Writers
 from clusterlink_engine.model import diverged
+from clusterlink_engine.model.contacts import Contact, contact_key
 from clusterlink_engine.model.lag import (
     SILENT_MS,
     AskedEnds,
@@ -72,7 +73,18 @@ class Lags:
         idle = self._read.get(_key(mirror))
         fetched = {index: lag for index, status in statuses.items() if (lag := status.lag()) is not None}
         read, exact = idle.lags if idle else {}, self._view.exact_ends(mirror)
+        if (contact := self._stored_contact(mirror)) is not None:
+            ends = {index: status.log_end for index, status in statuses.items() if status.log_end >= 0}
+            ends |= {index: min(pair) for index, pair in idle.ends.items()} if idle else {}
+            read = {index: contact.lag(index, end) for index, end in ends.items()} | read
         return account(fetched, read, self.asked(mirror), exact, mirror.partition_count)
+
+    def _stored_contact(self, mirror: MirrorTopic) -> Contact | None:
+        """Return what an earlier engine leader knew of a source that does not respond."""
+        contacts, runtime = self._view.contacts.get(mirror.link), self._local_worker.find(mirror.link)
+        if contacts is None or runtime is None or runtime.error is None or mirror.phase not in MIRRORED:
+            return None
+        return contacts.topics.get(contact_key(mirror))
 
     def total(self, mirror: MirrorTopic, known: Mapping[int, PartitionLag], now: int) -> TopicLag:
         """Add up the lags that `of` has returned."""
@@ -86,7 +98,8 @@ class Lags:
         """Return the lag of a mirror topic. `fetched` is the sum of its fetches, which is cheap, and usually all there is."""
         asked = self.asked(mirror)
         knows_more = asked.at > fetched.heard_at or len(asked.ends) > mirror.partition_count
-        if knows_more or self._is_idle(mirror) or (not fetched.heard_at and _key(mirror) in self._read):
+        is_remembered = not fetched.heard_at and (_key(mirror) in self._read or self._stored_contact(mirror))
+        if knows_more or is_remembered or self._is_idle(mirror):
             return self.now(mirror, now)
         return self._completed(mirror, fetched)
 

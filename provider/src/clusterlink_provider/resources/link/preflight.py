@@ -26,6 +26,7 @@ _BROKERS = ("remote_cluster", "bootstrap_servers")
 _IDENTITY = "CLUSTER_ID"
 # Summaries of the warnings that a plan shows, by the code of their checks.
 _LIMITS = {
+    _IDENTITY: "Both sides of the link are one cluster",
     "TOPIC_SETTINGS": "The local cluster restricts topic settings",
     "MARKERS": "Restarts of local brokers can fail partitions",
 }

@@ -171,11 +171,12 @@ async def _identity(link: Link, local: ProbedCluster, remote: ProbedCluster, sta
     if remote.metadata is None:
         return Unchecked(need, "the remote cluster is unreachable")
     identity, here = Identity(need, remote.metadata.cluster_id, link.remote.cluster_id), local.cluster
-    # With a prefix, a link may mirror the local cluster.
-    if here is None or link.topic_prefix or identity.is_unexpected:
+    if here is None or identity.is_unexpected:
         return identity
 
     async def compare(there: Cluster, _: Requirement) -> Identity:
-        return identity._replace(is_local=await is_local_cluster(here, there, state_topic))
+        return identity._replace(
+            is_local=await is_local_cluster(here, there, state_topic), has_prefix=bool(link.topic_prefix)
+        )
 
     return await remote.observe(need, compare)

@@ -58,6 +58,7 @@ class Identity(NamedTuple):
     cluster_id: str
     expected: str
     is_local: bool | None = False
+    has_prefix: bool = False
 
     @property
     def is_unexpected(self) -> bool:
