@@ -18,7 +18,7 @@ AUTHENTICATION = "authentication"
 
 WITHOUT_MARKERS = (
     "gaps are filled by empty transactions, so a restart of a broker or a leader change can make partitions of "
-    "transactional and compacted topics FAILED until they are rebuilt"
+    "transactional and compacted topics FAILED until they are repaired"
 )
 """Consequence for an engine that does not write markers itself."""
 

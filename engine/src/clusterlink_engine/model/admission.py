@@ -115,7 +115,7 @@ def replaced_topic(mirror: MirrorTopic, topic: str, side: Side, verb: Verb) -> F
     advice = {
         Verb.RESTORE: removal,
         Verb.UNDO: "The failed-over topic may be the only copy of its records, so fail back instead.",
-        Verb.REPAIR: "Only a rebuild or a failover helps.",
+        Verb.REPAIR: "Repeat the command.",
     }
     if mirror.is_in_drill:  # It has no failback.
         advice[Verb.UNDO] = removal

@@ -110,8 +110,7 @@ _NOT_ADOPTED = Refusal(
 )
 _NOT_REPAIRABLE = Refusal(
     "MIRROR_TOPIC_NOT_READY",
-    'The mirror topic "{m.name}" is being created or stopped, so it cannot be repaired. If its first copy has failed, '
-    "rebuild it.",
+    'The mirror topic "{m.name}" is being created or stopped, so it cannot be repaired.',
 )
 _PROMOTED = Refusal(
     "MIRROR_TOPIC_STOPPED",

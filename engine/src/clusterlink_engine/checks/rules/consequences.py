@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from clusterlink_engine.base.printable import command_line, counted, shown_name, some_of
+from clusterlink_engine.base.printable import command_line, counted, some_of
 from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.checks.facts.drill import DrillBecomesReal
 from clusterlink_engine.checks.facts.preview import (
@@ -54,7 +54,7 @@ def cutover_is_harmless(facts: CutoverRequest) -> Iterator[Finding]:
 
 @rule(DrillBecomesReal, "DRILL_BECOMES_REAL")
 def drill_has_left_no_trace(facts: DrillBecomesReal) -> Iterator[Finding]:
-    """Check that applications get no test records, and skip no real ones, if a drill becomes a real failover."""
+    """Check that applications get no test records if a drill becomes a real failover."""
     if facts.records is None:
         traces = "It is unknown which topics have test records, because the local cluster has not responded in time."
     elif facts.records:
@@ -62,15 +62,9 @@ def drill_has_left_no_trace(facts: DrillBecomesReal) -> Iterator[Finding]:
         traces = f"These topics have test records, which applications will get like real ones: {topics}."
     else:
         traces = f"No test records are in {some_of(facts.topics, 3)}."
-    if facts.moved_groups is None:
-        traces += " It is unknown whether test consumers have moved groups, which then MAY SKIP RECORDS."
-    elif facts.moved_groups:
-        groups = some_of(list(map(shown_name, facts.moved_groups)))
-        traces += f" Test consumers have moved these groups, so they MAY SKIP RECORDS: {groups}."
-    is_clean = facts.records == {} and facts.moved_groups is not None and not facts.moved_groups
-    yield Finding(
-        "DRILL_BECOMES_REAL", Severity.WARNING if is_clean else Severity.ERROR, f"The drill becomes real. {traces}"
-    )
+    severity = Severity.WARNING if facts.records == {} else Severity.ERROR
+    text = f"The drill becomes real, and groups return to their last copied offsets. {traces}"
+    yield Finding("DRILL_BECOMES_REAL", severity, text)
 
 
 @rule(SetsLeft, "SETS_LEFT")

@@ -124,6 +124,8 @@ def _drill(link: str, disaster: Disaster, recovery: Recovery, clusters: Clusters
     headline = f"{link}: DRILL since {since}. Production runs at {clusters.remote}, and has no current copy."
     traces = disaster.traces or DrillTraces(disaster.since, {})
     rows = [Row("Test data", _cost_of_undo(traces, clusters))] if traces.records else []
+    if disaster.traces is None:
+        rows.append(Row("Test data", "not counted yet"))
     rows += _set_aside(disaster)
     written = traces.written if now - traces.last_write_at < _RUNNING_MS else ()
     if recovery.command != UNDO.command(link):

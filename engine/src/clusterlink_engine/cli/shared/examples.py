@@ -46,7 +46,7 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
         "clusterlink mirror truncate-and-restore --link dr --all",
     ),
     "mirror repair": (
-        "clusterlink mirror repair orders --differences keep",
+        "clusterlink mirror repair orders --differences recopy",
         "clusterlink mirror repair orders --differences trim",
     ),
     "mirror adopt": ("clusterlink mirror adopt orders --link dr", "clusterlink mirror adopt --link dr --all"),
