@@ -9,7 +9,7 @@ from kio.schema.alter_share_group_offsets.v0 import request as share
 
 from clusterlink_engine.devkit import ports
 from clusterlink_proto import v1
-from tests.support import calls, groups, produce, reading, segments, topics
+from tests.support import calls, groups, produce, reading, segments, set_aside, topics
 from tests.support.clusters import AS_WRITTEN, DESTINATION, SOURCE
 from tests.support.cutover import RECORDS, linked, logged_errors, transactional, wait_for_state
 from tests.support.ranges import assert_differ_as_stored, differences
@@ -293,6 +293,23 @@ def test_a_cut_has_taken_the_commit_of_a_transaction(source_cluster, destination
     assert "kafka-transactions.sh" in refused
     engine.run("failback", "link", "--yes")
     assert assert_differ_as_stored(engine, old, new, name) == []
+
+
+@pytest.mark.nightly
+def test_a_former_source_loses_a_tail_that_was_set_aside(source_cluster, destination_cluster, start_engine, topic_name):
+    """Other records get the same offsets."""
+    old, new, name = source_cluster, destination_cluster, topic_name
+    engine = linked(old, start_engine(), name, [name], mode=_BOTH_WAYS)
+    engine.run("failover", "link", "--yes")
+    sizes = {_segment(old, name): _segment(old, name).stat().st_size}
+    _write(old, name, 5, seed=1)
+    wait_until(lambda: len(set_aside.aside(engine, new, name)) == 5, "the first tail to be set aside")
+    _restart_with(old, sizes)
+    _write(old, name, 5, seed=2)
+    engine.run("failback", "link", "--yes")
+    engine.run("replay", "link", "--yes")
+    written = [record.value for seed in (1, 2) for record in produce.random_bytes(5, 100, seed=seed)]
+    assert [record.value for record in set_aside.replayed(old, name)] == written
 
 
 @pytest.mark.nightly

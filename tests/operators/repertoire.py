@@ -106,9 +106,7 @@ def commands():
         name: {
             action.option_strings[0]: action
             for action in parser._actions
-            if action.option_strings
-            and action.dest not in (*GLOBAL, "help")
-            and action.help != argparse.SUPPRESS
+            if action.option_strings and action.dest not in (*GLOBAL, "help") and action.help != argparse.SUPPRESS
             if (name, action.dest) not in ((UNDO, "skip_offsets"), (UNDO, "drill"))
         }
         for name, parser in all_commands().items()

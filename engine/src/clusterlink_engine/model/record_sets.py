@@ -241,6 +241,8 @@ class RecordSet(Named):
     """What tells this command from an earlier one with the same cause and topic id."""
     spans: dict[int, tuple[Span, ...]] = Field(default_factory=dict)
     """Offsets whose committed records the topic of the sets has acknowledged."""
+    last_batches: dict[int, tuple[int, int]] = Field(default_factory=dict)
+    """Last offset and leader epoch of the last batch that was read of each partition. A log that has it was not cut."""
     tally: RecordCount = RecordCount()
     is_complete: bool = False
     """Whether it has had all records that were due."""
@@ -304,6 +306,10 @@ class RecordSet(Named):
     def is_of_former_source(self) -> bool:
         """Whether it has records of a former source, and no undo has withdrawn it."""
         return self.cause is Cause.RESTORE and not self.occasion
+
+    def of_earlier_log(self) -> "RecordSet":
+        """Return the set after its topic has lost its end. The topic can get other records at the same offsets."""
+        return self.model_copy(update={"topic_id": f"{self.topic_id}~{self.name}"})
 
     def changed_loss(self, **changes: object) -> "RecordSet":
         """Return the set with other values in `loss`."""

@@ -9,14 +9,15 @@ from typing import NamedTuple
 
 from clusterlink_engine.admin.log_reader import portions_between
 from clusterlink_engine.admin.partitions import offsets_at
-from clusterlink_engine.admin.single_batches import LogOffset
-from clusterlink_engine.base.aio import all_of
+from clusterlink_engine.admin.single_batches import LogOffset, batches_at
+from clusterlink_engine.base.aio import all_of, both
 from clusterlink_engine.base.errors import ClusterTimeoutError, ProtocolViolationError
 from clusterlink_engine.core.batch_header import BatchHeader, has_records
 from clusterlink_engine.model.record_sets import AtFailover, RecordCount, total
 from clusterlink_engine.model.spans import Span, Spans
 from clusterlink_engine.replication.throttle import pause
 from clusterlink_engine.runtime.flow import ClusterHandle
+from clusterlink_engine.wire.error_codes import broker_error
 from clusterlink_engine.wire.metadata import TopicInfo
 from clusterlink_engine.wire.protocol import fetch
 from clusterlink_engine.wire.records.batch import Batch, TornBatchError
@@ -124,6 +125,30 @@ def _size_of(record: Record) -> int:
     """Return roughly how much memory a record takes."""
     fields = (record.key, record.value, *(value for _, value in record.headers))
     return sum(_OBJECT_BYTES + len(field or b"") for field in fields)
+
+
+async def was_cut(log: TopicLog, batches: Mapping[int, tuple[int, int]]) -> bool:
+    """Return whether a crash has taken one of some batches, each given by its last offset and its leader epoch.
+
+    Raises:
+        KafkaError: A request failed.
+    """
+    cluster, topic = log.site.cluster, log.topic
+
+    async def is_gone(index: int, offset: int, epoch: int) -> bool:
+        if epoch < 0 or epoch == topic.partitions[index].leader_epoch:  # No log is cut without a new leader epoch.
+            return False
+        starts, ends = await both(log.site.topics.log_starts(topic), log.site.topics.log_ends(topic))
+        if not starts[index] <= offset < ends[index]:
+            return offset >= ends[index]
+        at = LogOffset(topic.name, topic.topic_id, index, offset)
+        (header,) = (await batches_at(cluster, topic.partitions[index].leader, [at])).values()
+        if isinstance(header, int):
+            raise broker_error(header, f"Reading a batch of {topic.name}-{index}", cluster.side)
+        is_compacted_away = header is None or header.base_offset > offset
+        return not is_compacted_away and header is not None and header.leader_epoch != epoch
+
+    return any(await all_of(is_gone(index, *batch) for index, batch in batches.items()))
 
 
 def torn(log: TopicLog, index: int, error: TornBatchError) -> ProtocolViolationError:

@@ -34,7 +34,7 @@ from clusterlink_engine.model.record_sets import Cause, Census, RecordSet
 from clusterlink_engine.model.spans import Spans
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.set_aside.encoding import unpacked
-from clusterlink_engine.set_aside.reading import TopicLog
+from clusterlink_engine.set_aside.reading import TopicLog, was_cut
 from clusterlink_engine.set_aside.topic import CANNOT_SET_ASIDE, Contents, SetTopic
 from clusterlink_engine.set_aside.writing import Slice
 from clusterlink_engine.state.records import key_of
@@ -153,6 +153,9 @@ class RecordSets:
 
     async def _kin(self, occasion: Occasion) -> Sequence[RecordSet]:
         """Return the sets whose records need not be set aside again, the oldest first."""
+        for record_set in self._serving(occasion):
+            if await was_cut(occasion.log, record_set.last_batches):  # Then a replay may repeat some, but lacks none.
+                await self._state.change(self._state.sets, record_set.name, RecordSet.of_earlier_log)
         contents = await self.topic.contents() if self._serving(occasion) else None
         return [each for each in self._serving(occasion) if each.is_dropped or _is_whole(each, contents)]
 

@@ -40,6 +40,7 @@ class Slice:
         self._target: TopicInfo | None = None
         self._written: Span | None = None
         self._tally, self._size = RecordCount(), 0
+        self._last_batches = dict(record_set.last_batches)
 
     async def write(self, wanted: Spans) -> RecordSet:
         """Write the first records at some offsets, and return the set with all that was acknowledged.
@@ -67,6 +68,7 @@ class Slice:
         }
         changes: dict[str, object] = {
             "spans": spans.union(self._set.spans, gone, done),
+            "last_batches": self._last_batches,
             "tally": total([self._set.tally, self._tally._replace(size=self._size)]),
             "loss": loss.model_copy(update=found),
         }
@@ -103,6 +105,8 @@ class Slice:
 
     def _packed(self, index: int, portion: Portion, wanted: Span) -> Iterator[Batch]:
         for batch in portion.batches:
+            last = batch.header.last_offset, batch.header.leader_epoch
+            self._last_batches[index] = max(last, self._last_batches.get(index, last))
             before = self._packer.records
             yield from self._packer.add(batch, index, wanted, is_stable=portion.is_stable)
             self._tally = total([self._tally, self._log.tally(index, batch.header, self._packer.records - before)])

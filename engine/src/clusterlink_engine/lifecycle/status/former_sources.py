@@ -294,6 +294,8 @@ class FormerSources:
             reading = self._readings.setdefault(_key(mirror), FormerSourceEnds())
             if name in ends:
                 was_complete = reading.read_at is not None and not reading.error
+                if reading.error and name not in errors:  # A crash may have cut its logs.
+                    reading.secured = {}
                 reading.error = errors.get(name, "")
                 reading.is_watched = was_complete and not reading.error
                 reading.is_open = blocks[name] != BLOCK if name in blocks else reading.is_open
