@@ -6,11 +6,13 @@ from typing import NamedTuple
 
 from clusterlink_engine.admin import (
     consumer_groups,
+    failback_notes,
     log_comparison,
     log_tails,
     own_producer,
     registries,
     topic_creation,
+    write_pauses,
 )
 from clusterlink_engine.admin.brokers import topic_settings
 from clusterlink_engine.admin.group_offsets import Committed
@@ -24,7 +26,9 @@ from clusterlink_engine.lifecycle import diverged_ranges
 from clusterlink_engine.lifecycle.status import log_ends
 from clusterlink_engine.lifecycle.status.group_activity import working_groups
 from clusterlink_engine.lifecycle.steps.creation import require_creation
+from clusterlink_engine.lifecycle.steps.final_block import require_block
 from clusterlink_engine.model.common_end import Common
+from clusterlink_engine.model.silence import WriteTimes
 from clusterlink_engine.replication.gap_strategy import may_fill_gaps
 from clusterlink_engine.wire.metadata import PartitionInfo, TopicInfo
 
@@ -174,6 +178,10 @@ async def groups_at_work(cluster, _filters, topics):
     return {group: {} for topic in topics if topic in cluster.by_name for group in cluster.by_name[topic].members}
 
 
+async def write_times(cluster, topic, *_):
+    return [WriteTimes([record.written_at for record in (await cluster.ask(topic.name)).records()], True)]
+
+
 def stand_ins(world):
     """Return the replacement of each function that would send a request to a broker."""
 
@@ -227,6 +235,7 @@ def stand_ins(world):
         committed_offsets: offsets_of_groups,
         consumer_groups.groups_with_members: members,
         log_tails.written_between: written_between,
+        write_pauses.write_times: write_times,
         log_ends.read_offsets: read_offsets,
         log_ends.copied_ends: copied_ends,
         high_watermarks: read_high_watermarks,
@@ -237,6 +246,8 @@ def stand_ins(world):
         diverged_ranges.groups_before_range: group_before_range,
         registries.require_no_registry: returning(None),
         require_creation: returning(None),
+        require_block: returning(None),
+        failback_notes.read_notes: returning({}),
         topic_creation.settings_of_new: returning(_SETTINGS),
         sees_all_transactions: returning(True),
         may_fill_gaps: returning(True),

@@ -9,7 +9,9 @@ from kafka.protocol.admin.topics import (
 )
 
 from clusterlink_engine.base.errors import BrokerRefusedError
+from clusterlink_engine.wire import rpc
 from clusterlink_engine.wire.cluster import Cluster, as_many
+from clusterlink_engine.wire.connection import Connection, choose_version
 from clusterlink_engine.wire.error_codes import broker_error
 from clusterlink_engine.wire.metadata import topic_id_of
 
@@ -71,8 +73,20 @@ async def settings_of_new(cluster: Cluster, name: str, topic: NewTopic) -> dict[
     return {entry.name: entry.value for entry in result.configs or () if entry.value is not None}
 
 
-async def _create_topics(cluster: Cluster, topics: Mapping[str, NewTopic], *, validate_only: bool) -> dict[str, Any]:
-    """Return the result of CreateTopics for each topic, or its error."""
+async def try_to_create(connection: Connection, name: str, topic: NewTopic) -> str:
+    """Create a topic through a certain connection, and return its id. Empty if the cluster refuses.
+
+    Raises:
+        KafkaError: The request failed. The topic may have been created.
+    """
+    version = choose_version(connection, CreateTopicsRequest.API_KEY, *_CREATE_TOPICS)
+    response = await rpc.call(connection, _request({name: topic}, validate_only=False), CreateTopicsResponse, version)
+    return next(
+        (topic_id_of(each.topic_id) for each in response.topics if each.name == name and not each.error_code), ""
+    )
+
+
+def _request(topics: Mapping[str, NewTopic], *, validate_only: bool) -> CreateTopicsRequest:
     topic_class = CreateTopicsRequest.CreatableTopic
     config_class = topic_class.CreatableTopicConfig
     wanted = [
@@ -85,7 +99,12 @@ async def _create_topics(cluster: Cluster, topics: Mapping[str, NewTopic], *, va
         )
         for name, topic in topics.items()
     ]
-    request = CreateTopicsRequest(topics=wanted, timeout_ms=TOPIC_TIMEOUT_MS, validate_only=validate_only)
+    return CreateTopicsRequest(topics=wanted, timeout_ms=TOPIC_TIMEOUT_MS, validate_only=validate_only)
+
+
+async def _create_topics(cluster: Cluster, topics: Mapping[str, NewTopic], *, validate_only: bool) -> dict[str, Any]:
+    """Return the result of CreateTopics for each topic, or its error."""
+    request = _request(topics, validate_only=validate_only)
     response = await cluster.call_controller(
         request, CreateTopicsResponse, _CREATE_TOPICS, lambda reply: (topic.error_code for topic in reply.topics)
     )

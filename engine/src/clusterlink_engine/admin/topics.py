@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Collection, Mapping
+from contextlib import closing
 from dataclasses import replace
 from functools import partial
 
@@ -16,6 +17,7 @@ from clusterlink_engine.admin.size_limits import refuses_size
 from clusterlink_engine.admin.topic_admin import TopicAdmin, apply_allowed
 from clusterlink_engine.admin.topic_creation import NewTopic
 from clusterlink_engine.admin.topic_limits import Candidate, TopicLimits
+from clusterlink_engine.base.aio import both
 from clusterlink_engine.base.errors import (
     AlreadyExistsError,
     BrokerRefusedError,
@@ -26,6 +28,7 @@ from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.setting_limits import MAX_BYTES
 from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, COMMON
 from clusterlink_engine.wire.cluster import Cluster
+from clusterlink_engine.wire.connection import Connection
 from clusterlink_engine.wire.error_codes import Code, broker_error, is_about_settings
 from clusterlink_engine.wire.metadata import TopicInfo
 
@@ -36,6 +39,9 @@ _VISIBLE_SECONDS = 30.0
 
 # Time limit until the controller has forgotten a topic that it is deleting.
 _DELETED_SECONDS = 10.0
+
+# Time by which a deletion is sent before the creation that follows it.
+_HEAD_START_SECONDS = 0.003
 
 # Time to wait for the transaction coordinators of a cluster that has just returned.
 _LOADING_SECONDS = 15.0
@@ -158,6 +164,25 @@ class Topics:
             return present
         return replace(await self.visible(mirror.name), topic_id=topic_id)
 
+    async def create_instead(
+        self, topic_id: str, reason: destruction.Reason, mirror: MirrorTopic, settings: Mapping[str, str]
+    ) -> TopicInfo:
+        """Delete a topic, and create that of a mirror before another client can. It raises the errors of `create`.
+
+        The name is free before the response to the deletion arrives. So the first attempt to create the topic is sent right
+        behind the deletion, and on another connection, because a broker takes one request of a connection at a time.
+        """
+
+        async def create_right_behind(connection: Connection) -> str:
+            await asyncio.sleep(_HEAD_START_SECONDS)
+            return await topic_creation.try_to_create(connection, mirror.name, _new(mirror, settings))
+
+        with closing(await self.cluster.open_any()) as connection:
+            _, new_id = await both(self.delete_by_id(topic_id, reason), create_right_behind(connection))
+        if not new_id:
+            return await self.create(mirror, settings, first=True)
+        return replace(await self.visible(mirror.name, other_than=topic_id), topic_id=new_id)
+
     async def _create_one(self, name: str, topic: NewTopic) -> str:
         """Create a topic, and return its id. With ZooKeeper, the name of a deleted topic stays taken for a moment."""
         backoff, clock = Backoff(0.05, 1.0), asyncio.get_running_loop().time
@@ -169,6 +194,21 @@ class Topics:
                 if error.code != Code.TOPIC_ALREADY_EXISTS or clock() > give_up_at or await self.find(name):
                     raise
                 await backoff.wait()
+
+    async def grow_to(self, topic: TopicInfo, partition_count: int) -> TopicInfo:
+        """Add the partitions that a topic lacks, and return it when they have leaders.
+
+        Raises:
+            KafkaError: The request failed.
+        """
+        if len(topic.partitions) >= partition_count:
+            return topic
+        try:
+            await self._admin.grow(topic.name, partition_count)
+        except BrokerRefusedError as error:
+            if error.code != Code.INVALID_PARTITIONS:  # The partitions exist already.
+                raise
+        return await self.visible(topic.name, partition_count)
 
     async def replicas_like(self, source: TopicInfo, name: str) -> int:
         """Return the replication factor for a new mirror of a source. -1 if the default of the cluster is enough.
@@ -403,8 +443,10 @@ class Topics:
         present, own = await self._admin.settings_and_own(self._example) if self._example else ({}, {})
         return {name: value for name, value in present.items() if name not in own}
 
-    async def visible(self, name: str, partition_count: int = 1) -> TopicInfo:
+    async def visible(self, name: str, partition_count: int = 1, *, other_than: str = "") -> TopicInfo:
         """Wait until a topic has at least this number of partitions, all with leaders, and return it.
+
+        `other_than` is the id of a deleted topic of that name, which a broker may still know.
 
         Raises:
             ClusterTimeoutError: The time limit was exceeded.
@@ -415,7 +457,7 @@ class Topics:
             async with asyncio.timeout(_VISIBLE_SECONDS):
                 while True:
                     topic = self._existing(name, await self.described(name))
-                    if topic is None:
+                    if topic is None or (other_than and topic.topic_id == other_than):
                         reason = "does not exist, as if CreateTopics had no effect,"
                     elif len(topic.partitions) < partition_count:
                         reason = "lacks partitions, as if CreatePartitions had no effect,"

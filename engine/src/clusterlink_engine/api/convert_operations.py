@@ -128,6 +128,9 @@ def request_of(step: steps.Step) -> Any:
             return v1.UpdateLinkRequest(
                 link=v1.Link(name=link, mode=v1.LINK_MODE_BIDIRECTIONAL), update_mask=FieldMask(paths=["mode"])
             )
+        case steps.TakeAlong(link, topic):
+            mirror = v1.MirrorTopic(link=link, source_topic=topic, direction=v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE)
+            return v1.CreateMirrorTopicRequest(mirror_topic=mirror)
         case steps.SwitchOver(route, options):
             accepts, codes = options.accepts_risks, options.accepted_codes
             return v1.SwitchoverRequest(name=route, to=v1.ROUTE_SIDE_REMOTE, accept_risks=accepts, accepted_codes=codes)

@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from clusterlink_engine.base.aio import now_ms
+from clusterlink_engine.base.errors import ClusterlinkError
 from clusterlink_engine.base.printable import counted
 from clusterlink_engine.checks.actions import FAILBACK
 from clusterlink_engine.checks.facts.status import LinkStatus
@@ -21,10 +22,11 @@ from clusterlink_engine.model.mirrors import MirrorTopic, Phase, SourceAtFailove
 from clusterlink_engine.model.record_totals import RecordTotal, missing
 from clusterlink_engine.model.screens import Clusters, Screen
 from clusterlink_engine.model.states import LinkState
-from clusterlink_engine.operations.findings import ClientsRunning
+from clusterlink_engine.operations.findings import ClientsRunning, awaited_topic
 from clusterlink_engine.operations.runs import OperationRun
 from clusterlink_engine.operations.words import screens
 from clusterlink_proto import v1
+from clusterlink_proto.operations.table import Verb
 
 _MAX_NAMES = 3
 
@@ -98,6 +100,7 @@ def _failed_over(leader: Leader, link: LinkNow, topics: Sequence[TopicNow], scop
         has_direct_clients=bool(without_route(mirrors, scope.routes)),
         can_fail_back=FAILBACK.is_accepted(scope) and not all(each.renamed for each in mirrors),
         parts=parts,
+        has_other_owner=bool(scope.taken_sources),
     )
 
 
@@ -141,7 +144,18 @@ async def _of_operation(leader: Leader, link: LinkNow, run: OperationRun) -> Scr
         latest = max([running.last_write_at, *(topic.last_write_at for topic in topics.values())])
         plan = replace(plan, status=replace(running, last_write_at=latest))
     scene = screens.Scene(run.operation, plan, clusters_of(leader, link.link), now_ms())
-    return screens.in_progress(scene, _lag_text(link))
+    return screens.in_progress(scene, _lag_text(link), _standstill(leader, link, run))
+
+
+def _standstill(leader: Leader, link: LinkNow, run: OperationRun) -> screens.Standstill | None:
+    """Return what keeps an operation from going on. None while it makes progress."""
+    if run.operation.kind in (Verb.FAILBACK, Verb.UNDO):
+        paused = [topic.mirror.name for topic in link.topics if topic.mirror.paused and topic.mirror.is_restoring]
+        if link.link.paused or paused:
+            return screens.Standstill(link.link.paused, paused)
+    topic = awaited_topic(run.plan.status)
+    has_error = any(isinstance(obstacle, ClusterlinkError) for obstacle in leader.reconciler.obstacles(topic))
+    return screens.Standstill(topic=topic) if has_error or run.stands_still else None
 
 
 def _of_lost_records(leader: Leader, name: str, link: LinkNow | None, *, is_reversed: bool) -> Screen | None:

@@ -185,6 +185,7 @@ RIGHTS: tuple[Permission, ...] = (
     *_for_writing(_REMOTE, Scope.SOURCE_TOPICS, Feature.FAILBACK),
     *_optional(_REMOTE, Scope.CLUSTER, Feature.FAILBACK, ALTER=_REMOTE_WITHOUT_MARKERS),
     *_on(_REMOTE, Scope.KEPT_GROUPS, Feature.FAILBACK, READ="to preserve their offsets"),
+    *_optional(_REMOTE, Scope.NOTES, Feature.FAILBACK, READ="without it, a second standby can miss a failback"),
     *_optional(_REMOTE, Scope.ALL_TRANSACTIONS, Feature.FAILBACK, DESCRIBE=_OPEN_TRANSACTIONS),
     *_optional(_LOCAL, Scope.ALL_TRANSACTIONS, Feature.FAILBACK, DESCRIBE=_OPEN_TRANSACTIONS),
     *_for_switchover(_REMOTE),

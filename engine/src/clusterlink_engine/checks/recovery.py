@@ -6,8 +6,8 @@ from typing import NamedTuple
 from clusterlink_engine.base.errors import Side
 from clusterlink_engine.base.printable import command_line, counted, some_of
 from clusterlink_engine.checks.actions import FAILBACK, UNDO, Suggestion
-from clusterlink_engine.model.admission import NOT_READY
-from clusterlink_engine.model.link_scope import LinkScope
+from clusterlink_engine.model.admission import NOT_READY, PAUSED
+from clusterlink_engine.model.link_scope import LinkScope, Owner
 from clusterlink_engine.model.links import Direction, Link, LinkMode
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.routes import Route
@@ -38,9 +38,11 @@ class Recovery(NamedTuple):
 
 def recovery(scope: LinkScope, local_servers: Sequence[str]) -> Recovery | None:
     """Describe a link with its mirror topics and routes. None unless it is between a failover and a failback."""
-    link, mirrors, routes, _ = scope
+    link, mirrors, routes, *_ = scope
     failed_over = [mirror for mirror in mirrors if mirror.is_failed_over and mirror.phase is Phase.STOPPED]
-    restored = [mirror for mirror in mirrors if mirror.has_left_remote and mirror.origin.is_restored]
+    restored = [
+        mirror for mirror in mirrors if mirror.has_left_remote and (mirror.origin.is_restored or mirror.origin.left_at)
+    ]
     terraform = _terraform(link, failed_over, restored, routes)
     if failed_over:
         # If both directions were failed over, those on the local cluster come first.
@@ -82,10 +84,23 @@ def _after_failover(scope: LinkScope, topics: Sequence[MirrorTopic], side: Side)
         # If the undo of the whole link were repeated, it would also take the real failover back.
         text, command = _step(UNDO, scope, "First end the drill of the other topics:")
         return text, command and command_line("failover", [scope.link.name], undo=True, drill=True)
+    if taken := [mirror.name for mirror in topics if mirror.name in scope.taken_sources]:
+        return _of_taken_sources(scope, taken)
     if side is Side.REMOTE:
         return _step(_RESTORE_ALL, scope, "Make the topics of the local cluster mirrors again.")
     text = "Fail back when the remote cluster has returned. Its topics become mirrors, and what only they have is set aside."
     return _step(FAILBACK, scope, text)
+
+
+def _of_taken_sources(scope: LinkScope, names: Sequence[str]) -> tuple[str, str]:
+    if mirrors := [name for name in names if scope.taken_sources[name] is Owner.LINK]:
+        text = (
+            f"No failback is possible while another link mirrors into the former sources of {', '.join(mirrors)}. "
+            "First fail that link over, with its own engine."
+        )
+        return text, ""
+    text = f"Another recovery has brought {some_of(names)} back. Move the applications there, and mirror them again:"
+    return _step(UNDO, scope, text)
 
 
 def _end_of_drill(scope: LinkScope, drilled: Sequence[MirrorTopic]) -> tuple[str, str]:
@@ -102,6 +117,8 @@ def _step(suggestion: Suggestion, scope: LinkScope, text: str) -> tuple[str, str
         return text, suggestion.command(scope.link.name)
     if refusal.reason == NOT_READY:
         return "Wait until all topics and routes have completed their move.", ""
+    if refusal.reason == PAUSED:
+        return "First resume the link:", command_line("link resume", [scope.link.name])
     return str(refusal), ""
 
 

@@ -7,6 +7,7 @@ from clusterlink_engine.checks.actions import SUGGESTIONS, Remedy
 from clusterlink_engine.checks.advice import KINDS
 from clusterlink_engine.checks.problems import Problem
 from clusterlink_engine.lifecycle.status.former_sources import FormerSources
+from clusterlink_engine.lifecycle.status.source_owners import SourceOwners
 from clusterlink_engine.model.link_scope import LinkScope
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic
@@ -19,9 +20,10 @@ _FRESH_SECONDS = 1.0
 class Suggestions:
     """Connects advice with the rules of `model.admission`."""
 
-    def __init__(self, state: StateStore, former_sources: FormerSources) -> None:
+    def __init__(self, state: StateStore, former_sources: FormerSources, owners: SourceOwners) -> None:
         self._state = state
         self._former_sources = former_sources
+        self._owners = owners
         self._verdicts: dict[tuple[str, Remedy], bool] = {}
         self._fresh_until = 0.0
         state.listeners.append(lambda _: self._verdicts.clear())
@@ -34,7 +36,8 @@ class Suggestions:
         """Return a link with its routes, as if it had only these mirror topics."""
         routes = [route for _, route in sorted(self._state.routes.items()) if route.link == link.name]
         replaced = {mirror.name for mirror in mirrors if self._former_sources.is_replaced(mirror)}
-        return LinkScope(link, mirrors, routes, replaced)
+        taken = {mirror.name: owner for mirror in mirrors if (owner := self._owners.of(mirror))}
+        return LinkScope(link, mirrors, routes, replaced, taken)
 
     def checked(self, problem: Problem) -> Problem:
         """Return a problem that knows which of its remedies for a whole link would be refused."""

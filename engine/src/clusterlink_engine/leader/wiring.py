@@ -54,10 +54,12 @@ from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.last_contacts import keep_last_contacts
 from clusterlink_engine.lifecycle.status.overview import Overview
 from clusterlink_engine.lifecycle.status.sizes import Sizes
+from clusterlink_engine.lifecycle.status.source_owners import SourceOwners
 from clusterlink_engine.lifecycle.status.state_tracker import StateTracker
 from clusterlink_engine.lifecycle.status.writers import Writers
 from clusterlink_engine.lifecycle.steps.adoption import Adoption
 from clusterlink_engine.lifecycle.steps.creation import Creation
+from clusterlink_engine.lifecycle.steps.stray_topics import StrayTopics
 from clusterlink_engine.lifecycle.steps.table import all_steps
 from clusterlink_engine.lifecycle.verifications import Verifications
 from clusterlink_engine.lifecycle.write_guard import WriteGuard
@@ -111,6 +113,7 @@ class Status:
         self.continuations = Continuations(context)
         self.lags = Lags(context, self.writers)
         self.former_sources = FormerSources(context.state, context.local_worker, journal.add, self.writers)
+        self.source_owners = SourceOwners(context, self.continuations)
         self.recorder = EventRecorder(context.state, context.local_worker, journal.add)
         self.state_tracker = StateTracker(context, self.recorder)
         self.bootstraps = Bootstraps(context, local)
@@ -123,6 +126,7 @@ class Status:
         tasks.start("lags", self.lags.run())
         tasks.start("storing last contacts", keep_last_contacts(self._context, self.lags))
         tasks.start("watching former sources", self.former_sources.run())
+        tasks.start("watching the owners of former sources", self.source_owners.run())
         tasks.start("watching diverged ranges", diverged_ranges.forget_deleted(self._context))
         tasks.start("overview", self.overview.run())
         tasks.start("trying bootstrap servers", self.bootstraps.run())
@@ -219,7 +223,6 @@ class Leader:
             may_write=membership.lease.confirmed,
         )
         parts, destroyed = LeaderContext(state, local_worker, self.coordinator.processes), DestructionHistory(journal)
-        creation = Creation(parts, tasks)
         verifications = Verifications(state, self.coordinator.processes, settings, journal.add, tasks)
         adoption = Adoption(parts, verifications)
         self.status = Status(parts, journal, self.local)
@@ -228,6 +231,7 @@ class Leader:
         self._lost_tails = LostTails(
             parts, self.last_copies, self.status.continuations, self.status.former_sources, settings.set_aside.max_bytes
         )
+        creation = Creation(parts, tasks, StrayTopics(parts, self.status.continuations, self.last_copies))
         steps = all_steps(parts, self.guard, creation, adoption, destroyed, self.status.continuations, self.last_copies)
         self.reconciler = MirrorTopicReconciler(state, steps, tasks)
         attachment = Attachment(parts, self.status.continuations, adoption)
@@ -277,7 +281,7 @@ class Leader:
 
     def _services(self, context: LeaderContext) -> LeaderServices:
         status, commands, launch = self.status, self.commands, self.routing.launch
-        suggestions = Suggestions(self.state, status.former_sources)
+        suggestions = Suggestions(self.state, status.former_sources, status.source_owners)
         descriptions = Descriptions(
             context, self.reconciler, self.guard, status.lags, status.state_tracker, status.overview, suggestions
         )
@@ -298,6 +302,7 @@ class Leader:
             accounts,
             drills,
             Landings(context, self.last_copies.sets),
+            status.source_owners,
             self.settings.local_cluster.servers_for_clients,
         )
 

@@ -1,16 +1,18 @@
 """Which local topics a link mirrors to its remote cluster automatically. Pure.
 
 The local cluster is active from the moment at which the last mirror topic stops following the remote one. Topics that are
-created there from then on belong to the applications that have moved. Older ones belong to others, so they are never
-copied by a filter. Kafka does not know when a topic was created, so the names of the older ones are stored.
+created there from then on belong to the applications that have moved. Older ones belong to others, so neither
+a filter nor a failback copies them. Kafka does not know when a topic was created, so the names of the older ones are stored.
 """
 
 from bisect import bisect_left
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from zlib import crc32
 
+from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.model.names import is_internal
 from clusterlink_engine.model.stored import Named
 
 _NOT_FOLLOWING = (Phase.FINISHING, Phase.RELEASING, Phase.STOPPED, Phase.DETACHING, Phase.DELETING)
@@ -48,7 +50,35 @@ def _checksum(topic: str) -> int:
 def has_moved(mirrors: Iterable[MirrorTopic], link: str) -> bool:
     """Return whether applications may use a topic of a link on the local cluster. Otherwise it is not active any more."""
     own = [mirror for mirror in mirrors if mirror.link == link]
-    return len(following(own, link, Direction.REMOTE_TO_LOCAL)) < len(own)
+    inbound = [mirror for mirror in own if mirror.direction is Direction.REMOTE_TO_LOCAL]
+    has_stopped = len(following(inbound, link, Direction.REMOTE_TO_LOCAL)) < len(inbound)
+    return has_stopped or any(mirror.has_left_remote for mirror in own)
+
+
+def left_at(mirrors: Iterable[MirrorTopic]) -> int:
+    """Return the time of the failover that has moved the applications of some mirror topics to the local cluster, or 0."""
+    return max(map(_left_at, mirrors), default=0)
+
+
+def _left_at(mirror: MirrorTopic) -> int:
+    if mirror.direction is Direction.LOCAL_TO_REMOTE:
+        return mirror.origin.left_at if mirror.has_left_remote else 0
+    return mirror.failed_over_at if mirror.is_failed_over else 0
+
+
+def created_since(older: OlderTopics, link: Link, topics: Iterable[str]) -> list[str]:
+    """Return those local topics that a failback takes along: the new ones. If the link has filters, they must select them."""
+    automatic = link.auto_create_mirror_topics
+    new = [name for name in older.newer(topics) if not is_internal(name)]
+    return select(automatic.filters, new) if automatic.enable else new
+
+
+def left_behind(mirrors: Collection[MirrorTopic]) -> list[MirrorTopic]:
+    """Return the topics that were created after a failover, and have not returned with all the others."""
+    away = [mirror for mirror in mirrors if _left_at(mirror)]
+    are_others_away = any(mirror.origin.is_restored or mirror.is_failed_over for mirror in away)
+    has_returned = any(following([mirror], mirror.link, Direction.REMOTE_TO_LOCAL) for mirror in mirrors)
+    return away if has_returned and not are_others_away else []
 
 
 def following(mirrors: Iterable[MirrorTopic], link: str, direction: Direction) -> list[MirrorTopic]:

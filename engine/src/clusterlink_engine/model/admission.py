@@ -9,8 +9,8 @@ from collections.abc import Collection, Container, Sequence
 from clusterlink_engine.base.errors import FailedPreconditionError, Side
 from clusterlink_engine.base.printable import command_line
 from clusterlink_engine.model import drills, failovers
-from clusterlink_engine.model.link_scope import FailbackScope, LinkScope
-from clusterlink_engine.model.links import Direction
+from clusterlink_engine.model.link_scope import FailbackScope, LinkScope, Owner
+from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.protection import check_not_awaited
@@ -19,6 +19,7 @@ from clusterlink_engine.model.states import describe_leaderless
 from clusterlink_proto.operations.table import Verb
 
 NOT_READY = "MIRROR_TOPIC_NOT_READY"
+PAUSED = "PAUSED"
 
 
 def refusal(request: Operation, scope: LinkScope) -> FailedPreconditionError | None:
@@ -44,11 +45,58 @@ def check(request: Operation, scope: LinkScope) -> None:
         check_failback(failback)
         for mirror in failback.stopped:
             failovers.check_not_active(mirror, scope.routes)
+            _check_own(mirror, scope)
     elif request.kind in (Verb.RESTORE, Verb.UNDO):
         # Topics are failed over together, so they return together: the refusal of one stops the command.
         for mirror in selected(request, scope.mirrors):
             if mirror.phase is Phase.STOPPED:
-                check_restore(request, mirror, scope.routes, is_source_replaced=mirror.name in scope.replaced_sources)
+                check_restore(request, mirror, scope.routes, is_source_replaced=_has_lost_source(mirror, scope))
+                if request.kind is Verb.RESTORE:
+                    _check_own(mirror, scope)
+                check_not_paused(scope.link, mirror)
+
+
+def _has_lost_source(mirror: MirrorTopic, scope: LinkScope) -> bool:
+    return mirror.name in scope.replaced_sources and scope.taken_sources.get(mirror.name) is not Owner.RECOVERY
+
+
+def _check_own(mirror: MirrorTopic, scope: LinkScope) -> None:
+    if owner := scope.taken_sources.get(mirror.name):
+        raise owned_by_other(mirror, owner)
+
+
+def owned_by_other(mirror: MirrorTopic, owner: Owner) -> FailedPreconditionError:
+    """Return the refusal to make a topic a mirror that belongs to another link or recovery."""
+    side = source_side(mirror.direction) if mirror.phase is Phase.STOPPED else source_side(mirror.direction.reversed)
+    topic = f'The topic "{mirror.name}" of the {side} cluster'
+    undo = command_line("failover", [mirror.link], undo=True)
+    if owner is Owner.LINK:
+        text = (
+            f"{topic} is the mirror of another link, so it was not changed. To fail back to it, first fail that link "
+            f"over, with its own engine. To follow that topic again instead, run `{undo}`."
+        )
+    else:
+        text = (
+            f"{topic} was brought back by another recovery, so it was not changed. Move the applications there, and "
+            f"run `{undo}`, which sets aside what only this side has."
+        )
+    return FailedPreconditionError(text, field="name", reason="TOPIC_HAS_OTHER_OWNER")
+
+
+def check_not_paused(link: Link, mirror: MirrorTopic) -> None:
+    """Raise FailedPreconditionError if nothing would copy a topic again after its deletion."""
+    if what := paused_part(link, mirror):
+        text = f'The topic "{mirror.name}" was not changed, because nothing would copy it: {what}'
+        raise FailedPreconditionError(f"{text}. Then repeat this command.", field="name", reason=PAUSED)
+
+
+def paused_part(link: Link, mirror: MirrorTopic) -> str:
+    """Say which pause keeps a mirror topic from being copied, and what ends it. Empty if none does."""
+    if link.paused:
+        return f"its link is paused. Run `{command_line('link resume', [link.name])}`"
+    if mirror.paused and mirror.phase is not Phase.STOPPED:  # A restore or undo resumes the mirror topic itself.
+        return f"it is paused. Run `{command_line('mirror resume', [mirror.name])}`"
+    return ""
 
 
 def check_failback(scope: FailbackScope) -> None:

@@ -1,6 +1,7 @@
 """A link with its mirror topics and routes, and the part of them that a failback moves. Pure."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from enum import Enum, auto
 from typing import NamedTuple
 
 from clusterlink_engine.base.errors import Side
@@ -11,18 +12,29 @@ from clusterlink_engine.model.transition_table import is_remote
 from clusterlink_proto.operations.table import Verb
 
 
+class Owner(Enum):
+    """What has taken over a former source, so that no restore may touch it."""
+
+    LINK = auto()
+    """It is the mirror of another link, which may be in a drill."""
+    RECOVERY = auto()
+    """Another recovery, such as the failback of a second standby, has brought it back."""
+
+
 class LinkScope(NamedTuple):
     """Link at one moment.
 
     Attributes:
         routes: Its routes, sorted by name.
         replaced_sources: Stopped mirror topics whose former sources are known to be deleted or re-created.
+        taken_sources: Those whose former sources are known to have another owner.
     """
 
     link: Link
     mirrors: Sequence[MirrorTopic]
     routes: Sequence[Route] = ()
     replaced_sources: Collection[str] = ()
+    taken_sources: Mapping[str, Owner] = {}
 
     def served_routes(self) -> list[Route]:
         """Return the routes that have mirror topics."""

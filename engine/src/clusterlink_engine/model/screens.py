@@ -66,11 +66,17 @@ class Clusters(NamedTuple):
 
 
 def few(names: Sequence[str]) -> str:
-    """Return the first of some names, such as "a and b", or "a and 3 more"."""
+    """Return the first of some names, such as "a and b", or "a and 3 more". See also `all_named`."""
     shown = list(map(shown_name, names[:_MAX_NAMES]))
     if len(names) <= _MAX_NAMES:
         return " and ".join(shown)
     return f"{shown[0]} and {len(names) - 1:,} more"
+
+
+def all_named(names: Sequence[str]) -> str:
+    """Return all of some names, such as "a, b and c". A list on which a user must act has to be complete."""
+    *others, last = map(shown_name, names)
+    return f"{', '.join(others)} and {last}" if others else last
 
 
 def records_of(total: RecordTotal) -> str:

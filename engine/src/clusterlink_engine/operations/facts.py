@@ -32,12 +32,13 @@ class TopicsAtWork(NamedTuple):
 
 
 class ComparedTopic(NamedTuple):
-    """Topic that is to become a mirror, with its cluster and its logs beside those of its source."""
+    """Topic that is to become a mirror, with its cluster and its logs beside those of its source. See `TopicPair`."""
 
     mirror: MirrorTopic
     side: Side
     logs: Continuation
     last_copies: Sequence[Truncation] = ()
+    grows_source: bool = False
 
 
 class LastCopyFacts(NamedTuple):
@@ -104,6 +105,18 @@ class RestoreFacts(NamedTuple):
     new_work: Sequence[NewWork] = ()
     one_way_link: str = ""
     still_written: Mapping[str, int] = {}
+
+
+class NewTopics(NamedTuple):
+    """Topics that were created on the local cluster since the failover.
+
+    Attributes:
+        returning: Those that a failback takes along.
+        staying: Those whose names belong to topics with records on the remote cluster.
+    """
+
+    returning: Sequence[str] = ()
+    staying: Sequence[str] = ()
 
 
 class DirectClients(NamedTuple):

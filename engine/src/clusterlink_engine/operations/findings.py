@@ -15,6 +15,7 @@ from clusterlink_engine.model.lost_records import Part
 from clusterlink_engine.model.record_sets import RecordCount, RecordSet
 from clusterlink_engine.model.replays import ReplayTarget
 from clusterlink_engine.model.routes import Route
+from clusterlink_engine.model.silence import Rhythm
 from clusterlink_engine.operations.facts import NewWork, TopicsAtWork
 
 
@@ -229,6 +230,13 @@ class OlderRecordsMissing(Found):
 
 
 @dataclass(frozen=True)
+class PartitionsToAdd(Found):
+    """Active topics get the partitions that only their former sources have. `counts` has their new numbers."""
+
+    counts: Mapping[str, int]
+
+
+@dataclass(frozen=True)
 class Returning(Found):
     """The former sources get what the applications have done since the failover."""
 
@@ -387,6 +395,35 @@ class PausedMeanwhile(Found):
 
 
 @dataclass(frozen=True)
+class TakenAlong(Found):
+    """Topics that were created on the local cluster since the failover return with the others."""
+
+    names: Sequence[str]
+
+
+@dataclass(frozen=True)
+class NamesTaken(Found):
+    """New topics cannot return, because the remote cluster has other topics with their names."""
+
+    names: tuple[str, ...]
+
+
+@dataclass(frozen=True)
+class UnconfirmedTopics(Found):
+    """Topics were created on the local cluster after the preview, and may belong to others."""
+
+    names: Sequence[str]
+
+
+@dataclass(frozen=True)
+class AwaitingSilence(Found):
+    """A topic has not been silent for long enough to show that its producers have stopped."""
+
+    rhythm: Rhythm
+    side: Side
+
+
+@dataclass(frozen=True)
 class Restoring(Found):
     """Restores are being started."""
 
@@ -489,9 +526,10 @@ class RouteLeads(Found):
 
 @dataclass(frozen=True)
 class LeftAlone(Found):
-    """Mirror topics that no failback moves."""
+    """Mirror topics that no failback moves. The source of those that are `outbound` stays on the local cluster."""
 
     names: Sequence[str]
+    outbound: Sequence[str] = ()
 
 
 @dataclass(frozen=True)
@@ -603,3 +641,15 @@ class Replayed(Found):
     records: int
     topic_count: int
     outdated: int = 0
+
+
+def awaited_topic(status: Found) -> str:
+    """Return the mirror topic that a status names as the one that it waits for. Empty if it names none."""
+    match status:
+        case TopicsPending(topics=topics) | CopyingBack(topics=topics) | Reversing(topics=topics):
+            return topics.name
+        case WaitingForTurn(copying=topics):
+            return topics.name
+        case FailingOver(progress=progress) | Replaying(progress=progress):
+            return awaited_topic(progress)
+    return ""

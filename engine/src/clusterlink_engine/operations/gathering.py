@@ -79,9 +79,9 @@ def result_of(outcome: Outcome) -> TopicResult:
 def compared_in(outcomes: Iterable[Outcome]) -> list[ComparedTopic]:
     """Return the topics that dry runs have compared with their sources."""
     return [
-        ComparedTopic(outcome.mirror, outcome.pair.site.cluster.side, outcome.pair.found, outcome.truncations or ())
+        ComparedTopic(mirror, pair.site.cluster.side, pair.found, outcome.truncations or (), pair.grows_source(mirror))
         for outcome in outcomes
-        if outcome.mirror and outcome.pair
+        if (mirror := outcome.mirror) and (pair := outcome.pair)
     ]
 
 
@@ -264,6 +264,11 @@ class Gatherer:
         )
 
     # Failback.
+
+    async def look_at_owners(self) -> None:
+        """Look again at the former sources that had another owner, because a user may just have ended that."""
+        scope = self.scope()
+        await self._services.owners.look(mirror for mirror in scope.mirrors if mirror.name in scope.taken_sources)
 
     async def former_sources(self, scope: FailbackScope) -> list[Outcome]:
         """Compare the former sources of a link with the topics that were failed over.

@@ -14,6 +14,7 @@ from clusterlink_engine.base.aio import Tasks, all_of, now_ms, wait_for
 from clusterlink_engine.base.errors import ClusterlinkError, FailedPreconditionError, NotFoundError
 from clusterlink_engine.lifecycle.reconciler import Reconciler
 from clusterlink_engine.lifecycle.step import alone
+from clusterlink_engine.lifecycle.steps.final_block import WAITS_FOR_BLOCK
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.operations import Operation, checksum
@@ -267,10 +268,33 @@ class Operations:
             plan = attendance.without_user(plan, before)
         if plan.state is OperationState.WAITING and _is_forgotten(run):
             return attendance.abandoned(plan)
+        if operation.discards and operation.row.makes_mirrors:
+            await self._skip_blocks(operation)
+        run.note_progress(plan, self._position(operation))
         return replace(plan, seconds_left=await self._seconds_left(run, plan))
+
+    async def _skip_blocks(self, operation: Operation) -> None:
+        """End the waits for producer blocks, also those that an earlier command without `discards` has begun."""
+        for mirror in [mirror for mirror in self._state.mirrors.values() if mirror.phase is Phase.CLEARING]:
+            is_confirmed = checksum(mirror.name, mirror.direction) in operation.confirmation.topics
+            if is_confirmed and WAITS_FOR_BLOCK in self._services.descriptions.reconciler.obstacles(mirror.name):
+                await self._services.changes.restores.give_up_all(mirror.name)
+
+    def _position(self, operation: Operation) -> int:
+        """Return the sum of the log ends of the mirrors that an operation fills. Those of the others move all the time."""
+        if operation.kind not in (Verb.FAILBACK, Verb.UNDO):
+            return 0
+        mirrors = self._state.mirrors_of(operation.link)
+        filled = [mirror for mirror in mirrors if mirror.is_restoring or mirror.phase is not Phase.ACTIVE] or mirrors
+        statuses = self._services.previews.context.processes.statuses
+        return sum(status.log_end for mirror in filled for status in statuses(mirror.name).values())
 
     async def _seconds_left(self, run: OperationRun, plan: OperationPlan) -> float | None:
         if isinstance(plan.status, findings.GroupsStillThere):  # Only a user can end that.
+            return None
+        if isinstance(plan.status, findings.AwaitingSilence):
+            return (plan.status.rhythm.stopped_at - now_ms()) / 1000
+        if run.stands_still:
             return None
         if plan.stage is OperationStage.COPYING and run.operation.link:
             links = (await self._services.overview.look()).links

@@ -1,13 +1,13 @@
 """An operation, and what the engine leader knows about it beyond the stored state."""
 
 import asyncio
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from math import inf
 from time import monotonic
 from typing import NamedTuple
 
 from clusterlink_engine.model.operations import Operation
-from clusterlink_engine.operations.findings import Found, Notice
+from clusterlink_engine.operations.findings import AwaitingSilence, CopyingBack, Delayed, Found, Notice
 from clusterlink_engine.operations.plan import OperationPlan, OperationStage, OperationState
 from clusterlink_engine.operations.planners.planner import Planner
 
@@ -25,6 +25,9 @@ _WATCHED_SECONDS = 5.0
 
 # A shorter time says little about the speed of a stage.
 _MEASURED_SECONDS = 3.0
+
+# An operation of which nothing has changed for this time stands still.
+_STANDSTILL_SECONDS = 10.0
 
 
 class _StageStart(NamedTuple):
@@ -59,6 +62,8 @@ class OperationRun:
     looked: asyncio.Event = field(default_factory=asyncio.Event)
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     _stage_start: _StageStart | None = None
+    _progress: object = None
+    _moved_at: float = field(default_factory=lambda: monotonic())  # noqa: PLW0108 - tests replace the clock
 
     @property
     def name(self) -> str:
@@ -91,6 +96,23 @@ class OperationRun:
         if not self.is_watched:
             pause = max(pause, _WAITING_SECONDS if self.phase is OperationState.WAITING else LOOK_SECONDS / 2)
         return self.skips_pause or monotonic() - self.looked_at >= pause
+
+    @property
+    def stands_still(self) -> bool:
+        """Whether it has met an error, or has made no progress for some time."""
+        status = self.plan.status
+        if isinstance(status, AwaitingSilence):  # The time that passes is its progress.
+            return False
+        has_error = isinstance(status, Delayed) or status is Notice.UNEXPECTED_ERROR
+        return has_error or monotonic() - self._moved_at > _STANDSTILL_SECONDS
+
+    def note_progress(self, plan: OperationPlan, position: int) -> None:
+        """Compare a new plan with the last one. `position` is the sum of the log ends of the mirrors that it waits for."""
+        # The lag also changes while nothing is copied.
+        status = replace(plan.status, records=0) if isinstance(plan.status, CopyingBack) else plan.status
+        progress = plan.stage, plan.done, status, position
+        if progress != self._progress:
+            self._progress, self._moved_at = progress, monotonic()
 
     def seconds_left(self, plan: OperationPlan) -> float | None:
         """Return how long the stage of a new plan takes at its speed so far. None until that speed is known."""

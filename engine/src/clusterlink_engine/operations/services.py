@@ -14,6 +14,7 @@ from clusterlink_engine.lifecycle.landings import Landings
 from clusterlink_engine.lifecycle.last_copies import LastCopies
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.overview import Overview
+from clusterlink_engine.lifecycle.status.source_owners import SourceOwners
 from clusterlink_engine.operations.launch import Launch
 from clusterlink_engine.operations.previews import Previews
 from clusterlink_engine.state.store import StateStore
@@ -37,4 +38,5 @@ class LeaderServices:
     accounts: Accounts
     drills: Drills
     landings: Landings
+    owners: SourceOwners
     local_servers: Sequence[str]

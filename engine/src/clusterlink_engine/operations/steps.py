@@ -21,6 +21,13 @@ class ChangeMode(NamedTuple):
     link: str
 
 
+class TakeAlong(NamedTuple):
+    """Mirror a topic that was created on the local cluster to the remote one."""
+
+    link: str
+    topic: str
+
+
 class SwitchoverOptions(NamedTuple):
     """Choices of a user for a switchover. The .proto file describes them."""
 
@@ -52,7 +59,7 @@ class FailRouteOver(NamedTuple):
     skip_offsets: int
 
 
-Step = Operation | ResumeLink | ChangeMode | SwitchOver | CancelSwitchover | FailRouteOver
+Step = Operation | ResumeLink | ChangeMode | TakeAlong | SwitchOver | CancelSwitchover | FailRouteOver
 
 
 def moves_applications(step: Step) -> bool:
@@ -63,7 +70,11 @@ def moves_applications(step: Step) -> bool:
 
 
 def side_by_side(steps: Iterable[Step]) -> Iterator[list[Step]]:
-    """Yield the steps of a plan in their order. Neighbouring restores, undos and repairs are independent, and come together."""
-    for is_restore, some in groupby(steps, lambda step: isinstance(step, Operation) and step.row.makes_mirrors):
+    """Yield the steps of a plan in their order. Neighbours that make mirrors are independent, and come together."""
+    for is_independent, some in groupby(steps, _makes_mirror):
         run = list(some)
-        yield from [run] if is_restore else ([step] for step in run)
+        yield from [run] if is_independent else ([step] for step in run)
+
+
+def _makes_mirror(step: Step) -> bool:
+    return isinstance(step, TakeAlong) or (isinstance(step, Operation) and step.row.makes_mirrors)

@@ -37,6 +37,7 @@ class _Scene:
         )
         self.offset_sync = Mock(settle=AsyncMock())
         destination = SimpleNamespace(admin=self.admin, topics=Mock(default_settings=AsyncMock(return_value={})))
+        destination.cluster = Mock(topic_names=AsyncMock(return_value=[]))
         flow = SimpleNamespace(
             direction=Direction.REMOTE_TO_LOCAL,
             destination=destination,

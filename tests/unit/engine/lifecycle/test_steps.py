@@ -215,7 +215,7 @@ async def test_a_topic_that_takes_the_place_of_a_seeded_one_is_seeded_as_well(mo
     seedings = _Seedings()
     monkeypatch.setattr("clusterlink_engine.lifecycle.steps.creation.Seeding", seedings)
     parts, state, _ = _make(mirror_topic(phase=Phase.SEEDING, seeded_settings={"a": "b"}))
-    creation = Creation(parts, Tasks(pytest.fail))
+    creation = Creation(parts, Tasks(pytest.fail), None)
 
     async def settings(*_: object) -> dict[str, str]:
         return {}
@@ -296,7 +296,7 @@ async def test_a_seeding_that_an_earlier_version_began_can_be_failed_over(monkey
     async def settings(*_: object) -> dict[str, str]:
         return {"segment.ms": "8"}
 
-    creation = Creation(parts, Tasks(pytest.fail))
+    creation = Creation(parts, Tasks(pytest.fail), None)
     monkeypatch.setattr(creation, "_settings", settings)
     await creation.seed(state.mirrors["t"])
     stored = state.mirrors["t"]
@@ -363,7 +363,7 @@ async def test_a_new_mirror_topic_does_not_wait_for_a_source_topic_that_was_dele
     source.admin = SimpleNamespace(settings=AsyncMock(side_effect=unknown))
     source.topics = SimpleNamespace(find=AsyncMock(return_value=None if is_gone else object()))
     with pytest.raises(FailedPreconditionError if is_gone else BrokerRefusedError):
-        await Creation(parts, None).create(state.mirrors["t"])
+        await Creation(parts, None, None).create(state.mirrors["t"])
     assert bool(state.mirrors) is not is_gone
 
 
@@ -373,7 +373,7 @@ async def test_a_rebuild_looks_again_for_a_source_topic_that_was_recreated() -> 
     source = parts[1].flow(None).source
     source.topics = SimpleNamespace(described=AsyncMock(return_value=SimpleNamespace(topic_id="new")))
     flow.destination.topics.known_settings = AsyncMock(return_value=())
-    assert await Creation(parts, None).create(state.mirrors["t"]) is None
+    assert await Creation(parts, None, None).create(state.mirrors["t"]) is None
     assert state.mirrors["t"].phase is Phase.CLEARING
 
 

@@ -19,9 +19,9 @@ from clusterlink_engine.model.screens import (
     Row,
     Screen,
     ago,
+    all_named,
     clock,
     deadline,
-    few,
     missing_text,
     records_of,
 )
@@ -45,6 +45,7 @@ class Disaster(NamedTuple):
         is_source_down: Whether the source is known not to respond. Otherwise it may not have been asked yet.
         former_sources: Those that have records which are not here, by mirror topic.
         parts: Account of the records at the former sources and in the sets.
+        has_other_owner: Whether another link or recovery has taken over a former source.
         drill_since: Start of a drill, also if its source is down.
         kept_until: Time from which a source that is down may delete records that were not copied.
     """
@@ -62,6 +63,7 @@ class Disaster(NamedTuple):
     drill_since: int = 0
     traces: DrillTraces | None = None
     kept_until: int = 0
+    has_other_owner: bool = False
 
     @property
     def set_aside(self) -> list[Part]:
@@ -152,9 +154,9 @@ def clients(groups: Sequence[str], topics: Sequence[str], last_write_at: int, no
     """Name the groups that have members, and the topics that have producers."""
     running = []
     if groups:
-        running.append(f"{'group' if len(groups) == 1 else 'groups'} {few(groups)}")
+        running.append(f"{'group' if len(groups) == 1 else 'groups'} {all_named(groups)}")
     if topics:
-        running.append(f"producers of {few(topics)} (last record {ago(last_write_at, now)})")
+        running.append(f"producers of {all_named(topics)} (last record {ago(last_write_at, now)})")
     return ", ".join(running)
 
 
@@ -164,9 +166,11 @@ def _failed_over(link: str, disaster: Disaster, recovery: Recovery, clusters: Cl
     at = f" at {clock(disaster.since, now)}" if disaster.since else ""
     headline = f"{link}: FAILED OVER to {clusters.local}{at}. No second copy. {clusters.remote} is {source}."
     rows = list(_losses(disaster, clusters, now))
-    if written := disaster.written:
+    if disaster.has_other_owner:  # Its producers belong there.
+        rows.append(Row(NEXT, recovery.next_step, recovery.command))
+    elif written := disaster.written:
         last = ago(disaster.former_sources[written[0]].last_write_at, now)
-        rows.append(Row(NOW, f"A producer still writes to {few(written)} there (last record {last}). Move it."))
+        rows.append(Row(NOW, f"A producer still writes to {all_named(written)} there (last record {last}). Move it."))
     elif disaster.can_fail_back and disaster.is_source_up:
         rows.append(_step(recovery))
     elif (step := lost.next_step(link, disaster.set_aside)) and step.command:

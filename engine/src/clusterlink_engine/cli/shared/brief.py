@@ -13,7 +13,7 @@ from clusterlink_proto import v1
 WIDTH = 100
 
 _MIN_WIDTH = 50
-_MAX_TEXT = 5000
+_MAX_TEXT = 1_000_000  # A row can name thousands of topics whose applications a user has to stop.
 _LABEL = 15
 _INDENT = "  "
 

@@ -35,9 +35,9 @@ from clusterlink_engine.lifecycle.steps.own_settings import OwnSettings
 from clusterlink_engine.lifecycle.steps.producer_blocks import log_kept_block
 from clusterlink_engine.lifecycle.steps.storing import link_of, removal_changes
 from clusterlink_engine.model import renaming, schema_links, transition_table, transitions
-from clusterlink_engine.model.active_side import has_moved
+from clusterlink_engine.model.active_side import has_moved, left_at
 from clusterlink_engine.model.links import EARLIEST, Direction, Link
-from clusterlink_engine.model.mirrors import MIRRORED, STARTING, MirrorTopic, Origin, Phase, TopicDisposal
+from clusterlink_engine.model.mirrors import MIRRORED, STARTING, MirrorTopic, Origin, Phase, Replacement, TopicDisposal
 from clusterlink_engine.model.properties import REPLICATION_FACTOR, value_of
 from clusterlink_engine.model.protection import check_not_awaited
 from clusterlink_engine.model.route_rules import check_not_in_use
@@ -136,7 +136,7 @@ class MirrorTopics:
                     )
                 mirror, exists = await self._plan(spec, name, client_token, link, source)
                 if validate_only:
-                    if not exists:
+                    if not (exists or mirror.replacement.replaces):
                         await self._creation.check(mirror)
                     return mirror
                 if not exists:
@@ -398,10 +398,13 @@ class MirrorTopics:
             knows_groups=True,
             direction=spec.direction,
             # The link's start is meant for its first copy. A failback needs all records.
-            origin=Origin(start=EARLIEST if is_outbound else ""),
+            origin=Origin(start=EARLIEST, left_at=self._left_at(spec, link, client_token)) if is_outbound else Origin(),
         )
         topics = self._local_worker.flow(mirror).destination.topics
         present = await topics.find(name)
+        if present and mirror.origin.left_at and not any((await topics.log_ends(present)).values()):
+            # A consumer that was left at the remote cluster has created it by asking for it.
+            mirror, present = mirror.changed(replacement=Replacement(replaces=present.topic_id)), None
         if present is None:
             wanted = spec.replication_factor or (0 if is_outbound else value_of(link.config, REPLICATION_FACTOR))
             return mirror.changed(replication_factor=wanted or await topics.replicas_like(source, name)), False
@@ -411,6 +414,14 @@ class MirrorTopics:
                 replication_factor=await self._require_replicas(name, spec.replication_factor)
             )
         return continued, True
+
+    def _left_at(self, spec: MirrorTopicSpec, link: Link, client_token: str) -> int:
+        """Return `Origin.left_at` for a new mirror on the remote cluster."""
+        older = self._state.older_topics(link)
+        is_declared = bool(client_token) and not spec.automatic  # Terraform would turn it back.
+        if older is None or older.has(spec.source_topic) or is_declared:
+            return 0
+        return left_at(self._state.mirrors_of(link.name))
 
     async def _check_settings(self, config: Mapping[str, str]) -> None:
         known = await self._topics.known_settings()

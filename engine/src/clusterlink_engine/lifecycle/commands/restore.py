@@ -29,18 +29,21 @@ from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.last_copies import LastCopies
 from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, Continuations, TopicPair
+from clusterlink_engine.lifecycle.status.source_owners import require_own
 from clusterlink_engine.lifecycle.status.writers import Ends, Writers, require_unwritten
 from clusterlink_engine.lifecycle.steps.creation import require_creation
 from clusterlink_engine.lifecycle.steps.drill_offsets import after_undo
+from clusterlink_engine.lifecycle.steps.final_block import require_block
 from clusterlink_engine.lifecycle.steps.group_restore import clamped
 from clusterlink_engine.lifecycle.steps.reversal import former_settings
 from clusterlink_engine.model import admission, transition_table, transitions
-from clusterlink_engine.model.active_side import has_moved
+from clusterlink_engine.model.active_side import has_moved, left_at
 from clusterlink_engine.model.continuation import Continuation, Truncation, offsets_of
 from clusterlink_engine.model.links import EARLIEST, Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.owed import with_test_records
+from clusterlink_engine.model.retention import raised_to, synced_retention
 from clusterlink_engine.model.spans import Spans
 from clusterlink_engine.model.specs import check_start_offset
 from clusterlink_engine.model.stored import Stored
@@ -104,6 +107,7 @@ class Restores:
             is_deleted = treatment.is_copied_again
             if is_deleted:
                 await require_creation(site, name)
+            has_block = await _has_block(wanted, pair)
             if is_deleted and not wanted.accepted.may_delete and own is not None:
                 # New records are the usual reason for a deletion that the preview did not have.
                 await require_unwritten(site.cluster, own, wanted.accepted.ends, found.ends)
@@ -119,9 +123,9 @@ class Restores:
                     raise _in_transaction(name, site)
             if wanted.kind is Verb.UNDO:
                 saved = await after_undo(mirror, state.groups, pair, saved)
-            change = await self._change(
-                mirror, pair, wanted, await given_up_by(wanted, self._last_copies, mirror, pair)
-            )
+            given_up = await given_up_by(wanted, self._last_copies, mirror, pair)
+            pair = await _with_all_partitions(mirror, pair)
+            change = await self._change(mirror, pair, wanted, given_up if has_block else transitions.everything(mirror))
             await state.transact(lambda: self._records(change(state.mirror(name)), saved, wanted.kind, pair))
             log.info(
                 "%s of mirror topic %s: the topic %s", wanted.kind, name, "is re-created" if is_deleted else "continues"
@@ -132,11 +136,24 @@ class Restores:
         """Compare both topics for a user who is asked, without the checks that depend on earlier steps of a failback.
 
         Raises:
-            FailedPreconditionError: One of the topics was replaced.
+            FailedPreconditionError: One of the topics was replaced, or must not be deleted.
             KafkaError: A cluster does not respond.
         """
+        await require_own(self._context, self._continuations, mirror)
         pair = await self._compare(mirror, wanted)
+        await _has_block(wanted, pair)
         return Outcome(mirror.name, mirror, truncations=losses(wanted, pair.found), pair=pair)
+
+    async def give_up_all(self, name: str) -> None:
+        """Let a deletion that waits for its producer block go on without it, because a request has `discards`."""
+
+        def change(stored: MirrorTopic) -> MirrorTopic | None:
+            if stored.phase is not Phase.CLEARING:
+                return None
+            given_up = {"given_up": transitions.everything(stored.before or stored)}
+            return stored.changed(replacement=stored.replacement.model_copy(update=given_up))
+
+        await self._state.change(self._state.mirrors, name, change)
 
     async def require_stopped(self, mirror: MirrorTopic, verb: Verb, accepted: Ends) -> None:
         """Check that no client writes to the topic that becomes the mirror. See `Writers.require_stopped`."""
@@ -148,7 +165,9 @@ class Restores:
 
     async def _check(self, mirror: MirrorTopic, wanted: Operation, *, validate_only: bool) -> None:
         admission.check_restore(wanted, mirror, self._state.routes.values())
+        admission.check_not_paused(self._state.links[mirror.link], mirror)
         if wanted.kind is Verb.RESTORE:
+            await require_own(self._context, self._continuations, mirror)
             ignores = wanted.ignores_transactions
             await prepare_failback(self._context, mirror, ignores_transactions=ignores, validate_only=validate_only)
 
@@ -186,7 +205,11 @@ class Restores:
         former = former_settings(mirror, TopicSettings(present, explicit), other)
         if not is_undo and (own is None or own.topic_id != mirror.source_topic_id):
             # No owner has chosen the defaults of a topic that a client has created by using it.
-            present = explicit = {**(mirror.remote_config if is_remote else {}), **explicit}
+            original = mirror.remote_config if is_remote else {}
+            present = explicit = raised_to({**original, **explicit}, original)
+        include = self._state.links[mirror.link].topic_config_sync.include
+        if not (mirror.retention_ms or mirror.own_retention):  # Otherwise its user wants the two sides to differ.
+            present = raised_to(present, synced_retention(other.effective, include))
         # The preview has counted the older records of a topic that is deleted.
         is_older = not is_deleted and any(each.start < each.source_start for each in found.partitions.values())
         retention = kept_retention(
@@ -196,7 +219,6 @@ class Restores:
             retention_ms=mirror.retention_ms_of_source if present else 0,
         )
         block, warnings = {} if is_undo else mirror.producer_block, self._state.record_warnings(mirror)
-        include = self._state.links[mirror.link].topic_config_sync.include
         replaces, count = own.topic_id if own is not None else "", len(source.partitions)
 
         def change(stored: MirrorTopic) -> MirrorTopic | Unchanged:
@@ -215,6 +237,11 @@ class Restores:
                 )
             if isinstance(changed, Unchanged):
                 return changed
+            # Another recovery may have created the source again.
+            changed = changed.model_copy(update={"source_topic_id": source.topic_id})
+            if not is_undo:
+                origin = changed.origin.model_copy(update={"left_at": left_at([stored])})
+                changed = changed.model_copy(update={"origin": origin})
             changed = transitions.restoring(changed, found, given_up, now_ms())
             # Settings that the topic gets if a failover comes before the next step.
             desired = desired_settings({**present, **block}, include=(), overrides={})
@@ -237,7 +264,32 @@ class Restores:
         if changed.link in state.older and not has_moved({**state.mirrors, name: changed}.values(), changed.link):
             gone.append(key_of("older", changed.link))
         sets = self._last_copies.after_start(verb, state.mirror(name), pair)
+        if verb is Verb.UNDO and changed.source_topic_id != state.mirror(name).source_topic_id:
+            # What was set aside from the topic that another recovery has brought back is not lost either.
+            successor = state.mirror(name).model_copy(update={"source_topic_id": changed.source_topic_id})
+            sets = self._last_copies.after_start(verb, successor, pair) | sets
         return {**dict.fromkeys(gone), **sets, key_of("mirror", name): changed, key_of("offsets", name): saved}
+
+
+async def _has_block(wanted: Operation, pair: TopicPair) -> bool:
+    """Return False if a topic is deleted without a producer block. Raise FailedPreconditionError unless a user allows that."""
+    if pair.own is None or not wanted.treatment(pair.found).is_copied_again:
+        return True
+    try:
+        await require_block(pair.site, pair.own.name)
+    except FailedPreconditionError:
+        if not wanted.discards:
+            raise
+        return False
+    return True
+
+
+async def _with_all_partitions(mirror: MirrorTopic, pair: TopicPair) -> TopicPair:
+    """Give the source the partitions that only its future mirror has. Otherwise keys would move to other partitions."""
+    if not pair.grows_source(mirror):
+        return pair
+    site, topic = pair.source
+    return pair._replace(source=ClusterTopic(site, await site.topics.grow_to(topic, len(pair.found.partitions))))
 
 
 def _lacks_records_since_drill(mirror: MirrorTopic, found: Continuation) -> bool:

@@ -20,8 +20,9 @@ from clusterlink_engine.model.continuation import Continuation, LogPair
 from clusterlink_engine.model.diverged import Ranges
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.numbers import whole_number
+from clusterlink_engine.model.routes import source_side
 from clusterlink_engine.model.states import MirrorError, MirrorWarning
-from clusterlink_engine.model.topic_settings import has_policy, is_only_compacted, retention_of
+from clusterlink_engine.model.topic_settings import has_policy, is_mirror, is_only_compacted, retention_of
 from clusterlink_engine.runtime.flow import ClusterHandle
 from clusterlink_engine.set_aside.reading import TopicLog
 from clusterlink_engine.wire.metadata import TopicInfo
@@ -35,6 +36,7 @@ _MAX_KEPT = 100_000
 
 _READ_SECONDS = 5.0
 
+_MORE_PARTITIONS = "it has more partitions than its source"
 _HANGING = "it has a hanging transaction, which no timeout ends (kafka-transactions.sh can find and abort it)"
 
 
@@ -52,6 +54,15 @@ class TopicPair(NamedTuple):
     own: TopicInfo | None
     source: ClusterTopic
     found: Continuation
+
+    def grows_source(self, mirror: MirrorTopic) -> bool:
+        """Return whether the source first gets the partitions that only the other topic has."""
+        if self.own is None or len(self.own.partitions) <= len(self.source.topic.partitions):
+            return False
+        if self.site.cluster.side is not source_side(mirror.direction):  # A drill must not change production.
+            return False
+        # No owner has chosen the partitions of a topic that a consumer has created by asking for it.
+        return self.own.topic_id == mirror.source_topic_id or not self.found.is_empty
 
 
 class _Offsets(NamedTuple):
@@ -83,21 +94,38 @@ class Continuations:
             (former, latter) if verb is Verb.RESTORE else (latter, former)
         )
         own, source_topic = await both(end.topics.find(name), source_end.topics.find(source_name))
-        if source_topic is None or source_topic.topic_id != source_id:
+        is_own_replaced = own is None or own.topic_id != own_id
+        is_source_replaced = source_topic is None or source_topic.topic_id != source_id
+        if source_topic is None or (is_source_replaced and (is_own_replaced or verb is Verb.REPAIR)):
             raise replaced_topic(mirror, source_name, source_end.cluster.side, verb)
         source = ClusterTopic(source_end, source_topic)
-        if own is None or own.topic_id != own_id:
-            if verb is Verb.REPAIR:
-                raise replaced_topic(mirror, name, end.cluster.side, verb)
-            return TopicPair(end, own, source, await _in_place_of_deleted(end, own))
+        if is_own_replaced and verb is Verb.REPAIR:
+            raise replaced_topic(mirror, name, end.cluster.side, verb)
+        if own is None:
+            return TopicPair(end, own, source, Continuation({}, obstacle="the topic was deleted"))
+        if is_own_replaced:
+            return TopicPair(end, own, source, await self.of_stranger(mirror, ClusterTopic(end, own), source))
         if verb is Verb.REPAIR:
             expected = await self._exact_ends(mirror, ClusterTopic(end, own))
         else:
             expected = {index: mirror.end_offsets.get(index, 0) for index in own.partitions}
         found = await self.between(mirror, ClusterTopic(end, own), source, expected, mirror.visible_ranges)
-        if verb is Verb.RESTORE and mirror.is_failed_over:
+        if verb is Verb.RESTORE and found.obstacle == _MORE_PARTITIONS:  # See `TopicPair.grows_source`.
+            found = found._replace(obstacle="")
+        if is_source_replaced:
+            if not await _is_brought_back(source, found, verb):
+                raise replaced_topic(mirror, source_name, source_end.cluster.side, verb)
+            found = found._replace(obstacle="another recovery has created its source again")
+        elif verb is Verb.RESTORE and mirror.is_failed_over:
             producer_id = self._state.links[mirror.link].producer_id_of(mirror.direction)
             found = await self._late_batches.added_to(found, TopicLog(end, own), TopicLog(*source), producer_id)
+        found = await self._with_obstacles(mirror, verb, ClusterTopic(end, own), found)
+        return TopicPair(end, own, source, found)
+
+    async def _with_obstacles(
+        self, mirror: MirrorTopic, verb: Verb, own: ClusterTopic, found: Continuation
+    ) -> Continuation:
+        """Add what keeps a topic from continuing, apart from its records."""
         if verb is not Verb.RESTORE and self._has_fillers(mirror, found):
             found = self._behind_fillers(mirror, found)._replace(
                 obstacle="its first copy is not complete, or has fillers"
@@ -107,11 +135,20 @@ class Continuations:
             begins_to_compact=found.begins_to_compact and verb is not Verb.REPAIR,
         )
         # The engine's own empty transactions may be open on a working mirror.
-        if verb is not Verb.REPAIR and await end.topics.has_open_transaction(name):
+        if verb is not Verb.REPAIR and await own.site.topics.has_open_transaction(own.topic.name):
             found = found._replace(is_open=True)
-        elif verb is not Verb.REPAIR and found.is_open and await _has_hanging_transaction(ClusterTopic(end, own)):
+        elif verb is not Verb.REPAIR and found.is_open and await _has_hanging_transaction(own):
             found = found._replace(obstacle=found.obstacle or _HANGING)
-        return TopicPair(end, own, source, found)
+        return found
+
+    async def of_stranger(self, mirror: MirrorTopic, own: ClusterTopic, source: ClusterTopic) -> Continuation:
+        """Compare a topic that another client has created under the name of the one that was to become the mirror."""
+        alone = await _in_place_of_deleted(own)
+        if alone.is_empty:
+            return alone
+        expected = {index: mirror.end_offsets.get(index, 0) for index in alone.partitions}
+        compared = await self.between(mirror, own, source, expected, {})
+        return compared._replace(obstacle=alone.obstacle) if has_equal_records(compared) else alone
 
     async def of_whole(self, mirror: MirrorTopic, own: ClusterTopic, *, without_source: bool = False) -> Continuation:
         """Compare all partitions of a mirror whose topic is to be deleted.
@@ -120,7 +157,7 @@ class Continuations:
         keep a user from going on.
         """
         if mirror.topic_id and own.topic.topic_id != mirror.topic_id:
-            return await _in_place_of_deleted(own.site, own.topic)
+            return await _in_place_of_deleted(own)
         source_end = self._local_worker.flow(mirror).source
         source = None if without_source else await source_end.topics.find(mirror.source_topic)
         starts, ends = await _bounds(own)
@@ -198,7 +235,7 @@ class Continuations:
             dict(zip(indexes, await all_of(map(compared, indexes)), strict=True)),
             ranges,
             is_compacted,
-            obstacle="" if theirs.ends.keys() >= set(indexes) else "it has more partitions than its source",
+            obstacle="" if theirs.ends.keys() >= set(indexes) else _MORE_PARTITIONS,
             is_open=any(ours.stable[index] < ours.ends[index] for index in indexes),
             retention_ms=whole_number(retention_of(theirs.settings).get("retention.ms"), -1),
             working={index: working(index) for index in ours.ends.keys() - expected.keys()},
@@ -277,13 +314,23 @@ class Continuations:
         return found._replace(partitions=logs)
 
 
-async def _in_place_of_deleted(site: ClusterHandle, topic: TopicInfo | None) -> Continuation:
+async def _in_place_of_deleted(own: ClusterTopic) -> Continuation:
     """Return the logs of a topic that a tool or an application has created again. The source has none of its records."""
-    if topic is None:
-        return Continuation({}, obstacle="the topic was deleted")
-    starts, ends = await _bounds(ClusterTopic(site, topic))
+    starts, ends = await _bounds(own)
     logs = {index: LogPair.alone(starts[index], end) for index, end in ends.items()}
     return Continuation(logs, obstacle="the topic was deleted and created again")
+
+
+def has_equal_records(found: Continuation) -> bool:
+    """Return whether both topics have a record at the same offset, so that they come from one topic."""
+    return any(log.common.last_equal is not None for log in found.partitions.values())
+
+
+async def _is_brought_back(source: ClusterTopic, found: Continuation, verb: Verb) -> bool:
+    """Return whether a source that was re-created takes the place of the old one, because a recovery has filled it."""
+    _, explicit = await source.site.admin.settings_and_own(source.topic.name)
+    is_unfinished = verb is Verb.RESTORE and is_mirror(explicit)  # A failback would have to block its writer.
+    return has_equal_records(found) and not is_unfinished
 
 
 async def _expired(own: ClusterTopic, ours: _Offsets, theirs: _Offsets) -> dict[int, int]:

@@ -22,16 +22,17 @@ from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.last_copies import LastCopies, progress_of
 from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, Continuations
 from clusterlink_engine.lifecycle.status.destroyed import DestructionHistory
+from clusterlink_engine.lifecycle.status.source_owners import require_own
 from clusterlink_engine.lifecycle.steps.creation import source_of
-from clusterlink_engine.lifecycle.steps.producer_blocks import is_applied, leaders_have
+from clusterlink_engine.lifecycle.steps.final_block import block_for_deletion
 from clusterlink_engine.lifecycle.steps.storing import store_step, undo_step
 from clusterlink_engine.lifecycle.steps.wait_timers import WaitTimers
-from clusterlink_engine.model import transitions
+from clusterlink_engine.model import admission, transitions
 from clusterlink_engine.model.continuation import Continuation
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MAX_NEW_COPIES, MirrorTopic, Phase
 from clusterlink_engine.model.record_sets import Cause
-from clusterlink_engine.model.topic_settings import BLOCK, FINAL_BLOCK
+from clusterlink_engine.model.topic_settings import FINAL_BLOCK
 from clusterlink_engine.runtime.flow import ClusterHandle
 from clusterlink_proto.operations.table import Verb
 
@@ -39,9 +40,6 @@ log = logging.getLogger(__name__)
 
 # Time for which the source may fail before the step goes on without it.
 _SOURCE_SECONDS = 10.0
-
-# Time after which a cluster that has accepted the block, and does not apply it, counts as allowing none.
-_BLOCK_SECONDS = 5.0
 
 _VERBS = {Cause.RESTORE: Verb.RESTORE, Cause.UNDO: Verb.UNDO}
 _WAITS_FOR_TURN = f"it waits for its turn, because {MAX_NEW_COPIES} topics of its link are being copied again"
@@ -53,6 +51,7 @@ class Clearing:
     def __init__(
         self, context: LeaderContext, continuations: Continuations, last_copies: LastCopies, history: DestructionHistory
     ) -> None:
+        self._context = context
         self._state, self._local_worker, self._processes = context
         self._continuations, self._last_copies, self._history = continuations, last_copies, history
         self._timers, self._turns = WaitTimers(), asyncio.Lock()
@@ -66,12 +65,11 @@ class Clearing:
         """
         await self._processes.wait_until_stopped(mirror.name)
         flow = self._local_worker.flow(mirror)
-        if not self._has_turn(mirror):
-            if (
-                mirror.direction is Direction.REMOTE_TO_LOCAL
-            ):  # Without the local cluster, nothing can be stored anyway.
+        if waits_for := self._pause(mirror) or (None if self._has_turn(mirror) else _WAITS_FOR_TURN):
+            # Without the local cluster, nothing can be stored anyway.
+            if mirror.direction is Direction.REMOTE_TO_LOCAL:
                 await self._watch_source(mirror)
-            return _WAITS_FOR_TURN
+            return waits_for
         # A transaction coordinator knows topics by name. So the marker that ends an open transaction would be written to the
         # new topic.
         if unfinished := (await open_transactions(flow.destination.cluster)).get(mirror.name):
@@ -135,8 +133,17 @@ class Clearing:
             return "the topic still receives records"
         if self._state.mirror(mirror.name).phase is not mirror.phase:
             return "another command has come"
+        if waits_for := self._pause(mirror):
+            return waits_for
         await topics.delete_by_id(topic_id, reason)
         return None
+
+    def _pause(self, mirror: MirrorTopic) -> str | None:
+        """Return which pause would keep a topic empty after its deletion, if any."""
+        if mirror.phase is not Phase.CLEARING:
+            return None
+        what = admission.paused_part(self._state.links[mirror.link], self._state.mirror(mirror.name))
+        return f"nothing would copy it again, because {what}" if what else None
 
     def _has_turn(self, mirror: MirrorTopic) -> bool:
         if not mirror.is_copied_again or mirror.replacement.own_block:
@@ -157,11 +164,9 @@ class Clearing:
                     return _WAITS_FOR_TURN
                 if not await self._announce_block(mirror, own):
                     return "another command has come"
-        if not await self._is_blocked(own):
-            return "the brokers are applying the producer block"
-        if await own.site.topics.has_open_transaction(mirror.name):
-            return "a transaction on the topic has not ended"
-        return None
+        if waits_for := await block_for_deletion(own.site, mirror.name):
+            await self._compared(mirror, own)  # No timer ends this wait, but the loss of the source must.
+        return waits_for
 
     async def _secure(self, mirror: MirrorTopic, own: ClusterTopic) -> OtherCopies:
         found, given_up = await self._compared(mirror, own), mirror.replacement.given_up
@@ -189,14 +194,18 @@ class Clearing:
 
     async def _compare(self, mirror: MirrorTopic, own: ClusterTopic) -> Continuation:
         before, cause = mirror.before or mirror, _cause(mirror)
+        if cause is Cause.RESTORE:
+            await require_own(self._context, self._continuations, before)
         if cause in _VERBS:
-            return (await self._continuations.of(before, _VERBS[cause])).found
+            pair = await self._continuations.of(before, _VERBS[cause])
+            if pair.grows_source(before):  # They were added after the command.
+                await pair.source.site.topics.grow_to(pair.source.topic, len(pair.found.partitions))
+            return pair.found
         if cause is Cause.REBUILD:
             await source_of(self._local_worker.flow(mirror).source, mirror.source_topic)
         return await self._continuations.of_whole(before, own)
 
     async def _announce_block(self, mirror: MirrorTopic, own: ClusterTopic) -> bool:
-        self._timers.reset(mirror.name, "block")
         _, explicit = await own.site.admin.settings_and_own(mirror.name)
         # A setting that is announced already may have the value of the block by now.
         earlier = {name: explicit.get(name, "") for name in FINAL_BLOCK} | mirror.replacement.own_block
@@ -204,23 +213,6 @@ class Clearing:
         return await store_step(
             self._state, mirror, lambda stored: stored.changed(replacement=stored.replacement.model_copy(update=block))
         )
-
-    async def _is_blocked(self, own: ClusterTopic) -> bool:
-        """Block the producers of a topic. Return whether that has its effect, as far as the cluster allows a block."""
-        name = own.topic.name
-        try:
-            refused = await own.site.admin.alter_what_is_allowed(name, FINAL_BLOCK)
-            if not refused.keys().isdisjoint(BLOCK):
-                raise next(iter(refused.values()))
-            allowed = {setting: value for setting, value in FINAL_BLOCK.items() if setting not in refused}
-            if await is_applied(own.site, name, blocked=True) and await leaders_have(own.site, name, allowed):
-                return True
-        except BrokerRefusedError as error:
-            if is_retriable(error):
-                raise
-            log.warning("the producers of %s are not blocked before its deletion: %s", name, error)
-            return True
-        return self._timers.has_expired(name, "block", _BLOCK_SECONDS)
 
     async def _take_back(self, mirror: MirrorTopic, topic_id: str, error: Exception) -> None:
         self._timers.reset(mirror.name, "source")

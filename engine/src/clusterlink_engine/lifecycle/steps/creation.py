@@ -6,8 +6,10 @@ from collections.abc import Mapping
 from functools import partial
 
 from clusterlink_engine.admin.permission_probe import attempt, verdict
+from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.base.aio import Tasks
 from clusterlink_engine.base.errors import (
+    AlreadyExistsError,
     BrokerRefusedError,
     FailedPreconditionError,
     LimitExceededError,
@@ -22,6 +24,7 @@ from clusterlink_engine.lifecycle.steps.seeded_topic import SeededTopic
 from clusterlink_engine.lifecycle.steps.seeding import Seeding, hasten_deletion
 from clusterlink_engine.lifecycle.steps.start_plan import plan_start, source_is_gone
 from clusterlink_engine.lifecycle.steps.storing import Change, link_of, store_step
+from clusterlink_engine.lifecycle.steps.stray_topics import StrayTopics
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.acls import AclOperation, AclResourceType
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Replacement
@@ -50,10 +53,11 @@ class Creation:
             topics.
     """
 
-    def __init__(self, context: LeaderContext, tasks: Tasks) -> None:
+    def __init__(self, context: LeaderContext, tasks: Tasks, strays: StrayTopics) -> None:
         self.new: set[str] = set()
         self._state, self._local_worker, self._processes = context
         self._tasks = tasks
+        self._strays = strays
         self._seedings: dict[str, tuple[Seeding, asyncio.Future[None]]] = {}  # By topic id.
         self._repeated: set[str] = set()  # Ids of source topics whose copy is being repeated with fillers.
         self._searches = asyncio.Semaphore(MAX_SEARCHES)
@@ -81,6 +85,8 @@ class Creation:
             if isinstance(error, RequestError):
                 raise
             raise _refusal(error) from error
+        if isinstance(created, str):
+            return created
         if await store_step(self._state, mirror, created):
             log.info(
                 "mirror topic %s of source topic %s on link %s created", mirror.name, mirror.source_topic, mirror.link
@@ -107,8 +113,8 @@ class Creation:
             if not error.name.endswith("AUTHORIZATION_FAILED"):
                 raise _refusal(error) from error
 
-    async def _try_to_create(self, mirror: MirrorTopic, *, is_new: bool) -> Change:
-        """Create the topic, and return the change of the mirror topic."""
+    async def _try_to_create(self, mirror: MirrorTopic, *, is_new: bool) -> Change | str:
+        """Create the topic, and return the change of the mirror topic, or what that waits for."""
         flow = self._local_worker.flow(mirror)
         try:
             source = (await flow.source.admin.settings([mirror.source_topic]))[mirror.source_topic]
@@ -130,7 +136,9 @@ class Creation:
         )
         flow.config_sync.source_seen(mirror, source)
         initial = {**settings, **begin.settings, **tiering(source, mirror.overrides)}
-        topic = await topics.create(mirror, initial, first=is_new)
+        topic = await self._create_topic(mirror, topics, initial, is_new=is_new)
+        if isinstance(topic, str):
+            return topic
         self._uncleaned.discard(mirror.source_topic_id)  # A later copy tries fillers again.
         if begin.first_offsets:
             await hasten_deletion(flow.destination.admin, mirror, initial)
@@ -149,6 +157,16 @@ class Creation:
         return lambda stored: (
             created(stored).with_first_ends(begin.first_ends).with_source_retention(retention_of(source))
         )
+
+    async def _create_topic(
+        self, mirror: MirrorTopic, topics: Topics, settings: Mapping[str, str], *, is_new: bool
+    ) -> TopicInfo | str:
+        if mirror.replacement == Replacement():  # The name may belong to another client.
+            return await topics.create(mirror, settings, first=is_new)
+        try:
+            return await topics.create(mirror, settings, first=True)
+        except AlreadyExistsError:
+            return await self._strays.make_way(mirror, settings)
 
     async def _settings(self, mirror: MirrorTopic, flow: ReplicationFlow, source: Mapping[str, str]) -> dict[str, str]:
         """Return the settings of a mirror topic while it is mirrored. `source` contains the settings of its source topic."""

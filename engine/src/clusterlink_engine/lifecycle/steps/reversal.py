@@ -5,8 +5,9 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 
 from clusterlink_engine.admin.destruction import OwnerChose
+from clusterlink_engine.admin.failback_notes import FailbackNote, leave_notes
 from clusterlink_engine.admin.topic_admin import TopicSettings
-from clusterlink_engine.base.aio import all_of
+from clusterlink_engine.base.aio import all_of, now_ms
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.steps.continuing import settings_to_continue
 from clusterlink_engine.lifecycle.steps.producer_blocks import is_applied
@@ -15,6 +16,7 @@ from clusterlink_engine.model import transitions
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.owner_settings import FormerSettings
+from clusterlink_engine.model.retention import raised_to, synced_retention
 from clusterlink_engine.model.topic_settings import desired_settings, kept_retention, own_config
 from clusterlink_engine.runtime.flow import ClusterHandle
 
@@ -33,12 +35,20 @@ class Reversal:
         Raises:
             KafkaError: The source does not respond, or rejects a request.
         """
+        await self._note_failback([mirror for mirror in mirrors if mirror.origin.is_restored])
         changes = await all_of(map(self._turn, mirrors))
         progress = [key for mirror in mirrors for key in self._state.partition_keys(mirror.name)]
         for name in await store_steps(
             self._state, list(zip(mirrors, changes, strict=True)), others=dict.fromkeys(progress)
         ):
             log.info("the direction of mirror topic %s is %s now", name, mirrors[0].direction.reversed)
+
+    async def _note_failback(self, mirrors: Sequence[MirrorTopic]) -> None:
+        """Protect restored topics from the failback of another standby. Until now, the settings of a mirror did that."""
+        if mirrors:
+            cluster = self._local_worker.flow(mirrors[0]).destination.cluster
+            note = FailbackNote(self._state.links[mirrors[0].link].link_id, now_ms())
+            await leave_notes(cluster, [mirror.name for mirror in mirrors], note)
 
     async def _turn(self, mirror: MirrorTopic) -> Change:
         source = self._local_worker.flow(mirror).source
@@ -70,6 +80,8 @@ class Reversal:
         # A broker may not show yet the settings that the finished topic has just got.
         other = {**present, **mirror.desired, **mirror.overrides}
         is_older = any(start < other_starts.get(index, 0) for index, start in starts.items())
+        if mirror.origin.is_restored and not mirror.retention_ms:  # The end of a failback.
+            own = raised_to(own, synced_retention(other, self._state.links[mirror.link].topic_config_sync.include))
         return kept_retention(own, other, has_older_records=is_older, retention_ms=mirror.retention_ms_of_source)
 
     async def prepare_mirrors(self, mirrors: Sequence[MirrorTopic]) -> str | None:

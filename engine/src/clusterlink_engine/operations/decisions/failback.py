@@ -4,10 +4,11 @@
 2. `settle` waits for moves that are in progress.
 3. `restore` makes each former source on the remote cluster a mirror. Only this stage starts deletions, and only of former
    sources. `model.treatment` says which. A deletion that has started continues after a cancellation.
-4. `catch_up` waits for the copies.
-5. `switch_over` moves the routes, with their running clients.
-6. `reverse` swaps source and mirror of the other topics, as soon as their applications have stopped.
-7. `finish` says where everything is.
+4. `take_along` mirrors the topics that were created on the local cluster since the failover.
+5. `catch_up` waits for the copies.
+6. `switch_over` moves the routes, with their running clients.
+7. `reverse` swaps source and mirror of the other topics, as soon as their applications have stopped.
+8. `finish` says where everything is.
 
 Whatever can be refused for good is refused by the preview, because a refusal after the first step leaves half a failback.
 """
@@ -27,18 +28,20 @@ from clusterlink_engine.base.printable import command_line, listed, printable
 from clusterlink_engine.checks.facts.described import Described
 from clusterlink_engine.checks.finding import MAX_TEXT, Finding, Severity
 from clusterlink_engine.model import admission, failovers, switchovers
-from clusterlink_engine.model.admission import NOT_READY, failback_refusal
+from clusterlink_engine.model.admission import NOT_READY, PAUSED, failback_refusal
 from clusterlink_engine.model.link_scope import FailbackScope, LinkScope, names_of, without_route
 from clusterlink_engine.model.links import EARLIEST, Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.operations import Confirmation, Operation, checksum
 from clusterlink_engine.model.routes import Route, SwitchoverResult
+from clusterlink_engine.model.silence import Rhythm
 from clusterlink_engine.model.states import MirrorTopicState
 from clusterlink_engine.operations import findings
 from clusterlink_engine.operations.decisions import restore_preview, restores
 from clusterlink_engine.operations.facts import (
     ComparedTopic,
     DirectClients,
+    NewTopics,
     RestoreFacts,
     ReverseFacts,
     RouteCheck,
@@ -60,17 +63,21 @@ from clusterlink_engine.operations.steps import (
     Step,
     SwitchOver,
     SwitchoverOptions,
+    TakeAlong,
 )
 from clusterlink_proto.operations.table import Verb
 
-# Producers without a gateway count as stopped after this time without a write.
+# Shortest time without a write after which producers without a gateway count as stopped. See `model.silence`.
 _QUIET_MS = 5000
 # With `--unattended`, no user confirms that they have stopped, so the wait is longer.
 _UNATTENDED_QUIET_MS = 60_000
 
 
+# New topics that are created at the same time.
+_NEW_AT_ONCE = 100
+
 # Obstacles that end by themselves on a cluster that has just returned.
-_PASSING_REASONS = ("CONSUMER_GROUP_IN_USE_ERROR", NOT_READY)
+_PASSING_REASONS = ("CONSUMER_GROUP_IN_USE_ERROR", NOT_READY, PAUSED)
 _PASSING_FINDINGS = (
     "GROUP_BEFORE_RANGE",
     "TOPIC_NOT_ACTIVE",
@@ -187,7 +194,7 @@ def prepare(failback: Failback) -> OperationPlan | None:
     if not steps:
         return None
     if not request.resumes:  # This stage was complete before, so a user has paused them on purpose.
-        return OperationPlan.waiting(OperationStage.PREPARING, "PAUSED", findings.PausedMeanwhile(paused))
+        return OperationPlan.waiting(OperationStage.PREPARING, PAUSED, findings.PausedMeanwhile(paused))
     return OperationPlan(stage=OperationStage.PREPARING, status=Notice.PREPARING_LINK, steps=steps)
 
 
@@ -244,6 +251,30 @@ def begins_to_restore(failback: Failback, plan: OperationPlan) -> bool:
     """Return whether a plan leads to the first restore. All former sources must be unused then, or none is changed."""
     has_begun = any(mirror.origin.is_restored for mirror in failback.scope.away)
     return bool(plan.steps) and not has_begun and not failback.is_preview
+
+
+def awaiting_silence(stage: OperationStage, slowest: Rhythm, side: Side, now: int) -> OperationPlan | None:
+    """Wait while a slow producer may only be between two of its writes."""
+    if now >= slowest.stopped_at:
+        return None
+    return OperationPlan(stage=stage, status=findings.AwaitingSilence(slowest, side))
+
+
+def take_along(failback: Failback, new: NewTopics) -> OperationPlan | None:
+    """Mirror the new topics. Without filters, only a user knows whether they belong to the link's applications."""
+    request = failback.request
+    link = failback.scope.link
+    if not new.returning:
+        return None
+    needs_consent = not (failback.is_preview or request.is_unattended or link.auto_create_mirror_topics.enable)
+    confirmed = request.confirmation.topics
+    names = [
+        name for name in new.returning if not needs_consent or checksum(name, Direction.LOCAL_TO_REMOTE) in confirmed
+    ]
+    if not names:
+        return OperationPlan.waiting(OperationStage.COPYING, NOT_CONFIRMED, findings.UnconfirmedTopics(new.returning))
+    steps = [TakeAlong(link.name, name) for name in names[:_NEW_AT_ONCE]]
+    return OperationPlan(stage=OperationStage.COPYING, status=findings.TakenAlong(names), steps=steps)
 
 
 def behind(scope: FailbackScope) -> list[MirrorTopic]:
@@ -318,15 +349,17 @@ def reverse_of(failback: Failback) -> Operation:
     return failback.request.step(Verb.REVERSE_AND_START, names, direction=Direction.REMOTE_TO_LOCAL, is_together=True)
 
 
-def reverse(failback: Failback, step: Operation, facts: ReverseFacts) -> OperationPlan:
+def reverse(failback: Failback, step: Operation, facts: ReverseFacts, slowest: Rhythm) -> OperationPlan:
     """Reverse the topics if no application uses the local cluster any more, and no group would skip records."""
     stage = OperationStage.REVERSING
     if refusals := [str(error) for error in facts.errors if error.reason != _NOT_TOGETHER]:
         return OperationPlan.waiting(stage, "REVERSE_REFUSED", findings.ReverseRefused(refusals))
     if skipping := _skipping_groups(failback.request, facts):
         return OperationPlan.waiting(stage, "GROUP_BEFORE_RANGE", skipping)
-    if running := _running_clients(failback, facts):
+    if running := _running_clients(failback, facts, slowest):
         return OperationPlan.waiting(stage, CLIENTS_RUNNING, running)
+    if waiting := awaiting_silence(stage, slowest, Side.LOCAL, facts.at):
+        return waiting
     # A topic that the engine has not watched yet counts as written just now.
     quiet_since = max((topic.quiet_since or facts.at for topic in facts.topics), default=facts.at)
     if facts.at - quiet_since < _QUIET_MS:
@@ -348,20 +381,19 @@ def _skipping_groups(request: Operation, facts: ReverseFacts) -> Found | None:
     return None
 
 
-def _running_clients(failback: Failback, facts: ReverseFacts) -> findings.ClientsRunning | None:
+def _running_clients(failback: Failback, facts: ReverseFacts, slowest: Rhythm) -> findings.ClientsRunning | None:
     # A user who has stopped the producers says so by repeating the command, which moves `began_at`.
     since = failback.began_at
     if failback.request.is_unattended:
         since = max(since, facts.at - _UNATTENDED_QUIET_MS)
-    written = sorted(
-        (topic for topic in facts.topics if topic.last_write_at > since), key=lambda topic: -topic.last_write_at
-    )
+    last_writes = {topic.name: topic.last_write_at for topic in facts.topics}
+    if not last_writes.get(slowest.topic):  # The engine was not running when it was written.
+        last_writes[slowest.topic] = slowest.last_write_at
+    written = sorted((name for name, at in last_writes.items() if at > since), key=lambda name: -last_writes[name])
     groups = sorted(group.name for group in facts.groups)
     if not (groups or written):
         return None
-    return findings.ClientsRunning(
-        groups, [topic.name for topic in written], written[0].last_write_at if written else 0
-    )
+    return findings.ClientsRunning(groups, written, last_writes[written[0]] if written else 0)
 
 
 def may_have_producers(failback: Failback, facts: ReverseFacts) -> bool:
@@ -371,11 +403,12 @@ def may_have_producers(failback: Failback, facts: ReverseFacts) -> bool:
 
 def finish(failback: Failback, *, is_guarded: bool) -> OperationPlan:
     """Say where the topics and routes of a link are, and what the user has to do."""
-    link, mirrors, routes, _ = failback.scope.whole
+    link, mirrors, routes, *_ = failback.scope.whole
     left = [
         mirror for mirror in mirrors if mirror.phase is Phase.STOPPED or mirror.direction is Direction.LOCAL_TO_REMOTE
     ]
-    left_alone = findings.LeftAlone(names_of(left)) if left else None
+    outbound = [mirror for mirror in left if mirror.phase is not Phase.STOPPED]
+    left_alone = findings.LeftAlone(names_of(left), names_of(outbound)) if left else None
     plan = OperationPlan(OperationState.DONE, has_started=True)
     if failback.is_preview:
         return replace(plan, status=findings.NothingToFailBack(link.name, left_alone))
@@ -398,7 +431,9 @@ def finish(failback: Failback, *, is_guarded: bool) -> OperationPlan:
 # The preview, and the cancellation.
 
 
-def preview(failback: Failback, stage: OperationPlan, facts: RestoreFacts, clients: DirectClients) -> OperationPlan:
+def preview(
+    failback: Failback, stage: OperationPlan, facts: RestoreFacts, clients: DirectClients, new: NewTopics
+) -> OperationPlan:
     """Turn the plan of the current stage into findings about all that is left, and into the confirmation for that."""
     request = failback.request
     scope = failback.scope
@@ -412,14 +447,19 @@ def preview(failback: Failback, stage: OperationPlan, facts: RestoreFacts, clien
         warnings.append(Quoted(plan.estimate.text))
     elif plan.estimate and (plan.estimate.caveats or not plan.estimate.cost):
         notes.append(Quoted(plan.estimate.text))
+    if new.returning:
+        notes.append(findings.TakenAlong(new.returning))
+    if new.staying:
+        warnings.append(findings.NamesTaken(tuple(new.staying)))
     notes += [findings.RouteReturns(route.name) for route in scope.routes]
     if direct := scope.direct:
         notes.append(findings.DirectApplications(names_of(direct), clients.is_guarded))
         warnings += [Quoted(_text(finding)) for finding in clients.lacking]
         warnings += [] if clients.is_guarded else [Notice.UNGUARDED]
+    names = [*names_of(scope.mirrors), *new.returning]
     confirmation = Confirmation(
         at=failback.began_at,
-        topics=frozenset(checksum(mirror.name, Direction.LOCAL_TO_REMOTE) for mirror in scope.mirrors),
+        topics=frozenset(checksum(name, Direction.LOCAL_TO_REMOTE) for name in names),
         routes=tuple(route.name for route in scope.routes),
         risk_codes=tuple(sorted({risk.code for risk in risks})),
         changes_mode=scope.changes_mode,
@@ -429,7 +469,7 @@ def preview(failback: Failback, stage: OperationPlan, facts: RestoreFacts, clien
         state=OperationState.RUNNING,
         reason="",
         steps=(),
-        notes=[findings.Extent(plan.total), *notes, *risks],
+        notes=[findings.Extent(len(names)), *notes, *risks],
         warnings=warnings,
         discards={topic.mirror.name: topic.last_copies for topic in facts.topics},
         confirmation=restores.confirming(confirmation, request, facts.topics),

@@ -48,7 +48,7 @@ def copies_to_estimate(request: Operation, link: Link, topics: _Topics) -> list[
 
     def copy_of(some: _Topics, *, keeps: bool = False) -> PlannedCopy:
         copied = {}
-        for mirror, _, logs, _ in some:
+        for mirror, _, logs, *_ in some:
             treatment = Treatment.keeping(logs) if keeps else request.treatment(logs)
             if not treatment.is_copied_again:
                 source_id = mirror.topic_id if is_restore else mirror.source_topic_id
@@ -101,6 +101,7 @@ def described(plan: OperationPlan, request: Operation, facts: RestoreFacts) -> O
         *_of_copied_again(request, parts, _side_of(facts.topics), costs),
         *_of_keeping(parts, costs, now, is_set_aside=is_set_aside),
         *_of_new_work(facts),
+        *_of_partitions(facts.topics),
     ]
     warnings = list(_warnings(request, facts, parts.continuing, only_here, estimate))
     if request.kind is Verb.UNDO and only_here and any(topic.mirror.is_failed_over for topic in facts.topics):
@@ -145,6 +146,11 @@ def _of_new_work(facts: RestoreFacts) -> Iterator[Found]:
             )
 
 
+def _of_partitions(topics: _Topics) -> Iterator[Found]:
+    if counts := {topic.mirror.name: len(topic.logs.partitions) for topic in topics if topic.grows_source}:
+        yield findings.PartitionsToAdd(counts)
+
+
 def _warnings(
     request: Operation,
     facts: RestoreFacts,
@@ -183,7 +189,7 @@ def _diverging(topics: _Topics, now: int, *, is_set_aside: bool) -> findings.Div
 def _trimmed(topics: _Topics) -> findings.Trimmed:
     starts = []
     removed = shared = 0
-    for mirror, _, logs, _ in topics:
+    for mirror, _, logs, *_ in topics:
         treatment = Treatment.trimming(logs)
         starts += [(mirror.name, index, start) for index, start in treatment.new_first_offsets.items()]
         removed += sum(treatment.trim_sizes.values())

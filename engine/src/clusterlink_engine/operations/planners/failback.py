@@ -5,8 +5,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from clusterlink_engine.base.aio import now_ms
+from clusterlink_engine.base.errors import Side
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.model.operations import Confirmation, Operation
+from clusterlink_engine.operations.applications import Applications
 from clusterlink_engine.operations.decisions import failback as decide
 from clusterlink_engine.operations.decisions import restores
 from clusterlink_engine.operations.decisions.failback import Consent, Failback
@@ -29,11 +31,13 @@ class FailbackPlanner:
         self._request = request
         self._only_reports = only_reports
         self._gather = Gatherer(services, request)
+        self._applications = Applications(services)
         self._restored: set[str] = set()
         self._restored_at = 0  # Time at which all its restores were complete.
 
     async def preview(self) -> OperationPlan:
         """Return all that is left to do, and what it discards. The remote cluster must respond."""
+        await self._gather.look_at_owners()
         failback = self._look(Consent.PREVIEW)
         former_sources = await self._gather.former_sources(failback.scope)
         decide.require_treatable(failback, compared_in(former_sources))
@@ -41,7 +45,8 @@ class FailbackPlanner:
         if stage.state is OperationState.DONE:
             return replace(stage, confirmation=Confirmation(at=failback.began_at))
         facts = await self._gather.restore_facts(former_sources)
-        return decide.preview(failback, stage, facts, await self._gather.direct_clients(failback.scope))
+        clients = await self._gather.direct_clients(failback.scope)
+        return decide.preview(failback, stage, facts, clients, await self._applications.new_topics(failback.scope))
 
     async def next(self, *, is_attended: bool) -> OperationPlan:
         """Return the plan of the first stage that is not complete."""
@@ -87,6 +92,7 @@ class FailbackPlanner:
             await self._prepare(failback)
             or await self._settle(failback)
             or await self._restore(failback)
+            or decide.take_along(failback, await self._applications.new_topics(failback.scope))
             or await self._catch_up(failback)
             or await self._switch_over(failback, is_attended=is_attended)
             or await self._reverse(failback, is_attended=is_attended)
@@ -115,6 +121,8 @@ class FailbackPlanner:
         plan = decide.restore(failback, restores.plan(commands, validations), validations, copying)
         if decide.begins_to_restore(failback, plan):
             await self._gather.require_unused(scope.stopped)
+            slowest = await self._applications.slowest([mirror for mirror in scope.stopped if mirror.is_failed_over])
+            plan = decide.awaiting_silence(OperationStage.RESTORING, slowest, Side.REMOTE, now_ms()) or plan
         return plan
 
     async def _catch_up(self, failback: Failback) -> OperationPlan | None:
@@ -142,8 +150,9 @@ class FailbackPlanner:
         if not is_attended:
             return OperationPlan.unattended(OperationStage.REVERSING)
         step = decide.reverse_of(failback)
+        slowest = await self._applications.slowest(failback.scope.away)
         facts = await self._gather.reverse_facts(step, failback.scope.away)
         if decide.may_have_producers(failback, facts):
             await asyncio.sleep(_PRODUCER_SECONDS)
             facts = facts._replace(at=now_ms(), topics=await self._gather.described(failback.scope.away))
-        return decide.reverse(failback, step, facts)
+        return decide.reverse(failback, step, facts, slowest)

@@ -23,9 +23,10 @@ from clusterlink_engine.model import diverged
 from clusterlink_engine.model.copy_cost import Estimate
 from clusterlink_engine.model.lag import combined
 from clusterlink_engine.model.lag_text import missing_records
+from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.record_sets import RecordCount, RecordSet, total
 from clusterlink_engine.model.routes import other_side
-from clusterlink_engine.model.screens import clock
+from clusterlink_engine.model.screens import all_named, clock
 from clusterlink_engine.operations import findings
 from clusterlink_engine.operations.facts import Preview, TopicsAtWork
 from clusterlink_engine.operations.findings import Fate, Found, Notice
@@ -37,9 +38,6 @@ _RECORDS_PER_SECOND = 80_000
 
 # A timestamp that is further ahead says nothing about the time of the write.
 _MAX_SKEW_MS = 3_600_000
-
-# Entries of a list.
-_MAX_ENTRIES = 20
 
 _NOTICES = {
     Notice.NONE: "",
@@ -221,7 +219,7 @@ def fate_of(finding: findings.LastCopies) -> str:
 @text.register
 def _late_producer(finding: findings.LateProducer) -> str:
     return (
-        f"A producer has written to {some_of(finding.topics, 3)} on {_cluster(finding.side)} since the failover. Make sure "
+        f"A producer has written to {all_named(finding.topics)} on {_cluster(finding.side)} since the failover. Make sure "
         "that it has stopped or moved, because these topics become mirrors."
     )
 
@@ -230,14 +228,14 @@ def _late_producer(finding: findings.LateProducer) -> str:
 def _still_written(finding: findings.StillWritten) -> str:
     time = clock(finding.last_write_at, finding.last_write_at, with_seconds=True)
     return (
-        f"A producer still writes to {some_of(finding.topics, 3)} on {_cluster(finding.side)} (last record at {time}). Stop "
+        f"A producer still writes to {all_named(finding.topics)} on {_cluster(finding.side)} (last record at {time}). Stop "
         "it or move it first, because these topics become mirrors."
     )
 
 
 @text.register
 def _groups_still_there(finding: findings.GroupsStillThere) -> str:
-    groups = some_of(list(map(quoted_name, finding.groups)))
+    groups = ", ".join(map(quoted_name, finding.groups))
     return (
         f"Stop the consumers of {groups} on the remote cluster. It waits for these groups to leave. The sessions of "
         "consumers that have stopped end by themselves."
@@ -307,6 +305,12 @@ def _older_records_missing(finding: findings.OlderRecordsMissing) -> str:
 
 
 @text.register
+def _partitions_to_add(finding: findings.PartitionsToAdd) -> str:
+    topics = some_of([f"{name} to {count:,}" for name, count in finding.counts.items()], 3)
+    return f"Partitions are added first, because the former source has more: {topics}."
+
+
+@text.register
 def _returning(finding: findings.Returning) -> str:
     work = finding.work
     news = _records(total(work.records.values()), "new record")
@@ -327,6 +331,10 @@ def _set_aside(finding: findings.SetAside) -> str:
 
 def _topics(names: Sequence[str]) -> str:
     return listed(names, "topic", 3)
+
+
+def _all_listed(names: Sequence[str]) -> str:
+    return listed(names, most=len(names))
 
 
 def _cluster(side: Side | None) -> str:
@@ -384,7 +392,7 @@ def _already_failing_over(finding: findings.AlreadyFailingOver) -> str:
 
 @text.register
 def _not_failed_over(finding: findings.NotFailedOver) -> str:
-    sentence = f"Not failed over: {listed(finding.names)}."
+    sentence = f"Not failed over: {_all_listed(finding.names)}."
     advice = "They are not ready yet, so repeat this in a minute. Delete only those whose topics have no records."
     return f"{sentence} {advice}" if finding.are_not_ready else sentence
 
@@ -436,8 +444,38 @@ def _risk(finding: findings.Risk) -> str:
 
 @text.register
 def _paused_meanwhile(finding: findings.PausedMeanwhile) -> str:
-    paused = listed(finding.names) if finding.names else "the link"
+    paused = _all_listed(finding.names) if finding.names else "the link"
     return f"Paused after the failback began: {paused}. It goes on after a resume."
+
+
+@text.register
+def _taken_along(finding: findings.TakenAlong) -> str:
+    return f"Created on the local cluster since the failover, and taken along: {all_named(finding.names)}."
+
+
+@text.register
+def _names_taken(finding: findings.NamesTaken) -> str:
+    return (
+        f"These new topics stay on the local cluster, because the remote cluster has topics with their names, and with "
+        f"records: {all_named(finding.names)}. To take one along, delete it there first."
+    )
+
+
+@text.register
+def _unconfirmed_topics(finding: findings.UnconfirmedTopics) -> str:
+    return (
+        f"Created on the local cluster after the failback was confirmed: {all_named(finding.names)}. Confirm them too."
+    )
+
+
+@text.register
+def _awaiting_silence(finding: findings.AwaitingSilence) -> str:
+    rhythm = finding.rhythm
+    until = clock(rhythm.stopped_at, rhythm.stopped_at, with_seconds=True)
+    return (
+        f"waiting until {until} for another write to {rhythm.topic} on {_cluster(finding.side)}, which has had pauses of "
+        f"{duration(rhythm.longest_pause_ms / 1000)}"
+    )
 
 
 @text.register
@@ -461,7 +499,7 @@ def _copying_back(finding: findings.CopyingBack) -> str:
 @text.register
 def _mirrors_failed(finding: findings.MirrorsFailed) -> str:
     describe = command_line("mirror describe", finding.names[:1])
-    return f"Failed: {listed(finding.names)}. {finding.error} `{describe}` shows what helps."
+    return f"Failed: {_all_listed(finding.names)}. {finding.error} `{describe}` shows what helps."
 
 
 @text.register
@@ -517,7 +555,11 @@ def _route_leads(finding: findings.RouteLeads) -> str:
 
 @text.register
 def _left_alone(finding: findings.LeftAlone) -> str:
-    return f"Left as they are: {listed(finding.names)}. They were promoted or renamed, or began on the local cluster."
+    left = f"Left as they are: {listed(finding.names)}. They were promoted or renamed, or began on the local cluster."
+    if not finding.outbound:
+        return left
+    reverse = command_line("mirror reverse-and-start", finding.outbound, direction=Direction.REMOTE_TO_LOCAL.value)
+    return f"{left} If their applications move too, first run `{reverse}`."
 
 
 @text.register
@@ -543,8 +585,7 @@ def _failed_back(finding: findings.FailedBack) -> str:
 
 
 def _with_list(headline: str, entries: Sequence[str]) -> str:
-    more = [f"and {len(entries) - _MAX_ENTRIES:,} more"] if len(entries) > _MAX_ENTRIES else []
-    return "\n  ".join([headline, *entries[:_MAX_ENTRIES], *more])
+    return "\n  ".join([headline, *entries])
 
 
 # Adoption and replay.

@@ -25,6 +25,7 @@ from clusterlink_engine.model.screens import (
     Row,
     Screen,
     ago,
+    all_named,
     clock,
     few,
     missing_text,
@@ -55,6 +56,7 @@ _LAID_OUT = (
     findings.LateProducer,
     findings.GroupsStillThere,
     findings.ClientsRunning,
+    findings.TakenAlong,
     findings.Trimmed,
     findings.Diverging,
     findings.RecordsToReplay,
@@ -66,6 +68,19 @@ _LAID_OUT = (
 _SECOND_STEP = (OperationStage.SWITCHING_OVER, OperationStage.REVERSING)
 
 _Found = TypeVar("_Found", bound=Found)
+
+
+class Standstill(NamedTuple):
+    """What is known about an operation that makes no progress.
+
+    Attributes:
+        paused: Mirror topics that it needs, and that are paused.
+        topic: Mirror topic for which it waits, if it names one.
+    """
+
+    is_link_paused: bool = False
+    paused: Sequence[str] = ()
+    topic: str = ""
 
 
 class Scene(NamedTuple):
@@ -129,7 +144,7 @@ def first_step(scene: Scene) -> Screen | None:
     clusters = scene.clusters
     if written := scene.find(findings.StillWritten):
         headline = (
-            f"Not yet: a producer still writes to {few(written.topics)} at {clusters.name(written.side)} "
+            f"Not yet: a producer still writes to {all_named(written.topics)} at {clusters.name(written.side)} "
             f"(last record {ago(written.last_write_at, scene.now)})."
         )
         advice = "Stop it" if scene.request.kind is Verb.UNDO else f"Move it to {clusters.local}"
@@ -168,7 +183,7 @@ def outcome(scene: Scene) -> Screen | None:
     return None
 
 
-def in_progress(scene: Scene, lag: str) -> Screen:
+def in_progress(scene: Scene, lag: str, standstill: Standstill | None) -> Screen:
     """Return the screen of `status` for an operation that has not ended. `lag` says how far behind the mirrors are."""
     request = scene.request
     plan = scene.plan
@@ -183,9 +198,24 @@ def in_progress(scene: Scene, lag: str) -> Screen:
         return Screen(headline, list(_to_go_on(scene)), OPERATION)
     if isinstance(plan.status, findings.GroupsStillThere):
         return Screen(headline, [Row(NOW, f"{_stop_groups(plan.status, scene)} Then the failback goes on.")], OPERATION)
+    if standstill is not None:
+        return Screen(headline, _blocked(standstill, scene), OPERATION)
     left = f" (about {duration(max(plan.seconds_left, 1))} left)" if plan.seconds_left is not None else ""
     progress = Row("Progress", long.text(plan.status) + left)
     return Screen(headline, [progress, Row(NEXT, "Wait. The engine goes on by itself.")], OPERATION)
+
+
+def _blocked(standstill: Standstill, scene: Scene) -> list[Row]:
+    link = scene.request.link
+    if standstill.is_link_paused:
+        return [Row("No progress", "The link is paused."), Row(NOW, "Resume it:", command_line("link resume", [link]))]
+    if standstill.paused:
+        resume = command_line("mirror resume", standstill.paused)
+        return [Row("No progress", f"Paused: {all_named(standstill.paused)}."), Row(NOW, "", resume)]
+    topic = standstill.topic
+    look = command_line("mirror describe", [topic]) if topic else command_line("link check", [link])
+    step = Row(NOW, "Remove the cause, and the engine continues. For details:", look)
+    return [Row("No progress", long.text(scene.plan.status)), step]
 
 
 # Failover and drill.
@@ -220,7 +250,7 @@ def _left_behind(
 def _groups(scene: Scene) -> Iterator[Row]:
     groups = scene.plan.topics.groups if scene.plan.topics else ()
     if skipping := [shown_name(group.name) for group in groups if group.may_skip]:
-        yield Row("Skipped", f"These groups MAY SKIP RECORDS: {some_of(skipping, _MAX_NAMES)}")
+        yield Row("Skipped", f"These groups MAY SKIP RECORDS: {', '.join(skipping)}")
     if repeating := [group for group in groups if group.records]:
         yield Row("Repeated", _repeated(repeating, scene.now))
 
@@ -262,13 +292,17 @@ def _failed_over(status: findings.FailedOver, scene: Scene) -> Screen:
 
 def _failback_question(scene: Scene, topics: str) -> Screen:
     clusters = scene.clusters
+    if silence := scene.find(findings.AwaitingSilence):
+        return Screen(f"Finish the failback of {topics}?", [Row("First", long.text(silence)), *_notes(scene)])
     if scene.plan.stage is OperationStage.REVERSING and not scene.find(findings.ClientsRunning):
         return Screen(
             f"No application uses {clusters.local} any more. Finish the failback of {topics}?", list(_notes(scene))
         )
     rows = list(_restores(scene, Side.REMOTE))
+    if taken := scene.find(findings.TakenAlong):
+        rows.append(Row("Takes along", f"{all_named(taken.names)}, new at {clusters.local} since the failover"))
     if waiting := scene.find(findings.GroupsStillThere):
-        groups = few(waiting.groups)
+        groups = all_named(waiting.groups)
         rows.append(Row("Waits for", f"{groups} to leave {clusters.remote}. Sessions of stopped consumers end soon."))
     returning = scene.find(findings.Returning)
     new = total(returning.work.records.values()) if returning else None
