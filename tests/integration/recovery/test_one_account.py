@@ -65,6 +65,7 @@ def test_a_tail_outlives_its_source_and_needs_no_failback(old, new, engine, topi
     topics.delete_records(old.bootstrap_servers, name, {0: RECORDS + 2})
     assert topics.settings(new.bootstrap_servers, set_aside.topic_of(engine))["retention.ms"] == "-1"
     assert "Replayed 2 records." in follow_the_advice(engine)
+    wait_until(lambda: "unchanged" in engine.run("mirror", "acknowledge", name, "--dry-run").stdout, "a settled tail")
     write(old, name, "d1")
     wait_for(engine, 1)
     engine.run("failback", "link", "--yes")

@@ -77,11 +77,7 @@ class Accounts:
 
     def problems(self) -> Iterator[Problem]:
         """Yield a problem for each link whose lost records wait, or are gone."""
-        failed_over = [
-            mirror
-            for mirror in self._view.mirrors.values()
-            if mirror.is_failed_over and not mirror.stopping.acknowledged_ends
-        ]
+        failed_over = [mirror for mirror in self._view.mirrors.values() if mirror.is_failed_over]
         links = {mirror.link for mirror in failed_over} | {record_set.link for record_set in self._sets.list()}
         for link in sorted(links):
             at_sources = self.at_former_sources(mirror for mirror in failed_over if mirror.link == link)
@@ -124,4 +120,5 @@ class Accounts:
         aside = owed.of_former_source(sets, mirror.source_topic_id)
         if not self._former_sources.is_replaced(mirror):
             kept = spans.without(kept, aside)
-        return LeftBehind(spans.size(kept), spans.size(spans.without(deleted, aside)))
+        deleted = spans.without(deleted, aside, spans.below(mirror.stopping.acknowledged_ends))
+        return LeftBehind(spans.size(kept), spans.size(deleted))

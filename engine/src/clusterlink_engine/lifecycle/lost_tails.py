@@ -7,14 +7,16 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 
 from clusterlink_engine.base.errors import ClusterlinkError, FailedPreconditionError, KafkaError, is_retriable
 from clusterlink_engine.base.printable import byte_size
+from clusterlink_engine.lifecycle.commands.outcomes import apply_one
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.last_copies import LastCopies
 from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, Continuations
 from clusterlink_engine.lifecycle.status.former_sources import FormerSourceEnds, FormerSources
-from clusterlink_engine.model import owed, spans
+from clusterlink_engine.model import owed, spans, transitions
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.record_sets import Cause, RecordSet, by_mirror_topic
 from clusterlink_engine.model.states import MirrorError
@@ -81,8 +83,11 @@ class LostTails:
         if any(owed.placed(each, mirror) is not each for each in sets):
             return self._place
         if reading is not None:
-            is_readable = not (reading.error or mirror.is_in_drill)
-            return self._of_former_source if is_readable and reading.unsecured(mirror) else None
+            if reading.error or mirror.is_in_drill:
+                return None
+            if reading.unsecured(mirror):
+                return self._of_former_source
+            return self._acknowledge if self._is_settled(mirror, reading, sets) else None
         if mirror.phase is Phase.ACTIVE and self._failed_partitions(mirror):
             return self._of_failed_mirror
         self._failed_ends.pop(mirror.topic_id, None)
@@ -99,6 +104,23 @@ class LostTails:
             waiting = (each.to_replay for each in sets if each.is_of_former_source and not each.saved_at)
             reading.waiting = spans.union(*waiting)
             reading.secured = {} if is_damaged else reading.secured
+
+    def _is_settled(self, mirror: MirrorTopic, reading: FormerSourceEnds, sets: Sequence[RecordSet]) -> bool:
+        """Return whether a failover has left offsets behind, and none of their records waits or is gone."""
+        if not mirror.is_failed_over or reading.successor_id or not reading.unacknowledged(mirror):
+            return False
+        _, deleted = self._former_sources.uncopied(mirror)
+        is_whole = not spans.without(deleted, owed.of_former_source(sets, mirror.source_topic_id))
+        return is_whole and not any(each.to_replay or each.gone for each in sets)
+
+    async def _acknowledge(self, mirror: MirrorTopic) -> bool:
+        """Store that, because the offsets of the link's groups wait for the records of a topic that was failed over."""
+        reading = self._former_sources.reading(mirror)
+        ends = dict(reading.secured) if reading else {}
+        await apply_one(
+            self._state, mirror.name, mirror.link, partial(transitions.acknowledge, ends=ends), validate_only=False
+        )
+        return False
 
     def _failed_partitions(self, mirror: MirrorTopic) -> list[int]:
         return [index for index, failure in self._state.failures(mirror).items() if failure.error in _WITH_TAIL]
