@@ -144,6 +144,11 @@ KINDS: Mapping[str, ProblemKind] = {
         "topics stay. The property failover.max.unprotected.ms has the time limit.",
         (Remedy.FAILBACK, Remedy.UNDO_FAILOVER),
     ),
+    "FAILBACK_INCOMPLETE": ProblemKind(
+        "Topics of the link {} flow the wrong way",
+        "They were created after the failover, and their applications cannot write to the remote cluster yet.",
+        (Remedy.FAILBACK,),
+    ),
     "DRILL": ProblemKind(
         "The link {} is in a drill",
         "Stop the test applications, and end it with the undo. A failover without --drill makes it real.",
@@ -318,7 +323,13 @@ _RUNBOOKS: Mapping[str, tuple[str, ...]] = {
         *("SOURCE_DOWN", "REMOTE_DOWN", "SOURCE_PARTLY_DOWN", "MIRROR_CLUSTER_DOWN", "SOURCE_UNREADABLE"),
         *("LINK_FAILED", "LOGIN_REFUSED", "BOOTSTRAP_DOWN", "CONNECTOR_FAILING", "ONE_CLUSTER"),
     ),
-    "failback-after-a-disaster": ("FORMER_SOURCE_DOWN", "STOP_INCOMPLETE", "NO_SECOND_COPY", "DRILL"),
+    "failback-after-a-disaster": (
+        "FORMER_SOURCE_DOWN",
+        "STOP_INCOMPLETE",
+        "NO_SECOND_COPY",
+        "FAILBACK_INCOMPLETE",
+        "DRILL",
+    ),
     "certificate-expires": ("CERTIFICATE_EXPIRES",),
     "former-source-has-records": ("FORMER_SOURCE_WRITTEN", "RECORDS_WAITING", "BLOCK_LIFTED"),
     "sync-has-errors": ("TASK_FAILING", "PERMISSION_MISSING", "LINK_RETRYING", "TOPICS_NOT_COPIED", "EXCLUDED_TOPICS"),

@@ -11,12 +11,14 @@ from clusterlink_engine.checks.permissions import AUTHENTICATION
 from clusterlink_engine.checks.rule import rule
 from clusterlink_engine.checks.stalls import stall_text
 from clusterlink_engine.lifecycle.status.overview import LinkNow
+from clusterlink_engine.model.active_side import left_behind
 from clusterlink_engine.model.lag import Heard, all_heard
 from clusterlink_engine.model.lag_text import missing_records
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import Phase
 from clusterlink_engine.model.properties import MAX_FAILOVER_MS, value_of
 from clusterlink_engine.model.quotas import READ_QUOTA, quota_text
+from clusterlink_engine.model.screens import all_named
 from clusterlink_engine.model.states import PARTLY_SILENT, LinkState, MirrorTopicState
 from clusterlink_engine.model.unselected import excluded_text
 from clusterlink_engine.sync.task import AUTHORIZATION_ERROR
@@ -211,6 +213,15 @@ def failover_is_not_forgotten(facts: LinkStatus) -> Iterator[Finding]:
         since, names = min(old.values()), some_of(sorted(old))
         text = f"They were failed over {duration((facts.at - since) / 1000)} ago, and nothing copies them: {names}."
         yield Finding("NO_SECOND_COPY", Severity.WARNING, text, state="NO_SECOND_COPY", since=since)
+
+
+@rule(LinkStatus, "FAILBACK_INCOMPLETE")
+def new_topics_have_returned(facts: LinkStatus) -> Iterator[Finding]:
+    """Check that no topic that was created after a failover still has its source here, when the others have returned."""
+    if mirrors := left_behind([topic.mirror for topic in facts.link.topics]):
+        names = all_named(sorted(mirror.name for mirror in mirrors))
+        text = f"The other topics have returned, but these are still mirrors on the remote cluster: {names}."
+        yield Finding("FAILBACK_INCOMPLETE", Severity.WARNING, text, state="FAILBACK_INCOMPLETE")
 
 
 @rule(LinkStatus, "QUOTA_EXCEEDED")
