@@ -96,6 +96,7 @@ def _failed_over(leader: Leader, link: LinkNow, topics: Sequence[TopicNow], scop
         records,
         is_source_up=is_up,
         is_source_down=link.error is not None and link.entered.state is not LinkState.FAILED,
+        is_taken=bool(scope.taken_sources),
         former_sources=former_sources,
         has_direct_clients=bool(without_route(mirrors, scope.routes)),
         can_fail_back=FAILBACK.is_accepted(scope) and not all(each.renamed for each in mirrors),

@@ -229,7 +229,12 @@ class Leader:
         self.sets = RecordSets(state, set_topic, journal)
         self.last_copies = LastCopies(parts, self.sets)
         self._lost_tails = LostTails(
-            parts, self.last_copies, self.status.continuations, self.status.former_sources, settings.set_aside.max_bytes
+            parts,
+            self.last_copies,
+            self.status.continuations,
+            self.status.former_sources,
+            self.status.source_owners,
+            settings.set_aside.max_bytes,
         )
         creation = Creation(parts, tasks, StrayTopics(parts, self.status.continuations, self.last_copies))
         steps = all_steps(parts, self.guard, creation, adoption, destroyed, self.status.continuations, self.last_copies)

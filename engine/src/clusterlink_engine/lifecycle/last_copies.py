@@ -142,7 +142,7 @@ class LastCopies:
         sets = self._sets_of(mirror)
         if verb is Verb.UNDO:
             starts = {index: log.source_start for index, log in pair.found.partitions.items()}
-            after = [owed.after_undo(each, mirror, starts) for each in sets]
+            after = [owed.after_undo(each, mirror, pair.source.topic.topic_id, starts) for each in sets]
         else:
             after = [owed.placed(each, mirror) for each in sets]
         changed = [new for new, old in zip(after, sets, strict=True) if new != old]

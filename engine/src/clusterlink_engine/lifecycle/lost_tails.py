@@ -17,6 +17,8 @@ from clusterlink_engine.lifecycle.last_copies import LastCopies
 from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, Continuations
 from clusterlink_engine.lifecycle.status.former_sources import FormerSourceEnds, FormerSources
 from clusterlink_engine.model import owed, spans, transitions
+from clusterlink_engine.lifecycle.status.source_owners import SourceOwners
+from clusterlink_engine.model.link_scope import Owner
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.record_sets import Cause, RecordSet, by_mirror_topic
 from clusterlink_engine.model.states import MirrorError
@@ -51,12 +53,14 @@ class LostTails:
         last_copies: LastCopies,
         continuations: Continuations,
         former_sources: FormerSources,
+        owners: SourceOwners,
         max_bytes: int,
     ) -> None:
         self._state, self._local_worker, _ = context
         self._last_copies = last_copies
         self._continuations = continuations
         self._former_sources = former_sources
+        self._owners = owners
         self._max_bytes = max_bytes
         self._busy: set[str] = set()
         self._failed_ends: dict[str, Mapping[int, int]] = {}  # Secured log ends of failed mirrors, by topic id.
@@ -83,7 +87,8 @@ class LostTails:
         if any(owed.placed(each, mirror) is not each for each in sets):
             return self._place
         if reading is not None:
-            if reading.error or mirror.is_in_drill:
+            is_production = mirror.is_in_drill or self._owners.of(mirror) is Owner.RECOVERY
+            if reading.error or is_production:
                 return None
             if reading.unsecured(mirror):
                 return self._of_former_source

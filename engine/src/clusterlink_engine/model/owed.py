@@ -82,16 +82,22 @@ def placed(record_set: RecordSet, mirror: MirrorTopic) -> RecordSet:
     return _with_active(record_set, mirror, mirror.topic_id, mirror.origin.first_offsets)
 
 
-def after_undo(record_set: RecordSet, mirror: MirrorTopic, source_starts: Mapping[int, int]) -> RecordSet:
-    """Return a set as it is when applications are back at the former source, which has its records from some offsets on."""
+def after_undo(
+    record_set: RecordSet, mirror: MirrorTopic, source_id: str, source_starts: Mapping[int, int]
+) -> RecordSet:
+    """Return a set as it is when applications are back at the former source, which has its records from some offsets on.
+
+    It has another id if the failback of another standby has brought it back. The engine of that one replays its old tail.
+    """
     if mirror.is_in_drill:
         return record_set
-    is_of_source = record_set.is_of_former_source and record_set.topic_id == mirror.source_topic_id
+    is_of_source = record_set.is_of_former_source and record_set.topic_id in (mirror.source_topic_id, source_id)
     if not is_of_source or record_set.loss.at < mirror.failed_over_at:
         return _with_active(record_set, mirror, mirror.source_topic_id, source_starts)
     loss = record_set.loss
     withdrawn = record_set.model_copy(update={"occasion": _WITHDRAWN})
-    if deleted := spans.common(record_set.lost_offsets, spans.below(source_starts)):
+    deleted = spans.common(record_set.lost_offsets, spans.below(source_starts))
+    if deleted and record_set.topic_id == source_id:
         return withdrawn.changed_loss(offsets=deleted)
     stranded = loss.stranding(mirror.topic_id, loss.copies_in(mirror.topic_id)).stranded
     return dropped(withdrawn, None).changed_loss(stranded=stranded)

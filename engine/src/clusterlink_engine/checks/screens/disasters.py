@@ -48,6 +48,7 @@ class Disaster(NamedTuple):
         has_other_owner: Whether another link or recovery has taken over a former source.
         drill_since: Start of a drill, also if its source is down.
         kept_until: Time from which a source that is down may delete records that were not copied.
+        is_taken: Whether another link or recovery has taken over a former source.
     """
 
     stage: str
@@ -63,6 +64,7 @@ class Disaster(NamedTuple):
     drill_since: int = 0
     traces: DrillTraces | None = None
     kept_until: int = 0
+    is_taken: bool = False
     has_other_owner: bool = False
 
     @property
@@ -173,7 +175,7 @@ def _failed_over(link: str, disaster: Disaster, recovery: Recovery, clusters: Cl
         rows.append(Row(NOW, f"A producer still writes to {all_named(written)} there (last record {last}). Move it."))
     elif disaster.can_fail_back and disaster.is_source_up:
         rows.append(_step(recovery))
-    elif (step := lost.next_step(link, disaster.set_aside)) and step.command:
+    elif not disaster.is_taken and (step := lost.next_step(link, disaster.set_aside)) and step.command:
         rows.append(step)
     elif disaster.can_fail_back:
         rows.append(_step(recovery, "When it is back:"))
