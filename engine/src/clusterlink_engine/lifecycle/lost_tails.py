@@ -16,8 +16,8 @@ from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.last_copies import LastCopies
 from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, Continuations
 from clusterlink_engine.lifecycle.status.former_sources import FormerSourceEnds, FormerSources
-from clusterlink_engine.model import owed, spans, transitions
 from clusterlink_engine.lifecycle.status.source_owners import SourceOwners
+from clusterlink_engine.model import owed, spans, transitions
 from clusterlink_engine.model.link_scope import Owner
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.record_sets import Cause, RecordSet, by_mirror_topic
