@@ -39,12 +39,16 @@ from clusterlink_engine.set_aside.topic import CANNOT_SET_ASIDE, Contents, SetTo
 from clusterlink_engine.set_aside.writing import Slice
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.state.store import StateStore
+from clusterlink_engine.wire.metadata import TopicInfo
 from clusterlink_engine.wire.records.batch import Batch, TornBatchError
 from clusterlink_engine.wire.records.contents import Page, Record
 
 log = logging.getLogger(__name__)
 
 NO_ROOM = "NO_ROOM_TO_SET_ASIDE"
+
+# No id of a set has this form.
+_CLAIM = "claim"
 
 # Sets that are written at the same time. Each holds one response, and one batch of it without compression.
 _AT_ONCE = 4
@@ -178,13 +182,33 @@ class RecordSets:
             if record_set.extents and room == inf:
                 await self.require_room(record_set.tally.size * spans.size(missing) // spans.size(record_set.spans))
             try:
-                record_set = await Slice(self.topic, occasion.log, record_set, occasion.own, room).write(missing)
+                writes = Slice(self.topic, occasion.log, record_set, occasion.own, room, self._prepared_for)
+                record_set = await writes.write(missing)
             except BrokerRefusedError as error:
                 if is_retriable(error):
                     raise
                 text = f'The records of "{record_set.topic}" cannot be set aside: {error}'
                 raise FailedPreconditionError(text, reason=CANNOT_SET_ASIDE) from error
         return record_set.model_copy(update={"is_complete": not spans.without(wanted, record_set.spans)})
+
+    async def _prepared_for(self, record_set: RecordSet) -> TopicInfo:
+        """Return the topic of the sets. If it is empty, first claim its next offset with a dropped set.
+
+        Otherwise the records of an interrupted write would pass for those of a lost state, and nothing behind them could
+        ever be deleted.
+        """
+        topic, start, end = await self.topic.prepared()
+        place = {"kept_in": topic.topic_id, "extents": ((end, end + 1),)}
+        claim = dropped(record_set, None).model_copy(update={"name": _CLAIM, "topic_id": "", **place})
+
+        def changes() -> dict[str, Stored | None]:
+            stored = self._state.sets.get(_CLAIM)
+            is_claimed = stored is not None and (stored.kept_in, stored.extents) == (claim.kept_in, claim.extents)
+            return {} if is_claimed else {key_of("set", _CLAIM): claim}
+
+        if start == end:
+            await self._state.transact(changes)
+        return topic
 
     async def require_room(self, size: int) -> None:
         """Raise FailedPreconditionError if so many bytes would fill the disk of a local broker."""

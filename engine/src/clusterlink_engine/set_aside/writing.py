@@ -1,7 +1,7 @@
 """Write the records of a set to the topic of the sets, a few seconds at a time and in bounded memory."""
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import aclosing
 from itertools import islice
 from time import monotonic
@@ -32,8 +32,17 @@ _MAX_EXTENTS = 500
 class Slice:
     """Writes of one set between two stores of its record."""
 
-    def __init__(self, topic: SetTopic, log: TopicLog, record_set: RecordSet, own: OwnWrites, room: float) -> None:
-        """Prepare the writes. They end soon after the set has grown by `room` bytes."""
+    def __init__(
+        self,
+        topic: SetTopic,
+        log: TopicLog,
+        record_set: RecordSet,
+        own: OwnWrites,
+        room: float,
+        prepare: Callable[[RecordSet], Awaitable[TopicInfo]],
+    ) -> None:
+        """Call `prepare` before the first write. The writes end soon after the set has grown by `room` bytes."""
+        self._prepare = prepare
         self._room = room
         self._topic, self._log, self._set = topic, log, record_set
         self._packer = Packer(record_set, log.site.cluster.cluster_id, now_ms(), own)
@@ -113,7 +122,7 @@ class Slice:
 
     async def _append(self, batches: Iterator[Batch]) -> None:
         while some := await asyncio.to_thread(list, islice(batches, _BATCHES_AT_ONCE)):
-            self._target = self._target or (await self._topic.prepared()).topic
+            self._target = self._target or await self._prepare(self._set)
             first, end = await self._topic.append(self._target, some)
             self._written = first if self._written is None else self._written[0], end
             self._size += sum(batch.header.size for batch in some)
