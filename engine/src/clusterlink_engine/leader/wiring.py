@@ -307,6 +307,7 @@ class Leader:
             accounts,
             drills,
             Landings(context, self.last_copies.sets),
+            self._lost_tails,
             status.source_owners,
             self.settings.local_cluster.servers_for_clients,
         )

@@ -95,6 +95,7 @@ class LastCopies:
             FailedPreconditionError: They cannot be set aside.
             StateError: The progress was not stored.
         """
+        await self.forget_late(own.topic.topic_id, found)
         evidence = OtherCopies(own.topic.topic_id, found.source_id, ends, found.elsewhere, given_up=given_up)
         # A topic is deleted only once. It continues or is trimmed each time at other log ends.
         key = str(sum(log.end for log in found.logs.values())) if cause in (Cause.TRIM, Cause.OLDER) else ""
@@ -118,6 +119,18 @@ class LastCopies:
         aside = await self._fill(self._occasion(mirror, own, cause, found), due, room)
         return ends | {index: some[0][0] for index, some in spans.without(due, aside).items()}
 
+    async def forget_late(self, topic_id: str, found: Continuation) -> None:
+        """Store that the sets of a former source no longer owe what late batches have brought. It raises StateError."""
+        if not found.late_copies:
+            return
+
+        def changes() -> dict[str, Stored | None]:
+            pairs = ((each, owed.without_late(each, topic_id, found)) for each in self._state.sets.values())
+            return {key_of("set", new.name): new for old, new in pairs if new is not old}
+
+        async with self._state.locked("set", topic_id):
+            await self._state.transact(changes)
+
     def _occasion(self, mirror: MirrorTopic, own: ClusterTopic, cause: Cause, found: Continuation) -> Occasion:
         topic_id = own.topic.topic_id
         failures = self._state.failures(mirror).items()
@@ -126,7 +139,7 @@ class LastCopies:
         producer_id = self._state.links[mirror.link].producer_id_of(mirror.direction)
         lost, copied = owed.in_tails(mirror, cause, found, truncated)
         own_writes = owed.OwnWrites(producer_id, copied, spans.union(*replayed))
-        return Occasion(mirror, self._log(mirror, own), cause, "", lost, own_writes, found.late, found.late_copies)
+        return Occasion(mirror, self._log(mirror, own), cause, "", lost, own_writes, found.late_copies)
 
     async def _fill(self, occasion: Occasion, wanted: Spans, room: float = inf) -> Spans:
         """Call `RecordSets.fill`. The test records of a drill get a set of their own."""
@@ -144,7 +157,8 @@ class LastCopies:
             starts = {index: log.source_start for index, log in pair.found.partitions.items()}
             after = [owed.after_undo(each, mirror, pair.source.topic.topic_id, starts) for each in sets]
         else:
-            after = [owed.placed(each, mirror) for each in sets]
+            own_id = pair.own.topic_id if pair.own else ""
+            after = [owed.without_late(owed.placed(each, mirror), own_id, pair.found) for each in sets]
         changed = [new for new, old in zip(after, sets, strict=True) if new != old]
         notice = self._notice_of_deleted(mirror, pair)
         return {key_of("set", each.name): each for each in (*changed, notice) if each is not None}

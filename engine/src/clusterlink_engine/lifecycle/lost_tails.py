@@ -78,6 +78,14 @@ class LostTails:
                         tasks.create_task(self._try(attempt, mirror))
                 await asyncio.sleep(_LOOK_SECONDS)
 
+    async def forget_late(self, mirror: MirrorTopic) -> None:
+        """Compare the logs again before a replay, if possible. A late batch may have arrived since the sets were filled."""
+        reading = self._former_sources.reading(mirror)
+        if mirror.is_failed_over and reading is not None and not reading.error:
+            with suppress(FailedPreconditionError, KafkaError):
+                pair = await self._continuations.of(mirror, Verb.RESTORE)
+                await self._last_copies.forget_late(pair.own.topic_id if pair.own else "", pair.found)
+
     def _due(self, mirror: MirrorTopic, sets: Sequence[RecordSet]) -> _Attempt | None:
         reading = self._former_sources.reading(mirror)
         if sets:

@@ -225,9 +225,19 @@ class Continuation(NamedTuple):
         return spans.union({index: log.late.originals for index, log in self.partitions.items()})
 
     @property
+    def late_in_place(self) -> Spans:
+        """Offsets behind the expected ends that are shown to be equal: a late batch has come before any application."""
+        shown = {
+            index: [(max(log.expected, log.start, log.source_start), log.common.last_equal + 1)]
+            for index, log in self.partitions.items()
+            if log.common.last_equal is not None
+        }
+        return spans.union(shown)
+
+    @property
     def late_copies(self) -> Spans:
         """Offsets of the active topic that have late batches."""
-        return spans.union({index: log.late.copies for index, log in self.partitions.items()})
+        return spans.union({index: log.late.copies for index, log in self.partitions.items()}, self.late_in_place)
 
     @property
     def lost(self) -> Spans:

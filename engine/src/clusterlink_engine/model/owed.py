@@ -75,6 +75,21 @@ def of_former_source(sets: Iterable[RecordSet], topic_id: str) -> Spans:
     return spans.union(*(each.spans for each in sets if each.topic_id == topic_id and each.is_of_former_source))
 
 
+def without_late(record_set: RecordSet, topic_id: str, found: Continuation) -> RecordSet:
+    """Return a set without the records that late batches have brought to the active topic since it was filled.
+
+    `found` compares a former source, which has `topic_id`, with that topic.
+    """
+    loss = record_set.loss
+    arrived = spans.common(loss.offsets, spans.union(found.late, found.late_in_place))
+    if not arrived or record_set.topic_id != topic_id or not record_set.is_of_former_source:
+        return record_set
+    census = loss.census
+    if census is not None:
+        census = census.model_copy(update={"late_copies": spans.union(census.late_copies, found.late_copies)})
+    return record_set.changed_loss(offsets=spans.without(loss.offsets, arrived), census=census)
+
+
 def placed(record_set: RecordSet, mirror: MirrorTopic) -> RecordSet:
     """Return a set as it has to be if applications have moved to the topic of its mirror topic."""
     if mirror.phase is not Phase.STOPPED or mirror.is_in_drill:

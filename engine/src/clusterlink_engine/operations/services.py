@@ -12,6 +12,7 @@ from clusterlink_engine.lifecycle.commands.bulk_changes import BulkChanges
 from clusterlink_engine.lifecycle.commands.links import Links
 from clusterlink_engine.lifecycle.landings import Landings
 from clusterlink_engine.lifecycle.last_copies import LastCopies
+from clusterlink_engine.lifecycle.lost_tails import LostTails
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.overview import Overview
 from clusterlink_engine.lifecycle.status.source_owners import SourceOwners
@@ -38,5 +39,6 @@ class LeaderServices:
     accounts: Accounts
     drills: Drills
     landings: Landings
+    lost_tails: LostTails
     owners: SourceOwners
     local_servers: Sequence[str]

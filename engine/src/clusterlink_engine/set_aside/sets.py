@@ -76,7 +76,6 @@ class Occasion(NamedTuple):
 
     Attributes:
         lost: Offsets whose records applications are owed, unless they are `own`.
-        late: Offsets whose records late batches have brought to the active topic.
         late_copies: See `Census`.
         is_in_place: Whether this topic is the active one.
     """
@@ -87,7 +86,6 @@ class Occasion(NamedTuple):
     key: str
     lost: Spans
     own: OwnWrites
-    late: Spans = MappingProxyType({})
     late_copies: Spans = MappingProxyType({})
     is_in_place: bool = False
     is_of_drill: bool = False
@@ -127,8 +125,6 @@ class RecordSets:
         slots = self._short_slots if spans.size(wanted) <= _SHORT_OFFSETS else self._slots
         # A replay changes the same record.
         async with self._state.locked("set", occasion.log.topic.topic_id), slots:
-            if late := self._without_late(occasion):
-                await self._state.write(*late)
             kin = await self._kin(occasion)
             before = next((each for each in reversed(kin) if _can_grow(each, occasion)), None) or _new(occasion)
             elsewhere = spans.union(*(each.spans for each in kin if each is not before))
@@ -162,14 +158,6 @@ class RecordSets:
                 await self._state.change(self._state.sets, record_set.name, RecordSet.of_earlier_log)
         contents = await self.topic.contents() if self._serving(occasion) else None
         return [each for each in self._serving(occasion) if each.is_dropped or _is_whole(each, contents)]
-
-    def _without_late(self, occasion: Occasion) -> Sequence[RecordSet]:
-        """Return the sets that were filled before a late batch arrived, without its records."""
-        return [
-            each.changed_loss(offsets=spans.without(each.loss.offsets, occasion.late))
-            for each in self._serving(occasion)
-            if spans.common(each.loss.offsets, occasion.late)
-        ]
 
     def _after_filling(self, record_set: RecordSet, occasion: Occasion) -> dict[str, Stored | None]:
         """Return the changes that store a set. It replaces damaged ones of which it has all records."""

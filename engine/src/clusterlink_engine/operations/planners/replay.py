@@ -42,6 +42,7 @@ class ReplayPlanner:
         self._sets = services.last_copies.sets
         self._accounts = services.accounts
         self._landings = services.landings
+        self._lost_tails = services.lost_tails
         self._request = request
         self._only_reports = only_reports
         self._gather = Gatherer(services, request)
@@ -54,6 +55,10 @@ class ReplayPlanner:
         at = now_ms()
         request = self._request
         decide.check_request(request)
+        names = request.names or decide.unfinished(self._sets.list(request.link))
+        await all_of(
+            self._lost_tails.forget_late(mirror) for name in names if (mirror := self._state.mirrors.get(name))
+        )
         all_sets = self._sets.list(request.link)
         sets = decide.unfinished(all_sets)
         # The sets of a deleted link stay, and the preview says why they cannot be replayed.
