@@ -41,7 +41,9 @@ class Site:
     def offsets(self):
         """Return the offsets of the group, by the site at which the records were written."""
         found = groups.offsets(self.servers, self.topic).items()
-        return {(self.name if topic == self.topic else self.other, index): at for (topic, index), at in found}
+        return {
+            (self.name if topic == self.topic else self.other, index): at for (topic, index), at in found if at >= 0
+        }
 
     def errors(self):
         return " ".join(self.engine.run("link", "task", "list", "link").stdout.split())
@@ -95,6 +97,40 @@ def test_a_group_moves_east_west_and_east_and_reads_each_record_once(
             return all("has members at both sites" in site.errors() for site in (east, west))
 
         wait_until(is_reported, "the conflict")
+
+
+@pytest.mark.nightly
+def test_the_offsets_of_a_drill_never_reach_the_other_site(
+    start_engine, source_cluster, destination_cluster, topic_name
+):
+    east = Site("east", "west", source_cluster, start_engine(source_cluster.bootstrap_servers), topic_name)
+    west = Site("west", "east", destination_cluster, start_engine(), topic_name)
+    for site in (east, west):
+        produce.write(site.servers, topic_name, produce.varied(200, 2))
+    east.link(west)
+    west.link(east)
+    east.engine.wait_until_caught_up(f"west.{topic_name}", destination_cluster)
+    groups.commit(east.servers, topic_name, topic_name, {0: 10})
+    groups.commit(east.servers, topic_name, f"west.{topic_name}", {0: 10})
+    production = east.offsets()
+    wait_until(lambda: west.offsets() == production, "the offsets")
+
+    def stays():
+        for _ in range(20):  # Several runs of both engines.
+            assert east.offsets() == production
+            time.sleep(0.25)
+
+    west.engine.run("failover", "link", "--drill", "--yes")
+    groups.commit(west.servers, topic_name, topic_name, {0: 40, 1: 40})
+    stays()
+    assert west.engine.stop() == 0
+    west.engine = start_engine(state_topic=west.engine.state_topic)
+    west.engine.run("failover", "link", "--undo", "--yes")
+    stays()
+    wait_until(lambda: west.offsets() == production, "the offsets from before the drill")
+
+    groups.commit(west.servers, topic_name, topic_name, {0: 20})
+    wait_until(lambda: east.offsets()["west", 0] == 20, "real progress to travel again")
 
 
 @pytest.mark.nightly

@@ -60,12 +60,16 @@ class Offer(NamedTuple):
 
 
 class Receipt(NamedTuple):
-    """Response to an offer. `offset` is ABSENT if it was declined. While it `is_pending`, the commit may be under way."""
+    """Response to an offer. `offset` is ABSENT if it was declined. While it `is_pending`, the commit may be under way.
+
+    `before_drill` is the offset that the source had when a drill began at its site. It is set until that offset is back.
+    """
 
     number: int = 0
     offset: int = ABSENT
     replaces: int = ABSENT
     is_pending: bool = False
+    before_drill: int | None = None
 
 
 class Site(NamedTuple):
@@ -198,6 +202,8 @@ def _to_source(agreement: Agreement, source: Site, mirror: Site, log: MirrorLog)
 
 def at_source(receipt: Receipt, offer: Offer | None, source: Site) -> Receipt:
     """Return the receipt to publish. If it is pending, commit its offset, and then call this again without an offer."""
+    if receipt.before_drill is not None:
+        return receipt
     if receipt.is_pending:
         return Receipt(receipt.number, receipt.offset if source.offset == receipt.offset else ABSENT)
     if offer is None or offer.after != receipt.number:

@@ -20,6 +20,7 @@ from clusterlink_engine.base.printable import command_line, some_of
 from clusterlink_engine.model.filters import remote_prefixes
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.sync.frozen_offsets import FrozenOffsets
 from clusterlink_engine.sync.group_settings import GroupSettingsSync
 from clusterlink_engine.sync.moving_groups import MovingGroups, OtherSite
 from clusterlink_engine.sync.offset_ages import OffsetAges
@@ -119,6 +120,7 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
         self._destination = destination
         self._moving = MovingGroups(self._source, destination, link, mirrors, self._writer, self.ages, may_write)
         self._returned = ReturnedOffsets(source, destination, mirrors.is_mirror, may_write)
+        self._frozen = FrozenOffsets(destination, link, mirrors, may_write)
         self._renewal = OffsetRenewal(destination, mirrors, self._writer, self.is_gone, may_write)
         self._waiting: dict[int, _Reading] = {}  # By coordinator at the source.
         self._has_passed = False  # Whether offsets have passed a mirror topic that holds none.
@@ -180,8 +182,15 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
         return self._writer.turn(node)
 
     async def settle(self) -> None:
-        """Wait until all commits that were sent are finished. A topic may then stop being a mirror topic."""
+        """Wait until all commits that were sent are finished. A topic may then stop being a mirror topic.
+
+        Raises:
+            KafkaError: The other active site cannot be told that a drill begins.
+        """
         await self._writer.settle()
+        if self._has_two_sites:
+            self._moving.has_drill |= self._frozen.is_in_drill
+            await self._frozen.freeze()
 
     async def adopt(self, groups: Collection[str], mirrors: Sequence[MirrorTopic]) -> None:
         """Take groups back from a switchover. Otherwise the offsets that it has left would count as their own.
@@ -204,7 +213,7 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
             try:
                 await self.upkeep()
             except (KafkaError, StateUnavailableError) as error:
-                log.info("cannot renew the offsets of link %s: %s", self._link().name, error)
+                log.info("cannot maintain the offsets of link %s: %s", self._link().name, error)
                 await asyncio.sleep(_UPKEEP_RETRY_SECONDS)
 
     async def upkeep(self) -> None:
@@ -212,6 +221,8 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
         if self._has_passed and self._gate.holds_all(self._mirrors.outputs()):
             self._has_passed = False
             self.run_now()  # Previews name the groups until a run has checked them again.
+        if self._has_two_sites:
+            await self._frozen.tend()
         if self.is_enabled:
             await self._renewal.renew_if_due()
 
@@ -225,6 +236,8 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
             self.ages.keep(self._mirrors.following(), None, ())
             return []
         nodes: list[int] = []
+        is_in_drill = self._has_two_sites and self._frozen.is_in_drill
+        self._moving.has_drill |= is_in_drill
 
         async def find_brokers() -> list[TaskError]:
             nodes.extend(await self._source.coordinators())
@@ -241,7 +254,9 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
                 return None
             await self._once((None, "local groups"), partial(self._sync_local_groups, nodes, mirrors))
             await self._once((None, "rest"), partial(self._finish, nodes, mirrors))
-        errors = dict.fromkeys(error for errors in self._results.values() for error in errors)
+            if self._moving.has_drill and not (is_in_drill or self._waiting or self._running):
+                self._moving.has_drill = self._frozen.is_in_drill  # This run has seen the last test commits.
+        errors = dict.fromkeys(error for errors in (*self._results.values(), self._frozen.errors) for error in errors)
         return list(errors) if self._is_active else []
 
     async def _once(self, key: tuple[Hashable, ...], part: Part) -> bool:
@@ -278,7 +293,7 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
             if reading.snapshot is not snapshot:
                 self.run_now()  # The newer offsets follow at once.
             if reading.offered is not None:
-                parts[node, "returned"] = partial(self._returned.take, reading.offered)
+                parts[node, "returned"] = partial(self._take, reading.offered)
             writes, errors = await self._writes(
                 reading.snapshot, reading.other, reading.moving, reading.mirrors, is_ahead=reading.wait.is_ahead
             )
@@ -311,6 +326,10 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
             is_copied = self.ages.seen(name, offsets, snapshot.read_at, has_members=name in snapshot.working)
             has_moved = has_moved or not is_copied or self._is_ahead(name, {topic for topic, _ in offsets})
         return has_moved
+
+    async def _take(self, offered: Offered) -> list[TaskError]:
+        async with self._frozen.lock:
+            return await self._returned.take(offered)
 
     async def _renew(self, snapshot: SourceOffsetSnapshot) -> list[TaskError]:
         """Keep the groups of a snapshot from being without valid offsets while theirs wait."""
@@ -437,7 +456,7 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
         self._surveyed = self._surveyed.union(names if is_complete else ()).intersection(following)
         selected = {name for groups in self._selected.values() for name in groups}
         errors = await self._source.unlisted(self._link(), selected)
-        if is_complete and not selected and not errors:
+        if is_complete and not selected and not errors and not self._link().consumer_offset_sync.selects_all:
             text = f"No consumer group of the {self._side} cluster matches the group filters."
             errors.append(TaskError(NOTHING_SELECTED, text, is_retriable=False))
         await self._writer.forget_unused(names)

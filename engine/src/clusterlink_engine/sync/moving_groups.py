@@ -83,7 +83,12 @@ class _Group:
 
 
 class MovingGroups:
-    """The part of the engine of the mirror. Methods raise KafkaError, and StateUnavailableError if they store."""
+    """The part of the engine of the mirror. Methods raise KafkaError, and StateUnavailableError if they store.
+
+    Attributes:
+        has_drill: Whether test consumers may have committed on the mirror topics since the last run. A drill need not
+            include all of them.
+    """
 
     def __init__(
         self,
@@ -95,6 +100,7 @@ class MovingGroups:
         ages: OffsetAges,
         may_write: Callable[[], Awaitable[bool]],
     ) -> None:
+        self.has_drill = False
         self._source = source
         self._destination = destination
         self._link = link
@@ -136,6 +142,7 @@ class MovingGroups:
             found.receipts[group] = {
                 key: site_notes.decoded_receipt(value) for key, value in _renamed(committed, renamed).items()
             }
+            _without_drill(found, group)
         found.log_starts = await self._log_starts(found.snapshot, renamed)
         return found
 
@@ -228,6 +235,9 @@ class MovingGroups:
                 continue
             is_void = ours is not None and mark_of(ours) in written.get(index, ())
             agreement = agreement or two_sites.first_agreement(_offset(ours), receipt, is_void=is_void)
+            if self.has_drill and ours is not None:
+                agreement = two_sites.confirmed(agreement, ours.offset)
+                agreement = agreement.on(agreement.source, ours.offset)
             decision = two_sites.at_mirror(
                 agreement,
                 Site(_offset(source), group.name in other.snapshot.working),
@@ -318,6 +328,19 @@ class MovingGroups:
 
 def _offset(committed: Committed | None) -> int:
     return ABSENT if committed is None else committed.offset
+
+
+def _without_drill(other: OtherSite, group: str) -> None:
+    """Replace what test consumers have made of a group at the other site. See `frozen_offsets`."""
+    offsets = other.snapshot.offsets[group]
+    for key, receipt in other.receipts[group].items():
+        if receipt.before_drill is None:
+            continue
+        other.snapshot.working.discard(group)
+        if receipt.before_drill == ABSENT:
+            offsets.pop(key, None)
+        elif _offset(offsets.get(key)) != receipt.before_drill:
+            offsets[key] = Committed(receipt.before_drill, "")
 
 
 def _renamed(offsets: Offsets, names: Mapping[str, str]) -> Offsets:

@@ -67,6 +67,15 @@ def not_taken(group: str, prefix: str, seconds: float) -> TaskError:
     return TaskError(OFFSETS_NOT_RETURNED, text, ends_with_mirroring=True)
 
 
+def used_in_drill(group: str) -> TaskError:
+    """Return the error of a group whose test consumers still run after a drill."""
+    text = (
+        f'The group "{group}" got members at this site during a drill, so its offsets here are not copied to the other one. '
+        "Stop them. The group then gets the offsets back that it had before the drill."
+    )
+    return TaskError(CONSUMER_GROUP_IN_USE_ERROR, text, is_retriable=False)
+
+
 def committing_errors(cluster: Cluster, codes: Mapping[str, int]) -> list[TaskError]:
     """Return an error for each group whose commit a cluster has refused. `codes` are Kafka's error codes."""
     return [

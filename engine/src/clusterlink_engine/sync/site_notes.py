@@ -63,7 +63,8 @@ def decoded_receipt(committed: Committed | None) -> Receipt:
     with suppress(KeyError, TypeError, ValueError):
         values = _object_in(committed)
         number, offset, replaces = (_offset(values[name]) for name in ("number", "offset", "replaces"))
-        return Receipt(number, offset, replaces, bool(values["is_pending"]))
+        before_drill = None if values.get("before_drill") is None else _offset(values["before_drill"])
+        return Receipt(number, offset, replaces, bool(values["is_pending"]), before_drill)
     return Receipt()
 
 
