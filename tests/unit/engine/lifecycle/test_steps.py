@@ -23,10 +23,12 @@ from clusterlink_engine.leader.access import LeaderAccess
 from clusterlink_engine.lifecycle.commands.attachment import Attachment
 from clusterlink_engine.lifecycle.commands.links import Links
 from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
+from clusterlink_engine.lifecycle.commands.restore import Restores
 from clusterlink_engine.lifecycle.commands.stopping import StopCommands
 from clusterlink_engine.lifecycle.steps import gap_seeding
 from clusterlink_engine.lifecycle.steps.clearing import Clearing
 from clusterlink_engine.lifecycle.steps.creation import Creation
+from clusterlink_engine.lifecycle.steps.final_block import WAITS_FOR_BLOCK
 from clusterlink_engine.lifecycle.steps.gap_seeding import GapSeeding
 from clusterlink_engine.lifecycle.steps.producer_blocks import ProducerBlocks
 from clusterlink_engine.lifecycle.steps.removal import Removal
@@ -151,6 +153,27 @@ async def test_a_refused_restore_is_stopped_again_and_forgets_what_it_had_saved(
     with pytest.raises(FailedPreconditionError):
         await _clearing(parts).clear(turned)
     assert (state.mirrors["t"], state.offsets) == (before, {})
+
+
+async def test_no_topic_is_deleted_while_its_link_is_paused():
+    before = mirror_topic(phase="STOPPED", end_offsets={0: 5})
+    turned = transitions.restore(
+        before, start="earliest", replaces="m", partition_count=1, replication_factor=1, source_config={}
+    )
+    parts, state, flow = _make(turned)
+    await state.write(LINK.model_copy(update={"paused": True}))
+    assert "Run `clusterlink link resume l`" in await _clearing(parts).clear(turned)
+    assert (state.mirrors["t"], flow.destination.topics.deleted) == (turned, [])
+
+
+async def test_only_a_request_to_discard_ends_the_wait_for_a_block(monkeypatch):
+    before = mirror_topic(phase="STOPPED", stop="FAILOVER")
+    parts, state, flow = _make(transitions.undo(before, replaces="m", partition_count=1))
+    monkeypatch.setattr(Clearing, "_make_final", AsyncMock(return_value=WAITS_FOR_BLOCK))
+    clearing = _clearing(parts)
+    assert (await clearing.delete(state.mirrors["t"]), flow.destination.topics.deleted) == (WAITS_FOR_BLOCK, [])
+    await Restores(parts, None, None, None).give_up_all("t")
+    assert (await clearing.delete(state.mirrors["t"]), flow.destination.topics.deleted) == (None, ["m"])
 
 
 async def test_a_joint_stop_passes_its_point_of_no_return_as_a_whole_or_not_at_all():
