@@ -101,7 +101,6 @@ def _failed_over(leader: Leader, link: LinkNow, topics: Sequence[TopicNow], scop
         has_direct_clients=bool(without_route(mirrors, scope.routes)),
         can_fail_back=FAILBACK.is_accepted(scope) and not all(each.renamed for each in mirrors),
         parts=parts,
-        has_other_owner=bool(scope.taken_sources),
     )
 
 

@@ -45,7 +45,6 @@ class Disaster(NamedTuple):
         is_source_down: Whether the source is known not to respond. Otherwise it may not have been asked yet.
         former_sources: Those that have records which are not here, by mirror topic.
         parts: Account of the records at the former sources and in the sets.
-        has_other_owner: Whether another link or recovery has taken over a former source.
         drill_since: Start of a drill, also if its source is down.
         kept_until: Time from which a source that is down may delete records that were not copied.
         is_taken: Whether another link or recovery has taken over a former source.
@@ -65,7 +64,6 @@ class Disaster(NamedTuple):
     traces: DrillTraces | None = None
     kept_until: int = 0
     is_taken: bool = False
-    has_other_owner: bool = False
 
     @property
     def set_aside(self) -> list[Part]:
@@ -168,14 +166,13 @@ def _failed_over(link: str, disaster: Disaster, recovery: Recovery, clusters: Cl
     at = f" at {clock(disaster.since, now)}" if disaster.since else ""
     headline = f"{link}: FAILED OVER to {clusters.local}{at}. No second copy. {clusters.remote} is {source}."
     rows = list(_losses(disaster, clusters, now))
-    if disaster.has_other_owner:  # Its producers belong there.
         rows.append(Row(NEXT, recovery.next_step, recovery.command))
     elif written := disaster.written:
         last = ago(disaster.former_sources[written[0]].last_write_at, now)
         rows.append(Row(NOW, f"A producer still writes to {all_named(written)} there (last record {last}). Move it."))
     elif disaster.can_fail_back and disaster.is_source_up:
         rows.append(_step(recovery))
-    elif not disaster.is_taken and (step := lost.next_step(link, disaster.set_aside)) and step.command:
+    elif (step := lost.next_step(link, disaster.set_aside)) and step.command:
         rows.append(step)
     elif disaster.can_fail_back:
         rows.append(_step(recovery, "When it is back:"))
