@@ -166,6 +166,7 @@ def _failed_over(link: str, disaster: Disaster, recovery: Recovery, clusters: Cl
     at = f" at {clock(disaster.since, now)}" if disaster.since else ""
     headline = f"{link}: FAILED OVER to {clusters.local}{at}. No second copy. {clusters.remote} is {source}."
     rows = list(_losses(disaster, clusters, now))
+    if disaster.is_taken:  # Its producers belong there.
         rows.append(Row(NEXT, recovery.next_step, recovery.command))
     elif written := disaster.written:
         last = ago(disaster.former_sources[written[0]].last_write_at, now)
