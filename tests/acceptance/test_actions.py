@@ -3,7 +3,6 @@
 Actions need Terraform 1.14. These tests use CLUSTERLINK_TEST_TERRAFORM, or `terraform` if it is new enough.
 """
 
-import base64
 import json
 import re
 import secrets
@@ -24,7 +23,7 @@ from clusterlink_provider.engine_client import EngineClient
 from tests.acceptance.engine import RealEngine
 from tests.acceptance.resident import ResidentProvider
 from tests.acceptance.terraform import Run, Terraform
-from tests.support import aging, produce
+from tests.support import aging, produce, reading
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 from tests.support.gate import Gate
@@ -138,28 +137,28 @@ def test_a_declared_drill_and_a_replay(terraform: Terraform, client: EngineClien
     produce.write(engine.remote_bootstrap, "trades", produce.varied(3, 1))
     wait_until(lambda: not invoke(terraform, "failback", check=False).code, "the producer to count as stopped")
     replayed = invoke(terraform, "replay").output
-    assert "3 records that the failover of" in replayed
+    assert '3 records are appended to "trades"' in replayed
     assert "1 of 1 mirror topic replayed" in replayed
 
 
 @pytest.mark.nightly
-def test_a_promote_with_a_block_and_a_restore_that_saves(
+def test_a_promote_with_a_block_and_a_restore_that_sets_aside(
     terraform: Terraform, client: EngineClient, engine: RealEngine
 ) -> None:
-    discarded = terraform.directory / "discarded"  # The provider of tests does not run in Terraform's folder.
     terraform.write(
         action("promote", together=True, quiet_for="1s", block_producers=True)
         + action("unblock_producers")
-        + action("truncate_and_restore", direction="LOCAL_TO_REMOTE", all=True, save_to=str(discarded))
+        + action("truncate_and_restore", direction="LOCAL_TO_REMOTE", all=True)
+        + action("replay")
     )
     assert "2 of 2 mirror topics promoted" in invoke(terraform, "promote").output
     assert "Promote has nothing to do" in invoke(terraform, "promote").output
     assert [topic.producers_blocked for topic in client.list_mirror_topics()] == [True, True]
     assert "2 of 2 mirror topics unblocked" in invoke(terraform, "unblock_producers").output
     produce.write(engine.remote_bootstrap, "orders", [produce.Record(b"key", b"late" * 100)])
-    assert "Saved 1 record of orders" in invoke(terraform, "truncate_and_restore").output
-    (file,) = discarded.iterdir()
-    assert base64.b64decode(json.loads(file.read_text())["value"]) == b"late" * 100
+    assert "has 1 record that only the remote cluster has" in invoke(terraform, "truncate_and_restore").output
+    assert '1 record is appended to "orders"' in invoke(terraform, "replay").output
+    assert reading.keys_and_values(engine.local_bootstrap, "orders")[-1][-1] == b"late" * 100
     assert (states(client), directions(client)) == ({"ACTIVE"}, {"LOCAL_TO_REMOTE"})
     assert "Restore has nothing to do" in invoke(terraform, "truncate_and_restore").output
 

@@ -2,7 +2,6 @@
 
 import json
 from collections.abc import Callable
-from pathlib import Path
 
 import pytest
 from selenium.webdriver.common.by import By
@@ -10,7 +9,7 @@ from selenium.webdriver.common.by import By
 from clusterlink_engine.api.access import hash_of
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from clusterlink_proto import v1
-from tests.support import aging, groups, produce, topics
+from tests.support import aging, groups, produce, set_aside, topics
 from tests.support.browser import Browser
 from tests.support.engine import EngineProcess
 from tests.support.waiting import wait_until
@@ -66,13 +65,12 @@ def test_a_promote_names_the_groups_and_blocks_the_producers(
 
 
 @pytest.mark.nightly
-def test_a_failover_and_a_failback_that_saves_the_discarded_records(
+def test_a_failover_and_a_failback_that_sets_records_aside(
     source_cluster: KafkaCluster,
     destination_cluster: KafkaCluster,
     start_engine: StartEngine,
     topic_name: str,
     browser: Browser,
-    tmp_path: Path,
 ) -> None:
     engine, group, source = start_engine(), f"{topic_name}-group", source_cluster.bootstrap_servers
     names = [f"{topic_name}-a", f"{topic_name}-b"]
@@ -109,31 +107,19 @@ def test_a_failover_and_a_failback_that_saves_the_discarded_records(
     browser.click("Allow failback …")
     browser.click("Change the mode")
 
-    produce.write(source, names[0], produce.random_bytes(2500))  # several responses
+    produce.write(source, names[0], produce.random_bytes(2500))
     produce.write(source, names[1], produce.varied(3))
-    file = tmp_path / "downloads" / "dr.jsonl"
-    browser.driver.execute_cdp_cmd(
-        "Browser.setDownloadBehavior", {"behavior": "allow", "downloadPath": str(file.parent)}
-    )
     browser.click("Restore all …")
     browser.click("Preview")
     browser.wait_for("2,503 records will be set aside")
-    browser.click("Download the records")
-    browser.wait_for("The records are downloaded.")
     browser.click("2 partitions")
-    wait_until(file.exists, "the download")
-    file.unlink()
-
     produce.write(source, names[1], produce.varied(1))
-    browser.wait_for("The topic has received more records.")
-    assert not browser.offers("Restore 2 mirror topics")
-    browser.click("Download the records")
-    wait_until(file.exists, "the second download")
-    engine.run("mirror", "truncate-and-restore", *names, "--dry-run", "--save-to", str(tmp_path))
-    assert file.read_bytes() == b"".join((tmp_path / f"{name}.jsonl").read_bytes() for name in names)
+    browser.wait_for("2,504 records will be set aside")
+    wait_until(lambda: browser.offers("Restore 2 mirror topics"), "the producer to count as stopped")
     browser.click("Restore 2 mirror topics")
     browser.wait_for("2 mirror topics are being restored.")
     wait_until(lambda: {engine.state(name) for name in names} == {"ACTIVE"}, "the restore")
+    assert [len(set_aside.aside(engine, destination_cluster, name)) for name in names] == [2500, 4]
 
     browser.open(f"{engine.http_address}/#/links/dr")
     browser.wait_for(names[1])
@@ -174,10 +160,12 @@ def test_an_operator_restores_but_cannot_download(
     browser.click("Truncate and restore …")
     produce.write(source_cluster.bootstrap_servers, topic_name, produce.varied(3))
     browser.click("Preview")
-    browser.wait_for("With the role admin, you can download these records first.")
-    assert not browser.offers("Download the records")
+    browser.wait_for("3 records will be set aside")
     browser.click("Restore 1 mirror topic")
     browser.wait_for("1 mirror topic is being restored.")
+    browser.click("Overview")
+    browser.wait_for("Former source")
+    assert not browser.offers("Download …")
     browser.errors()  # The browser reports the calls before the sign-in.
 
 
@@ -212,17 +200,14 @@ def test_a_command_without_effect_says_so_and_a_link_detaches_its_automatic_mirr
 
 
 @pytest.mark.nightly
-def test_a_failback_takes_one_button(source_cluster, start_engine, topic_name, browser, tmp_path):
+def test_a_failback_takes_one_button(source_cluster, destination_cluster, start_engine, topic_name, browser):
     engine, source = start_engine(), source_cluster.bootstrap_servers
     _mirror(engine, source_cluster, [topic_name], f"{topic_name}-group")
     engine.run("failover", "dr", "--yes")
     produce.write(source, topic_name, produce.varied(3))
     browser.open(engine.http_address)
-    browser.driver.execute_cdp_cmd("Browser.setDownloadBehavior", {"behavior": "allow", "downloadPath": str(tmp_path)})
     browser.click("Fail back …")
     browser.wait_for("has 3 records that only the remote cluster has")
-    browser.click("Download the records")
-    browser.wait_for("The records are downloaded.")
     browser.click("Fail back")
     browser.wait_for("Now: ")
     browser.click("Stop watching")
@@ -231,5 +216,5 @@ def test_a_failback_takes_one_button(source_cluster, start_engine, topic_name, b
     wait_until(lambda: browser.offers("Fail back"), "the preview")
     browser.click("Fail back")
     wait_until(lambda: "has failed back" in browser.text, "the failback")
-    assert len((tmp_path / "dr.jsonl").read_text().splitlines()) == 3
+    assert len(set_aside.aside(engine, destination_cluster, topic_name)) == 3
     assert engine.mirror(topic_name).direction == v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL

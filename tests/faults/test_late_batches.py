@@ -66,6 +66,7 @@ class _Disaster:
         with frozen(self.source):
             self.engine = self._start_engine(self.destination.bootstrap_servers, state_topic=self.engine.state_topic)
             self.engine.run("failover", "link", "--yes")
+        wait_until(lambda: self.engine.status().record_sets, "the tail to be set aside before the batch arrives")
         assert self.end == self.engine.mirror(self.topic).cut_offsets[0] == cut
         return cut
 
@@ -151,6 +152,26 @@ def test_a_late_batch_is_appended_and_a_replay_does_not_repeat_it(
         assert _keys(_log(cluster, topic_name)) == _keys([*copied, *new, *late, *lost])
     if case != "keep":
         wait_until(lambda: not disaster.engine.status().problems, "a healthy link")
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("case", ["first", "behind", "whole tail"])
+@pytest.mark.parametrize("order", ["replay-failback", "failback-replay"])
+def test_a_set_gives_up_what_a_late_batch_has_brought(
+    source_cluster, destination_cluster, topic_name, begin, order, case
+):
+    topics.create(source_cluster.bootstrap_servers, topic_name)
+    copied, late = _records(b"copied", 3), _records(b"late", 3)
+    new, lost = _records(b"new", 0 if case == "first" else 2), _records(b"lost", 0 if case == "whole tail" else 2)
+    produce.write(source_cluster.bootstrap_servers, topic_name, copied)
+    disaster = begin()
+    disaster.fail_over(late, lost)
+    disaster.write(destination_cluster, new)
+    disaster.release(len(late))
+    for command in order.split("-"):
+        disaster.engine.run(command, "link", "--yes")
+    assert _keys(_log(source_cluster, topic_name)) == _keys([*copied, *new, *late, *lost])
+    wait_until(lambda: not disaster.engine.status().problems, "a healthy link")
 
 
 @pytest.mark.nightly

@@ -1,18 +1,18 @@
 """A replay gives applications each record that a failover has lost, once, whatever happens to the engine."""
 
 import os
-import re
 import signal
 import time
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 
 import pytest
 from confluent_kafka import Consumer, Producer
 
 from clusterlink_proto import v1
-from tests.support import groups, produce, sources, topics
-from tests.support.cutover import as_json, linked, wait_for_state
+from tests.support import groups, produce, reading, sources, topics
+from tests.support.cutover import as_json, linked, transactional, wait_for_state
 from tests.support.produce import Record
 from tests.support.set_aside import in_topic, replayed, topic_of
 from tests.support.waiting import wait_until
@@ -79,7 +79,7 @@ def test_a_group_sees_every_acknowledged_record_after_a_disaster(start_cluster, 
     acknowledged = {each.value for each in in_topic(old, name)}
     old.nodes[0].kill()
     engine.run("failover", "link", "--yes")
-    assert "`clusterlink failback link` does that" in _replay(engine, name).stderr
+    assert "as soon as it can read its former source" in _replay(engine, name).stderr
     _write(new, name, 100, seed=3, partitions=3)
     read(new)
     acknowledged |= {each.value for each in in_topic(new, name)}
@@ -89,10 +89,8 @@ def test_a_group_sees_every_acknowledged_record_after_a_disaster(start_cluster, 
     read(old)
     assert len(acknowledged - seen) == 311
 
-    assert re.match(
-        rf'311 records that the failover of \d+ \w+ \d+ lost are appended to "{name}" on the remote cluster, after its newer',
-        _replay(engine, name, "--dry-run", "--verbose").stdout,
-    )
+    preview = _replay(engine, name, "--dry-run", "--verbose").stdout
+    assert preview.startswith(f'311 records are appended to "{name}" on the remote cluster, after its newer')
     assert engine.run("replay", "link", "--yes").stdout == "Replayed 311 records.\n"
     read(old)
     assert (seen, len(group.seen)) == (acknowledged, 311)
@@ -113,7 +111,7 @@ def test_only_lost_records_are_appended_as_they_were(old, new, engine, topic_nam
     _write(new, name, 5, seed=1)
     topics.delete_records(new.bootstrap_servers, name, {0: 30})  # Those before are set aside too, but were not lost.
     engine.run("mirror", "truncate-and-restore", name, "--yes", "--differences", differences)
-    assert "replayable" in engine.run("status", "--verbose", code=int(differences == "keep")).stdout
+    assert "replayable" in engine.run("status", "--verbose", code=1).stdout
 
     assert f'to "{name}" on the local cluster' in _replay(engine, name, "--dry-run", "--verbose").stdout
     _replay(engine, name, "--timeout", "60", code=2)  # It asks first.
@@ -213,7 +211,8 @@ def test_what_is_not_replayed(old, new, start_engine, topic_name):
         f"{topic_name}-{end}" for end in ("store-changelog", "repartition", "drill")
     ]
     engine = linked(old, start_engine(), topic_name, names, mode=BOTH_WAYS)
-    engine.run("failover", "link", "--yes")
+    engine.run("mirror", "failover", compacted, internal, "--yes")
+    engine.run("failover", "link", "--drill", "--yes")
     for name, cluster in zip(names, (old, old, new), strict=True):
         _write(cluster, name, 3, seed=1)
     engine.run("mirror", "truncate-and-restore", compacted, internal, "--yes")
@@ -223,7 +222,7 @@ def test_what_is_not_replayed(old, new, start_engine, topic_name):
 
     assert "is an internal topic of Kafka Streams. To save them" in _replay(engine, compacted, code=1).stderr
     assert "is an internal topic of Kafka Streams" in _replay(engine, internal, code=1).stderr
-    assert "its sets have no records beyond the end of its mirror" in _replay(engine, drilled).stderr
+    assert "its sets have no records that applications lack" in _replay(engine, drilled).stderr
     assert f'Did you mean "{drilled}"' in _replay(engine, f"{drilled}x", code=1).stderr
     assert "has no records to replay" in engine.run("replay", "link", "--yes").stdout
     assert not any(replayed(cluster, name) for cluster in (old, new) for name in names)
@@ -234,8 +233,8 @@ def test_a_drill_and_a_short_retention_do_not_use_the_records_up(old, new, engin
     name, two_hours_ago = topic_name, int(time.time() * 1000) - 7_200_000
     lost = _lose(old, new, engine, name, [Record(b"k", b"lost", timestamp=two_hours_ago)] * 3)
     engine.run("failback", "link", "--yes")
-    engine.run("failover", "link", "--yes")
-    assert "First fail back, or undo the failover" in _replay(engine, name, code=1).stderr
+    engine.run("failover", "link", "--drill", "--yes")
+    assert "it is in a drill. First undo that" in _replay(engine, name, code=1).stderr
     engine.run("failover", "link", "--undo", "--yes")
     topics.alter(old.bootstrap_servers, name, {"retention.ms": "3600000"})
     assert "may delete them at once" in _replay(engine, name, code=1).stderr
@@ -260,24 +259,34 @@ def test_a_replay_goes_on_after_its_first_records_were_deleted(old, new, engine,
 
 @pytest.mark.nightly
 @pytest.mark.timeout(600)
-def test_a_replay_waits_for_a_set_that_is_still_being_filled(old, new, engine, topic_name):
+def test_a_replay_of_a_set_that_is_still_being_filled_misses_and_doubles_nothing(old, new, engine, topic_name):
     name, count = topic_name, 2_000_000
-    engine.pause(name)
-    produce.write(old.bootstrap_servers, name, (Record(None, b"%d" % number) for number in range(count)))
     engine.run("failover", "link", "--yes")
-    engine.run("mirror", "truncate-and-restore", name, "--yes", "--differences", "keep")
     before = topics.log_ends(new.bootstrap_servers, name)[0]
-    change = v1.ChangeMirrorTopicsRequest(action=v1.MIRROR_TOPIC_ACTION_REPLAY, link="link", names=[name])
-    request = v1.StartOperationRequest(change=change, validate_only=True)
-    preview = wait_until(lambda: engine.operations.StartOperation(request).preview, "the whole set", deadline=300)
-    assert preview[0].startswith("2,000,000 records")
-    _start(engine, name).result()
-    wait_until(lambda: not engine.status().operations, "the replay", deadline=300)
-    assert topics.log_ends(new.bootstrap_servers, name)[0] - before == count
+    engine.stop()
+    produce.write(old.bootstrap_servers, name, (Record(None, b"%d" % number) for number in range(count)))
+    engine.start()
+    assert wait_until(lambda: engine.status().record_sets, "the first records of the set")[0].records < count
+
+    def is_replayed():
+        _replay(engine, name)
+        return topics.log_ends(new.bootstrap_servers, name)[0] - before >= count
+
+    wait_until(is_replayed, "the replay of all records", deadline=400)
+    wait_until(lambda: not engine.status().problem_count, "the end of the account")
+    with reading.consumer(new.bootstrap_servers, "read_committed") as reader:
+        end = topics.log_ends(new.bootstrap_servers, name)[0]
+        values = [int(content[1]) for _, content in reading.records(reader, name, 0, before, end)]
+    assert values == list(range(count))
 
 
-def _status(engine, code=0):
+def _status(engine, code=1):
     return " ".join(engine.run("status", code=code).stdout.split())
+
+
+def _wait_until_healthy(engine):
+    wait_until(lambda: "Everything is healthy." in _status(engine, None), "a healthy link")
+    engine.run("status")
 
 
 def test_transactions_are_left_out_unless_their_topic_is_named(old, new, engine, topic_name):
@@ -294,7 +303,7 @@ def test_transactions_are_left_out_unless_their_topic_is_named(old, new, engine,
     lost = _lose(old, new, engine, name, [])
     plain = [each for each in lost if each.key == b"plain"]
 
-    assert f"Replay them with --topic {name}" in " ".join(engine.run("replay", "link", "--yes").stderr.split())
+    assert f"clusterlink replay link --topic {name}" in engine.run("replay", "link", "--yes").stdout
     assert replayed(new, name) == plain
     assert "has no records to replay" in engine.run("replay", "link", "--yes").stdout
     assert f"Replayed {len(lost) - len(plain)} records." in _replay(engine, name).stdout
@@ -319,7 +328,7 @@ def test_a_replay_that_was_not_mirrored_is_offered_again(old, new, engine, topic
     assert "10 records are set aside" in _status(engine)
     assert engine.run("replay", "link", "--yes").stdout == "Replayed 10 records.\n"
     assert [each.value for each in replayed(old, name)] == [each.value for each in lost]
-    wait_until(lambda: "Everything is healthy." in _status(engine), "a healthy link")
+    _wait_until_healthy(engine)
 
 
 @pytest.mark.nightly
@@ -359,16 +368,17 @@ def test_a_set_that_loses_records_is_not_forgotten(old, new, engine, topic_name,
 def _accept_the_loss(engine):
     advice = wait_until(lambda: _status(engine).partition("Accept the loss: clusterlink ")[2], "the advice")
     engine.run(*advice.split(), "--yes")
-    wait_until(lambda: "Everything is healthy." in _status(engine), "a healthy link")
+    _wait_until_healthy(engine)
 
 
 @pytest.mark.nightly
 def test_what_the_old_source_has_deleted_is_not_forgotten(old, engine, topic_name):
     name = topic_name
-    engine.pause(name)
-    _write(old, name, 10, seed=1)
     engine.run("failover", "link", "--yes")
+    engine.stop()
+    _write(old, name, 10, seed=1)
     topics.delete_records(old.bootstrap_servers, name, {0: topics.log_ends(old.bootstrap_servers, name)[0] - 6})
+    engine.start()
     engine.run("failback", "link", "--yes")
     assert engine.run("replay", "link", "--yes").stdout.startswith("Replayed 6 records.")
     assert "GONE 4 records" in _status(engine)
@@ -377,9 +387,8 @@ def test_what_the_old_source_has_deleted_is_not_forgotten(old, engine, topic_nam
 
 @pytest.mark.nightly
 @pytest.mark.parametrize("then", ["failback", "undo"])
-def test_records_that_expire_soon_are_set_aside_while_a_failback_waits(old, new, engine, topic_name, then):
+def test_records_are_set_aside_while_a_failback_waits(old, new, engine, topic_name, then):
     name = topic_name
-    topics.alter(old.bootstrap_servers, name, {"retention.ms": "3600000"})
     engine.pause(name)
     _write(old, name, 10, seed=1)
     lost = sorted(in_topic(old, name) - in_topic(new, name))
@@ -391,7 +400,7 @@ def test_records_that_expire_soon_are_set_aside_while_a_failback_waits(old, new,
         assert "Not yet: " in engine.run("failback", "link", "--dry-run").stdout
         engine.run("failback", "link", "--yes", "--timeout", "3", code=3)
         wait_until(lambda: [each.records for each in engine.status().record_sets] == [10], "the set")
-        assert f"NOW Stop group {name} at" in _status(engine, 1)
+        assert f"NOW Stop group {name} at" in _status(engine)
         if then == "undo":
             engine.run("cancel", engine.status().operations[0].id)
         else:
@@ -399,7 +408,7 @@ def test_records_that_expire_soon_are_set_aside_while_a_failback_waits(old, new,
     engine.run(*(["failback", "link"] if then == "failback" else ["failover", "link", "--undo"]), "--yes")
     engine.run("replay", "link", "--yes")
     assert replayed(old, name) == (lost if then == "failback" else [])
-    wait_until(lambda: "Everything is healthy." in _status(engine), "a healthy link")
+    _wait_until_healthy(engine)
 
 
 @pytest.mark.nightly
@@ -427,7 +436,7 @@ def test_a_deleted_link_names_its_sets(old, new, engine, topic_name, tmp_path):
     assert _status(engine).startswith("link: DELETED. 10 records are set aside")
     assert _status(engine).endswith(f"clusterlink set-aside save link saved/ --topic {name}")
     engine.run("set-aside", "save", "link", str(tmp_path))
-    assert "Everything is healthy." in _status(engine)
+    assert "Everything is healthy." in _status(engine, 0)
 
 
 # Compacted topics.
@@ -458,7 +467,8 @@ def test_a_compacted_topic_gets_the_last_lost_record_of_each_key_without_a_newer
     _lose(old, new, table, name, lost)
     produce.write(new.bootstrap_servers, name, _keyed(changed="2", deleted=None))
 
-    assert table.run("replay", "link", "--yes").stdout == "Replayed 3 records.\n"
+    printed = " ".join(table.run("replay", "link", "--yes").stdout.split())
+    assert printed.startswith("Replayed 3 records. Left out 3 records whose keys have newer values")
     assert _values(new, name) == {"twice": "2", "changed": "2", "only_lost": "1"}
     assert "has no records to replay" in table.run("replay", "link", "--yes").stdout
 
@@ -539,6 +549,71 @@ def test_a_key_whose_tombstone_is_gone_does_not_come_back(old, new, table, topic
     wait_until(is_cleaned, "the cleaner", pause=1)
     assert "Save 1 record" in table.run("replay", "link", "--yes").stdout
     assert _values(new, name) == {"older": "lost"}
+
+
+def _lags(cluster, name):
+    own = topics.own_settings(cluster.bootstrap_servers, name)
+    return {config: value for config, value in own.items() if config.endswith(".compaction.lag.ms")}
+
+
+def _wait_for_the_cleaner(cluster, name, control):
+    """Write to two topics, so that their segments roll, until the cleaner has compacted the control topic thrice."""
+
+    def is_cleaned(value):
+        for each in (name, control):
+            produce.write(cluster.bootstrap_servers, each, [Record(b"0", b"roll")])
+        return all(each.value != value for each in in_topic(cluster, control))
+
+    for value in (b"first", b"second", b"third"):
+        produce.write(cluster.bootstrap_servers, control, [Record(b"0", value)])
+        wait_until(partial(is_cleaned, value), "the cleaner", pause=0.5)
+
+
+@pytest.mark.nightly(but="replay")
+@pytest.mark.parametrize("then", ["replay", "failover"])
+@pytest.mark.parametrize("table", [_EAGER], indirect=True, ids=["eager"])
+def test_the_cleaner_stays_away_from_an_interrupted_replay(old, new, table, topic_name, then):
+    name, control = topic_name, f"{topic_name}-control"
+    topics.create(old.bootstrap_servers, control, config={"cleanup.policy": "compact", **_EAGER}, is_empty=True)
+    # With an older record, a key is known not to have been deleted.
+    _lose(old, new, table, name, _keyed(older="lost"))
+    table.run("failback", "link", "--yes")
+    table.wait_until_caught_up(name, old)
+    of_owner, of_mirror = _lags(old, name), _lags(new, name)
+    effective = {"min.compaction.lag.ms": "0", "max.compaction.lag.ms": _EAGER["max.compaction.lag.ms"]}
+    table.crash_at("replay:1:frozen_then_killed")
+    call = _start(table, name)
+    _wait_until_frozen(table)
+    produce.write(old.bootstrap_servers, name, _keyed(older="newer"))
+    os.kill(table.pid, signal.SIGCONT)
+    call.exception()
+    table.wait()
+    _wait_for_the_cleaner(old, name, control)
+    assert [each.value for each in sorted(in_topic(old, name)) if each.key == b"older"][-2:] == [b"newer", b"lost"]
+
+    # An open transaction keeps the replay waiting, while the engine copies the configs of the held topic.
+    producer = transactional(old, name)
+    producer.begin_transaction()
+    producer.produce(name, b"open", b"0")
+    producer.flush(30)
+    topics.alter(old.bootstrap_servers, name, {"delete.retention.ms": "777"})
+    table.start()
+    wait_until(lambda: topics.settings(new.bootstrap_servers, name)["delete.retention.ms"] == "777", "a config sync")
+    assert (_lags(old, name) != of_owner, _lags(new, name)) == (True, of_mirror)
+    if then == "replay":
+        producer.commit_transaction(30)
+        wait_until(lambda: not table.status().operations, "the end of the replay")
+        assert _values(old, name) == {"older": "newer"}
+        wait_until(lambda: _lags(old, name) == of_owner, "the owner's configs")
+        table.wait_until_caught_up(name, old)
+    table.run("failover", "link", "--yes")
+    assert topics.settings(new.bootstrap_servers, name).items() >= effective.items()
+    if then == "failover":
+        producer.commit_transaction(30)
+        table.run("failback", "link", "--yes")
+        table.run("replay", "link", "--topic", name, "--yes")
+        wait_until(lambda: _lags(old, name) == of_owner, "the owner's configs")
+    assert _values(old, name) == {"older": "newer"}
 
 
 @pytest.mark.nightly

@@ -17,7 +17,7 @@ from tests.support.waiting import wait_until
 
 BOTH_WAYS = v1.LINK_MODE_BIDIRECTIONAL
 _POINTS = [
-    *("set_aside:1:before", "set_aside:2:after", "write_set:1:after"),
+    *("set_aside:1:before", "set_aside:2:after", "write_set:1:after", "write_set:2:after"),
     *("write_block:1:after", "delete_topic:1:before", "delete_topic:1:after"),
 ]
 
@@ -27,6 +27,11 @@ def _saved_offsets(engine, folder):
     return [json.loads(line)["offset"] for file in sorted(folder.iterdir()) for line in file.read_text().splitlines()]
 
 
+def _restore(engine, name):
+    wait_until(lambda: sum(each.records for each in engine.status().record_sets) >= 3000, "the set")
+    engine.restore(name)
+
+
 @pytest.mark.change
 @pytest.mark.nightly(but="set_aside:2:after")
 @pytest.mark.parametrize("point", _POINTS)
@@ -34,11 +39,13 @@ def test_the_engine_is_killed(source_cluster, destination_cluster, start_engine,
     old, new, name = source_cluster, destination_cluster, topic_name
     engine = linked(old, start_engine(), name, [name], mode=BOTH_WAYS)
     engine.run("failover", "link", "--yes")
-    produce.write(old.bootstrap_servers, name, produce.random_bytes(3000))
-    only_old = in_topic(old, name) - in_topic(new, name)
     engine.crash_at(point)
     wait_for_state(engine, [name], "STOPPED")
-    engine.restore(name)
+    produce.write(old.bootstrap_servers, name, produce.random_bytes(3000))
+    only_old = in_topic(old, name) - in_topic(new, name)
+    needs_command = not point.startswith(("set_aside", "write_set"))
+    if needs_command:
+        _restore(engine, name)
     engine.wait()
     if point.startswith(("set_aside", "write")):  # Producers are not blocked yet.
         produce.write(old.bootstrap_servers, name, produce.random_bytes(2, seed=1))
@@ -46,10 +53,38 @@ def test_the_engine_is_killed(source_cluster, destination_cluster, start_engine,
     elif point.endswith("before"):
         assert topics.settings(old.bootstrap_servers, name)["max.message.bytes"] == "78"
     engine.start()
+    if not needs_command:
+        _restore(engine, name)
     wait_for_state(engine, [name], "ACTIVE")
     assert in_topic(old, name) == in_topic(new, name)
     assert set_aside.aside(engine, new, name) == only_old
     assert _saved_offsets(engine, tmp_path) == sorted(record.offset for record in only_old), "each record once"
+    engine.run("set-aside", "drop", "link", "--all", "--yes")
+    wait_until(
+        lambda: not set_aside.aside(engine, new, name), "the deletion, also of an interrupted write", deadline=20
+    )
+
+
+@pytest.mark.change
+def test_sets_stay_until_they_are_dropped_in_any_order(source_cluster, destination_cluster, start_engine, topic_name):
+    here = destination_cluster.bootstrap_servers
+    first, second, third = names = [f"{topic_name}-{number}" for number in range(3)]
+    engine = linked(source_cluster, start_engine(), topic_name, names)
+    topic = set_aside.topic_of(engine)
+    engine.run("failover", "link", "--yes")
+    for count, name in enumerate(names, 1):
+        produce.write(source_cluster.bootstrap_servers, name, produce.random_bytes(1))
+        wait_until(lambda count=count: len(engine.status().record_sets) == count, "the set")
+    engine.stop()
+    topics.alter(here, topic, {"retention.ms": str(30 * 86_400_000)})
+    engine.start()
+    wait_until(lambda: topics.settings(here, topic)["retention.ms"] == "-1", "the time limit to go")
+
+    for dropped, left in ((second, names), (first, [third]), (third, [])):
+        engine.run("set-aside", "drop", "link", "--topic", dropped, "--yes")
+        assert [place["topic"] for place, _ in set_aside.with_places(destination_cluster, topic)] == left
+    engine.run("failback", "link", "--yes")
+    assert topics.log_starts(here, topic) == topics.log_ends(here, topic) == {0: 3}, "none is set aside again"
 
 
 @pytest.mark.nightly

@@ -53,9 +53,10 @@ def test_a_disaster_takes_two_commands(source_cluster, destination_cluster, star
     for name in names:
         add_records(source_cluster, name, 3)
         add_records(destination_cluster, name, 5)
-    shown = _status(engine, "2 former sources have records that are not here", 1)
+    wait_until(lambda: [each.code for each in engine.status().problems] == ["RECORDS_WAITING"], "the sets")
+    shown = _status(engine, "Set aside: 6 records of", 1)
     assert shown.startswith("1 problem,")
-    assert "clusterlink mirror acknowledge --link dr --all" in shown
+    assert "clusterlink replay dr" in shown
     assert "Runbook: docs/operations/runbooks/former-source-has-records.md" in shown
     assert "6 records that only the remote cluster has" in engine.run("failback", "dr", "--dry-run", "--verbose").stdout
 
@@ -69,18 +70,17 @@ def test_a_disaster_takes_two_commands(source_cluster, destination_cluster, star
     try:
         consumer.subscribe(names[:1])
         wait_until(lambda: consumer.poll(0.2), "the consumer to work")
-        stopped = engine.run(
-            "failback", "dr", "--yes", "--save-to", str(tmp_path / "saved"), "--verbose", code=3
-        ).stdout
+        stopped = engine.run("failback", "dr", "--yes", "--verbose", code=3).stdout
     finally:
         consumer.close()
     assert f'the consumers of the group "{topic_name}"' in stopped
+    engine.run("set-aside", "save", "dr", str(tmp_path / "saved"))
     assert [len(path.read_text().splitlines()) for path in (tmp_path / "saved").iterdir()] == [3, 3]
-    assert "clusterlink failback dr\n" in _status(engine, "REVERSED  link dr", 0)
+    assert "clusterlink failback dr\n" in _status(engine, "REVERSED  link dr", 1)
 
     assert json.loads(engine.run("failback", "dr", "--yes", "-o", "json").stdout)["is_done"]
     assert _directions(engine) == [("ACTIVE", "REMOTE_TO_LOCAL")] * 2
-    assert "Next:" not in _status(engine, "6 records are set aside until", 0)
+    assert "Next:" not in _status(engine, "6 records are set aside.", 1)
     engine.run("set-aside", "drop", "dr", "--all", "--yes")
     _status(engine, "Everything is healthy.", 0)
     for name in names:

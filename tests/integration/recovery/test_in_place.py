@@ -51,7 +51,8 @@ def test_a_failback_keeps_each_topic_without_a_tail(
     assert "with only one copy" in preview
     assert "--differences keep would delete nothing, and copy" in preview
     assert "Then 3 offsets differ between the clusters for ever" in preview
-    engine.run("failback", "link", "--yes", "--save-to", str(tmp_path))
+    engine.run("failback", "link", "--yes")
+    engine.run("set-aside", "save", "link", str(tmp_path))
 
     assert (ids(engine, whole) == before[whole], ids(engine, longer) == before[longer]) == (True, False)
     assert len((tmp_path / f"{longer}.jsonl").read_text().splitlines()) == 3
@@ -111,9 +112,7 @@ def test_a_kept_tail_is_never_silent_and_no_group_enters_it(
 
 
 @pytest.mark.parametrize("choice", ["", "--differences=keep", "--differences=trim"])
-def test_an_undo_only_reads_the_primary(
-    source_cluster, destination_cluster, start_engine, topic_name, tmp_path, choice
-):
+def test_an_undo_only_reads_the_primary(source_cluster, destination_cluster, start_engine, topic_name, choice):
     old, new, group = source_cluster, destination_cluster, f"{topic_name}-group"
     quiet, tested = names = [f"{topic_name}-quiet", f"{topic_name}-tested"]
     engine = linked(old, start_engine(), topic_name, names)
@@ -132,7 +131,7 @@ def test_an_undo_only_reads_the_primary(
     wait_until(lambda: engine.mirror(quiet).former_source.growing, "the engine to notice that it gets more")
     wait_until(lambda: main.main(["status", "--engine", engine.endpoint]), "the next overview")
     assert "--undo" not in engine.run("status", "--verbose", code=1).stdout, "only a declared drill gets that advice"
-    undo = ["failover", "link", "--undo", "--yes", "--save-to", str(tmp_path), *filter(None, [choice])]
+    undo = ["failover", "link", "--undo", "--yes", *filter(None, [choice])]
     with groups.member(new.bootstrap_servers, f"other-{group}", tested):
         assert "consumer groups are active" in engine.run(*undo, code=1).stderr
     assert [engine.state(name) for name in names] == ["STOPPED", "STOPPED"]
@@ -143,9 +142,8 @@ def test_an_undo_only_reads_the_primary(
     engine.run(*undo)
     assert topics.log_ends(old.bootstrap_servers, tested) == {0: RECORDS + 3}
     assert (ids(engine, quiet) == before[quiet], ids(engine, tested) == before[tested]) == (True, bool(choice))
-    assert (
-        sum(len(file.read_text().splitlines()) for file in tmp_path.iterdir()) == (choice != "--differences=keep") * 8
-    )
+    parts = [(each.mirror_topic, part) for each in engine.status().record_sets for part in each.parts]
+    assert [(name, part.records) for name, part in parts if part.status == "REPLAYABLE"] == [(tested, 8)]
     write(old, tested, 2, seed=3)
     write(old, tested, 20, seed=4)  # One batch reaches across the end of the range.
     assert assert_differ_as_stored(engine, old, new, quiet) == []

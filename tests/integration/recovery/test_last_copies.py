@@ -83,12 +83,12 @@ def test_a_failback_sets_aside_what_a_slow_producer_has_written(old, new, engine
     assert re.search(r"the last from \d\d:\d\d UTC", printed)
     assert f"The remote cluster gets 10 new records and the offsets of 1 group ({group})." in printed
     assert re.search(
-        rf"{count} records of 1 topic were set aside until .*: clusterlink set-aside save link saved/", printed
+        rf"{count} records of 1 topic were set aside. Replay \d+ records: clusterlink replay link", printed
     )
     assert set_aside.aside(engine, new, name) == only_old
     assert in_topic(old, name) == in_topic(new, name)
 
-    assert f"{count} records of {name} (link, remote cluster), last day" in engine.run("status", "--verbose").stdout
+    assert f"{count} records of {name} (link, remote cluster): " in engine.run("status", "--verbose", code=1).stdout
     (found,) = sets_of(engine)
     assert (found["cause"], found["records"], found["newer_records"]) == ("RESTORE", count, 3)
     for _ in range(2):
@@ -133,7 +133,7 @@ def test_after_a_drill_every_record_has_a_second_copy(old, new, engine, topic_na
         )
         assert len(set_aside.aside(engine, new, name) - before) == 10
         assert set_aside.aside(engine, new, name) >= before
-        assert "were set aside until" in printed
+        assert "were set aside." in printed
         engine.run("set-aside", "save", "link", str(tmp_path))
         assert set(saved(tmp_path / f"{name}~remote.jsonl")) <= in_topic(old, name)
     else:
@@ -147,7 +147,7 @@ def test_a_rebuild_keeps_the_records_of_a_source_that_was_created_again(old, new
     write(old, name, RECORDS + 5, seed=1)
     wait_for_state(engine, [name], "FAILED")
     printed = engine.run("mirror", "rebuild", name, "--yes").stderr
-    assert f"has {len(before)} records that only the local cluster has. They are set aside until" in printed
+    assert f"has {len(before)} records that only the local cluster has. They are set aside: " in printed
     engine.wait_until_caught_up(name, old)
     assert set_aside.aside(engine, new, name) == before
 
@@ -228,19 +228,18 @@ def test_a_rebuild_does_not_lose_what_its_preview_has_promised_to_set_aside(
     def revoke(_, preview):
         for right in (right for right in granted if right[1].endswith("-set-aside")):
             rights.take_away(local.bootstrap_servers, "alice", right)
-        return "They are set aside until" in preview
+        return "They are set aside: " in preview
 
     monkeypatch.setattr(commands, "is_confirmed", revoke)
     assert main.main(["mirror", "rebuild", name, "--engine", engine.endpoint]) == 1
     assert ("cannot be set aside" in capsys.readouterr().err, in_topic(local, name)) == (True, before)
 
 
-def test_without_the_permission_a_confirmation_deletes_nothing(
-    old, secured_clusters, start_engine, topic_name, tmp_path
-):
+def test_without_the_permission_a_confirmation_deletes_nothing(old, secured_clusters, start_engine, topic_name):
     (_, local), state_topic, name = secured_clusters, f"_state-{topic_name}", topic_name
-    granted = [right for right in rights.local(name, state_topic) if not right[1].endswith("-set-aside")]
-    rights.grant(local.bootstrap_servers, "alice", granted)
+    needed = rights.local(name, state_topic)
+    withheld = [right for right in needed if right[1].endswith("-set-aside")]
+    rights.grant(local.bootstrap_servers, "alice", [right for right in needed if right not in withheld])
     settings = ways.plain_text("alice", "s").settings()
     engine = start_engine(local.sasl_bootstrap_servers, state_topic=state_topic, settings=settings)
     linked(old, engine, name, [name], mode=BOTH_WAYS)
@@ -257,9 +256,12 @@ def test_without_the_permission_a_confirmation_deletes_nothing(
         shown = engine.run(*command, "--yes", code=1).stderr
         assert (lacking in shown, "--discard" in shown) == (True, True), shown
         assert (engine.state(name), in_topic(old, name)) == ("STOPPED", before)
-    engine.run("failback", "link", "--yes", "--ignore-transactions", "--save-to", str(tmp_path / "saved"))
-    assert set(saved(tmp_path / "saved" / f"{name}.jsonl")) == before - in_topic(old, name) != set()
-    assert sets_of(engine) == []
+    wait_until(lambda: lacking in " ".join(engine.run("status", code=None).stdout.split()), "status to say why")
+
+    rights.grant(local.bootstrap_servers, "alice", withheld)
+    wait_until(lambda: sets_of(engine), "the engine to go on by itself")
+    engine.run("failback", "link", "--yes", "--ignore-transactions")
+    assert set_aside.aside(engine, local, name) == before - in_topic(old, name) != set()
 
 
 @pytest.mark.nightly
@@ -383,7 +385,12 @@ def test_each_choice_for_a_topic_that_differs(old, new, engine, topic_name, case
     expected = {"refuse": before, "keep": before | behind, "trim": behind, "recopy": theirs}[choice]
     wait_until(lambda: in_topic(own, name) == expected, "the records")
     assert (topics.topic_id(own.bootstrap_servers, name) != topic_id) == (choice == "recopy")
-    assert (tail <= set_aside.aside(engine, new, name)) == (choice != "refuse")
+    if choice != "refuse":
+        assert tail <= set_aside.aside(engine, new, name)
+    elif verb == "undo":  # The active topic has them.
+        assert not tail & set_aside.aside(engine, new, name)
+    else:
+        wait_until(lambda: tail <= set_aside.aside(engine, new, name), "the engine to set them aside by itself")
 
 
 @pytest.mark.nightly

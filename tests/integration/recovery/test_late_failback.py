@@ -2,9 +2,7 @@
 
 import base64
 import json
-from contextlib import suppress
 
-import grpc
 import pytest
 
 from clusterlink_proto import v1
@@ -15,14 +13,11 @@ from tests.support.waiting import wait_until
 pytestmark = pytest.mark.change
 
 
-def _restore_after_saving(engine, name, meanwhile=lambda: None):
-    """Start a restore that waits until its client has saved the records. `meanwhile` is called after its preview."""
+def _confirmed_restore(engine, name):
+    """Return the request that starts a restore as its preview shows it now."""
     change = v1.ChangeMirrorTopicsRequest(action=v1.MIRROR_TOPIC_ACTION_TRUNCATE_AND_RESTORE, names=[name])
     preview = engine.operations.StartOperation(v1.StartOperationRequest(change=change, validate_only=True), timeout=60)
-    meanwhile()
-    start = v1.StartOperationRequest(change=change, confirmation=preview.confirmation, save_records=True)
-    saved = v1.SavedRecords(mirror_topic=name, partitions=preview.changes.results[0].truncations)
-    return v1.WatchOperationRequest(id=engine.operations.StartOperation(start, timeout=60).id, saved=[saved])
+    return v1.StartOperationRequest(change=change, confirmation=preview.confirmation)
 
 
 def _saved(path):
@@ -69,24 +64,21 @@ def test_a_link_becomes_bidirectional_after_a_failover_and_discarded_records_are
     engine.run("link", "update", "link", "--mode", "BIDIRECTIONAL")
     assert "cannot become DESTINATION" in engine.run("link", "update", "link", "--mode", "DESTINATION", code=1).stderr
 
-    (tmp_path / "file").touch()
-    assert "none was lost" in engine.run(*restore, "--save-to", str(tmp_path / "file"), code=2).stderr
-    watch = _restore_after_saving(engine, diverged, lambda: add_records(source_cluster, diverged, 1))
+    start = _confirmed_restore(engine, diverged)
+    add_records(source_cluster, diverged, 1)
+    watch = v1.WatchOperationRequest(id=engine.operations.StartOperation(start, timeout=60).id)
     wait_until(
         lambda: engine.operations.WatchOperation(watch, timeout=30).state == v1.OPERATION_STATE_FAILED, "a refusal"
     )
     assert engine.operations.WatchOperation(watch, timeout=30).changes.results[0].reason == "TOPIC_STILL_WRITTEN"
-    with pytest.raises(grpc.RpcError, match="would not discard"):
-        engine.mirror_topics.ReadDiscardedRecords(
-            v1.ReadDiscardedRecordsRequest(name=diverged, end_offset=5), timeout=30
-        )
 
     expected, folder = _consumed(here, diverged, RECORDS), tmp_path / "saved"
-    engine.run(*restore, "--save-to", str(folder), "--dry-run")
     assert {engine.state(name) for name in names} == {"STOPPED"}
-    assert [one["mirror_topic"]["state"] for one in as_json(engine, *restore, "--save-to", str(folder))["results"]] == [
-        "ACTIVE"
-    ] * 2
+    assert [one["mirror_topic"]["state"] for one in as_json(engine, *restore)["results"]] == ["ACTIVE"] * 2
+    (tmp_path / "file").touch()
+    assert "none was lost" in engine.run("set-aside", "save", "link", str(tmp_path / "file"), code=2).stderr
+    for _ in range(2):
+        engine.run("set-aside", "save", "link", str(folder))
     assert sorted(path.name for path in folder.iterdir()) == [f"{diverged}.jsonl"], "the same records are saved once"
     assert _saved(folder / f"{diverged}.jsonl") == expected
     for name in names:
@@ -129,27 +121,25 @@ def test_old_records_that_the_other_topic_never_had_are_saved(source_cluster, st
     engine.wait_until_caught_up(topic_name, source_cluster)
     engine.run("mirror", "failover", topic_name)
     add_records(source_cluster, topic_name, 2)
-    run = engine.run("mirror", "truncate-and-restore", topic_name, "--save-to", str(tmp_path), "--yes", "--no-wait")
+    run = engine.run("mirror", "truncate-and-restore", topic_name, "--yes")
+    engine.run("set-aside", "save", "link", str(tmp_path))
     assert f"has {len(older) + 2} records that only the remote cluster has" in run.stderr
-    assert [line[0] for line in _saved(tmp_path / f"{topic_name}.jsonl")] == [*older, start + 5, start + 6]
+    assert sorted(line[0] for line in _saved(tmp_path / f"{topic_name}.jsonl")) == [*older, start + 5, start + 6]
 
 
 @pytest.mark.nightly
 def test_records_that_arrive_after_a_client_has_saved_are_set_aside(
-    source_cluster, destination_cluster, start_engine, topic_name
+    source_cluster, destination_cluster, start_engine, topic_name, tmp_path
 ):
     engine = linked(source_cluster, start_engine(), topic_name, [topic_name], mode=v1.LINK_MODE_BIDIRECTIONAL)
     engine.run("mirror", "failover", topic_name)
     add_records(source_cluster, topic_name, 3)
-    watch = _restore_after_saving(engine, topic_name)
-    engine.crash_at("write:2:after")
-    wait_until(
-        lambda: [each.reason for each in engine.status().operations] == ["SAVE_RECORDS"], "the wait for the client"
-    )
-    with suppress(grpc.RpcError):
-        engine.operations.WatchOperation(watch, timeout=30)
-    engine.wait()
+    wait_until(lambda: [each.records for each in engine.status().record_sets] == [3], "the set")
+    engine.run("set-aside", "save", "link", str(tmp_path))
+    engine.kill()
     add_records(source_cluster, topic_name, 50)
     engine.start()
-    wait_for_state(engine, [topic_name], "ACTIVE")
+    engine.run("mirror", "truncate-and-restore", topic_name, "--yes")
     assert len(set_aside.aside(engine, destination_cluster, topic_name)) == 53
+    engine.run("set-aside", "save", "link", str(tmp_path))
+    assert sorted(len(_saved(file)) for file in tmp_path.iterdir()) == [3, 50]

@@ -205,14 +205,14 @@ def test_a_messy_disaster_fits_on_one_screen(start_cluster, start_engine, shop):
     first_step = terminal.paste(code=3)
     assert "Deletes 4 topics there" in first_step
     assert "Stop the applications at standby: groups analytics and billing, producers of" in first_step
-    assert "FAILING BACK, step 2 of 2" in terminal.run("status")
+    assert "FAILING BACK, step 2 of 2" in terminal.run("status", code=1)
     _stop(applications)
     assert "No application uses standby any more" in terminal.paste()
     for group in READS:
         shop.consume(source, group)
-    assert "are set aside until" in terminal.run("status")
-    assert f"Replay them with --topic {PAYMENTS}" in terminal.paste()
-    terminal.run(f"replay shop --topic {PAYMENTS}")  # No application of the shop writes them again.
+    assert "are set aside." in terminal.run("status", code=1)
+    assert f"clusterlink replay shop --topic {PAYMENTS}" in terminal.paste()
+    terminal.paste()  # No application of the shop writes them again.
     assert "Everything is healthy." in terminal.run("status")
 
     print(terminal.text)  # noqa: T201 - see the module

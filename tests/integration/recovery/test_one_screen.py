@@ -81,6 +81,7 @@ def test_the_manual_shows_a_whole_disaster(failed_over):
     assert [line.split()[0] for line in meanwhile] == ["shop:", "Left", "NEXT"]
     source.nodes[0].start()
     wait_until(lambda: _link(engine).disaster.is_source_up, "the return of the source")
+    wait_until(lambda: sum(each.records for each in engine.status().record_sets) == 2928 + 334, "the sets")
     terminal.run("status", code=1)
     terminal.paste()
     terminal.paste()
@@ -105,7 +106,9 @@ def test_the_undo_works_after_a_real_failover(failed_over, tmp_path):
     assert "Keeps 500 records of payments that only standby has" in text
     assert "Undone: the link mirrors 4 topics again." in text
     assert "Saved 500 records of payments" in engine.run("set-aside", "save", "shop", str(tmp_path)).stderr
-    wait_until(lambda: "Everything is healthy." in engine.run("status").stdout, "a healthy link")
+    assert "Replay 500 records" in terminal.run("status", code=1)
+    assert "Replayed 500 records." in terminal.paste()
+    wait_until(lambda: "Everything is healthy." in engine.run("status", code=None).stdout, "a healthy link")
 
 
 @pytest.mark.nightly

@@ -9,7 +9,7 @@ import grpc
 import pytest
 
 from clusterlink_proto import v1
-from tests.support import reading, topics
+from tests.support import groups, reading, topics
 from tests.support.cutover import RECORDS, add_records, linked
 from tests.support.waiting import wait_until
 from tests.switchover.drill import LINK, Drill
@@ -83,29 +83,19 @@ def test_an_operation_does_no_more_than_was_confirmed(source_cluster, start_engi
         engine.operations.StartOperation(v1.StartOperationRequest(failback=v1.Failback(link="link")), timeout=60)
 
 
-def test_a_restore_waits_until_its_records_are_saved_and_can_be_cancelled(
-    source_cluster, start_engine, topic_name, tmp_path
-):
+def test_a_cancelled_operation_is_not_resumed(source_cluster, start_engine, topic_name):
     engine = start_engine()
     linked(source_cluster, engine, name := topic_name, [name], mode=v1.LINK_MODE_BIDIRECTIONAL)
     engine.run("failover", "link", "--yes")
     add_records(source_cluster, name, 7)
-    change = v1.ChangeMirrorTopicsRequest(action=v1.MIRROR_TOPIC_ACTION_TRUNCATE_AND_RESTORE, link="link", all=True)
-    request = _confirmed(engine, change=change, save_records=True)
-    (asked,) = engine.operations.StartOperation(request, timeout=60).records_to_save
-    assert (asked.mirror_topic.name, asked.messages_truncated, engine.state(name)) == (name, 7, "STOPPED")
-    assert (
-        "Waiting for the client to save"
-        in engine.run("mirror", "truncate-and-restore", "--link", "link", "--all", "--yes", code=3).stderr
-    )
-    assert "It was cancelled" in engine.run("cancel", _waits(engine, "SAVE_RECORDS").id).stdout
+    with groups.member(source_cluster.bootstrap_servers, f"{name}-group", name):
+        request = _confirmed(engine, failback=v1.Failback(link="link"))
+        started = engine.operations.StartOperation(request, timeout=60)
+        assert "It was cancelled" in engine.run("cancel", started.id).stdout
     request.resume = True  # As a client that has missed the cancellation, and a change of the engine leader.
     assert engine.operations.StartOperation(request, timeout=60).state == v1.OPERATION_STATE_CANCELLED
     assert engine.state(name) == "STOPPED"
-
-    engine.run("mirror", "truncate-and-restore", name, "--save-to", str(tmp_path), "--yes")
-    assert len((tmp_path / f"{name}.jsonl").read_text().splitlines()) == 7
-    assert engine.mirror(name).direction == v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE
+    wait_until(lambda: [each.records for each in engine.status().record_sets] == [7], "the set")
 
 
 @pytest.mark.nightly

@@ -57,7 +57,7 @@ def test_a_failback_after_a_drill_deletes_nothing(source_cluster, start_engine, 
 
 
 def test_a_record_between_the_preview_and_the_confirmation_is_kept(
-    source_cluster, destination_cluster, start_engine, topic_name, monkeypatch, capsys, tmp_path
+    source_cluster, destination_cluster, start_engine, topic_name, monkeypatch, capsys
 ):
     engine = _linked(source_cluster, start_engine(), topic_name)
 
@@ -73,8 +73,7 @@ def test_a_record_between_the_preview_and_the_confirmation_is_kept(
     engine.run("failover", "link", "--yes")
     refuses(restore, source_cluster, "mirror", "truncate-and-restore", topic_name)
     refuses(brief, source_cluster, "failback", "link")
-    refuses(brief, source_cluster, "failback", "link", "--save-to", str(tmp_path))
-    assert topics.log_ends(source_cluster.bootstrap_servers, topic_name) == {0: RECORDS + 3}
+    assert topics.log_ends(source_cluster.bootstrap_servers, topic_name) == {0: RECORDS + 2}
 
 
 @pytest.mark.nightly

@@ -152,13 +152,14 @@ def test_the_numbers_of_a_route_include_what_its_gateways_have_not_seen(
 
 
 @pytest.mark.nightly
-def test_records_can_be_saved_under_a_quota(start_cluster, start_engine, topic_name, tmp_path):
+def test_records_are_set_aside_under_a_quota(start_cluster, start_engine, topic_name, tmp_path):
     source = start_cluster()
     engine = linked(source, start_engine(), topic_name, [topic_name], mode=v1.LINK_MODE_BIDIRECTIONAL)
     engine.run("failover", "link", "--yes")
-    produce.write(source.bootstrap_servers, topic_name, produce.random_bytes(12_000))
     set_quota(source, "consumer_byte_rate", 500_000)
-    saving = engine.run("mirror", "truncate-and-restore", topic_name, "--dry-run", "--save-to", str(tmp_path))
+    produce.write(source.bootstrap_servers, topic_name, produce.random_bytes(12_000))
+    wait_until(lambda: [each.records for each in engine.status().record_sets] == [12_000], "the set")
+    saving = engine.run("set-aside", "save", "link", str(tmp_path))
     assert "Saved 12,000 records" in saving.stderr
 
 
