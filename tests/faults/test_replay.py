@@ -14,7 +14,7 @@ from clusterlink_proto import v1
 from tests.support import groups, produce, reading, sources, topics
 from tests.support.cutover import as_json, linked, transactional, wait_for_state
 from tests.support.produce import Record
-from tests.support.set_aside import in_topic, replayed, topic_of
+from tests.support.set_aside import aside, in_topic, replayed, topic_of
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.change
@@ -610,6 +610,7 @@ def test_the_cleaner_stays_away_from_an_interrupted_replay(old, new, table, topi
     assert topics.settings(new.bootstrap_servers, name).items() >= effective.items()
     if then == "failover":
         producer.commit_transaction(30)
+        wait_until(lambda: any(each.value == b"open" for each in aside(table, new, name)), "the end of the transaction")
         table.run("failback", "link", "--yes")
         table.run("replay", "link", "--topic", name, "--yes")
         wait_until(lambda: _lags(old, name) == of_owner, "the owner's configs")

@@ -1,5 +1,7 @@
 """Which records applications are owed. The mirror has the id "m", its source "s", and both are equal below offset 10."""
 
+from dataclasses import replace
+
 import pytest
 
 from clusterlink_engine.base.errors import Side
@@ -8,7 +10,7 @@ from clusterlink_engine.model.common_end import Common
 from clusterlink_engine.model.continuation import Continuation, LateRecords, LogPair
 from clusterlink_engine.model.diverged import Diverged
 from clusterlink_engine.model.mirrors import Phase, SourceAtFailover, StopOptions
-from clusterlink_engine.model.record_sets import Cause, Landing, LostRecords, RecordSet
+from clusterlink_engine.model.record_sets import Cause, Census, Landing, LostRecords, RecordSet
 from clusterlink_proto.operations.table import Verb
 from tests.support.stored import mirror_topic, with_fields
 
@@ -53,6 +55,17 @@ def test_a_former_source_owes_its_tail_without_the_records_of_late_batches():
     assert owed.in_tails(_FAILED_OVER, Cause.RESTORE, _tail(10, late=late), []) == (_span(12, 15), {})
 
 
+def test_a_set_gives_up_the_records_of_a_late_batch_wherever_it_has_landed():
+    record_set = _set(Cause.RESTORE, "s", census=Census(records=5))
+    behind = _tail(10, late=LateRecords(originals=((10, 12),), copies=((20, 22),)))
+    at_the_cut = Continuation({0: replace(_tail(12).partitions[0], common=Common(12, 11, differs=True))})
+    for found, copies in ((behind, _span(20, 22)), (at_the_cut, _span(10, 12))):
+        after = owed.without_late(record_set, "s", found)
+        assert (after.to_replay, after.loss.census.late_copies) == (_span(12, 15), copies)
+        assert owed.without_late(record_set, "another", found) is record_set
+    assert owed.without_late(record_set, "s", _tail(12)) is record_set, "what is only assumed to be equal stays owed"
+
+
 def test_an_undo_owes_the_copies_that_the_source_has_lost_in_its_outage():
     assert owed.in_tails(_FAILED_OVER, Cause.UNDO, _tail(7), []) == (_span(7, 15), _span(10, 15))
 
@@ -87,7 +100,7 @@ def test_the_records_of_the_active_topic_are_not_owed(cause):
     moved = [owed.placed(each, _FAILED_OVER) for each in (of_mirror, of_source)]
     assert [each.to_replay for each in moved] == [{}, _span(10, 15)]
     assert all(owed.placed(each, _FAILED_OVER) is each for each in moved), "the watch would never come to rest"
-    assert [owed.after_undo(each, _FAILED_OVER, {0: 0}) for each in moved] == [of_mirror, of_source]
+    assert [owed.after_undo(each, _FAILED_OVER, "s", {0: 0}) for each in moved] == [of_mirror, of_source]
 
 
 def test_records_of_a_topic_that_was_deleted_are_owed_on_both_clusters():
@@ -98,21 +111,21 @@ def test_records_of_a_topic_that_was_deleted_are_owed_on_both_clusters():
 def test_an_undo_withdraws_the_set_of_the_former_source_and_remembers_its_replayed_copies():
     done = _span(10, 12)
     landing = Landing(topic_id="m", offsets={0: (30, 32)}, done=done, records=2, skips_transactions=False, at=1)
-    after = owed.after_undo(_set(Cause.RESTORE, "s", replayed=done, landings=(landing,)), _FAILED_OVER, {0: 0})
+    after = owed.after_undo(_set(Cause.RESTORE, "s", replayed=done, landings=(landing,)), _FAILED_OVER, "s", {0: 0})
     assert (after.is_dropped, after.is_of_former_source, after.to_replay) == (True, False, {})
     assert after.loss.copies_in("m") == done
 
 
 def test_an_undo_keeps_what_the_former_source_has_deleted_meanwhile():
-    after = owed.after_undo(_set(Cause.RESTORE, "s"), _FAILED_OVER, {0: 12})
+    after = owed.after_undo(_set(Cause.RESTORE, "s"), _FAILED_OVER, "s", {0: 12})
     assert (after.is_of_former_source, after.to_replay) == (False, _span(10, 12))
 
 
 def test_an_undo_keeps_the_losses_of_other_failovers():
     earlier = _set(Cause.RESTORE, "s", at=_FAILED_OVER_AT - 1)
-    assert owed.after_undo(earlier, _FAILED_OVER, {0: 0}) == earlier
+    assert owed.after_undo(earlier, _FAILED_OVER, "s", {0: 0}) == earlier
     for record_set, mirror in ((_set(Cause.RESTORE, "deleted"), _FAILED_OVER), (_set(Cause.RESTORE, "s"), _DRILL)):
-        assert owed.after_undo(record_set, mirror, {0: 0}) == record_set
+        assert owed.after_undo(record_set, mirror, "s", {0: 0}) == record_set
 
 
 @pytest.mark.parametrize(
