@@ -248,7 +248,7 @@ def test_failed_mirror_topic_is_replaced(applied: Terraform, engine: Engine) -> 
     """
     engine.fail_mirror_topic("orders")
     applied.write(link(engine) + mirror('on_destroy = "DELETE_TOPIC"'))
-    assert 'on_failed = "REBUILD" sets aside' in applied.apply(check=False).error("has failed")["detail"]
+    assert "mirror repair --differences recopy" in applied.apply(check=False).error("has failed")["detail"]
     assert applied.state[ORDERS]["on_destroy"] == "DELETE_TOPIC"
     applied.apply(f"-replace={ORDERS}")
     assert applied.state[ORDERS]["status"] == "ACTIVE"

@@ -71,15 +71,14 @@ def _check_text(text: str, problem: v1.Problem, ways: Sequence[str]) -> None:
     places = [text.index(way) for way in ways]
     assert places
     assert places == sorted(places)
-    assert ("may have the only copy" in text) is (problem.code in ("MAY_BE_ONLY_COPY", "MIRROR_CHANGED"))
-    is_advised = "REBUILD" in [one.code for one in problem.actions]
-    assert any(way in text for way in ("mirror rebuild", 'on_failed = "REBUILD"', "Rebuild …")) is is_advised
+    assert ("may have the only copy" in text) is (problem.code == "MAY_BE_ONLY_COPY")
+    assert not any(way in text for way in ("mirror rebuild", 'on_failed = "RE', "--differences keep", "Rebuild …"))
 
 
 def _check_clients(problem: v1.Problem, status: str, described: str, plan: Callable[..., str]) -> None:
     _check_text(status, problem, [one.command for one in problem.actions])
     _check_text(described, problem, [one.command for one in problem.actions if one.code != "DESCRIBE"])
-    _check_text(plan(), problem, [one.terraform for one in problem.actions if one.terraform])
+    _check_text(plan(), problem, [one.terraform or one.command for one in problem.actions])
     assert ("will be rebuilt" in plan(on_failed="REBUILD")) is (problem.code != "MAY_BE_ONLY_COPY")
 
 
@@ -107,7 +106,7 @@ async def test_all_clients_give_the_same_advice(
     fake.fail_mirror_topic("orders", error)
     problem = fake.topics["orders"].problem
     assert (problem.code == "MAY_BE_ONLY_COPY") is (error in LOST_AT_SOURCE)
-    assert ("REBUILD" in [one.code for one in problem.actions]) is (error not in LOST_AT_SOURCE)
+    assert problem.actions[0].code == "REPAIR"
 
     assert commands.run("status") == 1
     status = capsys.readouterr().out
@@ -135,11 +134,12 @@ def test_no_client_offers_to_rebuild_the_only_copy(
     topics.create(source, topic_name)
     wait_until(lambda: engine.mirror(topic_name).problem.code == "MAY_BE_ONLY_COPY", "the failure")
     wait_until(
-        lambda: "Do not rebuild" in engine.run("status", "--verbose", code=1).stdout, "the status to show the failure"
+        lambda: "Fail over if the source" in engine.run("status", "--verbose", code=1).stdout,
+        "the status to show the failure",
     )
 
     problem = engine.mirror(topic_name).problem
-    assert [one.code for one in problem.actions] == ["DESCRIBE", "FAILOVER"]
+    assert [one.code for one in problem.actions] == ["REPAIR", "FAILOVER"]
     status, described = engine.run("status", "--verbose", code=1), engine.run("mirror", "describe", topic_name)
     _check_clients(problem, status.stdout, described.stdout, plan)
     _check_console(browser, engine.http_address, problem)

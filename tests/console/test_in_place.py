@@ -32,6 +32,9 @@ def test_a_topic_continues_in_each_use(source_cluster, destination_cluster, star
     write(new, 1)
     wait_for_state(engine, [name], "FAILED")
     browser.click("Repair …")
+    browser.wait_for("It is deleted on the local cluster and copied again")
+    browser.driver.find_element(By.XPATH, "//label[starts-with(normalize-space(), 'Keep records')]").click()
+    browser.wait_for("differs between the clusters")
     browser.click("Repair 1 mirror topic")
     write(old, 11)
     assert len(assert_differ_as_stored(engine, old, new, name)) == 2

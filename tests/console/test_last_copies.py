@@ -134,6 +134,8 @@ class _Console(_Entry):
     def _confirm(self, page, button, confirmation, *options):
         self.meanwhile()
         self.browser.open(f"{self.engine.http_address}/#/links/link{page}")
+        if button == "Rebuild":
+            self.browser.click("Other commands")
         self.browser.click(f"{button} …")
         for option in options:
             label = f"[...document.querySelectorAll('label')].find((one) => one.textContent.startsWith('{option}'))"

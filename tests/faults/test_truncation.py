@@ -55,6 +55,8 @@ def test_a_source_that_lost_records_in_an_unclean_election(
         assert mirror.error == "UNEXPECTED_TRUNCATION"
         assert "up to offset 149" in mirror.error_message
         assert "up to offset 99" in mirror.error_message, mirror.error_message
+    engine.run(*engine.mirror(topic_name).problem.actions[0].command.split()[1:], "--yes")
+    engine.run("verify", "link", topic_name)
 
 
 @pytest.mark.change

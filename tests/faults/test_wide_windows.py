@@ -106,7 +106,7 @@ def test_a_foreign_write_shifts_one_window_at_most(start_cluster, start_engine, 
         assert 0 <= copy.end - exact_end - 1 <= MAX_IN_FLIGHT * _BATCH
         assert f"to {copy.end - 1}. That shifts {copy.end - exact_end - 1:,} records." in mirror.error_message
         (problem,) = copy.engine.status().problems
-        assert (problem.code, problem.actions[0].code) == ("WRONG_RECORDS", "REBUILD")
+        assert (problem.code, problem.actions[0].code) == ("WRONG_RECORDS", "REPAIR")
 
 
 @pytest.mark.change

@@ -107,7 +107,7 @@ def test_a_source_that_never_lists_them_fails_the_partition(
         assert mirror.error == "ABORTED_RECORDS_COPIED"
         # The record at offset 7 arrives together with its marker.
         assert "within offsets 1 to 5. The mirror is exact below offset 1." in mirror.error_message
-        assert engine.status().problems[0].actions[0].code == "REBUILD"
+        assert engine.status().problems[0].actions[0].code == "REPAIR"
 
         monkeypatch.setattr(_Omitting, "lists_none", False)
         engine.rebuild(topic_name)

@@ -150,13 +150,13 @@ def test_ranges_survive_are_cut_with_their_log_and_are_bounded():
     assert Continuation({0: partition(100, 100)}).kept(earlier, 0) == {0: (Diverged(10, 20, 10), Diverged(90, 100, 88))}
     longer = Continuation({0: partition(150, 120, last_equal=87)}, retention_ms=5)
     assert longer.kept(earlier, 1000) == {0: (Diverged(10, 20, 10), Diverged(90, 150, 88, 1005))}
-    assert [diverged.outside(earlier, 0, offset) for offset in (9, 10, 20, 87, 88, 119, 121)] == [
+    assert [diverged.outside(earlier, 0, offset) for offset in (9, 10, 19, 20, 88, 119, 121)] == [
         9,
+        10,
+        10,
         20,
-        20,
-        87,
-        120,
-        120,
+        88,
+        90,
         121,
     ]
     assert diverged.above(earlier, {0: 20}) == {0: earlier[0][1:]}

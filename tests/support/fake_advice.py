@@ -99,7 +99,7 @@ def add_failure(topic) -> None:
         None,
         {MirrorError(topic.error)},
     )
-    topic.allowed_actions[:] = ["PAUSE", "FAILOVER", "REBUILD", "DELETE"]
+    topic.allowed_actions[:] = ["PAUSE", "FAILOVER", "REPAIR", "REBUILD", "DELETE"]
     topic.problem.CopyFrom(problem(of_topic(TopicStatus(now, 0, False, described(topic)))))
 
 

@@ -71,7 +71,7 @@ ALERTS = [
         "30s",
         f"sum by (job, link, topic) (max by ({_PARTITION}) (clusterlink_mirror_failed)) > 0",
         "Failed partitions of mirror topic {{ $labels.topic }} of link {{ $labels.link }}: {{ $value }}.",
-        "They cannot be copied exactly any more, and stay as they are until the mirror topic is rebuilt or failed over. "
+        "They cannot be copied exactly any more, and stay as they are until the mirror topic is repaired or failed over. "
         "`clusterlink status` shows the reason.",
         "mirror-has-failed",
     ),

@@ -30,7 +30,7 @@ groups:
       severity: critical
     annotations:
       summary: 'Failed partitions of mirror topic {{ $labels.topic }} of link {{ $labels.link }}: {{ $value }}.'
-      description: They cannot be copied exactly any more, and stay as they are until the mirror topic is rebuilt or failed over. `clusterlink status` shows the reason.
+      description: They cannot be copied exactly any more, and stay as they are until the mirror topic is repaired or failed over. `clusterlink status` shows the reason.
       runbook_url: docs/operations/runbooks/mirror-has-failed.md
   - alert: ClusterlinkRecordsLost
     expr: |

@@ -13,7 +13,6 @@ from clusterlink_engine.model.links import LinkMode
 from clusterlink_engine.model.mirrors import Phase, TopicDisposal
 from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.states import MirrorTopicState
-from clusterlink_engine.model.topic_settings import has_policy
 from clusterlink_proto.operations.table import OPERATIONS, Verb
 
 
@@ -118,7 +117,7 @@ SUGGESTIONS: Mapping[Remedy, Suggestion] = {
     Remedy.FAILOVER: Suggestion(Verb.FAILOVER),
     Remedy.REVERSE: Suggestion(Verb.REVERSE_AND_START),
     Remedy.CANCEL: Suggestion(Verb.CANCEL),
-    Remedy.REPAIR: Suggestion(Verb.REPAIR, ("--differences", "keep")),
+    Remedy.REPAIR: Suggestion(Verb.REPAIR, ("--differences", "recopy")),
     Remedy.TRIM: Suggestion(Verb.REPAIR, ("--differences", "trim")),
     Remedy.UNDO_FAILOVER: Suggestion(Verb.UNDO, ("--dry-run",), is_for_link=True),
     Remedy.REBUILD: Suggestion(Verb.REBUILD),
@@ -128,6 +127,12 @@ SUGGESTIONS: Mapping[Remedy, Suggestion] = {
     Remedy.ACKNOWLEDGE: Suggestion(Verb.ACKNOWLEDGE),
 }
 """Request of each remedy that is an operation. The others only show something, or concern the settings of a link."""
+
+# The advised repair is possible whenever a rebuild is, so also during a first copy.
+_TRIGGERS: Mapping[Remedy, transition_table.Trigger] = {
+    Remedy.DELETE: TopicDisposal.KEEP_TOPIC,
+    Remedy.REPAIR: Verb.REBUILD,
+}
 
 _FAILED_OVER = 'status = "FAILED_OVER"'
 
@@ -150,7 +155,9 @@ _TEXTS: Mapping[Remedy, Advice] = {
     Remedy.REBUILD: Advice(
         "Rebuild", "sets aside what only it has, deletes it, and copies it again", 'on_failed = "REBUILD"'
     ),
-    Remedy.REPAIR: Advice("Repair", "continues the failed partitions, and deletes nothing", 'on_failed = "REPAIR"'),
+    Remedy.REPAIR: Advice(
+        "Repair", "continues it if that is exact, and otherwise sets aside what only it has, and copies it again"
+    ),
     Remedy.TRIM: Advice("Trim", "deletes the records of these partitions up to the end of the range"),
     Remedy.CLEAR_WARNINGS: Advice("Clear warnings", "removes the warnings, and nothing else"),
     Remedy.ACKNOWLEDGE: Advice("Acknowledge", "accepts that these records stay behind"),
@@ -183,14 +190,16 @@ def command_for_all(action: Remedy, link: str) -> str:
     """Return the command of an action for all mirror topics of a link. Empty if it could reach those without the problem."""
     if action is Remedy.DESCRIBE:
         return advice(Remedy.LIST_MIRROR_TOPICS, link).command
-    is_harmless = action in (Remedy.RESTORE, Remedy.ACKNOWLEDGE, Remedy.UNDO_FAILOVER)
+    is_harmless = action in (Remedy.RESTORE, Remedy.ACKNOWLEDGE, Remedy.UNDO_FAILOVER, Remedy.REPAIR)
     return SUGGESTIONS[action].command(link) if is_harmless else ""
 
 
-def allowed(scope: LinkScope, state: MirrorTopicState, *, has_warnings: bool, may_clear: bool) -> list[Remedy]:
+def allowed(
+    scope: LinkScope, state: MirrorTopicState, *, has_warnings: bool, may_clear: bool, has_source: bool = True
+) -> list[Remedy]:
     """Return the commands that would change the only mirror topic of a scope. They can still fail because of a cluster.
 
-    `may_clear` says whether it has warnings or recent losses.
+    `may_clear` says whether it has warnings or recent losses, and `has_source` whether its source topic may exist.
     """
     (mirror,) = scope.mirrors
     has_failed = state is MirrorTopicState.FAILED
@@ -202,7 +211,7 @@ def allowed(scope: LinkScope, state: MirrorTopicState, *, has_warnings: bool, ma
         Remedy.FAILOVER: not mirror.is_failed_over,
         Remedy.REVERSE: may_turn and not has_failed and mirror.stop is None,
         Remedy.CANCEL: True,
-        Remedy.REPAIR: has_failed and not has_policy(mirror.desired, "compact"),
+        Remedy.REPAIR: has_failed and has_source,
         Remedy.TRIM: bool(mirror.diverged and mirror.visible_ranges),
         Remedy.UNDO_FAILOVER: mirror.stop is Verb.FAILOVER,
         Remedy.REBUILD: has_failed or has_warnings,
@@ -221,7 +230,7 @@ def allowed(scope: LinkScope, state: MirrorTopicState, *, has_warnings: bool, ma
 
 def _is_accepted(remedy: Remedy, scope: LinkScope) -> bool:
     suggestion = SUGGESTIONS[remedy]
-    trigger = TopicDisposal.KEEP_TOPIC if suggestion.verb is Verb.DELETE else suggestion.verb
+    trigger = _TRIGGERS.get(remedy, suggestion.verb)
     makes_drill_real = suggestion.verb is Verb.FAILOVER and scope.mirrors[0].is_in_drill
     if not (makes_drill_real or transition_table.changes(scope.mirrors[0], trigger)):
         return False

@@ -162,26 +162,24 @@ KINDS: Mapping[str, ProblemKind] = {
     "TASK_FAILING": ProblemKind("{} has errors", "The next run tries again.", (Remedy.LIST_TASKS, Remedy.CHECK_LINK)),
     # Mirror topics.
     "MAY_BE_ONLY_COPY": _failed(
-        "Do not rebuild it unless you can do without the records of which it may have the only copy.",
-        (Remedy.DESCRIBE, Remedy.FAILOVER),
+        "Fail over if the source has lost its records by accident, and applications need them at their offsets.",
+        (Remedy.REPAIR, Remedy.FAILOVER),
     ),
-    "FOREIGN_WRITE": _failed(
-        "Stop the other client first, or the mirror topic fails again. A rebuild deletes what that client has written.",
-        (Remedy.REPAIR, Remedy.REBUILD, Remedy.FAILOVER),
-    ),
+    "FOREIGN_WRITE": _failed("If another client writes to the topic, stop it first.", (Remedy.REPAIR,)),
     "WRONG_RECORDS": _failed(
-        "Consumers get wrong records from the named offset on. A rebuild ends that, and a repair keeps them. If another client "
-        "writes to the topic, stop it first.",
-        (Remedy.REBUILD, Remedy.REPAIR, Remedy.FAILOVER),
+        "Consumers get wrong records from the named offset on. If another client writes to the topic, stop it first.",
+        (Remedy.REPAIR,),
     ),
-    "MIRROR_CHANGED": _failed(
-        "Find out who has changed the topic. If it was re-created, it may have the only copy of its records, so the engine "
-        "does not rebuild it. Save them with a consumer before you free its name.",
-        (Remedy.REBUILD,),
-    ),
+    "MIRROR_CHANGED": _failed("Find out who has changed the topic, and stop its producers.", (Remedy.REPAIR,)),
     "RECORDS_NOT_COPYABLE": _failed(
-        "A rebuild stops at the same records, unless the source has deleted them or the cause is gone.",
-        (Remedy.DESCRIBE, Remedy.FAILOVER, Remedy.REBUILD),
+        "It fails again at the same records, unless the source has deleted them or the cause is gone.",
+        (Remedy.REPAIR, Remedy.FAILOVER),
+    ),
+    "SOURCE_IN_DRILL": ProblemKind(
+        "The source of mirror topic {} is in a drill",
+        "Copying continues by itself when that drill is undone, or becomes real.",
+        (Remedy.DESCRIBE,),
+        "mirror topics have sources that are in a drill",
     ),
     "SOURCE_UNREADABLE": ProblemKind(
         "Mirror topic {} cannot read its source",
@@ -194,6 +192,12 @@ KINDS: Mapping[str, ProblemKind] = {
         "The operation continues by itself as soon as it can.",
         (Remedy.DESCRIBE, Remedy.CANCEL, Remedy.FAILOVER),
         "mirror topics wait",
+    ),
+    "RESTORING": ProblemKind(
+        "Mirror topic {} is not complete yet",
+        "The engine continues by itself, unless it is paused. Do not fail it over meanwhile if you can wait.",
+        (Remedy.DESCRIBE,),
+        "mirror topics are not complete yet",
     ),
     "DISK_FULL": ProblemKind(
         "Mirror topic {} waits for disk space",
@@ -329,6 +333,7 @@ _RUNBOOKS: Mapping[str, tuple[str, ...]] = {
         "NO_SECOND_COPY",
         "FAILBACK_INCOMPLETE",
         "DRILL",
+        "SOURCE_IN_DRILL",
     ),
     "certificate-expires": ("CERTIFICATE_EXPIRES",),
     "former-source-has-records": ("FORMER_SOURCE_WRITTEN", "RECORDS_WAITING", "BLOCK_LIFTED"),
@@ -337,7 +342,7 @@ _RUNBOOKS: Mapping[str, tuple[str, ...]] = {
         *("MAY_BE_ONLY_COPY", "FOREIGN_WRITE", "MIRROR_CHANGED", "RECORDS_NOT_COPYABLE", "MAY_DIFFER"),
         *("WRONG_RECORDS", "DIVERGED", "STARTS_LATER", EXTRA_PARTITIONS),
     ),
-    "lag-grows": ("WAITING", RETRYING, "STALLED", "LATE", "RECORDS_LOST", "QUOTA_EXCEEDED", "DISK_FULL"),
+    "lag-grows": ("WAITING", "RESTORING", RETRYING, "STALLED", "LATE", "RECORDS_LOST", "QUOTA_EXCEEDED", "DISK_FULL"),
     "route-needs-attention": (
         *("GATEWAY_SILENT", "GATEWAY_CANNOT_CONNECT", "NO_GATEWAY", "ROUTE_LEFT_BEHIND", "WRITES_HELD"),
         *("SWITCHOVER_STUCK", "SWITCHOVER_WAITING", "SWITCHOVER_WARNINGS", "ROUTE_WAITING", "ROUTE_DEGRADED"),

@@ -23,9 +23,11 @@ from clusterlink_engine.model import diverged
 from clusterlink_engine.model.lag import PartitionLag, TopicLag, total
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, PartitionFailure, Phase
-from clusterlink_engine.model.states import Entered, MirrorTopicState, MirrorWarning
+from clusterlink_engine.model.states import LOST_AT_SOURCE, Entered, MirrorTopicState, MirrorWarning
 from clusterlink_engine.model.transition_table import is_incomplete, is_remote
 from clusterlink_engine.replication.status import PartitionStatus, silence_of
+from clusterlink_engine.runtime.flow import ReplicationFlow
+from clusterlink_engine.wire.error_codes import Code
 
 # The overview looks every ten seconds.
 _MOVING_MS = 12_000
@@ -122,7 +124,9 @@ class Descriptions:
         is_marked = bool(now.warnings.keys() - {MirrorWarning.DIVERGED} or topic.lost)
         differs = bool(now.warnings or now.lag.deleted)
         scope = self.suggestions.scope_of(state.links[mirror.link], [mirror])
-        actions = allowed(scope, entered.state, has_warnings=differs, may_clear=is_marked)
+        is_lost = any(failure.error in LOST_AT_SOURCE for failure in now.failures.values())
+        has_source = not (is_lost and _is_missing(runtime.flow(mirror.direction), mirror.source_topic))
+        actions = allowed(scope, entered.state, has_warnings=differs, may_clear=is_marked, has_source=has_source)
         is_blocked = bool(mirror.producer_block) and not topic.is_block_lifted
         described = describe(mirror, now)._replace(allowed_actions=actions, producers_blocked=is_blocked)
         problem = of_topic(TopicStatus(topic, at, runtime.error is not None, described))
@@ -165,6 +169,12 @@ def describe(stored: MirrorTopic, now: MirrorNow | None) -> Described:
         last_write_at=silence.last_write or 0,
         quiet_since=silence.since or 0,
     )
+
+
+def _is_missing(flow: ReplicationFlow, topic: str) -> bool:
+    metadata = flow.replication.watch.latest
+    described = metadata.topics.get(topic) if metadata is not None else None
+    return described is not None and described.error == Code.UNKNOWN_TOPIC_OR_PARTITION
 
 
 def _waits_for(stored: MirrorTopic, now: MirrorNow) -> str:

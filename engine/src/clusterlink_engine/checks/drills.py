@@ -6,7 +6,6 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from time import monotonic
 
-from clusterlink_engine.admin.topic_groups import committed_offsets
 from clusterlink_engine.base.aio import all_of, now_ms
 from clusterlink_engine.base.errors import ClusterlinkError, KafkaError
 from clusterlink_engine.checks.copy_estimates import CopyEstimates
@@ -50,8 +49,11 @@ class Drills:
 
     def traces(self, link: str) -> DrillTraces | None:
         """Return the result of the last look at the drill of a link. None before the first."""
-        traces = self._traces.get(link)
-        return traces if traces is not None and traces.began_at == _began_at(self._mirrors_of(link)) else None
+        traces, mirrors = self._traces.get(link), self._mirrors_of(link)
+        if traces is None or traces.began_at != _began_at(mirrors):
+            return None
+        names = {mirror.name for mirror in mirrors}  # An undo may have ended the drill of others since.
+        return traces._replace(records={name: count for name, count in traces.records.items() if name in names})
 
     async def run(self) -> None:
         """Look at all drills, again and again."""
@@ -68,21 +70,6 @@ class Drills:
         writable = [mirror for mirror in mirrors if _is_writable(mirror)]
         counts = await all_of(map(self._count, writable))
         return {mirror.name: count for mirror, count in zip(writable, counts, strict=True) if count}
-
-    async def moved_groups(self, mirrors: Sequence[MirrorTopic]) -> list[str]:
-        """Return the copied groups that test consumers have moved on. It raises KafkaError."""
-
-        async def of(mirror: MirrorTopic) -> list[str]:
-            cluster = self._local_worker.flow(mirror).destination.cluster
-            moved = []
-            for group, offsets in (await committed_offsets(cluster, mirror.name, with_undecided=False)).items():
-                copied = self._state.groups.get(f"{mirror.name}/{group}")
-                marks = copied.written if copied is not None and copied.topic_id == mirror.topic_id else {}
-                if any(offsets[index].offset > max(marks[index])[0] for index in offsets.keys() & marks.keys()):
-                    moved.append(group)
-            return moved
-
-        return sorted({group for groups in await all_of(map(of, mirrors)) for group in groups})
 
     def _mirrors_of(self, link: str) -> list[MirrorTopic]:
         return [mirror for mirror in self._state.mirrors_of(link) if _is_writable(mirror)]

@@ -15,7 +15,7 @@ _PASSING = frozenset(
         *("SOURCE", "SOURCE_DOWN", "SOURCE_PARTLY_DOWN", "FORMER_SOURCE_DOWN", "REMOTE_DOWN", "MIRROR_CLUSTER_DOWN"),
         *("NO_LEADER", "TASK_FAILING", "STOP_INCOMPLETE"),
         # Copying is behind, or an operation is in progress.
-        *("LAG", "LATE", "QUOTA_EXCEEDED", "INCOMPLETE_TOPICS", "WAITING", "ROUTE_WAITING"),
+        *("LAG", "LATE", "QUOTA_EXCEEDED", "INCOMPLETE_TOPICS", "RESTORING", "WAITING", "ROUTE_WAITING"),
         *("WRITES_HELD", "SWITCHOVER_WAITING"),
         # These are shown for some time.
         *("RECORDS_LOST", "DIVERGED", "SWITCHOVER_WARNINGS"),

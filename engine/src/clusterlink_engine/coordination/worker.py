@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
 from time import process_time
 
 from clusterlink_engine.base.aio import Tasks, now_ms
@@ -16,7 +17,9 @@ from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, PartitionPro
 from clusterlink_engine.model.protection import is_synchronous
 from clusterlink_engine.model.reach import Sights
 from clusterlink_engine.model.stored import Stored
+from clusterlink_engine.model.topic_settings import is_chained
 from clusterlink_engine.replication.cursor import Cursor
+from clusterlink_engine.replication.drill_gate import DrillGate
 from clusterlink_engine.replication.gap_strategy import GapStrategy
 from clusterlink_engine.replication.lease import Lease, WriteGrant
 from clusterlink_engine.replication.recent_batches import RecentBatches
@@ -281,6 +284,8 @@ class LocalWorker:
         link = self.view.links.get(mirror.link)
         if mirror.phase is Phase.FINISHING:  # Even if the link or the mirror topic is paused.
             return True
+        if mirror.waits_for_source_drill:
+            return False
         return mirror.phase in MIRRORED and not mirror.paused and link is not None and not link.paused
 
     def _start(self, link: Link, *, at_once: bool = True) -> LinkRuntime:
@@ -341,6 +346,7 @@ class LocalWorker:
                 if grant is not None and (index not in failures or index in present):
                     grants[index] = grant
         runtime.mirror(mirror, grants)
+        self._keep_drills_out(mirror, runtime)
         self._track_batches(mirror, runtime.cursors(mirror.name))
         self._track_ends(mirror, runtime.cursors(mirror.name))
         if grants:
@@ -359,6 +365,16 @@ class LocalWorker:
                 cursor.limit_writes(write_limit)  # Seeding has taken a step.
         if grants:
             runtime.flow(mirror.direction).config_sync.run_now_for(mirror.name)
+
+    def _keep_drills_out(self, mirror: MirrorTopic, runtime: LinkRuntime) -> None:
+        """Let the cursors of a topic whose source is a mirror check each response for the records of a drill."""
+        for cursor in runtime.cursors(mirror.name):
+            if not is_chained(mirror.desired):
+                cursor.fetch.admits = None
+            elif cursor.fetch.admits is None:
+                flow = runtime.flow(mirror.direction)
+                on_drill = partial(flow.config_sync.run_now_for, mirror.name)
+                cursor.fetch.admits = DrillGate(cursor, flow.source.cluster, self._tasks, on_drill).admits
 
     def _track_batches(self, mirror: MirrorTopic, cursors: list[Cursor]) -> None:
         """Let the cursors of a topic to which a route can fail over remember the last batches of its producers."""

@@ -238,6 +238,5 @@ def _add_gap(pieces: list[PlanStep], gap: Gap) -> None:
 def _old_format(batch: BatchHeader) -> FailureReason:
     return FailureReason(
         MirrorError.UNSUPPORTED_MESSAGE_FORMAT,
-        f"the source has records of message format {batch.magic} at offset {batch.base_offset}, which were not converted. "
-        "Rebuild the mirror topic.",
+        f"the source has records of message format {batch.magic} at offset {batch.base_offset}, which were not converted.",
     )

@@ -31,7 +31,7 @@ def batches_displaced(name: str, first: int, end: int, offset: int) -> FailureRe
     return FailureReason(
         MirrorError.FOREIGN_WRITE,
         f"Another client wrote to {name}, so the source's {_offsets(first, end)} went to {_offsets(offset, offset + count)}. "
-        f"That shifts {counted(count, 'record')}. The mirror is exact below offset {exact_below}. {_rebuild(name)}",
+        f"That shifts {counted(count, 'record')}. The mirror is exact below offset {exact_below}. {_repair(name)}",
         exact_below,
         has_wrong_records=True,
     )
@@ -42,7 +42,7 @@ def records_shifted(name: str, first: int, end: int, log_end: int) -> FailureRea
     return FailureReason(
         MirrorError.FOREIGN_WRITE,
         f"Another client wrote to {name}, so the source's {_offsets(first, end)} went to later ones, up to {log_end - 1}. "
-        f"That shifts {counted(end - first, 'record')}. The mirror is exact below offset {first}. {_rebuild(name)}",
+        f"That shifts {counted(end - first, 'record')}. The mirror is exact below offset {first}. {_repair(name)}",
         first,
         has_wrong_records=True,
     )
@@ -53,7 +53,7 @@ def last_batch_shifted(name: str, exact_below: int, log_end: int) -> FailureReas
     return FailureReason(
         MirrorError.FOREIGN_WRITE,
         f"Another client wrote to {name}, so the source's records are shifted, up to offset {log_end - 1}. The mirror is "
-        f"exact below offset {exact_below}, and perhaps further. {_rebuild(name)}",
+        f"exact below offset {exact_below}, and perhaps further. {_repair(name)}",
         exact_below,
         has_wrong_records=True,
     )
@@ -94,7 +94,7 @@ def chain_displaced(name: str, offset: int, shifted: Sequence[BatchHeader]) -> F
         return FailureReason(MirrorError.FOREIGN_WRITE, f"{text} {_repair(name)}", offset)
     records = counted(sum(batch.records for batch in shifted), "record")
     offsets = _offsets(shifted[0].base_offset, shifted[-1].last_offset + 1)
-    text += f" That shifts up to {records}, those of the source's {offsets}. {_rebuild(name)}"
+    text += f" That shifts up to {records}, those of the source's {offsets}. {_repair(name)}"
     return FailureReason(MirrorError.FOREIGN_WRITE, text, offset, has_wrong_records=True)
 
 
@@ -133,7 +133,7 @@ def aborted_records(name: str, first: int, end: int, log_end: int) -> FailureRea
     return FailureReason(
         MirrorError.ABORTED_RECORDS_COPIED,
         f"{name}: the source has returned the records of an aborted transaction as committed, within {_offsets(first, end)}. "
-        f"The mirror is exact below offset {first}. {_rebuild(name)}",
+        f"The mirror is exact below offset {first}. {_repair(name)}",
         min(first, log_end),
         has_wrong_records=True,
     )
@@ -144,7 +144,7 @@ def mirror_lost_records(name: str, log_end: int, start_offset: int) -> FailureRe
     return FailureReason(
         MirrorError.MIRROR_TOPIC_CHANGED,
         f"{name}: the mirror lost records. It ends at offset {log_end}, but it ended at offset {start_offset} when this link "
-        f"started to write to it. {_rebuild(name)}",
+        f"started to write to it. {_repair(name)}",
         log_end,
     )
 
@@ -154,7 +154,7 @@ def mirror_lost_records_at_gap(name: str, log_end: int, gap: int) -> FailureReas
     return FailureReason(
         MirrorError.MIRROR_TOPIC_CHANGED,
         f"{name}: the mirror lost records while the gap at offset {gap} was being filled. It ends at offset {log_end}, but "
-        f"markers may have taken the place of records. {_rebuild(name)}",
+        f"markers may have taken the place of records. {_repair(name)}",
         0,
     )
 
@@ -184,16 +184,16 @@ def _offsets(first: int, end: int) -> str:
     return f"offset {first}" if end == first + 1 else f"offsets {first} to {end - 1}"
 
 
+def repair_command(topic: str) -> str:
+    """Return the command that makes a failed mirror topic exact again, whatever the failure."""
+    return command_line("mirror repair --differences recopy", [topic])
+
+
 def _repair(name: str) -> str:
-    """Return the sentence that tells users how a partition can continue."""
-    return f"Run `{command_line('mirror repair', [name.rpartition('-')[0]], dry_run=True)}` to see how it can continue."
-
-
-def _rebuild(name: str) -> str:
-    """Return the advice for a partition that cannot continue."""
-    return f"Run `{command_line('mirror rebuild', [name.rpartition('-')[0]])}` to copy the topic again."
+    """Return the advice for a failed partition."""
+    return f"Run `{repair_command(name.rpartition('-')[0])}` to make it exact again."
 
 
 def without_advice(message: str) -> str:
-    """Return the message of a failure without the sentence of `_repair` or `_rebuild`."""
-    return re.sub(r" Run `[^`]*` to (copy the topic again|see how it can continue)\.", "", message)
+    """Return the message of a failure without the sentence of `_repair`."""
+    return re.sub(r" Run `[^`]*` to [a-z ]*\.", "", message)

@@ -5,6 +5,7 @@ import logging
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 
+from clusterlink_engine.admin.drill_marks import sources_in_drill
 from clusterlink_engine.base.aio import Tasks
 from clusterlink_engine.base.errors import BrokerRefusedError, ClusterlinkError, is_retriable
 from clusterlink_engine.base.printable import duration
@@ -145,6 +146,7 @@ class TopicWatcher:
             and mirror.direction is direction
             and self._local_worker.find(mirror.link) is not None
             and not mirror.paused
+            and not mirror.waits_for_source_drill
             and not view.links[mirror.link].paused
         ]
 
@@ -204,6 +206,8 @@ class TopicWatcher:
 
     async def _grow(self, partition_count: int, state: StateStore, mirror: MirrorTopic) -> None:
         """Add the new partitions of the source to a mirror topic."""
+        if await sources_in_drill(self._local_worker.flow(mirror).source.cluster, [mirror]):
+            return  # A test has added them, and its undo removes them.
         # One topic of a link at a time, because the others count against the limit.
         async with state.locked("growth", mirror.link), state.locked("mirror", mirror.name):
             destination = self._local_worker.flow(mirror).destination
@@ -267,10 +271,15 @@ class TopicWatcher:
     # Functions that the sync tasks call.
 
     async def store_desired(self, mirror: MirrorTopic, desired: Mapping[str, str]) -> None:
-        """Store the settings that a mirror topic gets when it becomes a normal topic, and its `remote_config`."""
+        """Store the settings that a mirror topic gets when it becomes a normal topic, and what is known of its source."""
         state = self._state()
         if state is not None:
-            await state.change_mirror(mirror.name, desired=dict(desired), remote_config=mirror.remote_config)
+            await state.change_mirror(
+                mirror.name,
+                desired=dict(desired),
+                remote_config=mirror.remote_config,
+                source_in_drill=mirror.source_in_drill,
+            )
 
     async def warn(self, mirror: MirrorTopic, message: str) -> None:
         """Store why records may be missing on a mirror topic."""

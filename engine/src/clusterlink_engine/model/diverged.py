@@ -63,14 +63,14 @@ def joined(ranges: tuple[Diverged, ...], new: Diverged) -> tuple[Diverged, ...]:
 
 
 def outside(ranges: Ranges, index: int, offset: int) -> int:
-    """Return the offset that a group gets on the mirror. In a range, it would read records that its source never had."""
-    return next((each.end for each in ranges.get(index, ()) if each.entry <= offset < each.end), offset)
+    """Return the offset that a group gets in the other log. Inside a range, it has read none of that log's records there."""
+    return next((each.first for each in ranges.get(index, ()) if each.first < offset < each.end), offset)
 
 
 def ahead_of(ranges: Ranges, offsets: Mapping[int, int], source_ends: Mapping[int, int]) -> int:
     """Return at how many offsets a group would not get the records of the source. `offsets` are those that it has there.
 
-    It reads the mirror's own records in a later range. From inside a range, it skips what the source has there.
+    It reads the mirror's own records in each range that it has not passed, instead of the rest of the source's.
     """
     return sum(
         each.end - each.first

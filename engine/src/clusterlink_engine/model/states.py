@@ -33,6 +33,9 @@ A failover of all mirror topics would be wrong then, because most of them still 
 """
 
 
+SOURCE_IN_DRILL = "SOURCE_IN_DRILL"
+"""Code of the problem that the source of a mirror topic is in a drill of another engine."""
+
 EXTRA_PARTITIONS = "EXTRA_PARTITIONS"
 """Code of the problem that another client has added partitions to a mirror topic."""
 
@@ -98,9 +101,9 @@ class MirrorError(StrEnum):
     UNEXPECTED_TRUNCATION = "UNEXPECTED_TRUNCATION"
     """The source lost records that the mirror has: its log ends earlier, or has other leader epochs there."""
     ABORTED_RECORDS_COPIED = "ABORTED_RECORDS_COPIED"
-    """The source returned records as committed, and their abort marker later. Rebuild the mirror topic."""
+    """The source returned records as committed, and their abort marker later."""
     UNSUPPORTED_MESSAGE_FORMAT = "UNSUPPORTED_MESSAGE_FORMAT"
-    """Messages of format 0 or 1 were not converted. Rebuild the mirror topic."""
+    """Messages of format 0 or 1 were not converted."""
     RECORDS_REFUSED = "RECORDS_REFUSED"
     """The mirror's cluster refuses a batch although the settings of the topic allow it, for example because of its size."""
 
@@ -116,7 +119,7 @@ LOST_AT_SOURCE = frozenset(
 """Errors after which the mirror can have the only copy of records. A rebuild would delete it."""
 
 ONLY_COPY = (
-    "The mirror topic may have the only copy of records that the source has lost. A failover keeps them, and a rebuild "
+    "The mirror topic may have the only copy of records that the source has lost. A failover keeps them, and a new copy "
     "takes them out of the topic."
 )
 

@@ -248,7 +248,8 @@ def has_drill_mark(settings: Mapping[str, str]) -> bool:
 
 def is_chained(desired: Mapping[str, str]) -> bool:
     """Return whether a mirror topic's source is a mirror itself, or in a drill. See `desired_settings` for the argument."""
-    return bool(desired) and desired.keys().isdisjoint(_OF_MIRRORS)
+    # The mirror of a normal topic always gets this setting from its source.
+    return bool(desired) and "message.timestamp.type" not in desired
 
 
 def _is_marked(settings: Mapping[str, str]) -> bool:

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
 from clusterlink_engine.admin.registries import unseen_registry
-from clusterlink_engine.base.aio import CallerTurns, both, now_ms
+from clusterlink_engine.base.aio import CallerTurns, now_ms
 from clusterlink_engine.base.errors import KafkaError, NotFoundError
 from clusterlink_engine.base.printable import shown_name, some_of
 from clusterlink_engine.checks.accounts import Accounts
@@ -129,8 +129,9 @@ class Previews:
             return []
         names = [mirror.name for mirror in drilled]
         try:
-            traces = both(self.drills.test_records(drilled), self.drills.moved_groups(drilled))
-            return judge(DrillBecomesReal(names, *await asyncio.wait_for(traces, WAIT_SECONDS)))
+            return judge(
+                DrillBecomesReal(names, await asyncio.wait_for(self.drills.test_records(drilled), WAIT_SECONDS))
+            )
         except (KafkaError, TimeoutError):  # A failover must not wait for that.
             last_look = self.drills.traces(drilled[0].link)
             return judge(DrillBecomesReal(names, last_look.records if last_look else None))

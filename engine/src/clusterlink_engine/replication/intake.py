@@ -29,6 +29,8 @@ async def process_response(cursor: Cursor, response: FetchedPartition, most: int
     Raises:
         TornBatchError: The records are damaged. Earlier portions may have been processed.
     """
+    if cursor.fetch.admits is not None and not cursor.fetch.admits(response):
+        return
     source, offset, portions = cursor.fetch.source, cursor.core.fetch_offset, Portions(response, most)
     while portions.prepare():
         await turns.share()

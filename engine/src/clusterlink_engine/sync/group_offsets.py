@@ -100,7 +100,7 @@ def nearest(committed: Committed, log: LogRange) -> Committed:
 
 
 def past_ranges(offsets: Offsets, mirrors: Mapping[str, MirrorTopic]) -> Offsets:
-    """Return the offsets of a group, with those in diverged ranges moved to their ends."""
+    """Return the offsets of a group, with those in diverged ranges moved to their starts."""
     found = dict(offsets)
     for (topic, index), committed in offsets.items():
         if (
@@ -161,7 +161,7 @@ def known_commits(
         is_forgotten = not mirror.knows_groups and not may_have_worked and index in source
         # The group has worked on this topic before it became the mirror again.
         is_stale = mirror.origin.has_stale_groups and 0 <= there.offset <= mirror.origin.start_offsets.get(index, 0)
-        # The group had stopped in a diverged range, and was copied to its end before the direction was reversed.
+        # The group had stopped in a diverged range, and was copied to its start before the direction was reversed.
         was_moved = index in mirror.origin.own_until and outside(mirror.diverged, index, there.offset) != there.offset
         if had_everything or is_stale or was_moved or (is_forgotten and 0 <= there.offset <= source[index].offset):
             written[index] = (*written.get(index, ()), mark_of(there))

@@ -7,18 +7,21 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from clusterlink_engine.admin.topic_admin import LastSettings, Settings, TopicAdmin, TopicSettings
+from clusterlink_engine.base.aio import all_of
 from clusterlink_engine.base.errors import BrokerRefusedError
 from clusterlink_engine.model.links import Link
-from clusterlink_engine.model.mirrors import MirrorTopic
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.numbers import whole_number
 from clusterlink_engine.model.owner_settings import SourceSettings
 from clusterlink_engine.model.setting_damage import damage_of
 from clusterlink_engine.model.setting_limits import MAX_BYTES, TIERED, is_tiered, tiering
+from clusterlink_engine.model.states import SOURCE_IN_DRILL
 from clusterlink_engine.model.topic_settings import (
     BLOCK,
     CLEANUP_POLICY,
     IN_SYNC,
     differing,
+    has_drill_mark,
     has_policy,
     is_mirror,
     mirror_settings,
@@ -181,6 +184,10 @@ class TopicConfigSyncTask(MirrorSyncTask):
         errors = [
             task_error(error) for error in [*not_theirs, *not_ours] if error.code != Code.UNKNOWN_TOPIC_OR_PARTITION
         ]
+        drilled = [mirror for mirror in mirrors if has_drill_mark(theirs[mirror.source_topic])]
+        if drilled:  # A test may change their settings.
+            errors += await self._stop_copying(drilled)
+            mirrors = [mirror for mirror in mirrors if not has_drill_mark(theirs[mirror.source_topic])]
         errors += [
             _not_tiered(mirror)
             for mirror in mirrors
@@ -208,6 +215,17 @@ class TopicConfigSyncTask(MirrorSyncTask):
                     except BrokerRefusedError as error:
                         errors.append(task_error(error))
         return errors
+
+    async def _stop_copying(self, mirrors: Sequence[MirrorTopic]) -> list[TaskError]:
+        """Store that the sources of mirror topics are in a drill. Return an error for each promote that has to wait."""
+        following = [now for mirror in mirrors if (now := self._access.following(mirror.name)) is not None]
+        active = [mirror for mirror in following if mirror.phase is Phase.ACTIVE]
+        await all_of(self._access.store(mirror.changed(source_in_drill=True), mirror.desired) for mirror in active)
+        return [
+            TaskError(SOURCE_IN_DRILL, f'The source of the mirror topic "{mirror.name}" is in a drill.')
+            for mirror in following
+            if mirror.phase is not Phase.ACTIVE
+        ]
 
     def _is_settled(self, mirror: MirrorTopic, source: Settings, present: Settings) -> bool:
         """Return whether nothing has changed since a run in which there was nothing to do for a mirror topic."""

@@ -74,7 +74,7 @@ def test_a_failed_mirror_topic_names_the_commands_that_help(
     engine.fail_mirror_topic("orders")
     assert main.main(["mirror", "resume", "orders"]) == 1
     assert (
-        "`clusterlink mirror rebuild orders --link dr` sets aside what only it has, deletes it"
+        "`clusterlink mirror repair --differences recopy orders --link dr` continues it if that is exact"
         in capsys.readouterr().out
     )
 

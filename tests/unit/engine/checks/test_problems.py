@@ -21,7 +21,7 @@ from clusterlink_engine.lifecycle.status.overview import LinkNow, Snapshot, Topi
 from clusterlink_engine.model.lag import Heard, TopicLag, combined
 from clusterlink_engine.model.link_scope import LinkScope
 from clusterlink_engine.model.links import Direction, Link, RemoteCluster
-from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Replacement
 from clusterlink_engine.model.shards import ShardOwner
 from clusterlink_engine.model.states import Entered, LinkState, MirrorError, MirrorTopicState
 from clusterlink_engine.sync.task import TaskError
@@ -77,7 +77,7 @@ def link(
 
 def described(mirror: MirrorTopic) -> Described:
     """Return the API's description, as far as the texts need it."""
-    actions = allowed(LinkScope(link().link, [mirror]), MirrorTopicState.ACTIVE, has_warnings=True, may_clear=True)
+    actions = allowed(LinkScope(link().link, [mirror]), MirrorTopicState.FAILED, has_warnings=True, may_clear=True)
     return Described(
         allowed_actions=actions,
         name=mirror.name,
@@ -118,7 +118,7 @@ def test_the_worst_comes_first_with_the_command_that_helps() -> None:
         )
     )
     assert [(problem.state, problem.name, problem.actions[0].command) for problem in found] == [
-        ("FAILED", "bad topic", "clusterlink mirror rebuild 'bad topic' --link a"),
+        ("FAILED", "bad topic", "clusterlink mirror repair --differences recopy 'bad topic' --link a"),
         ("AUTHORIZATION_ERROR", "AclSync", "clusterlink link check a"),
         ("ACTIVE", "late", "clusterlink mirror describe late --link a"),
         ("DEGRADED", "odd", "clusterlink verify a odd"),
@@ -126,7 +126,7 @@ def test_the_worst_comes_first_with_the_command_that_helps() -> None:
         ("INTERNAL", "TopicConfigsSync", "clusterlink link task list a"),
     ]
     assert found[0].reason == "FOREIGN_WRITE: Another client wrote."
-    assert found[0].help.startswith("Stop the other client first, or the mirror topic fails again.")
+    assert found[0].help.startswith("If another client writes to the topic, stop it first.")
     assert found[1].reason == "READ is missing. (1 more error)"
     assert found[2].reason == "It is 90 s behind its source: 3 offsets are missing."
 
@@ -174,18 +174,25 @@ def test_a_failover_does_not_help_if_the_cluster_with_the_mirrors_is_down() -> N
 
 
 @pytest.mark.parametrize("error", list(MirrorError))
-def test_no_advice_deletes_the_only_copy_of_records(error: MirrorError) -> None:
-    """The source was re-created or lost its disks, and the mirror still has everything."""
+def test_each_failure_has_the_same_command_and_warns_of_an_only_copy(error: MirrorError) -> None:
     (found,) = seen(link(topic("t", "FAILED", error=error)))
     has_only_copy = error.startswith("SOURCE_") or error is MirrorError.UNEXPECTED_TRUNCATION
-    assert ("A failover keeps them, and a rebuild takes them out of the topic." in found.reason) is has_only_copy
-    assert any(action.code == "REBUILD" for action in found.actions) is not has_only_copy
+    assert ("A failover keeps them, and a new copy takes them out of the topic." in found.reason) is has_only_copy
+    assert found.actions[0].command == "clusterlink mirror repair --differences recopy t --link a"
+    assert {action.code for action in found.actions[1:]} <= {"FAILOVER"}
 
 
-def test_shifted_records_are_rebuilt_first_because_a_repair_keeps_them() -> None:
+def test_a_repair_is_possible_in_a_first_copy_but_not_without_a_source() -> None:
+    scope = LinkScope(link().link, [topic("t", phase=Phase.SEEDING).mirror])
+    for has_source in (True, False):
+        actions = allowed(scope, MirrorTopicState.FAILED, has_warnings=False, may_clear=False, has_source=has_source)
+        assert ("REPAIR" in actions) is has_source
+
+
+def test_shifted_records_have_a_problem_of_their_own() -> None:
     failed = replace(topic("t", "FAILED"), errors={MirrorError.FOREIGN_WRITE}, has_wrong_records=True)
     (found,) = seen(link(failed))
-    assert (found.code, found.actions[0].code) == ("WRONG_RECORDS", "REBUILD")
+    assert (found.code, found.actions[0].code) == ("WRONG_RECORDS", "REPAIR")
 
 
 def test_one_partition_whose_source_has_lost_records_decides() -> None:
@@ -202,8 +209,7 @@ def test_a_finished_failover_is_not_advised_again() -> None:
 def test_commands_are_safe_for_a_name_that_looks_like_an_option() -> None:
     (found,) = seen(link(topic("--all", "FAILED")))
     assert [action.command for action in found.actions] == [
-        "clusterlink mirror rebuild --link a -- --all",
-        "clusterlink mirror failover --link a -- --all",
+        "clusterlink mirror repair --differences recopy --link a -- --all"
     ]
 
 
@@ -304,3 +310,10 @@ def test_an_expired_password_is_a_problem_although_copying_continues() -> None:
     assert found(link(topic("t"))) == [expected]
     (down,) = found(link(topic("t"), state="UNAVAILABLE", error=DOWN))
     assert down.startswith("UNAVAILABLE")
+
+
+def test_an_undo_that_has_not_ended_is_a_problem_without_its_operation() -> None:
+    restoring = topic("t", "PENDING_RESTORE")
+    restoring = replace(restoring, mirror=restoring.mirror.changed(replacement=Replacement(restoring=True)))
+    (found,) = seen(link(restoring))
+    assert (found.code, found.ends_by_itself) == ("RESTORING", True)

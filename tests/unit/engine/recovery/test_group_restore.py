@@ -27,7 +27,7 @@ from clusterlink_engine.wire.metadata import PartitionInfo, TopicInfo
 from clusterlink_proto.operations.table import Verb
 from tests.support.stored import mirror_topic, parts_of, with_fields
 
-_MIRROR = mirror_topic(phase="ACTIVE", restoring=True)
+_MIRROR = mirror_topic(phase="ACTIVE", restoring=True, direction="LOCAL_TO_REMOTE", is_restored=True)
 
 
 class _Store:

@@ -29,4 +29,3 @@ class DrillBecomesReal(NamedTuple):
 
     topics: Sequence[str]
     records: Mapping[str, int] | None
-    moved_groups: Sequence[str] | None = None

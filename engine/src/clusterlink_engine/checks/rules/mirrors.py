@@ -15,6 +15,7 @@ from clusterlink_engine.model.lag_text import SOURCE_IS_MIRROR, counted_apart
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MIRRORED, Phase
 from clusterlink_engine.model.names import holds_schemas
+from clusterlink_engine.model.states import SOURCE_IN_DRILL
 from clusterlink_proto.operations.table import Verb
 
 _MARKER_FLAWS = (
@@ -55,6 +56,14 @@ def working_topics(facts: Failover) -> Iterator[Finding]:
     names = sorted({topic.mirror.name for topic in behind}.difference(names))
     text = "Not caught up since copying began, so the missing records can be of any age"
     yield from _named("INCOMPLETE_TOPICS", Severity.ERROR, text, names, listing)
+
+
+@rule(Failover, SOURCE_IN_DRILL)
+def sources_without_drill(facts: Failover) -> Iterator[Finding]:
+    """Check that no source is in a drill of another link."""
+    names = [topic.mirror.name for topic in facts.topics if topic.mirror.waits_for_source_drill]
+    text = "Their sources are in a drill, so they get no records or offsets of production"
+    yield from _named(SOURCE_IN_DRILL, Severity.ERROR, text, names, _listing(facts))
 
 
 @rule(Failover, "STARTS_LATER")

@@ -14,7 +14,14 @@ from clusterlink_engine.model.lag_text import starts_later
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.routes import other_side, source_side
 from clusterlink_engine.model.screens import ago
-from clusterlink_engine.model.states import EXTRA_PARTITIONS, LOST_AT_SOURCE, ONLY_COPY, MirrorError, MirrorTopicState
+from clusterlink_engine.model.states import (
+    EXTRA_PARTITIONS,
+    LOST_AT_SOURCE,
+    ONLY_COPY,
+    SOURCE_IN_DRILL,
+    MirrorError,
+    MirrorTopicState,
+)
 from clusterlink_proto.operations.table import Verb
 
 # A mirror that is further behind does not keep up, or waits for an open transaction.
@@ -51,7 +58,7 @@ _OF_ERRORS: Mapping[MirrorError, str] = {
 }
 
 
-@rule(TopicStatus, *dict.fromkeys(_OF_ERRORS.values()), "SOURCE_UNREADABLE", "WAITING")
+@rule(TopicStatus, *dict.fromkeys(_OF_ERRORS.values()), SOURCE_IN_DRILL, "SOURCE_UNREADABLE", "WAITING")
 def state_is_normal(facts: TopicStatus) -> Iterator[Finding]:
     """Check that a mirror topic has not failed, can read its source, and is not stuck in an operation."""
     topic, now, is_source_down, described = facts
@@ -66,6 +73,9 @@ def state_is_normal(facts: TopicStatus) -> Iterator[Finding]:
             code = "WRONG_RECORDS"
         caveat = f" {ONLY_COPY}" if code == "MAY_BE_ONLY_COPY" else ""
         yield _found(topic, code, Severity.ERROR, f"{described.error}: {described.error_message}{caveat}")
+    elif state is MirrorTopicState.SOURCE_UNAVAILABLE and topic.mirror.waits_for_source_drill:
+        text = "Its source has test data of a drill, so no records or offsets are copied until that has ended."
+        yield _found(topic, SOURCE_IN_DRILL, Severity.ERROR, text)
     elif state is MirrorTopicState.SOURCE_UNAVAILABLE:
         text = described.error_message or stall_text(topic.stalls, now) or described.state_detail
         yield _found(topic, "SOURCE_UNREADABLE", Severity.UNKNOWN, text)
@@ -100,6 +110,17 @@ def work_continues(facts: TopicStatus) -> Iterator[Finding]:
         yield _found(topic, code, severity, _sentence(text, described.state_detail), topic.worked_at)
     elif stalls:
         yield _found(topic, stalls[0].code, Severity.WARNING, stalls[0].cause, stalls[0].since)
+
+
+@rule(TopicStatus, "RESTORING")
+def new_copy_is_complete(facts: TopicStatus) -> Iterator[Finding]:
+    """Check that no undo or repair is still copying, also if the engine has forgotten that operation in a restart."""
+    topic, _, _, described = facts
+    if topic.entered.state is MirrorTopicState.FAILED:
+        return
+    if topic.mirror.is_restoring and not topic.mirror.has_left_remote:
+        text = "Its undo or repair has not ended, so it may lack records of any age, and offsets of groups"
+        yield _found(topic, "RESTORING", Severity.WARNING, _sentence(text, described.state_detail))
 
 
 @rule(

@@ -3,9 +3,12 @@
 import logging
 from functools import partial
 
+from clusterlink_engine.admin.drill_marks import sources_in_drill
+from clusterlink_engine.admin.topic_groups import committed_offsets
 from clusterlink_engine.base.aio import now_ms
 from clusterlink_engine.base.errors import FailedPreconditionError, SameClusterError
 from clusterlink_engine.base.printable import command_line, some_of
+from clusterlink_engine.core.failures import repair_command
 from clusterlink_engine.lifecycle.commands.foreign_writes import ForeignWrites
 from clusterlink_engine.lifecycle.commands.mirror_topics import MirrorTopics
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
@@ -16,13 +19,16 @@ from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, Cont
 from clusterlink_engine.lifecycle.status.lags import Lags
 from clusterlink_engine.lifecycle.status.writers import Writers
 from clusterlink_engine.lifecycle.steps.creation import require_creation, source_of
-from clusterlink_engine.model import transition_table, transitions
-from clusterlink_engine.model.continuation import offsets_of
+from clusterlink_engine.lifecycle.steps.group_restore import clamped
+from clusterlink_engine.model import admission, transition_table, transitions
+from clusterlink_engine.model.continuation import Continuation, offsets_of
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.protection import check_not_awaited
 from clusterlink_engine.model.spans import Spans
 from clusterlink_engine.model.stored import Stored
+from clusterlink_engine.model.synced import SavedOffsets
+from clusterlink_engine.model.topic_settings import is_mirror
 from clusterlink_engine.model.transition_table import Unchanged
 from clusterlink_engine.state.records import key_of
 from clusterlink_engine.wire.metadata import TopicInfo
@@ -54,6 +60,9 @@ class Rebuilds:
         it. So a caller that got no response can repeat the request. With `validate_only`, only check it.
         The accepted ends are the `idle_ends` of a preview.
 
+        For a repair, the new copy is made like that of an undo. Groups get their offsets back, and few topics are copied at a
+        time. It also replaces a topic that a client has created in place of the mirror, after setting its records aside.
+
         Raises:
             NotFoundError: The mirror topic does not exist.
             LimitExceededError: The source topic has too many partitions. Nothing was changed.
@@ -71,12 +80,15 @@ class Rebuilds:
             )
             if not note:
                 check_not_awaited(mirror, self._state.routes.values(), "A rebuild")
-                source, present = await self._check_rebuild(mirror)
-                pair = (
-                    await self._compare(mirror, source, present)
-                    if present and not (wanted.discards and _offline(present))
-                    else None
-                )
+                is_repair = wanted.kind is Verb.REPAIR
+                source, present = await self._check_rebuild(mirror, is_repair=is_repair)
+                pair = None
+                if present and not (wanted.discards and _offline(present)):
+                    pair = await self._compare(mirror, source, present)
+                elif is_repair:  # Its preview needs a pair, to confirm the new copy.
+                    flow = self._local_worker.flow(mirror)
+                    nothing = Continuation({}, obstacle="the topic is gone, or cannot be read")
+                    pair = TopicPair(flow.destination, None, ClusterTopic(flow.source, source), nothing)
                 lacking = losses(wanted, pair.found) if pair else []
                 given_up: Spans = transitions.everything(mirror) if wanted.discards else {}
                 if present and pair and not wanted.discards:
@@ -87,6 +99,12 @@ class Rebuilds:
                     return Outcome(name, mirror, truncations=lacking, idle_ends=ends, pair=pair)
                 if present:
                     await self._foreign.require_none(mirror, present, wanted.accepted.ends or {})
+                if pair is not None and is_repair:
+                    replaces = present.topic_id if present else mirror.topic_id
+                    saved = await self._saved_offsets(mirror, pair)
+                    await self._state.transact(partial(self._recopy_changes, name, pair, replaces, given_up, saved))
+                    log.info("mirror topic %s is repaired by a new copy", name)
+                    return Outcome(name, self._state.mirror(name), truncations=lacking)
                 await self._state.transact(partial(self._rebuild_changes, name, source.topic_id, given_up))
                 log.info("mirror topic %s is deleted and mirrored again from the start", name)
             elif validate_only or mirror.phase not in (Phase.CLEARING, Phase.CREATING):
@@ -124,19 +142,56 @@ class Rebuilds:
         is_invalid = name in self._state.offsets and not rebuilt.is_restoring
         return {key_of("mirror", name): rebuilt, **({key_of("offsets", name): None} if is_invalid else {})}
 
-    async def _check_rebuild(self, mirror: MirrorTopic) -> tuple[TopicInfo, TopicInfo | None]:
+    async def _saved_offsets(self, mirror: MirrorTopic, pair: TopicPair) -> SavedOffsets:
+        """Return the offsets that groups get on the new copy. None of them lies behind the first difference."""
+        logs = pair.found.partitions
+        # Those of an earlier copy that has failed are still due.
+        offsets = dict(self._state.offsets.get(mirror.name, SavedOffsets(name=mirror.name)).offsets)
+        for group, committed in (await committed_offsets(pair.site.cluster, mirror.name, with_undecided=False)).items():
+            offsets[group] = {
+                index: clamped(value, logs[index].read_until) for index, value in committed.items() if index in logs
+            }
+        return SavedOffsets(name=mirror.name, offsets=offsets)
+
+    def _recopy_changes(
+        self, name: str, pair: TopicPair, replaces: str, given_up: Spans, saved: SavedOffsets
+    ) -> dict[str, Stored | None]:
+        source = pair.source.topic
+        rebuilt = transitions.rebuild(self._state.mirror(name), source.topic_id, given_up)
+        if isinstance(rebuilt, Unchanged):
+            return {}
+        changed = rebuilt.model_copy(update={"source_topic_id": source.topic_id}).changed(
+            partition_count=len(source.partitions),
+            replacement=rebuilt.replacement.model_copy(update={"replaces": replaces, "restoring": True}),
+            end_offsets={index: log.read_until for index, log in pair.found.partitions.items()},
+        )
+        return {key_of("mirror", name): changed, key_of("offsets", name): saved}
+
+    async def _check_rebuild(self, mirror: MirrorTopic, *, is_repair: bool) -> tuple[TopicInfo, TopicInfo | None]:
         """Return the source and the topic of a mirror topic, after checking that the mirror topic can be rebuilt."""
+        admission.check_not_paused(self._state.links[mirror.link], mirror)
         flow = self._local_worker.flow(mirror)
         source = await source_of(flow.source, mirror.source_topic)
         await require_creation(flow.destination, mirror.name)
         present = await flow.destination.topics.find(mirror.name)
+        if await sources_in_drill(flow.source.cluster, [mirror]):
+            text = f'The topic "{mirror.name}" was not deleted, because its source is in a drill. Wait until that has ended.'
+            raise FailedPreconditionError(text, field="name", reason="MIRROR_TOPIC_NOT_READY")
         if present is not None and present.topic_id != mirror.topic_id:
-            raise FailedPreconditionError(
-                f'Another client has re-created the topic "{mirror.name}", so it is not the mirror any more and was not '
-                f"deleted. It may have the only copy of its records. {_detach(mirror)}",
-                field="name",
-                reason="TOPIC_REPLACED",
-            )
+            is_of_other_link = is_mirror((await flow.destination.admin.settings_and_own(mirror.name)).own)
+            has_records = any((await flow.destination.topics.log_ends(present)).values())
+            if is_of_other_link or (has_records and not is_repair):
+                advice = (
+                    f"It is the mirror of another link. {_detach(mirror)}"
+                    if is_of_other_link
+                    else f"It may have the only copy of its records. `{repair_command(mirror.name)}` sets them aside first."
+                )
+                raise FailedPreconditionError(
+                    f'Another client has re-created the topic "{mirror.name}", so it is not the mirror any more and was not '
+                    f"deleted. {advice}",
+                    field="name",
+                    reason="TOPIC_REPLACED",
+                )
         if source.topic_id == mirror.topic_id:
             raise FailedPreconditionError(
                 f'The topic "{mirror.name}" is its own source, because the link reaches the local cluster. So it was not '

@@ -6,17 +6,20 @@ from datetime import UTC, datetime
 from functools import partial
 
 from clusterlink_engine.admin.destruction import require_copies
-from clusterlink_engine.base.aio import now_ms
+from clusterlink_engine.base.aio import both
 from clusterlink_engine.base.errors import ClusterlinkError, FailedPreconditionError
 from clusterlink_engine.base.printable import command_line, counted, some_of
+from clusterlink_engine.core.failures import repair_command
 from clusterlink_engine.events.journal import Journal
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.lifecycle.commands.restore import given_up_by, losses
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.last_copies import LastCopies
 from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, Continuations, TopicPair
+from clusterlink_engine.lifecycle.status.new_sources import compare_with_new_source
 from clusterlink_engine.lifecycle.status.writers import Ends, Writers
-from clusterlink_engine.model import transition_table, transitions
+from clusterlink_engine.lifecycle.steps.continuing import repaired_records
+from clusterlink_engine.model import transition_table
 from clusterlink_engine.model.continuation import Continuation
 from clusterlink_engine.model.events import Event, EventKind
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
@@ -26,10 +29,7 @@ from clusterlink_engine.model.protection import check_not_awaited
 from clusterlink_engine.model.record_sets import Cause
 from clusterlink_engine.model.spans import Spans
 from clusterlink_engine.model.states import MirrorError
-from clusterlink_engine.model.stored import Stored
-from clusterlink_engine.model.transition_table import Unchanged
-from clusterlink_engine.model.treatment import Differences, Treatment
-from clusterlink_engine.state.records import key_of
+from clusterlink_engine.model.treatment import Differences
 from clusterlink_engine.wire.metadata import TopicInfo
 from clusterlink_proto.operations.table import Verb
 
@@ -54,7 +54,7 @@ class Repairs:
         last_copies: LastCopies,
         journal: Journal,
     ) -> None:
-        self._last_copies = last_copies
+        self._last_copies, self._local_worker = last_copies, context.local_worker
         self._state, self._writers, self._continuations, self._journal = context.state, writers, continuations, journal
 
     async def run(self, wanted: Operation, name: str, *, validate_only: bool) -> Outcome:
@@ -62,14 +62,17 @@ class Repairs:
         state = self._state
         async with state.locked("mirror", name, validate_only=validate_only):
             mirror = state.mirror(name, wanted.link)
+            if mirror.phase is Phase.SEEDING and state.failures(mirror):
+                raise _differs(mirror, "its first copy is not complete")
             transition_table.outcome(mirror, Verb.REPAIR)
             if not state.failures(mirror) and not (wanted.trims and mirror.visible_ranges):
                 return Outcome(name, mirror, note="no partition has failed", truncations=())
-            pair = await self._continuations.of(mirror, Verb.REPAIR)
+            pair = await self._compare(mirror)
             found = pair.found
             assert pair.own is not None  # noqa: S101 - a repair is refused without its topic
             treatment = wanted.treatment(found)
-            _require_possible(wanted, mirror, treatment)
+            if not treatment.continues:
+                raise _differs(mirror, treatment.obstacle)
             if found.tail:  # Waiting clients would get acknowledgements for records in the range.
                 check_not_awaited(mirror, state.routes.values(), "A repair")
             truncations = losses(wanted, found)
@@ -83,9 +86,30 @@ class Repairs:
                 self._report(
                     mirror, "TRIMMING", f"The records of the mirror are being deleted below the offsets {starts}."
                 )
-            await state.transact(lambda: self._records(mirror, treatment, given_up))
+            await state.transact(lambda: repaired_records(state, mirror, treatment, given_up))
             log.info("mirror topic %s continues in the partitions %s", name, some_of(sorted(found.partitions)))
             return Outcome(name, state.mirror(name), truncations=truncations, trimmed=treatment.trim_sizes)
+
+    async def _compare(self, mirror: MirrorTopic) -> TopicPair:
+        flow = self._local_worker.flow(mirror)
+        own, source = await both(
+            flow.destination.topics.find(mirror.name), flow.source.topics.find(mirror.source_topic)
+        )
+        if source is None:
+            raise FailedPreconditionError(
+                f'The mirror topic "{mirror.name}" was not repaired, because its source "{mirror.source_topic}" was deleted. '
+                f"`{command_line('mirror failover', [mirror.name])}` keeps it as a normal topic.",
+                field="name",
+                reason="TOPIC_REPLACED",
+            )
+        if own is None or own.topic_id != mirror.topic_id:
+            raise _differs(mirror, "another client has deleted its topic")
+        if source.topic_id == mirror.topic_id:
+            raise _differs(mirror, "it is its own source")
+        if source.topic_id == mirror.source_topic_id:
+            return await self._continuations.of(mirror, Verb.REPAIR)
+        ours, theirs = ClusterTopic(flow.destination, own), ClusterTopic(flow.source, source)
+        return TopicPair(*ours, theirs, await compare_with_new_source(self._continuations, mirror, ours, theirs))
 
     async def _secure(
         self, wanted: Operation, mirror: MirrorTopic, own: ClusterTopic, found: Continuation, given_up: Spans
@@ -124,15 +148,6 @@ class Repairs:
                 "transaction.timeout.ms."
             )
             raise FailedPreconditionError(text, field="name", reason="MIRROR_TOPIC_NOT_READY")
-
-    def _records(self, mirror: MirrorTopic, treatment: Treatment, given_up: Spans) -> dict[str, Stored | None]:
-        stored = self._state.mirror(mirror.name)
-        if stored.origin != mirror.origin:
-            text = f'The mirror topic "{mirror.name}" has changed during the repair; repeat the command.'
-            raise FailedPreconditionError(text, field="name", reason="MIRROR_TOPIC_NOT_READY")
-        changed = transitions.repair(stored, treatment, now_ms(), self._state.record_warnings(stored), given_up)
-        gone = [key_of("partition", f"{mirror.name}/{index}") for index in treatment.logs.partitions]
-        return {} if isinstance(changed, Unchanged) else {**dict.fromkeys(gone), key_of("mirror", mirror.name): changed}
 
     async def keep(self) -> None:
         """Repair the mirror topics that have asked for it, again and again. One that is refused stays FAILED."""
@@ -173,18 +188,9 @@ class Repairs:
         self._journal.add(event)
 
 
-def _require_possible(wanted: Operation, mirror: MirrorTopic, treatment: Treatment) -> None:
-    if treatment.continues:
-        return
-    found = treatment.logs
-    can_be_trimmed = Treatment.trimming(found).continues
-    advice = f"`{command_line('mirror rebuild', [mirror.name])}` deletes the topic, and copies it again."
-    if can_be_trimmed and wanted.needs_equal_logs:
-        advice = (
-            f"With --differences keep, it continues, and {counted(found.tail, 'offset')} differ between the clusters. With "
-            f"--differences trim, the failed partitions lose all their present records, and are exact. {advice}"
-        )
-    elif can_be_trimmed:
-        advice = f"--differences trim deletes the partition's records up to the last range. {advice}"
-    text = f'The mirror topic "{mirror.name}" was not repaired, because {treatment.obstacle}. {advice}'
-    raise FailedPreconditionError(text, field="name", reason=TOPIC_DIFFERS)
+def _differs(mirror: MirrorTopic, obstacle: str) -> FailedPreconditionError:
+    text = (
+        f'The mirror topic "{mirror.name}" was not repaired, because {obstacle}. `{repair_command(mirror.name)}` sets aside '
+        "what only it has, and copies it again."
+    )
+    return FailedPreconditionError(text, field="name", reason=TOPIC_DIFFERS)

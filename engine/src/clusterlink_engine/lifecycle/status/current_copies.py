@@ -20,7 +20,8 @@ def is_current(context: LeaderContext, mirror: MirrorTopic) -> bool:
 
 def _follows(status: PartitionStatus) -> bool:
     has_heard_source = status.source_high_watermark >= 0
-    return status.is_copying and has_heard_source and not (status.is_catching_up or status.is_seeding)
+    lacks_old_records = status.is_catching_up and not status.waits_for_transaction
+    return status.is_copying and has_heard_source and not (lacks_old_records or status.is_seeding)
 
 
 async def wait_until_current(context: LeaderContext, names: Iterable[str]) -> None:

@@ -124,7 +124,7 @@ class StateTracker:
                 is_restoring=mirror.is_restoring,
                 has_failed=bool(self._view.failures(mirror)),
                 paused=mirror.paused,
-                is_source_readable=glance.is_readable,
+                is_source_readable=glance.is_readable and not mirror.waits_for_source_drill,
                 # The state says it, too: after a restart no process has looked at the partitions yet.
                 is_seeding=mirror.phase is Phase.SEEDING or glance.is_seeding or self._view.has_fillers(mirror),
                 has_warnings=bool(self._view.warnings(mirror)),

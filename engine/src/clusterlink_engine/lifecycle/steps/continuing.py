@@ -6,7 +6,7 @@ from functools import partial
 from time import monotonic
 
 from clusterlink_engine.admin.destruction import OwnerChose, require_copies
-from clusterlink_engine.base.aio import both
+from clusterlink_engine.base.aio import both, now_ms
 from clusterlink_engine.base.errors import FailedPreconditionError
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.last_copies import LastCopies, progress_of
@@ -19,9 +19,14 @@ from clusterlink_engine.model import transitions
 from clusterlink_engine.model.failovers import MAX_SKIP_OFFSETS
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.record_sets import Cause
+from clusterlink_engine.model.spans import Spans
+from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.topic_settings import kept_retention, mirror_settings, retention_of
+from clusterlink_engine.model.transition_table import Unchanged
+from clusterlink_engine.model.treatment import Treatment
 from clusterlink_engine.runtime.flow import ReplicationFlow
 from clusterlink_engine.state.records import key_of
+from clusterlink_engine.state.store import StateStore
 
 log = logging.getLogger(__name__)
 
@@ -116,6 +121,28 @@ class Continuing:
                 "the source of %s was not filled up to its diverged range, so its next records are not copied",
                 mirror.name,
             )
+
+
+def repaired_records(
+    state: StateStore, mirror: MirrorTopic, treatment: Treatment, given_up: Spans
+) -> dict[str, Stored | None]:
+    """Return the changes that let the compared partitions of an ACTIVE mirror topic continue, also with a new source.
+
+    Raises:
+        FailedPreconditionError: The mirror topic has changed since the comparison.
+    """
+    stored = state.mirror(mirror.name)
+    if (stored.origin, stored.topic_id) != (mirror.origin, mirror.topic_id):
+        text = f'The mirror topic "{mirror.name}" has changed during the repair; repeat the command.'
+        raise FailedPreconditionError(text, field="name", reason="MIRROR_TOPIC_NOT_READY")
+    source = {"source_topic_id": treatment.logs.source_id or stored.source_topic_id, "source_in_drill": False}
+    changed = transitions.repair(
+        stored.model_copy(update=source), treatment, now_ms(), state.record_warnings(stored), given_up
+    )
+    if isinstance(changed, Unchanged):
+        return {}
+    gone = [key_of("partition", f"{mirror.name}/{index}") for index in treatment.logs.partitions]
+    return {**dict.fromkeys(gone), key_of("mirror", mirror.name): changed}
 
 
 async def settings_to_continue(

@@ -21,13 +21,10 @@ Records = Mapping[str, SyncedGroup]
 
 
 def own_groups(mirror: MirrorTopic, records: Records, present: ByGroup) -> tuple[str, ...]:
-    """Return the groups that have committed offsets on a mirror topic themselves."""
-
-    def is_copy(group: str) -> bool:
-        marks = _marks(mirror, records, group)
-        return all(mark_of(value) in marks.get(index, ()) for index, value in present[group].items())
-
-    return tuple(sorted(group for group in present if not is_copy(group)))
+    """Return the groups that have offsets in partitions of a mirror topic for which the engine copies none."""
+    return tuple(
+        sorted(group for group, some in present.items() if some.keys() - _marks(mirror, records, group).keys())
+    )
 
 
 def before_failover(mirror: MirrorTopic, records: Records, present: ByGroup) -> dict[str, dict[int, Committed]]:

@@ -3,9 +3,11 @@
 1. The engine stops fetching. Each partition waits for the responses to its writes. If one is in doubt, or an earlier
    owner may have left one, it waits for the grace period too. Nothing is written to fence a late batch, because a
    marker would make consumers skip records. See `lifecycle.status.late_records`.
-2. The topic gets its own values of the settings that mirroring had overridden.
+2. The topic gets its own values of the settings that mirroring had overridden. In a drill, it also gets a mark.
 3. After this is stored, the write guard is removed, and other clients can write to the topic. No process
    may look at the partitions from then on, because it would take their records for foreign writes.
+
+A drill that becomes real passes RELEASING again. See `drill_ending`.
 
 Each step gets one mirror topic, or a joint stop. A joint stop enters the next phase as a whole.
 """
@@ -15,11 +17,15 @@ from collections.abc import Collection, Sequence
 from functools import partial
 
 from clusterlink_engine.admin.destruction import OwnerChose
+from clusterlink_engine.admin.topic_groups import committed_offsets
 from clusterlink_engine.admin.topic_limits import HIDDEN_DEFAULTS
 from clusterlink_engine.base.aio import all_of, both
 from clusterlink_engine.base.errors import BrokerRefusedError, is_retriable
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.status.log_ends import copied_ends
+from clusterlink_engine.lifecycle.steps.drill_ending import is_mark_applied, make_real
+from clusterlink_engine.lifecycle.steps.drill_offsets import own_groups
+from clusterlink_engine.lifecycle.steps.group_restore import GroupRestore
 from clusterlink_engine.lifecycle.steps.leaderless_partitions import FILLERS_REMAIN
 from clusterlink_engine.lifecycle.steps.reversal import Reversal
 from clusterlink_engine.lifecycle.steps.side_change import note_side_change
@@ -40,6 +46,7 @@ from clusterlink_engine.model.topic_settings import (
     CLEANUP_POLICY,
     FORCED,
     RETENTION,
+    drill_mark,
     longer_than_default,
     own_settings,
     synced_names,
@@ -74,6 +81,7 @@ class Finishing:
         self._context = context
         self._guard = guard
         self._reversal = reversal
+        self._groups = GroupRestore(context)
         self._timers = WaitTimers()
 
     async def finish(self, mirrors: Sequence[MirrorTopic]) -> str | None:
@@ -94,6 +102,10 @@ class Finishing:
         await flow.config_sync.settle()
         changes = await all_of(self._end_mirroring(mirror, unfinished[mirror.name]) for mirror in mirrors)
         await flow.offset_sync.settle()
+        if mirrors[0].is_in_drill:  # A drill has no joint stop.
+            if not (unfinished[mirrors[0].name] or await is_mark_applied(flow.destination, mirrors[0].name)):
+                return "the brokers are applying the mark of the drill"
+            changes = [await self._with_own_groups(mirrors[0], changes[0])]
         await note_side_change(self._state, mirrors[0].link, flow)
         await store_steps(self._state, list(zip(mirrors, changes, strict=True)))
         for mirror in mirrors:
@@ -116,6 +128,9 @@ class Finishing:
         if is_reverse:
             await self._reversal.switch_direction(mirrors)
             return None
+        for mirror in mirrors:
+            if mirror.stopping.ends_drill and (obstacle := await make_real(self._context, self._groups, mirror)):
+                return obstacle
         changes = await all_of(map(self._skip_offsets, mirrors))
         stopped = await store_steps(self._state, list(zip(mirrors, changes, strict=True)))
         for mirror in (self._state.mirrors[name] for name in sorted(stopped & self._state.mirrors.keys())):
@@ -124,10 +139,17 @@ class Finishing:
                 log.warning("producers cannot write to the topic %s: %s", mirror.name, obstacle)
         return None
 
+    async def _with_own_groups(self, mirror: MirrorTopic, change: Change) -> Change:
+        """Add to the result of a step which groups read a topic before its drill."""
+        cluster = self._local_worker.flow(mirror).destination.cluster
+        present = await committed_offsets(cluster, mirror.name, with_undecided=False)
+        groups = {"groups_before_drill": own_groups(mirror, self._state.groups, present)}
+        return lambda stored: change(stored.changed(stopping=stored.stopping.model_copy(update=groups)))
+
     async def _skip_offsets(self, mirror: MirrorTopic) -> Change:
         """Skip the offsets that the user of a failover has asked for, and return the last transition."""
         problem = None
-        if skip := mirror.stopping.options.skip_offsets:
+        if (skip := mirror.stopping.options.skip_offsets) and not mirror.stopping.ends_drill:
             may_retry = not self._timers.has_expired(mirror.name, "skip", _LEADER_SECONDS)
             wanted = failovers.after_source(mirror, skip, {})
             problem = await advance_ends(self._context, mirror, wanted, may_retry=may_retry)
@@ -221,6 +243,8 @@ class Finishing:
             wanted = dict.fromkeys(TEMPORARY & explicit.keys()) | wanted
         kept = await self._retention_of_source(mirror, [name for name in RETENTION if wanted.get(name, "") is None])
         wanted |= dict.fromkeys(only_repeating({**explicit, **wanted}, defaults, chosen))
+        if mirror.is_in_drill:
+            wanted |= drill_mark(present)
         changes = {name: value for name, value in (wanted | kept).items() if explicit.get(name) != value}
         refusals = await end.admin.alter_what_is_allowed(mirror.name, changes, OwnerChose(mirror, kept, defaults))
         # A cluster also rejects a setting that cannot be edited if the topic has the wanted value already.

@@ -9,6 +9,7 @@ from clusterlink_engine.base.errors import BrokerRefusedError, ClusterlinkError,
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.status.log_ends import copied_ends
 from clusterlink_engine.lifecycle.steps.clearing import Clearing, lift_own_block
+from clusterlink_engine.lifecycle.steps.drill_ending import remove_mark
 from clusterlink_engine.lifecycle.steps.storing import link_of, record_keys, removal_changes, store_step, undo_step
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.diverged import above
@@ -92,6 +93,8 @@ class Removal:
                 self._state, mirror, lambda _: None, others=dict.fromkeys(record_keys(self._state, mirror))
             )
             return None
+        if mirror.stopping.options.is_drill:  # No undo will follow.
+            await remove_mark(self._local_worker.flow(mirror).destination, mirror)
         try:
             log_ends = await topics.log_ends(present)
         except KafkaError as error:

@@ -20,6 +20,8 @@ from clusterlink_engine.lifecycle.steps.producer_blocks import ProducerBlocks
 from clusterlink_engine.lifecycle.steps.promotion import Promotion
 from clusterlink_engine.lifecycle.steps.removal import Removal
 from clusterlink_engine.lifecycle.steps.reversal import Reversal
+from clusterlink_engine.lifecycle.steps.source_drills import SourceDrills
+from clusterlink_engine.lifecycle.steps.undo_ending import UndoEnding
 from clusterlink_engine.lifecycle.write_guard import WriteGuard
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 
@@ -28,6 +30,9 @@ _CANCEL_SECONDS = 0.1
 
 # Partitions of thousands of stopped topics may have no leader for days, so they are looked at less often.
 _LEADERLESS_SECONDS = 5.0
+
+# Each look of these steps asks the source.
+_ASKING_SECONDS = 2.0
 
 # Longest time for which a new record of the source in a diverged range has only one copy.
 _RANGE_SECONDS = 1.0
@@ -66,7 +71,8 @@ def all_steps(
     blocks, removal, reversal = ProducerBlocks(context), Removal(context, clearing), Reversal(context)
     finishing, promotion = Finishing(context, guard, reversal), Promotion(context, blocks)
     groups, settings = GroupRestore(context), OwnSettings(context, history)
-    restore_offsets = groups.restore_offsets
+    restore_offsets, undo_ending = groups.restore_offsets, UndoEnding(context)
+    source_drills = SourceDrills(context, continuations)
     return (
         alone(Phase.CLEARING, clearing.clear),
         alone(Phase.CREATING, creation.create),
@@ -94,7 +100,21 @@ def all_steps(
             activity="giving it the retention of its link",
         ),
         alone(lambda mirror: mirror.stopping.leaderless, LeaderlessPartitions(context).finish, _LEADERLESS_SECONDS),
-        alone(lambda mirror: mirror.is_restoring and mirror.phase is Phase.ACTIVE, restore_offsets),
+        replace(
+            alone(source_drills.is_due, source_drills.follow, _ASKING_SECONDS, _CANCEL_SECONDS),
+            activity="waiting for the drill of its source",
+        ),
+        alone(
+            lambda mirror: mirror.is_restoring and mirror.phase is Phase.ACTIVE and not undo_ending.is_due(mirror),
+            restore_offsets,
+        ),
+        Step(
+            undo_ending.is_due,
+            undo_ending.end,
+            lambda mirror: (mirror.link, mirror.direction),
+            _CANCEL_SECONDS,
+            _ASKING_SECONDS,
+        ),
         alone(
             lambda mirror: mirror.is_restoring and mirror.phase is Phase.STOPPED, restore_offsets, _LEADERLESS_SECONDS
         ),

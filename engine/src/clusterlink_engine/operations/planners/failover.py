@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from clusterlink_engine.base.aio import now_ms
+from clusterlink_engine.base.errors import FailedPreconditionError
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.model import drills, failovers
 from clusterlink_engine.model.link_scope import LinkScope, names_of
@@ -38,6 +39,9 @@ class FailoverPlanner:
         direct = decide.direct(request, scope)
         due = [mirror for mirror in direct if not decide.has_begun(request, mirror)]
         topics = await self._planner_of(due).preview() if due else OperationPlan()
+        for result in topics.results.values():
+            if result.reason == drills.NOT_COPYING:  # Test applications would write to a mirror that is left out.
+                raise FailedPreconditionError(result.message, field="drill", reason=result.reason)
         has_source_text = topics.topics is not None and bool(topics.topics.source_text)
         facts = await self._gather.failover_outlook(
             scope,

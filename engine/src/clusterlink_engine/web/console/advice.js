@@ -37,7 +37,7 @@ const ACTIONS = {
     isForMany: true,
     run: ([{ link }], done) => restore({ link }, done, "UNDO_FAILOVER"),
   },
-  REPAIR: { role: "operator", run: ([problem], done) => restore(problem, done, "REPAIR") },
+  REPAIR: { role: "admin", run: ([problem], done) => restore(problem, done, "REPAIR") },
   TRIM: { role: "admin", run: ([problem], done) => restore(problem, done, "TRIM") },
   DESCRIBE_ROUTE: { page: ({ name }) => ["routes", name] },
   CANCEL_SWITCHOVER: { role: "operator", run: ([problem], done) => cancelSwitchover(problem, done) },

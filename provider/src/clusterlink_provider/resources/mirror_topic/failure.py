@@ -53,8 +53,8 @@ def repair(session: Session, name: str, link: str, seconds: float) -> v1.MirrorT
 def advice(session: Session | None, problem: v1.Problem, planned: Object) -> str:
     """Return the sentences of the engine on what to do."""
     sentences = [problem.help]
-    for step in (step for step in problem.actions if step.terraform):
-        is_command = step.is_for_operators and operators.are_in_charge(session)
+    for step in problem.actions:
+        is_command = not step.terraform or (step.is_for_operators and operators.are_in_charge(session))
         sentences.append(f"{f'`{step.command}`' if is_command else step.terraform} {step.effect}.")
     if planned.get("on_failed") == REBUILD and is_protected(problem, planned):
         sentences.append(f'on_failed = "{REBUILD}" does not delete such a topic; "{REBUILD_ONLY_COPY}" would.')

@@ -11,7 +11,7 @@ import { requestFields } from "./options.js";
 const COMMANDS = {
   TRUNCATE_AND_RESTORE: { title: "Truncate and restore", done: "being restored", preset: { start_offset: "earliest" } },
   UNDO_FAILOVER: { title: "Undo the failover of", verb: "Undo the failover of" },
-  REPAIR: { title: "Repair", preset: { differences: "keep" } },
+  REPAIR: { title: "Repair", preset: { differences: "recopy" } },
   TRIM: { action: "REPAIR", title: "Trim", verb: "Trim", done: "trimmed", preset: { differences: "trim" } },
   ADOPT: { title: "Adopt", all: "existing topics", verb: "Adopt", done: "being compared" },
 };

@@ -97,7 +97,7 @@ function commands(found, { role, refresh }) {
     ["CLEAR_WARNINGS", "Clear warnings", "operator", () => clearWarnings(found, refresh)],
     ["RESTORE", "Truncate and restore", "operator", () => restore(found, refresh)],
     ["UNDO_FAILOVER", "Undo the failover", "operator", () => restore(found, refresh, "UNDO_FAILOVER")],
-    ["REPAIR", "Repair", "operator", () => restore(found, refresh, "REPAIR")],
+    ["REPAIR", "Repair", "admin", () => restore(found, refresh, "REPAIR")],
     ["TRIM", "Trim", "admin", () => restore(found, refresh, "TRIM")],
     ...changes,
     ["REBUILD", "Rebuild", "admin", () => rebuildTopic(found, refresh)],
