@@ -15,6 +15,7 @@ from clusterlink_engine.admin import (
     write_pauses,
 )
 from clusterlink_engine.admin.brokers import topic_settings
+from clusterlink_engine.admin.drill_marks import sources_in_drill
 from clusterlink_engine.admin.group_offsets import Committed
 from clusterlink_engine.admin.open_transactions import sees_all_transactions
 from clusterlink_engine.admin.partitions import high_watermarks, log_starts
@@ -118,7 +119,7 @@ class Cluster:
     async def find(self, name):
         return (await self.topics([name])).get(name)
 
-    visible = find
+    visible = described = find
 
     async def log_starts(self, topic):
         return {0: (await self.ask(topic.name)).start}
@@ -126,7 +127,7 @@ class Cluster:
     async def log_ends(self, topic):
         return {0: len((await self.ask(topic.name)).log)}
 
-    stable_ends = log_ends
+    stable_ends = reachable_log_ends = log_ends
 
     async def log_ends_at(self, _node, topic):
         return await self.log_ends(topic)
@@ -246,6 +247,7 @@ def stand_ins(world):
         diverged_ranges.groups_before_range: group_before_range,
         registries.require_no_registry: returning(None),
         require_creation: returning(None),
+        sources_in_drill: returning(set()),
         require_block: returning(None),
         failback_notes.read_notes: returning({}),
         topic_creation.settings_of_new: returning(_SETTINGS),
