@@ -7,10 +7,11 @@ from operator import attrgetter
 from clusterlink_engine.admin.log_headers import read_backward
 from clusterlink_engine.admin.single_batches import LogOffset, records_jointly
 from clusterlink_engine.base.aio import all_of
-from clusterlink_engine.base.errors import ProtocolViolationError
+from clusterlink_engine.base.errors import BrokerRefusedError, ProtocolViolationError
 from clusterlink_engine.core.batch_header import has_records
 from clusterlink_engine.model.silence import WriteTimes
 from clusterlink_engine.wire.cluster import Cluster
+from clusterlink_engine.wire.error_codes import Code
 from clusterlink_engine.wire.metadata import TopicInfo
 from clusterlink_engine.wire.records.batch import TornBatchError, is_old
 
@@ -30,7 +31,12 @@ async def write_times(
         async def read(offset: int) -> memoryview:
             at = LogOffset(topic.name, topic.topic_id, index, offset)
             size = min(max_bytes, _FETCH_BYTES)
-            records = (await records_jointly(cluster, topic.partitions[index].leader, at, size)).records
+            try:
+                records = (await records_jointly(cluster, topic.partitions[index].leader, at, size)).records
+            except BrokerRefusedError as error:
+                if error.code != Code.OFFSET_OUT_OF_RANGE:
+                    raise
+                return memoryview(b"")  # Retention or Kafka Streams has just deleted them.
             return memoryview(b"") if is_old(records) else records
 
         times: list[int] = []
