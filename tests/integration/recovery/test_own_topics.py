@@ -71,6 +71,7 @@ def test_a_failback_returns_new_topics_partitions_and_the_longer_retention(
     topics.create(old, recreated, 2, config={"retention.ms": _HOUR}, is_empty=True)
     for name in (created, by_hand):
         topics.create(new, name)
+        add_records(destination_cluster, name, 20)
     topics.create(old, created, is_empty=True)
     groups.commit(new, grown, created, {0: 7})
     engine.run("link", "update", "link", "--mode", "BIDIRECTIONAL")
