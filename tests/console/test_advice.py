@@ -31,7 +31,11 @@ class _EngineWithStatus(FakeEngine):
         return super()._methods(*names, *(["GetStatus"] if "GetEngine" in names else []))
 
     def _get_status(self, _request: object = None) -> v1.Status:
-        return status_of([LINK], [topic.problem for topic in self.topics.values() if topic.HasField("problem")])
+        status = status_of([LINK], [topic.problem for topic in self.topics.values() if topic.HasField("problem")])
+        status.engine.version = self.version
+        status.causes.extend(status.problems)
+        status.cause_count = len(status.causes)
+        return status
 
 
 @pytest.fixture
@@ -108,7 +112,7 @@ async def test_all_clients_give_the_same_advice(
     assert (problem.code == "MAY_BE_ONLY_COPY") is (error in LOST_AT_SOURCE)
     assert problem.actions[0].code == "REPAIR"
 
-    assert commands.run("status") == 1
+    assert commands.run("status", "--verbose") == 1
     status = capsys.readouterr().out
     assert commands.run("mirror", "describe", "orders") == 0
     _check_clients(problem, status, capsys.readouterr().out, plan)

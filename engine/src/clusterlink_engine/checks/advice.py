@@ -162,7 +162,7 @@ KINDS: Mapping[str, ProblemKind] = {
     "TASK_FAILING": ProblemKind("{} has errors", "The next run tries again.", (Remedy.LIST_TASKS, Remedy.CHECK_LINK)),
     # Mirror topics.
     "MAY_BE_ONLY_COPY": _failed(
-        "Fail over if the source has lost its records by accident, and applications need them at their offsets.",
+        "It may have the only copy of records. Fail over if the source has lost them by accident, and applications need them.",
         (Remedy.REPAIR, Remedy.FAILOVER),
     ),
     "FOREIGN_WRITE": _failed("If another client writes to the topic, stop it first.", (Remedy.REPAIR,)),
