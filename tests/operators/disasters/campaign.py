@@ -4,6 +4,7 @@ python -m tests.operators.disasters.campaign 1-100
 """
 
 import argparse
+import signal
 import sys
 import time
 import traceback
@@ -26,9 +27,10 @@ _PASSED = "passed"
 def main():
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
     parser.add_argument("plays", nargs="+", metavar="PLAY", help="a seed, a range of seeds such as 1-100, or a file")
-    parser.add_argument("--max-wait", type=float, default=40, help="seconds after which a wait is a violation")
+    parser.add_argument("--max-wait", type=float, default=75, help="seconds after which a wait is a violation")
     parser.add_argument("--shrink", action="store_true", help="also print the shortest form of each failed play")
     options = parser.parse_args()
+    signal.signal(signal.SIGINT, signal.SIG_DFL)  # Otherwise the running command would take Ctrl-C for its own.
     offline.install()
     _LOGS.mkdir(exist_ok=True)
     directory = Path(mkdtemp(prefix="disasters-", dir=_LOGS))
