@@ -114,7 +114,9 @@ class _Syncs:
             wait(partial(self._has_done, done + number), "a round is done", _SECONDS)
             assert not self._metric("errors", "ConsumerOffsetSync"), "a round had errors"
             seconds.append(self._metric("round_seconds", "ConsumerOffsetSync"))
-        self._update(v1.Link(name=LINK, consumer_offset_sync=v1.ConsumerOffsetSync()), "consumer_offset_sync")
+        self._update(
+            v1.Link(name=LINK, consumer_offset_sync=v1.ConsumerOffsetSync(enable=False)), "consumer_offset_sync"
+        )
         return seconds[0], seconds[1]
 
     def _has_done(self, rounds_total: float) -> bool:

@@ -82,7 +82,6 @@ def test_validate_points_to_each_line(terraform: Terraform, engine: Engine) -> N
         'on_destroy = "FORGET"': "FAILOVER",
         'timeouts = { create = "soon" }': "not a duration",
         "topic_config_sync = { include = [] }": "set it to null",
-        "consumer_offset_sync = { enable = true }": "no filter includes",
         "consumer_offset_sync = { group_prefix = true }": "topic_prefix",
         "consumer_offset_sync = { interval_ms = 999 }": "at least 1000",
         "auto_create_mirror_topics = { enable = true }": "no filter includes",

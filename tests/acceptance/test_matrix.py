@@ -48,7 +48,7 @@ LINK_UPDATES: Values = {
     "topic_config_sync.interval_ms": 7000,
     "topic_config_sync.include": ["retention.ms"],
     "consumer_offset_sync.group_filters": [_EVERY | {"remote_prefix": None}],
-    "consumer_offset_sync.enable": True,
+    "consumer_offset_sync.enable": False,
     "consumer_offset_sync.interval_ms": 9000,
     "acl_sync.filters": [_ACL],
     "acl_sync.enable": True,

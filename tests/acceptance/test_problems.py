@@ -1,6 +1,7 @@
 """A drift check fails for each problem of a link that does not end by itself, and for no other."""
 
 import pytest
+from confluent_kafka.admin import AclOperation, ResourcePatternType, ResourceType
 
 from clusterlink_engine.checks.advice import KINDS
 from clusterlink_engine.checks.finding import Finding, Severity
@@ -69,6 +70,8 @@ def test_a_link_that_cannot_read_its_source(repository, start_cluster, topic_nam
     repo.remote = f"""bootstrap_servers = ["{source.sasl_bootstrap_servers}"]
         security_protocol = "SASL_PLAINTEXT"
         sasl = {{ mechanism = "SCRAM-SHA-256", username = "alice", password = "s" }}"""
+    groups = (ResourceType.GROUP, "*", ResourcePatternType.LITERAL, AclOperation.DESCRIBE)
+    rights.grant(source.bootstrap_servers, "alice", [groups])
     repo.create().expect_no_changes()
     if loss == "permission":
         rights.take_all_away(source.bootstrap_servers, "alice")

@@ -81,13 +81,6 @@ RULES = {
         v1.Link(topic_prefix="p.", acl_sync=v1.AclSync(enable=True)),
         "acl_sync",
     ),
-    "offsets of no group": Rule(
-        f"consumer_offset_sync = {{\n    interval_ms = var.interval\n    enable = true\n    group_filters = [{_EXCLUDE}]\n  }}",
-        f"group_filters = [{_EXCLUDE}]",
-        "no filter includes",
-        v1.Link(consumer_offset_sync=v1.ConsumerOffsetSync(enable=True, group_filters=[_filter("x", "EXCLUDE")])),
-        "consumer_offset_sync",
-    ),
     "ACLs of nothing": Rule(
         "acl_sync = {\n    enable = true\n    interval_ms = var.interval\n  }",
         "acl_sync = {",

@@ -232,7 +232,8 @@ class EngineProcess(engine.EngineProcess):
     # The calls that most tests make.
 
     def create_link(self, name: str, bootstrap: str, **fields: Any) -> v1.Link:
-        """Create a link to a cluster."""
+        """Create a link to a cluster. It copies groups only on request, because the tests share their clusters."""
+        fields.setdefault("consumer_offset_sync", v1.ConsumerOffsetSync(enable=False))
         remote = v1.RemoteCluster(bootstrap_servers=bootstrap.split(","), cluster_id=fields.pop("cluster_id", ""))
         request = v1.CreateLinkRequest(link=v1.Link(name=name, remote_cluster=remote, **fields))
         response: v1.Link = self.links.CreateLink(request, timeout=_CALL_SECONDS)

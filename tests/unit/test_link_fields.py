@@ -80,7 +80,7 @@ def test_the_model_has_the_fields_of_the_table(fields: tuple[Field, ...], messag
         if field.choices and get_args(declared.annotation):
             assert get_args(declared.annotation) == field.choices
         if field.kind is Kind.FLAG:
-            assert field.default is False, "the API cannot tell false from unset"
+            assert field.default is False, "the engine and the provider replace any other default themselves"
         if not field.required and field.kind is not Kind.FEATURE:
             assert (declared.get_default(call_default_factory=True) or None) == (field.default or None), field.name
 

@@ -17,11 +17,6 @@ resource "clusterlink_link" "primary" {
     }
   }
 
-  consumer_offset_sync = {
-    enable        = true
-    group_filters = [{ name = "*", pattern_type = "LITERAL", filter_type = "INCLUDE" }]
-  }
-
   on_destroy = "DETACH" # a destroy keeps the automatic mirror topics
 
   auto_create_mirror_topics = {

@@ -26,11 +26,7 @@ resource "clusterlink_link" "primary" {
 
   # Copies the offsets of consumer groups to this cluster. If a group already consumes here, the engine
   # does not change its offsets; exclude such a group.
-  consumer_offset_sync = {
-    enable        = true
-    interval_ms   = 5000
-    group_filters = [{ name = "*", pattern_type = "LITERAL", filter_type = "INCLUDE" }]
-  }
+  consumer_offset_sync = { interval_ms = 5000 }
 
   # Copies the permissions of applications. Both clusters need an authorizer.
   acl_sync = {

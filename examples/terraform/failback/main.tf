@@ -25,11 +25,7 @@ resource "clusterlink_link" "primary" {
     bootstrap_servers = var.primary_bootstrap_servers
   }
 
-  consumer_offset_sync = {
-    enable        = true
-    interval_ms   = 5000
-    group_filters = [{ name = "*", pattern_type = "LITERAL", filter_type = "INCLUDE" }]
-  }
+  consumer_offset_sync = { interval_ms = 5000 }
 
   acl_sync = {
     enable = var.copy_acls

@@ -32,11 +32,6 @@ resource "clusterlink_link" "data_center" {
       password_wo_version = var.password_version
     }
   }
-
-  consumer_offset_sync = {
-    enable        = true
-    group_filters = [{ name = "*", pattern_type = "LITERAL", filter_type = "INCLUDE" }]
-  }
 }
 
 resource "clusterlink_mirror_topic" "mirrored" {

@@ -25,12 +25,6 @@ resource "clusterlink_link" "primary" {
   remote_cluster = {
     bootstrap_servers = var.source_bootstrap_servers
   }
-
-  # Consumers can continue on the local cluster where they stopped.
-  consumer_offset_sync = {
-    enable        = true
-    group_filters = [{ name = "*", pattern_type = "LITERAL", filter_type = "INCLUDE" }]
-  }
 }
 
 resource "clusterlink_mirror_topic" "orders" {

@@ -31,8 +31,10 @@ resource "clusterlink_link" "production" {
     )
   }
 
-  # Changed settings are not urgent here. The offsets of consumer groups are not copied, because the
-  # consumers here have their own groups.
+  # The consumers here have their own groups.
+  consumer_offset_sync = { enable = false }
+
+  # Changed settings are not urgent here.
   topic_config_sync = {
     interval_ms = 60000
   }

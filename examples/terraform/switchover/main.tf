@@ -23,11 +23,7 @@ resource "clusterlink_link" "old" {
     bootstrap_servers = var.old_bootstrap_servers
   }
 
-  consumer_offset_sync = {
-    enable        = true
-    interval_ms   = 5000
-    group_filters = [{ name = "*", pattern_type = "LITERAL", filter_type = "INCLUDE" }]
-  }
+  consumer_offset_sync = { interval_ms = 5000 }
 }
 
 resource "clusterlink_mirror_topic" "moved" {

@@ -241,6 +241,7 @@ def test_a_missing_permission_is_named(secured_clusters, start_engine, topic_nam
     remote = v1.RemoteCluster(bootstrap_servers=[source.sasl_bootstrap_servers], security_protocol="SASL_PLAINTEXT")
     remote.sasl.mechanism, remote.sasl.username, remote.sasl.password = "SCRAM-SHA-256", "alice", "s"
     link = v1.Link(name="link", remote_cluster=remote, mode=v1.LINK_MODE_BIDIRECTIONAL)
+    link.consumer_offset_sync.enable = False
     engine.links.CreateLink(v1.CreateLinkRequest(link=link), timeout=30)
     engine.create_mirror("link", topic_name)
     engine.wait_until_caught_up(topic_name, source)

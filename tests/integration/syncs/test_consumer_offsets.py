@@ -120,7 +120,7 @@ def test_selected_groups_follow_the_source_on_mirrored_topics_only(
     groups.commit(here, follower, topic_name, {0: 1_000_000})  # beyond the log end of both topics
     _wait_until_at(destination_cluster, follower, topic_name, {0: ends[0], 1: 50})
     assert _task(engine).state == v1.TASK_STATE_ACTIVE
-    _update(engine, v1.ConsumerOffsetSync())
+    _update(engine, v1.ConsumerOffsetSync(enable=False))
     wait_until(lambda: _task(engine).state == v1.TASK_STATE_NOT_CONFIGURED, "the task to end")
 
 

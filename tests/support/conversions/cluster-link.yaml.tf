@@ -112,6 +112,9 @@ resource "clusterlink_link" "recovery" {
     enable  = true
     filters = [{ resource_type = "TOPIC", resource_name = "orders", pattern_type = "LITERAL", principal = "User:shop", host = "", operation = "READ", permission_type = "ALLOW" }]
   }
+  consumer_offset_sync = {
+    enable = false
+  }
 }
 
 resource "clusterlink_mirror_topic" "orders" {

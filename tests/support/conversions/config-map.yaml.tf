@@ -40,7 +40,7 @@ variable "paris_to_lyon_consumer_offset_sync_enable" {
 }
 
 variable "paris_to_lyon_consumer_offset_sync_interval" {
-  description = "Value of {{ interval }}, in seconds. If it is negative, remove consumer_offset_sync."
+  description = "Value of {{ interval }}, in seconds. If it is negative, disable consumer_offset_sync."
   type        = number
 }
 
@@ -148,6 +148,9 @@ resource "clusterlink_link" "nice" {
     filters     = [{ resource_type = "TOPIC", resource_name = "", pattern_type = "ANY", principal = "User:${var.nice_name}", host = "", operation = "ANY", permission_type = "ANY" }]
     enable      = var.nice_acl_sync_enable
     interval_ms = var.nice_acl_sync_interval_ms
+  }
+  consumer_offset_sync = {
+    enable = false
   }
   topic_config_sync = {
     include = var.nice_topic_config_sync_include

@@ -113,7 +113,7 @@ resource "clusterlink_mirror_topic" "frankfurt_production_schemas" {
 #   those of the source. If they have a prefix, remove topic_prefix to mirror beside them. Otherwise
 #   stop MirrorMaker 2, and delete its copies if the source still has all their records.
 # * The flow does not commit the offsets of consumer groups at the destination, and a link writes no
-#   checkpoints. Add consumer_offset_sync if consumers are to move.
+#   checkpoints. Enable consumer_offset_sync if consumers are to move.
 # * A link copies min.insync.replicas and unclean.leader.election.enable, which MirrorMaker 2 did
 #   not, and also what a topic has from the defaults of its brokers. Choose the settings with
 #   topic_config_sync.include.
@@ -141,5 +141,8 @@ resource "clusterlink_link" "dublin_to_frankfurt_production" {
       { resource_type = "TOPIC", resource_name = "audit", pattern_type = "LITERAL", principal = "", host = "", operation = "DESCRIBE", permission_type = "ALLOW" },
       { resource_type = "TOPIC", resource_name = "audit", pattern_type = "LITERAL", principal = "", host = "", operation = "ANY", permission_type = "DENY" },
     ]
+  }
+  consumer_offset_sync = {
+    enable = false
   }
 }

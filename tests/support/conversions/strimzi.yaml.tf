@@ -100,7 +100,7 @@ resource "clusterlink_link" "east_to_west" {
 # * Patterns select no topics whose names begin with "_", such as _schemas. Add a
 #   clusterlink_mirror_topic for each that you need.
 # * The flow does not commit the offsets of consumer groups at the destination, and a link writes no
-#   checkpoints. Add consumer_offset_sync if consumers are to move.
+#   checkpoints. Enable consumer_offset_sync if consumers are to move.
 # * A link copies min.insync.replicas and unclean.leader.election.enable, which MirrorMaker 2 did
 #   not, and also what a topic has from the defaults of its brokers. Choose the settings with
 #   topic_config_sync.include.
@@ -139,7 +139,7 @@ resource "clusterlink_link" "north_to_west" {
 # * replication.policy.class is a class of your own, so the names of the copies are unknown. Set the
 #   variable for topic_prefix, and exclude topics that are copies themselves.
 # * The flow does not commit the offsets of consumer groups at the destination, and a link writes no
-#   checkpoints. Add consumer_offset_sync if consumers are to move.
+#   checkpoints. Enable consumer_offset_sync if consumers are to move.
 # * A link copies min.insync.replicas and unclean.leader.election.enable, which MirrorMaker 2 did
 #   not, and also what a topic has from the defaults of its brokers. Choose the settings with
 #   topic_config_sync.include.
@@ -165,5 +165,8 @@ resource "clusterlink_link" "south_to_west" {
   auto_create_mirror_topics = {
     enable  = true
     filters = [{ name = "orders", pattern_type = "LITERAL", filter_type = "INCLUDE" }]
+  }
+  consumer_offset_sync = {
+    enable = false
   }
 }

@@ -68,8 +68,8 @@ def _reverse(engine: FakeEngine) -> None:
 
 _STEPS = {
     "    paused = true\n": v1.Link(paused=True),
-    "    consumer_offset_sync = {\n      enable = true\n    }\n": v1.Link(
-        consumer_offset_sync=v1.ConsumerOffsetSync(enable=True)
+    "    consumer_offset_sync = {\n      enable = false\n    }\n": v1.Link(
+        consumer_offset_sync=v1.ConsumerOffsetSync(enable=False)
     ),
     '      bootstrap_servers = ["new:9092", "old:9092"]\n': v1.Link(
         remote_cluster=v1.RemoteCluster(bootstrap_servers=["new:9092"])

@@ -50,7 +50,12 @@ def link_spec(message: v1.Link) -> LinkSpec:
     Raises:
         InvalidArgumentError: A value is invalid. The error contains no values, because they may be secret.
     """
-    return _model(LinkSpec, LINK, message, "link")
+    spec = _model(LinkSpec, LINK, message, "link")
+    if message.consumer_offset_sync.HasField("enable"):
+        return spec
+    # Links with a prefix gather several clusters, whose groups may have the same names and must not be mixed.
+    sync = spec.consumer_offset_sync.model_copy(update={"enable": not spec.topic_prefix})
+    return spec.model_copy(update={"consumer_offset_sync": sync})
 
 
 def _model(model: type[M], fields: Iterable[Field], message: Any, at: str) -> M:
@@ -154,19 +159,21 @@ def checks(results: Results) -> v1.CheckLinkResponse:
     )
 
 
-def changed_link_spec(message: v1.Link, fields: Collection[str]) -> LinkSpec:
+def changed_link_spec(message: v1.Link, fields: Collection[str], topic_prefix: str = "") -> LinkSpec:
     """Convert a link update. A link that the API returned, and the caller sends back, has no secrets.
 
     Args:
         message: New values.
         fields: Fields to change. Credentials and certificates are ignored unless they are listed
             here. Otherwise every update would delete the password.
+        topic_prefix: Prefix of the stored link, on which a default depends.
 
     Raises:
         InvalidArgumentError: See `link_spec`.
     """
     wanted = v1.Link()
     wanted.CopyFrom(message)
+    wanted.topic_prefix = topic_prefix
     for field in REMOTE_CLUSTER:
         if field.is_group and f"remote_cluster.{field.name}" not in fields:
             wanted.remote_cluster.ClearField(field.name)  # type: ignore[arg-type]

@@ -91,7 +91,7 @@ def _link_methods(leader: Leader) -> dict[str, Method]:
         known = leader.state.links.get(request.link.name)
         check_link_update(request.link, v1.Link() if known is None else convert.link(known, None, None, 0, None))
         fields = list(request.update_mask.paths)
-        spec = convert.changed_link_spec(request.link, fields)
+        spec = convert.changed_link_spec(request.link, fields, known.topic_prefix if known else "")
         link = await links.update(spec, fields, validate_only=request.validate_only)
         return await _tried(leader, request, link, known, fields)
 

@@ -248,7 +248,7 @@ def _sync_groups(draft: Draft, groups: _Connector) -> None:
     if not (all(tasks) and placeholders.split_list(include.text)):
         draft.notes.append(
             "The flow does not commit the offsets of consumer groups at the destination, and a link writes no "
-            "checkpoints. Add consumer_offset_sync if consumers are to move."
+            "checkpoints. Enable consumer_offset_sync if consumers are to move."
         )
         return
     sync = draft.link.consumer_offset_sync
@@ -276,7 +276,7 @@ def _switch_by_variable(draft: Draft, feature: str, connector: _Connector, *keys
 def _set_interval(draft: Draft, feature: str, connector: _Connector, task: str) -> None:
     key = f"{task}.interval.seconds"
     if setting := connector.placeholder(key):
-        description = f"Value of {connector.carry(setting)}, in seconds. If it is negative, remove {feature}."
+        description = f"Value of {connector.carry(setting)}, in seconds. If it is negative, disable {feature}."
         draft.inputs[f"{feature}.interval_ms"] = Input(description, "number", factor=1000)
     elif (seconds := connector.number(key)) > 0:
         getattr(draft.link, feature).interval_ms = seconds * 1000

@@ -113,6 +113,8 @@ def _link_attributes(draft: Draft, label: str, variables: _Variables) -> dict[st
     attributes: dict[str, Any] = _plain(draft.link)
     if draft.link.mode:
         attributes["mode"] = v1.LinkMode.Name(draft.link.mode).removeprefix("LINK_MODE_")
+    if not draft.link.consumer_offset_sync.enable and not draft.link.topic_prefix:
+        attributes.setdefault("consumer_offset_sync", {})["enable"] = False  # The provider's default differs.
     for path, (description, kind, factor) in draft.inputs.items():
         *groups, name = path.split(".")
         parent = attributes

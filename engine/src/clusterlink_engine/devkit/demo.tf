@@ -23,12 +23,6 @@ resource "clusterlink_link" "primary" {
   name           = "from-primary"
   mode           = "BIDIRECTIONAL" # prepares the failback after a failover
   remote_cluster = { bootstrap_servers = var.source_bootstrap_servers }
-
-  # Consumers can continue on the local cluster where they stopped.
-  consumer_offset_sync = {
-    enable        = true
-    group_filters = [{ name = "*", pattern_type = "LITERAL", filter_type = "INCLUDE" }]
-  }
 }
 
 resource "clusterlink_mirror_topic" "orders" {

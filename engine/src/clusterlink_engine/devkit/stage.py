@@ -140,7 +140,7 @@ class DemoStage:
     def mirror(self, *link_options: str) -> None:
         """Create the link and the mirror topic with the command line."""
         remote = ("--remote-bootstrap-server", self.source.bootstrap_servers)
-        self.run("link", "create", LINK, *remote, "--include-groups", "*", *link_options)
+        self.run("link", "create", LINK, *remote, *link_options)
         self.run("mirror", "create", TOPIC, "--link", LINK)
 
     def serve(self, name: str, *arguments: str) -> Background:

@@ -204,8 +204,6 @@ def _check_consumer_offset_sync(spec: LinkSpec) -> None:
                 field=f"{at}.group_filters",
             )
     check_patterns(patterns_of(sync.group_filters), f"{at}.group_filters")
-    if sync.enable:
-        check_filters(sync.group_filters, f"{at}.group_filters")
 
 
 def _check_acl_sync(spec: LinkSpec) -> None:

@@ -449,14 +449,14 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
     async def _finish(self, nodes: Collection[int], mirrors: Sequence[MirrorTopic]) -> list[TaskError]:
         """Do what needs the groups of all coordinators."""
         names = {mirror.name for mirror in mirrors}
-        is_complete = self._topics.keys() >= set(nodes) and not any(map(self._has_failed, nodes))
+        selected = {name for groups in self._selected.values() for name in groups}
+        errors = await self._source.unlisted(self._link(), selected)
+        is_complete = self._topics.keys() >= set(nodes) and not errors and not any(map(self._has_failed, nodes))
         present = {name: topics for groups in self._topics.values() for name, topics in groups.items()}
         following = self._mirrors.following()
         self.ages.keep(following, present if is_complete else None, names)
         self._surveyed = self._surveyed.union(names if is_complete else ()).intersection(following)
-        selected = {name for groups in self._selected.values() for name in groups}
-        errors = await self._source.unlisted(self._link(), selected)
-        if is_complete and not selected and not errors and not self._link().consumer_offset_sync.selects_all:
+        if is_complete and not selected and not self._link().consumer_offset_sync.selects_all:
             text = f"No consumer group of the {self._side} cluster matches the group filters."
             errors.append(TaskError(NOTHING_SELECTED, text, is_retriable=False))
         await self._writer.forget_unused(names)

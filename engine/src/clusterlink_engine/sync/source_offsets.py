@@ -12,18 +12,27 @@ from clusterlink_engine.admin.coordinators import at_leaders
 from clusterlink_engine.admin.drill_marks import sources_in_drill
 from clusterlink_engine.admin.group_membership import GROUP, find_coordinators
 from clusterlink_engine.admin.group_offsets import Offsets, fetch_offsets
+from clusterlink_engine.admin.permission_probe import cluster_operations
 from clusterlink_engine.admin.share_offsets import fetch_positions, fetch_start_offsets, has_share_groups, started
 from clusterlink_engine.base.aio import Turns
 from clusterlink_engine.base.errors import KafkaError
-from clusterlink_engine.base.printable import shown_name, some_of
+from clusterlink_engine.base.printable import command_line, shown_name, some_of
 from clusterlink_engine.model.filters import Filter, named, select
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.sync.group_offsets import without_undecided
-from clusterlink_engine.sync.task import OFFSETS_UNDECIDED, SHARE_GROUPS_UNSUPPORTED, TOO_MANY, TaskError, task_error
+from clusterlink_engine.sync.task import (
+    AUTHORIZATION_ERROR,
+    OFFSETS_UNDECIDED,
+    SHARE_GROUPS_UNSUPPORTED,
+    TOO_MANY,
+    TaskError,
+    task_error,
+)
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error
 from clusterlink_engine.wire.protocol.types import TopicPartition
+from clusterlink_proto.link.filters import ANY
 
 # Limits for one link: groups with offsets on mirrored topics, and the memory of these offsets.
 # Otherwise a hostile cluster could report millions, and the engine would commit and remember them.
@@ -192,11 +201,20 @@ class SourceOffsets:
         Raises:
             KafkaError: The cluster does not respond.
         """
+        if link.consumer_offset_sync.selects_all:
+            return [] if await self._sees_all_groups() else [_groups_hidden(self.cluster, link)]
         unseen = named(link.consumer_offset_sync.group_filters).difference(listed)
         if not unseen:
             return []
         _, refusals = await self.cluster.hedged(partial(find_coordinators, self.cluster, unseen, GROUP))
         return reading_errors(self.cluster, refusals)
+
+    async def _sees_all_groups(self) -> bool:
+        """Return whether brokers list all groups. They do with DESCRIBE on the group `*`, or on the cluster."""
+        _, refusals = await self.cluster.hedged(partial(find_coordinators, self.cluster, [ANY], GROUP))
+        if refusals.get(ANY) != Code.GROUP_AUTHORIZATION_FAILED:
+            return True
+        return await cluster_operations(self.cluster) is not None
 
 
 def group_prefix(link: Link) -> str:
@@ -245,6 +263,15 @@ def reading_errors(cluster: Cluster, codes: Mapping[str, int]) -> list[TaskError
         task_error(broker_error(code, f'Reading offsets of the group "{group}"', cluster.side))
         for group, code in codes.items()
     ]
+
+
+def _groups_hidden(source: Cluster, link: Link) -> TaskError:
+    text = (
+        f"The link copies the offsets of all consumer groups, but the {source.side} cluster hides groups from its user. "
+        f"Grant DESCRIBE on the group *, name the groups with `{command_line('link update', [link.name])} "
+        "--include-groups`, or set consumer.offset.sync.enable=false."
+    )
+    return TaskError(AUTHORIZATION_ERROR, text, is_retriable=False)
 
 
 def _too_many(source: Cluster, count: int, unread: Sequence[str]) -> TaskError:

@@ -34,7 +34,7 @@ class Field(NamedTuple):
     fields: tuple["Field", ...] = ()
     required: bool = False
     default: Any = None
-    """Value that replaces an empty one. The default of a flag is false, because the API cannot tell false from unset."""
+    """Value that replaces an empty one. For a flag it is false, unless `if_unset` describes another default."""
     if_unset: str = "none"
     """Words that describe the default, if it is not a value."""
     if_empty: str = ""

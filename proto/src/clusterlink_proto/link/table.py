@@ -337,6 +337,9 @@ _CONSUMER_OFFSET_SYNC = (
         "Whether to copy the offsets of consumer groups.",
         "consumer.offset.sync.enable",
         kept="offsets that were committed",
+    )._replace(
+        if_unset="true for a new link without `topic_prefix`, and false with one. An existing link without a prefix keeps "
+        "its value"
     ),
     _interval(30_000, "consumer.offset.sync.ms"),
     _switch(
@@ -345,7 +348,15 @@ _CONSUMER_OFFSET_SYNC = (
         "consumer.group.prefix.enable",
         kept="groups with the previous names",
     ),
-    _filters("group_filters", "Consumer groups to copy.", "consumer.offset.group.filters", GROUP_FILTER),
+    Field(
+        "group_filters",
+        "Consumer groups to copy. Without a filter of the type `INCLUDE`, all groups that are not excluded.",
+        Kind.FILTERS,
+        GROUP_FILTER,
+        if_unset="all groups",
+        max_size=500,
+        kafka_name="consumer.offset.group.filters",
+    ),
 )
 
 _ACL_SYNC = (

@@ -10,7 +10,7 @@ from clusterlink_engine.api import convert, convert_mirrors
 from clusterlink_engine.api.overview import OverviewMethods
 from clusterlink_engine.base.errors import InvalidArgumentError
 from clusterlink_engine.checks.descriptions import MirrorDetails, describe
-from clusterlink_engine.model.links import Link, LinkSpec, RemoteCluster, TopicConfigSync
+from clusterlink_engine.model.links import ConsumerOffsetSync, Link, LinkSpec, RemoteCluster, TopicConfigSync
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.specs import MirrorTopicSpec
 from clusterlink_engine.model.states import LinkState, MirrorTopicState
@@ -51,7 +51,15 @@ def test_what_a_link_responds_to_can_be_sent_again() -> None:
 
 
 def test_a_link_with_nothing_set_has_the_defaults() -> None:
-    assert convert.link_spec(v1.Link(name="eu")) == LinkSpec(name="eu", remote=RemoteCluster(bootstrap_servers=()))
+    groups, remote = ConsumerOffsetSync(enable=True), RemoteCluster(bootstrap_servers=())
+    assert convert.link_spec(v1.Link(name="eu")) == LinkSpec(name="eu", remote=remote, consumer_offset_sync=groups)
+
+
+def test_groups_are_not_copied_with_a_prefix_or_on_request() -> None:
+    off = v1.Link(consumer_offset_sync=v1.ConsumerOffsetSync(enable=False))
+    assert not convert.link_spec(off).consumer_offset_sync.enable
+    assert not convert.link_spec(v1.Link(topic_prefix="eu.")).consumer_offset_sync.enable
+    assert not convert.changed_link_spec(v1.Link(), ["consumer_offset_sync"], "eu.").consumer_offset_sync.enable
 
 
 def test_a_link_that_includes_nothing_shows_what_that_means() -> None:

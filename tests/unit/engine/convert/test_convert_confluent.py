@@ -84,7 +84,7 @@ def _resource(mode: str = "", opener: str = "", **spec: Any) -> str:
 
 def test_a_sync_without_filters_stays_without_effect() -> None:
     (draft,) = _drafts(_resource(configs={"consumer.offset.sync.enable": "true"}))
-    assert draft.link.consumer_offset_sync == v1.ConsumerOffsetSync()
+    assert draft.link.consumer_offset_sync == v1.ConsumerOffsetSync(enable=False)
     assert "consumer_offset_sync is off" in " ".join(draft.notes)
 
 

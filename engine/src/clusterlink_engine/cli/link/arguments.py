@@ -79,7 +79,7 @@ def add_configuration(parser: argparse.ArgumentParser) -> None:
     )
     for kind, what in (
         ("topics", "topics for which the link creates mirror topics automatically"),
-        ("groups", "consumer groups whose offsets the link copies"),
+        ("groups", "consumer groups whose offsets the link copies (default without a prefix: all)"),
     ):
         parser.add_argument(
             f"--include-{kind}",
@@ -188,7 +188,7 @@ def _of_options(link: v1.Link, options: argparse.Namespace, configured: Properti
         include, exclude = getattr(options, f"include_{kind}"), getattr(options, f"exclude_{kind}")
         if include:
             found[enable] = configured.get(enable, "true")
-        elif exclude and (name in found or name in configured or not link_properties.filters_of(link, name, "INCLUDE")):
+        elif exclude and (name in found or name in configured or not _has_included(link, name)):
             raise UsageError(
                 f"--exclude-{kind} needs --include-{kind}, unless it changes the filters that the link has"
             )
@@ -208,6 +208,11 @@ def _of_options(link: v1.Link, options: argparse.Namespace, configured: Properti
     if options.mode:
         found["link.mode"] = options.mode
     return found
+
+
+def _has_included(link: v1.Link, name: str) -> bool:
+    """Return whether a property with filters selects names. That for groups selects all without a filter."""
+    return name == link_properties.GROUP_FILTERS or bool(link_properties.filters_of(link, name, "INCLUDE"))
 
 
 def _put(link: v1.Link, wanted: dict[str, str], options: argparse.Namespace) -> list[str]:

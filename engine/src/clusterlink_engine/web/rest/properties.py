@@ -93,6 +93,8 @@ def write(link: v1.Link, values: Mapping[str, str | None]) -> PropertyChange:
         fields = link_properties.put(link, translation.properties)
     except ConfigError as error:
         raise InvalidArgumentError(f"{error}.", reason=MALFORMED) from None
+    if not link.consumer_offset_sync.HasField("enable"):
+        link.consumer_offset_sync.enable = False  # Confluent's default.
     for part in _PARTS:
         if not getattr(link.remote_cluster, part).ByteSize():
             link.remote_cluster.ClearField(part)  # type: ignore[arg-type]

@@ -87,7 +87,7 @@ def _description(field: Field) -> str:
     change = field.on_change or (_IN_PLACE if field.mutable else "A change replaces the link.")
     if field.required or field.kind is Kind.FEATURE:
         return f"{field.meaning} {change}"
-    if field.default is None:
+    if field.default is None or (field.kind is Kind.FLAG and field.if_unset != "none"):
         return f"{field.meaning} Default: {field.if_unset}. {change}"
     shown = f"`{field.default}`" if isinstance(field.default, str) else str(field.default).lower()
     return f"{field.meaning} Default {shown}. {change}"

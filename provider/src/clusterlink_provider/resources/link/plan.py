@@ -9,12 +9,14 @@ from clusterlink_proto import v1
 from clusterlink_proto.link.table import FIELDS
 from clusterlink_provider.engine_client import READ_SECONDS
 from clusterlink_provider.engine_errors import EngineError
-from clusterlink_provider.framework import cty
+from clusterlink_provider.framework import cty, planning
 from clusterlink_provider.framework.cty import Unknown, Value
 from clusterlink_provider.framework.diagnostics import DiagnosticError
 from clusterlink_provider.framework.planning import Object
 from clusterlink_provider.framework.provider import PlanContext
+from clusterlink_provider.resources import drift
 from clusterlink_provider.resources.link import convert, destroy_plan, preflight, recovery_plan, security_rules
+from clusterlink_provider.resources.link.schema import SCHEMA
 from clusterlink_provider.resources.mirror_topic import retention
 from clusterlink_provider.resources.recreation import SET_ASIDE_ADVICE, warn_if_recreated
 from clusterlink_provider.resources.session import Session
@@ -23,12 +25,15 @@ from clusterlink_provider.resources.session import Session
 # only with Terraform 1.16 or newer.
 REPLACES = "replaces"
 
+_ENABLE = ("consumer_offset_sync", "enable")
+
 _TITLES = {"RETENTION_SHORTENED": "Old records may be deleted", "EXCLUDED_TOPICS": "Excluded topics are still copied"}
 
 
 def plan(context: PlanContext[Session]) -> None:
     """Check a planned create, update or destroy."""
     session = context.session
+    _plan_offset_sync(context)
     if session and context.prior and not recovery_plan.check_drift(context, session, context.prior["name"]):
         return
     planned = context.planned
@@ -69,6 +74,28 @@ def plan(context: PlanContext[Session]) -> None:
 def _attribute(state: Object | None, group: str, name: str) -> Value:
     inner = (state or {}).get(group)
     return inner.get(name) if isinstance(inner, dict) else None
+
+
+def _plan_offset_sync(context: PlanContext[Session]) -> None:
+    """Replace the schema's default of `enable` for a link without a prefix.
+
+    An existing link keeps its value, so that an upgrade of the provider changes none. A change from outside is undone.
+    """
+    planned, prior, (group, name) = context.planned, context.prior, _ENABLE
+    if planned is None or not isinstance(planned[group], dict) or _attribute(context.config, group, name) is not None:
+        return
+    prefix = planned["topic_prefix"]
+    if prefix is not None:
+        if isinstance(prefix, Unknown):
+            context.planned = planned | {group: planned[group] | {name: prefix}}
+        return
+    if prior is None or context.replace:
+        context.planned = planned | {group: planned[group] | {name: True}}
+    elif ".".join(_ENABLE) in drift.paths(context.private):
+        undone = planned | {group: planned[group] | {name: not _attribute(prior, group, name)}}
+        context.planned = planning.reset_computed(SCHEMA, prior, undone, context.config)
+    elif _attribute(prior, group, name) is True:
+        context.planned = planning.with_prior_values(SCHEMA, prior, planned, context.config, [_ENABLE])
 
 
 def _plan_mode(context: PlanContext[Session], planned: Object) -> None:

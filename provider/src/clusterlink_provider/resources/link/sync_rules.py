@@ -18,14 +18,13 @@ def validate(config: Object, diagnostics: Diagnostics) -> None:
     """Report prefixes that are not allowed, missing filters, and filters that cannot match."""
     _validate_prefixes(config, diagnostics)
     _validate_names(config, diagnostics)
-    for name, filters in (_GROUPS, _TOPICS):
-        sync = config.get(name)
-        if isinstance(sync, dict) and sync.get("enable") is True and _includes_nothing(sync.get(filters)):
-            diagnostics.error(
-                "Missing filter",
-                f"{name} is enabled, but no filter includes any name. Add a filter, for example {_EXAMPLE}.",
-                (name, filters),
-            )
+    automatic = config.get(_TOPICS[0])
+    if isinstance(automatic, dict) and automatic.get("enable") is True and _includes_nothing(automatic.get("filters")):
+        diagnostics.error(
+            "Missing filter",
+            f"{_TOPICS[0]} is enabled, but no filter includes any name. Add a filter, for example {_EXAMPLE}.",
+            _TOPICS,
+        )
     acls = config.get("acl_sync")
     if isinstance(acls, dict) and acls.get("enable") is True:
         if acls.get("filters") is None:

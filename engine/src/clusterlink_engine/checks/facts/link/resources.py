@@ -79,6 +79,8 @@ async def subjects_of(
     mirrors = {name for topic in sources if is_topic_name(name := topics.get(topic) or link.topic_prefix + topic)}
     groups = {*_by_name(sync.group_filters), *found.groups}
     prefix = link.topic_prefix if sync.group_prefix else ""
+    # Without the permission the source lists no group, which must not look like a source without groups.
+    hidden = {ANY} if sync.selects_all and not found.groups else set()
     group_name = f"{ENGINE_PREFIX}{state_topic}"
     return {
         (Side.LOCAL, Scope.STATE_TOPIC): ResourceNames((state_topic,)),
@@ -90,7 +92,7 @@ async def subjects_of(
         (Side.LOCAL, Scope.MIRROR_TOPICS): ResourceNames.of(mirrors, no_topics),
         (Side.REMOTE, Scope.SOURCE_TOPICS): ResourceNames.of(sources, no_topics),
         (Side.LOCAL, Scope.SYNCED_GROUPS): ResourceNames.of([prefix + group for group in groups], no_groups),
-        (Side.REMOTE, Scope.SYNCED_GROUPS): ResourceNames.of(groups, no_groups),
+        (Side.REMOTE, Scope.SYNCED_GROUPS): ResourceNames.of(groups | hidden, no_groups),
         # The producers of a topic are unknown, so the permission must cover all transactional ids.
         (Side.LOCAL, Scope.ALL_TRANSACTIONS): ResourceNames((ANY,)),
         (Side.REMOTE, Scope.ALL_TRANSACTIONS): ResourceNames((ANY,)),

@@ -6,7 +6,7 @@ import { h } from "../dom.js";
 import { ACL_FIELDS, aclSync, aclValues } from "./acl_fields.js";
 import { checkResults } from "./link.js";
 import { LINK_FIELDS } from "./link_fields.js"; // Made by web/link_fields.py.
-import { fromFilterLines, lines, toFilterLines } from "./properties.js";
+import { fromFilterLines, groupFilters, lines, toFilterLines } from "./properties.js";
 
 const SERVICE = "LinkService";
 const FILTERS =
@@ -72,7 +72,7 @@ const SYNCS = [
     name: "groups",
     label: "Consumer groups whose offsets are copied",
     kind: "lines",
-    help: FILTERS,
+    help: `A new link without a prefix copies all by default. ${FILTERS}`,
     path: "link.consumer_offset_sync",
     mask: "consumer_offset_sync",
   },
@@ -124,7 +124,7 @@ export function changeLink(link, done) {
   };
   const before = {
     ...Object.fromEntries(CHANGEABLE.map(stored)),
-    groups: toFilterLines(link.consumer_offset_sync?.group_filters),
+    groups: toFilterLines(groupFilters(link.consumer_offset_sync)),
     topics: toFilterLines(link.auto_create_mirror_topics?.filters),
     subjects: toFilterLines(link.schema_sync?.subject_filters),
     ...aclValues(link.acl_sync),
@@ -169,7 +169,7 @@ function linkOf(fields, values) {
   const groups = fromFilterLines(values.groups);
   const topics = fromFilterLines(values.topics);
   let link = {
-    consumer_offset_sync: { enable: groups.length > 0, group_filters: groups },
+    consumer_offset_sync: groups.length ? { enable: true, group_filters: groups } : {},
     auto_create_mirror_topics: { enable: topics.length > 0, filters: topics },
     acl_sync: aclSync(values),
   };
@@ -204,7 +204,7 @@ function furtherOf({ further }) {
 
 /** Keep the values of a link that the form does not show, such as the interval of the offset sync. */
 function merged(link, changed) {
-  const sync = { ...link.consumer_offset_sync, ...changed.consumer_offset_sync };
+  const sync = { ...link.consumer_offset_sync, enable: false, group_filters: [], ...changed.consumer_offset_sync };
   const result = { ...changed, name: link.name, consumer_offset_sync: sync };
   if (link[SCHEMAS] && changed[SCHEMAS]) {
     const { interval_ms, remote, local } = link[SCHEMAS];

@@ -29,6 +29,12 @@ export function toFilterLines(filters = []) {
     .join("\n");
 }
 
+/** Return the group filters of a link. One that is enabled and includes no names copies all groups. */
+export function groupFilters({ enable, group_filters: filters = [] } = {}) {
+  const isAll = enable && filters.every((filter) => filter.filter_type === "EXCLUDE");
+  return isAll ? [{ name: "*" }, ...filters] : filters;
+}
+
 /** Return the filters in lines. */
 export function fromFilterLines(text = "") {
   return lines(text).map((line) => {

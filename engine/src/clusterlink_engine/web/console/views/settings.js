@@ -1,6 +1,6 @@
 /** Settings of a link or a mirror topic. The engine returns no secrets. */
 
-import { toFilterLines } from "../commands/properties.js";
+import { groupFilters, toFilterLines } from "../commands/properties.js";
 import { h } from "../dom.js";
 import { duration, number, shortDuration } from "../format.js";
 import { section } from "../parts.js";
@@ -24,7 +24,7 @@ export function linkSettings(link) {
       ["Proxy", remote.proxy?.url],
       ["New mirror topics start at", link.mirror_start_offset || "earliest"],
       ["Topics that are mirrored automatically", topics?.enable ? names(topics.filters) : "none"],
-      ["Copied consumer groups", groups?.enable ? [names(groups.group_filters), every(groups)] : "none"],
+      ["Copied consumer groups", groups?.enable ? [names(groupFilters(groups)), every(groups)] : "none"],
       ["Copied ACLs", acls?.enable ? [acls.filters.map(aclFilter).join("; "), every(acls)] : "none"],
       ["Copied schemas", schemas ? [schemaSync(schemas, names(schemas.subject_filters)), every(schemas)] : "none"],
       ["Copied topic settings", [copied, every(configs)]],
