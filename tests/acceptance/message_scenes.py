@@ -131,7 +131,7 @@ def _(s: Scene) -> None:
             'mode = "BIDIRECTIONAL"\n  topic_prefix = "p."',
             f'mode = "BIDIRECTIONAL"\n  {prefixed}',
             prefixed,
-            "consumer_offset_sync = { enable = true }",
+            "auto_create_mirror_topics = { enable = true }",
             "acl_sync = { enable = true }",
             'topic_prefix = "p."\n  acl_sync = { enable = true, filters = [{ resource_type = "ANY", resource_name = "", '
             'pattern_type = "ANY", principal = "", host = "", operation = "ANY", permission_type = "ANY" }] }',

@@ -129,7 +129,9 @@ def test_consumer_offset_sync_is_changed_in_place(terraform: Terraform, engine: 
     terraform.step(link(engine), {LINK: "update"})
     made = client.get_link("from-primary")
     assert made is not None
-    assert (made.consumer_offset_sync.enable, len(made.consumer_offset_sync.group_filters)) == (False, 0)
+    assert (made.consumer_offset_sync.enable, len(made.consumer_offset_sync.group_filters)) == (True, 0)
+    terraform.step(link(engine, "consumer_offset_sync = { enable = false }"), {LINK: "update"})
+    terraform.step(link(engine), {})  # Like a link from the time when that was the default.
 
 
 def test_acls_and_automatic_mirror_topics_are_changed_in_place(

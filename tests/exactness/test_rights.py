@@ -97,7 +97,7 @@ def test_least_rights_at_the_source(
         sources.committed(secured, name)
     engine = start_engine()
     remote = ways.plain_text("reader", "r", "SCRAM-SHA-512").remote(secured)
-    link = v1.Link(name="link", remote_cluster=remote)
+    link = v1.Link(name="link", remote_cluster=remote, consumer_offset_sync={"enable": False})
     engine.links.CreateLink(v1.CreateLinkRequest(link=link), timeout=30)
     engine.create_mirror("link", f"{topic_name}-may")
     assert_exact(secured, destination_cluster, engine, f"{topic_name}-may", 1)
@@ -230,7 +230,9 @@ def test_least_rights_of_failback(
     sources.committed(secured, topic_name)
     engine = start_engine()
     remote = ways.plain_text("turner", "u").remote(secured)
-    link = v1.Link(name="link", mode=v1.LINK_MODE_BIDIRECTIONAL, remote_cluster=remote)
+    link = v1.Link(
+        name="link", mode=v1.LINK_MODE_BIDIRECTIONAL, remote_cluster=remote, consumer_offset_sync={"enable": False}
+    )
     engine.links.CreateLink(v1.CreateLinkRequest(link=link), timeout=30)
     engine.create_mirror("link", topic_name)
     with pytest.raises(grpc.RpcError, match="Grant ALTER on the cluster"):

@@ -5,7 +5,7 @@ the source or behind. So the engine remembers its own commits (`SyncedGroup`) an
 those.
 """
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from zlib import crc32
 
@@ -29,13 +29,11 @@ class PlannedCommits:
     Attributes:
         changes: Offsets to commit, because the group has moved at the source since the engine's
             last commit.
-        repeats: Offsets to commit again, so that they do not expire.
         kept: Offsets that the group has committed on the mirror itself and that differ from the
             source.
     """
 
     changes: Offsets = field(default_factory=dict)
-    repeats: Offsets = field(default_factory=dict)
     kept: Offsets = field(default_factory=dict)
 
 
@@ -44,7 +42,6 @@ def plan(
     present: Mapping[TopicPartition, Committed],
     logs: Mapping[TopicPartition, LogRange],
     written: Mapping[TopicPartition, Collection[Mark]],
-    is_due: Callable[[TopicPartition], bool],
 ) -> PlannedCommits:
     """Plan the commits for a group.
 
@@ -55,7 +52,6 @@ def plan(
         logs: Mirror partitions that can be synchronized. Offsets in other partitions are not
             changed.
         written: Commits that the engine may replace.
-        is_due: Returns whether a commit of the engine must be repeated, so that it does not expire.
     """
     found = PlannedCommits()
     for key, committed in source.items():
@@ -71,8 +67,6 @@ def plan(
                 found.kept[key] = there
         elif there != wanted:
             found.changes[key] = wanted
-        elif is_due(key):
-            found.repeats[key] = wanted
     return found
 
 

@@ -376,7 +376,6 @@ class OffsetWriter:
                 for topic, record in group.records.items()
                 for index, marks in record.written.items()
             },
-            lambda _: False,
         )
 
     def _prepare(self, group: _Group, present: Mapping[str, Mapping[int, Committed]]) -> None:

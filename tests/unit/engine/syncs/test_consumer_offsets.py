@@ -43,9 +43,9 @@ def _at(offset: int, metadata: str = "") -> Offsets:
     return {KEY: Committed(offset, metadata)}
 
 
-def _plan(source: Offsets, present: Offsets, *written: Committed, is_due: bool = False) -> PlannedCommits:
+def _plan(source: Offsets, present: Offsets, *written: Committed) -> PlannedCommits:
     marks: dict[tuple[str, int], list[Mark]] = {KEY: [mark_of(value) for value in written]}
-    return plan(source, present, {KEY: (10, 100)}, marks, lambda _: is_due)
+    return plan(source, present, {KEY: (10, 100)}, marks)
 
 
 @pytest.mark.parametrize(
@@ -72,18 +72,13 @@ def _plan(source: Offsets, present: Offsets, *written: Committed, is_due: bool =
 )
 def test_plan(source: Offsets, present: Offsets, written: list[Committed], kind: str, committed: Committed) -> None:
     found = _plan(source, present, *written)
-    assert {name for name in ("changes", "repeats", "kept") if getattr(found, name)} == ({kind} if kind else set())
+    assert {name for name in ("changes", "kept") if getattr(found, name)} == ({kind} if kind else set())
     if kind:
         assert getattr(found, kind)[KEY] == committed
 
 
-def test_only_what_the_engine_has_written_is_repeated() -> None:
-    assert _plan(_at(50), _at(50), Committed(50, ""), is_due=True).repeats == _at(50)
-    assert _plan(_at(50), _at(50), is_due=True) == PlannedCommits()
-
-
 def test_a_partition_that_is_not_synced_is_left_alone() -> None:
-    assert plan(_at(5), {}, {}, {}, lambda _: True) == PlannedCommits()
+    assert plan(_at(5), {}, {}, {}) == PlannedCommits()
 
 
 def test_an_offset_inside_the_log_keeps_its_metadata() -> None:

@@ -64,14 +64,13 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "link create": (
         "clusterlink link create dr --remote-bootstrap-server broker-1:9092",
         "clusterlink link create dr --config client.properties",
-        "clusterlink link create dr --remote-bootstrap-server broker-1:9092 --include-topics 'shop.*' "
-        "--include-groups '*'",
+        "clusterlink link create dr --remote-bootstrap-server broker-1:9092 --include-topics 'shop.*'",
         "clusterlink link create dr --remote-bootstrap-server broker-1:9093 --username mirror "
         "--password-file password.txt --config security.protocol=SASL_SSL,sasl.mechanism=SCRAM-SHA-512",
     ),
     "link group list": ("clusterlink link group list dr", "clusterlink link group list dr --topic orders"),
     "link update": (
-        "clusterlink link update dr --config consumer.offset.sync.enable=true",
+        "clusterlink link update dr --config consumer.offset.sync.ms=5000",
         "clusterlink link update dr --password-file password.txt",
     ),
     "link delete": ("clusterlink link delete dr",),
