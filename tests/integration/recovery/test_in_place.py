@@ -168,7 +168,7 @@ def test_a_repair_continues_the_failed_partition_alone(source_cluster, destinati
     write(new, name, 1, seed=2)
     wait_for_state(engine, [name], "FAILED")
     write(old, name, 40, seed=3, partitions=2)
-    assert f"mirror repair --differences keep {name}" in engine.run("status", "--verbose", code=1).stdout
+    assert f"mirror repair --differences recopy {name}" in engine.run("status", "--verbose", code=1).stdout
     assert "differs from its source from offset 100 on" in engine.run("mirror", "repair", name, "--yes", code=1).stderr
     wait_until(lambda: topics.log_ends(new.bootstrap_servers, name)[1] == 120, "the working partition")
 
