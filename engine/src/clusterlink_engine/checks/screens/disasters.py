@@ -183,27 +183,28 @@ def _failed_over(link: str, disaster: Disaster, recovery: Recovery, clusters: Cl
 
 
 def _losses(disaster: Disaster, clusters: Clusters, now: int) -> Iterator[Row]:
-    text = missing_text(disaster.records or RecordTotal({}), now)
     last_writes = {name: source.last_write_at for name, source in disaster.former_sources.items()}
     latest = max(last_writes, key=last_writes.__getitem__, default="")
+    growth = ""
     if disaster.written:
-        text += ", and growing"
+        growth = ", and growing"
     elif disaster.is_source_up and last_writes.get(latest):
-        text += f", the last one {ago(last_writes[latest], now)} ({latest})"
+        growth = f", the last one {ago(last_writes[latest], now)} ({latest})"
     is_all_aside = disaster.is_source_up and not having(disaster.parts, RecordStatus.LEFT_BEHIND)
-    if not (is_all_aside and disaster.set_aside):
-        yield Row("Left behind", text)
+    has_left_behind = not (is_all_aside and disaster.set_aside)
+    if has_left_behind:
+        yield Row("Left behind", missing_text(disaster.records or RecordTotal({}), now) + growth)
     if deleted := having(disaster.parts, RecordStatus.DELETED):
         records = records_of(lost.total(deleted)._replace(is_exact=False))
         yield Row("GONE", f"{records}, which {clusters.remote} has deleted before they were copied")
-    yield from _set_aside(disaster)
+    yield from _set_aside(disaster, "" if has_left_behind else growth)
     for obstacle in sorted({source.obstacle for source in disaster.former_sources.values() if source.obstacle})[:1]:
         yield Row("AT RISK", f"The engine sets no more aside, because {obstacle}.")
 
 
-def _set_aside(disaster: Disaster) -> Iterator[Row]:
+def _set_aside(disaster: Disaster, growth: str = "") -> Iterator[Row]:
     if waiting := [part for part in disaster.set_aside if part.status is not RecordStatus.GONE]:
-        yield Row("Set aside", records_of(lost.total(waiting)))
+        yield Row("Set aside", records_of(lost.total(waiting)) + growth)
     yield from lost.gone(disaster.set_aside)
 
 
