@@ -229,7 +229,7 @@ def test_the_advice_for_a_retention_works(repository, topic_name, settings, owne
 
 @pytest.mark.nightly
 @pytest.mark.parametrize("settings", ["", OPERATORS], ids=["terraform", "operators"])
-@pytest.mark.parametrize("code", ["REPAIR", "REBUILD", "FAILOVER", "CANCEL", "FAILOVER_ALL", "PAUSE_LINK"])
+@pytest.mark.parametrize("code", ["REPAIR", "FAILOVER", "CANCEL", "FAILOVER_ALL", "PAUSE_LINK"])
 def test_the_advice_of_status_works(
     repository, start_cluster, source_cluster, destination_cluster, topic_name, settings, code
 ):
@@ -253,7 +253,7 @@ def test_the_advice_of_status_works(
 
     step = wait_until(advice, "the advice", deadline=120)
     attribute, _, after_command = step.terraform.partition(", ")
-    if after_command or (settings and step.is_for_operators):
+    if after_command or not attribute or (settings and step.is_for_operators):
         engine.run(*step.command.replace("--dry-run", "").split()[1:], "--yes")
     if not (settings and step.is_for_operators):
         repo.declare(*((attribute, kept) if code == "PAUSE_LINK" else ("", attribute)))

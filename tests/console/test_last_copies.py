@@ -143,7 +143,7 @@ class _Console(_Entry):
             self.browser.evaluate(f"{label}.click()")
         if button == "Restore":
             self.browser.click("Preview")
-        self.browser.wait_for("loses all records" if options else "set aside until")
+        self.browser.wait_for("loses all records" if options else "They are set aside: ")
         self.browser.click(confirmation)
 
     def failback(self):
@@ -164,7 +164,7 @@ class _Console(_Entry):
     def replay(self):
         self.browser.open(self.engine.http_address)
         self.browser.click("Replay …")
-        self.browser.wait_for("3 records that the failover of")
+        self.browser.wait_for("3 records are appended to")
         self.browser.click("Replay the records")
         self.browser.wait_for("Replayed: 3 records of 1 topic.")
 
