@@ -1,5 +1,6 @@
 """A promote or reverse knows about the applications at the source. Real ones are in `tests/applications`."""
 
+import time
 from contextlib import suppress
 
 import grpc
@@ -110,6 +111,18 @@ def test_a_producer_that_writes_now_and_then_loses_nothing(
     wait_until(lambda: _accepts(source_cluster, blocked), "the source to accept records")
     assert topics.settings(here, blocked)["max.message.bytes"] == limit
     assert "its producers were not blocked" in engine.run("mirror", "unblock-producers", blocked).stdout
+
+
+@pytest.mark.nightly
+def test_a_reverse_waits_for_a_slow_producer(source_cluster, destination_cluster, start_engine, topic_name):
+    engine = linked(source_cluster, start_engine(), topic_name, [topic_name], mode=v1.LINK_MODE_BIDIRECTIONAL)
+    for number in range(6):
+        add_records(source_cluster, topic_name, 1)
+        if number == 3:
+            engine.reverse(topic_name)
+        time.sleep(3)  # The speed of the producer.
+    wait_for_state(engine, [topic_name], "ACTIVE")
+    assert topics.log_ends(destination_cluster.bootstrap_servers, topic_name) == {0: RECORDS + 6}
 
 
 def test_topics_stop_together_or_not_at_all(source_cluster, destination_cluster, start_engine, topic_name):

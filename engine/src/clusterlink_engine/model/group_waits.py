@@ -76,7 +76,8 @@ class GroupVerdict:
                 ]
                 reasons[topic] = (
                     f"{_listed(described, writers)}; it may write to this topic, and would lose that output in the block. "
-                    f"Stop it, or promote its input too. {IGNORE_GROUPS}"
+                    "Stop it, promote its input too, or give the longest pause of this topic's writers with --quiet-for. "
+                    f"{IGNORE_GROUPS}"
                 )
         return reasons
 

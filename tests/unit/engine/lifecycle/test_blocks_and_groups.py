@@ -8,10 +8,12 @@ import pytest
 
 from clusterlink_engine.base.errors import ClusterUnavailableError, FailedPreconditionError, Side
 from clusterlink_engine.lifecycle.steps import cutover_groups, promotion
+from clusterlink_engine.lifecycle.steps.slow_producers import pauses_repeatedly
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.applications import WorkingGroup
 from clusterlink_engine.model.links import ConsumerOffsetSync
 from clusterlink_engine.model.mirrors import Phase, StopOptions
+from clusterlink_engine.model.silence import Rhythm, WriteTimes
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.sync.task import OFFSETS_UNDECIDED, TaskError
 from tests.support.stored import LINK, mirror_topic, parts_of, state_of
@@ -37,6 +39,8 @@ class _Source:
         self.working_groups = AsyncMock(side_effect=lambda *_: {"app": {"in": {0: self.committed}}})
         monkeypatch.setattr(promotion, "_now", lambda: time.monotonic() + self._skipped)
         monkeypatch.setattr(promotion, "open_transactions", AsyncMock(return_value={}))
+        self.rhythm = Rhythm()
+        monkeypatch.setattr(promotion, "read_rhythm", AsyncMock(side_effect=lambda *_: self.rhythm))
         monkeypatch.setattr(cutover_groups, "working_groups", self.working_groups)
         monkeypatch.setattr(cutover_groups, "committed_offsets", AsyncMock(return_value={}))
         monkeypatch.setattr(cutover_groups.Backlogs, "of", self._activities)
@@ -124,6 +128,13 @@ async def test_an_output_is_not_blocked_for_good_while_its_input_stays_open(monk
     assert not source.blocked
 
 
+async def test_a_quiet_time_says_that_an_idle_group_has_stopped_writing(monkeypatch):
+    output = mirror_topic("out", **{**_BLOCKING, "options": StopOptions(blocks_producers=True, quiet_ms=3000)})
+    source = _Source(monkeypatch, [mirror_topic("in", phase=Phase.ACTIVE), output])
+    await source.round()
+    assert source.finished == {"out"}
+
+
 async def test_groups_that_are_ignored_keep_their_offsets_from_before_the_block(monkeypatch):
     source = _both(monkeypatch, {**_REVERSING, "options": StopOptions(ignores_groups=True)})
     source.committed, source.on_block = 4, source.flow.offset_sync.sync_last.reset_mock
@@ -149,3 +160,22 @@ async def test_a_mirror_that_may_lack_records_is_not_promoted(monkeypatch):
     source = _both(monkeypatch, {**_BLOCKING, "warnings": warnings})
     assert "RECORDS_MAY_BE_MISSING" in (await source.round())["in"]
     assert not source.blocked
+
+
+@pytest.mark.parametrize(
+    ("pause_ms", "silence_ms", "quiet_ms", "waits"),
+    [(10_000, 15_000, 0, True), (10_000, 21_000, 0, False), (10_000, 0, 1, False), (500, 0, 0, False)],
+)
+async def test_a_reverse_waits_for_twice_the_pause_of_a_slow_producer(
+    monkeypatch, pause_ms, silence_ms, quiet_ms, waits
+):
+    source = _both(monkeypatch, {**_REVERSING, "options": StopOptions(quiet_ms=quiet_ms)})
+    source.rhythm = Rhythm("in", int(time.time() * 1000) - silence_ms, pause_ms)
+    await source.round()
+    assert source.blocked == (set() if waits else {"in", "out"})
+
+
+def test_single_writes_are_no_slow_producer():
+    in_turns = [WriteTimes([20_000, 0], is_complete=True), WriteTimes([30_000, 10_500, 10_000], is_complete=True)]
+    assert pauses_repeatedly(in_turns, since=0)
+    assert not pauses_repeatedly(in_turns, since=1)

@@ -10,6 +10,7 @@ from clusterlink_engine.admin.group_offsets import Committed
 from clusterlink_engine.lifecycle.steps import cutover_groups, promotion
 from clusterlink_engine.lifecycle.steps.producer_blocks import is_applied
 from clusterlink_engine.model.mirrors import Phase, StopOptions
+from clusterlink_engine.model.silence import Rhythm
 from clusterlink_engine.replication.status import Silence
 from clusterlink_engine.sync import offset_writer
 from clusterlink_engine.sync.offset_ages import OffsetAges
@@ -35,6 +36,7 @@ async def test_only_a_hold_replaces_the_quiet_second_and_the_last_syncs(monkeypa
     blocks = AsyncMock()
     blocks.announce.return_value = {"t"}
     monkeypatch.setattr(promotion, "open_transactions", AsyncMock(return_value={}))
+    monkeypatch.setattr(promotion, "read_rhythm", AsyncMock(return_value=Rhythm()))
     monkeypatch.setattr(cutover_groups, "silence_of", lambda _: Silence(0, int(time.time() + 60) * 1000))
     step = promotion.Promotion(
         parts_of(state, SimpleNamespace(flow=lambda _: flow, schema_sync=lambda _: None), processes), blocks

@@ -16,6 +16,7 @@ from functools import partial
 from math import inf
 
 from clusterlink_engine.admin.open_transactions import described, open_transactions
+from clusterlink_engine.base.aio import now_ms
 from clusterlink_engine.base.errors import KafkaError, NotLeadingError
 from clusterlink_engine.base.printable import duration, some_of
 from clusterlink_engine.lifecycle.context import LeaderContext
@@ -25,11 +26,13 @@ from clusterlink_engine.lifecycle.step import Waits
 from clusterlink_engine.lifecycle.steps.cutover_groups import SILENCE_SECONDS, CutoverGroups
 from clusterlink_engine.lifecycle.steps.producer_blocks import ProducerBlocks
 from clusterlink_engine.lifecycle.steps.rounds import Round
+from clusterlink_engine.lifecycle.steps.slow_producers import read_rhythm, slow_producer
 from clusterlink_engine.lifecycle.steps.storing import Change, store_steps
 from clusterlink_engine.model import transitions
 from clusterlink_engine.model.group_waits import IGNORE_GROUPS, GroupVerdict, keeps_earlier_offsets
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, Phase
 from clusterlink_engine.model.names import holds_schemas
+from clusterlink_engine.model.silence import Rhythm
 from clusterlink_engine.model.states import MirrorWarning
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.switchovers import late_write
@@ -87,6 +90,7 @@ class _Progress:
         is_live: Whether they have changed.
         began_at: Time of the first round.
         failing_since: Time since which the last syncs have had errors. None if they have none.
+        rhythm: Pauses between the writes up to `ends`. None if they were not read.
         offset_errors: Errors of the last sync of offsets.
         warnings: Errors of the last syncs that do not delay it.
         blocked_since: Time at which producers were blocked. None if they are not.
@@ -100,6 +104,7 @@ class _Progress:
     is_live: bool = False
     began_at: float = field(default_factory=_now)
     failing_since: float | None = None
+    rhythm: Rhythm | None = None
     offset_errors: Sequence[TaskError] = ()
     warnings: dict[MirrorWarning, str] = field(default_factory=dict)
     blocked_since: float | None = None
@@ -171,6 +176,7 @@ class Promotion:
         self._await_output(this, mirrors, ends)
         await self._await_schema_topic(this, mirrors[0])
         await self._await_schema_sync(this, self._registries_checked_since)
+        await self._await_slow_producers(this)
         await self._prepare_block(this, mirrors, verdict)
         await self._block_producers(this, ends)
         this.delay_if(lambda mirror: self._missing(mirror, ends))
@@ -228,7 +234,7 @@ class Promotion:
         if progress.ends and ends != progress.ends:
             progress.quiet_since, progress.is_live = _now(), True
         if ends != progress.ends:
-            progress.ends, progress.ends_seen_at = ends, _now()
+            progress.ends, progress.ends_seen_at, progress.rhythm = ends, _now(), None
         return ends
 
     def _damaged(self, mirror: MirrorTopic) -> str | None:
@@ -342,6 +348,9 @@ class Promotion:
     ) -> dict[str, str]:
         """Return which of `outputs` must not stay blocked, by source topic, if only `closed` get no more records."""
         staying = [mirror for mirror in outputs if _stays_blocked(mirror) and _minds_groups(mirror)]
+        # With a quiet time, the user has said when all writers count as stopped. Terraform needs that, because it promotes
+        # ten topics at a time, and would never come to the inputs.
+        staying = [mirror for mirror in staying if not mirror.stopping.options.quiet_ms]
         return verdict.open_inputs(self._groups.silent_seconds(staying), {mirror.source_topic for mirror in closed})
 
     def _await_inputs(self, this: Round, verdict: GroupVerdict) -> None:
@@ -367,6 +376,20 @@ class Promotion:
             this.delay_if(lambda mirror: text if mirror.name in read and _minds_groups(mirror) else None)
 
     # Producers.
+
+    async def _await_slow_producers(self, this: Round) -> None:
+        """Delay reverses until their sources are quiet, unless a user has chosen the time, or gateways hold the producers."""
+
+        async def reason(mirror: MirrorTopic) -> str | None:
+            options, progress = mirror.stopping.options, self._progress[mirror.name]
+            if options.quiet_ms or options.is_held:
+                return None
+            if progress.rhythm is None:
+                progress.rhythm = await read_rhythm(self._local_worker.flow(mirror).source, mirror, progress.ends)
+            return slow_producer(progress.rhythm, now_ms())
+
+        unblocked = [mirror for mirror in this.ready if mirror.is_being_reversed and not mirror.producer_block]
+        this.delay(await this.ask(unblocked, reason, waits_for_all=True))
 
     async def _prepare_block(self, this: Round, mirrors: Sequence[MirrorTopic], verdict: GroupVerdict) -> None:
         """Do whatever can be done or can fail before producers have to wait."""
