@@ -40,7 +40,7 @@ def test_a_link_says_that_it_may_not_see_the_groups(secured_clusters, start_engi
     wait_until(
         lambda: "Grant DESCRIBE on the group *" in offset_errors(engine).get("AUTHORIZATION_ERROR", ""), "the error"
     )
-    assert "PERMISSION_MISSING" in [problem.state for problem in engine.status().problems]
+    assert "AUTHORIZATION_ERROR" in [problem.state for problem in engine.status().problems]
     checks = engine.links.CheckLink(v1.CheckLinkRequest(name="link"), timeout=60).checks
     assert "consumer offset sync" in [check.needed_by for check in checks if check.status == v1.CHECK_STATUS_MISSING]
     rights.grant(

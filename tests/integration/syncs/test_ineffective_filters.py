@@ -18,7 +18,8 @@ def test_a_file_of_group_filters_that_leaves_the_sync_off(start_engine, source_c
     file.write_text(json.dumps({"groupFilters": [{"name": "*", "patternType": "LITERAL", "filterType": "INCLUDE"}]}))
     engine, note = start_engine(), "The group filters have no effect, so no offsets are copied."
     source = ("--remote-bootstrap-server", source_cluster.bootstrap_servers)
-    assert note in _said(engine.run("link", "create", "link", *source, "--consumer-group-filters-json-file", str(file)))
+    options = ("--consumer-group-filters-json-file", str(file), "--config", "consumer.offset.sync.enable=false")
+    assert note in _said(engine.run("link", "create", "link", *source, *options))
     assert note in _said(engine.run("status"))
     assert note not in _said(engine.run("link", "update", "link", "--config", "consumer.offset.sync.enable=true"))
     assert note not in _said(engine.run("status"))
