@@ -194,3 +194,42 @@ def test_the_records_of_a_drill_are_not_owed_and_have_their_own_file(new, engine
     engine.run("failover", "link", "--undo", "--differences", choice, "--yes")
     assert "1 test record" in engine.run("set-aside", "save", "link", str(tmp_path)).stderr
     assert ([path.name for path in tmp_path.iterdir()], waiting(engine)) == ([f"{topic_name}~drill.jsonl"], 0)
+
+
+@pytest.mark.change
+def test_a_topic_that_both_sites_have_created_returns_with_all_records(old, new, start_engine, topic_name):
+    twin = f"{topic_name}-twin"
+    topics.create(old.bootstrap_servers, topic_name, is_empty=True)
+    engine = start_engine()
+    engine.run(
+        "link",
+        "create",
+        "link",
+        "--remote-bootstrap-server",
+        old.bootstrap_servers,
+        "--include-topics",
+        f"{topic_name}*",
+    )
+    wait_until(lambda: engine.status().links[0].mirror_topics == {"ACTIVE": 1}, "the mirror topic")
+    engine.run("link", "pause", "link")
+    engine.run("failover", "link", "--yes")
+    for cluster, value in ((old, "a1"), (new, "b1")):
+        topics.create(cluster.bootstrap_servers, twin, is_empty=True)
+        write(cluster, twin, value)
+    engine.run("failback", "link", "--yes")
+    follow_the_advice(engine)
+    wait_until_healthy(engine)
+    assert written(old, twin) == Counter(["a1", "b1"])
+
+
+@pytest.mark.change
+def test_a_failback_returns_new_records_at_offsets_that_the_old_source_has_deleted(old, new, engine, topic_name):
+    name = topic_name
+    engine.run("failover", "link", "--yes")
+    write(old, name, "a1", "b1")
+    write(new, name, "c1", "d1")
+    wait_for(engine, 2)
+    topics.delete_records(old.bootstrap_servers, name, {0: RECORDS + 2})
+    engine.run("failback", "link", "--yes")
+    follow_the_advice(engine)
+    assert written(old, name) == Counter(["a1", "b1", "c1", "d1"])

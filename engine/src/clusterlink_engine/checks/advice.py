@@ -253,7 +253,7 @@ KINDS: Mapping[str, ProblemKind] = {
         "The former source of {} has records that are not here",
         "Stop or move the producers there. The engine sets their records aside for a replay. If production stays there, "
         "delete the mirror topic, which keeps its topic.",
-        (Remedy.DESCRIBE, Remedy.ACKNOWLEDGE),
+        (Remedy.DESCRIBE,),
         "former sources have records that are not here",
     ),
     "RECORDS_WAITING": ProblemKind("Applications of link {} lack records", ""),

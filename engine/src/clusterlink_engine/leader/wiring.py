@@ -61,6 +61,7 @@ from clusterlink_engine.lifecycle.steps.adoption import Adoption
 from clusterlink_engine.lifecycle.steps.creation import Creation
 from clusterlink_engine.lifecycle.steps.stray_topics import StrayTopics
 from clusterlink_engine.lifecycle.steps.table import all_steps
+from clusterlink_engine.lifecycle.twin_topics import keep_recording_twins
 from clusterlink_engine.lifecycle.verifications import Verifications
 from clusterlink_engine.lifecycle.write_guard import WriteGuard
 from clusterlink_engine.model.events import Event, EventKind
@@ -343,6 +344,7 @@ class Leader:
         self._tasks.start("first contacts of inbound links", self._first_contacts.run())
         self._tasks.start("repairing mirror topics", self.commands.bulk_changes.repairs.keep())
         self._tasks.start("comparing the sides of links", self.sides.run())
+        self._tasks.start("finding twin topics", keep_recording_twins(self.services.previews.context))
         self._tasks.start("watching sets", self.sets.watch())
         self._tasks.start("setting lost records aside", self._lost_tails.run())
         self._tasks.start("watching replayed records", self.services.landings.run())

@@ -11,9 +11,10 @@ from zlib import crc32
 
 from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.links import Direction, Link
-from clusterlink_engine.model.mirrors import MirrorTopic, Phase
+from clusterlink_engine.model.mirrors import MirrorTopic, Phase, SourceAtFailover, Stopping
 from clusterlink_engine.model.names import is_internal
 from clusterlink_engine.model.stored import Named
+from clusterlink_proto.operations.table import Verb
 
 _NOT_FOLLOWING = (Phase.FINISHING, Phase.RELEASING, Phase.STOPPED, Phase.DETACHING, Phase.DELETING)
 
@@ -71,6 +72,13 @@ def created_since(older: OlderTopics, link: Link, topics: Iterable[str]) -> list
     automatic = link.auto_create_mirror_topics
     new = [name for name in older.newer(topics) if not is_internal(name)]
     return select(automatic.filters, new) if automatic.enable else new
+
+
+def never_copied(mirror: MirrorTopic, failed_over_at: int) -> MirrorTopic:
+    """Return the record of a topic as if it had been failed over before it had a record."""
+    stopping = Stopping(stop=Verb.FAILOVER, source_at_failover=SourceAtFailover(failed_over_at=failed_over_at))
+    ends = dict.fromkeys(range(mirror.partition_count), 0)
+    return mirror.model_copy(update={"phase": Phase.STOPPED, "stopping": stopping, "end_offsets": ends})
 
 
 def left_behind(mirrors: Collection[MirrorTopic]) -> list[MirrorTopic]:

@@ -177,7 +177,8 @@ class Restores:
             self._writers.seen(pair.own.name, pair.own.topic_id, pair.found.ends)
         if wanted.start not in ("", EARLIEST):
             return pair._replace(found=pair.found._replace(obstacle="it is to begin at another offset"))
-        if wanted.needs_equal_logs and _lacks_records_since_drill(mirror, pair.found):
+        lacks_records = _lacks_new_records(pair.found) or _lacks_records_since_drill(mirror, pair.found)
+        if wanted.needs_equal_logs and lacks_records and not pair.found.obstacle:
             return pair._replace(found=pair.found._replace(obstacle="it has deleted records that its source has"))
         return pair
 
@@ -290,6 +291,13 @@ async def _with_all_partitions(mirror: MirrorTopic, pair: TopicPair) -> TopicPai
         return pair
     site, topic = pair.source
     return pair._replace(source=ClusterTopic(site, await site.topics.grow_to(topic, len(pair.found.partitions))))
+
+
+def _lacks_new_records(found: Continuation) -> bool:
+    """Return whether retention has moved a log start past records that its source has got since both have parted."""
+    return any(
+        min(log.start, log.source_end) > max(log.source_start, log.expected) for log in found.partitions.values()
+    )
 
 
 def _lacks_records_since_drill(mirror: MirrorTopic, found: Continuation) -> bool:

@@ -115,8 +115,8 @@ class FormerSourceEnds:
         return spans.without(self.only_there(mirror), spans.below(mirror.stopping.acknowledged_ends))
 
     def unsecured(self, mirror: MirrorTopic) -> Spans:
-        """Return those of them that are neither acknowledged nor set aside."""
-        return spans.without(self.unacknowledged(mirror), spans.below(self.secured))
+        """Return those of them that are not set aside. An acknowledgement gives no record up."""
+        return spans.without(self.only_there(mirror), spans.below(self.secured))
 
 
 class FormerSources:
@@ -146,8 +146,9 @@ class FormerSources:
             return None
         if not (records := _count(reading.only_there(mirror))):
             return None
-        unsecured = reading.unsecured(mirror)
-        unsettled = spans.union(unsecured, spans.common(reading.unacknowledged(mirror), reading.waiting))
+        unacknowledged = reading.unacknowledged(mirror)
+        unsecured = spans.common(unacknowledged, reading.unsecured(mirror))
+        unsettled = spans.union(unsecured, spans.common(unacknowledged, reading.waiting))
         source = FormerSource(
             records, _count(unsettled), False, reading.since, unsecured=_count(unsecured), obstacle=reading.obstacle
         )
@@ -168,7 +169,7 @@ class FormerSources:
         at_failover = uncopied(mirror, source.ends if source else {})
         if reading is None or reading.read_at is None:
             return at_failover, {}
-        kept = spans.without(reading.only_there(mirror), spans.below(reading.secured))
+        kept = reading.unsecured(mirror)
         is_gone = reading.successor_id or not reading.ends
         return kept, at_failover if is_gone else uncopied(mirror, reading.starts)
 

@@ -7,6 +7,7 @@ from dataclasses import replace
 from clusterlink_engine.base.aio import now_ms
 from clusterlink_engine.base.errors import Side
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
+from clusterlink_engine.lifecycle.twin_topics import record_twins
 from clusterlink_engine.model.operations import Confirmation, Operation
 from clusterlink_engine.operations.applications import Applications
 from clusterlink_engine.operations.decisions import failback as decide
@@ -38,6 +39,7 @@ class FailbackPlanner:
     async def preview(self) -> OperationPlan:
         """Return all that is left to do, and what it discards. The remote cluster must respond."""
         await self._gather.look_at_owners()
+        await record_twins(self._services.previews.context, self._request.link)
         failback = self._look(Consent.PREVIEW)
         former_sources = await self._gather.former_sources(failback.scope)
         decide.require_treatable(failback, compared_in(former_sources))
