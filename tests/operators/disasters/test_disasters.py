@@ -30,7 +30,7 @@ def _perform(sites, lines, **options):
         raise
 
 
-@pytest.mark.nightly
+@pytest.mark.nightly(but="^(plain-disaster|write-to-a-mirror|two-standbys)$")
 @pytest.mark.parametrize("file", _PLAYS, ids=lambda file: file.stem)
 def test_a_written_disaster(sites, file):
     _perform(sites, file.read_text().splitlines(), is_written=True)
