@@ -211,8 +211,8 @@ def test_what_is_not_replayed(old, new, start_engine, topic_name):
         f"{topic_name}-{end}" for end in ("store-changelog", "repartition", "drill")
     ]
     engine = linked(old, start_engine(), topic_name, names, mode=BOTH_WAYS)
-    engine.run("mirror", "failover", compacted, internal, "--yes")
     engine.run("failover", "link", "--drill", "--yes")
+    engine.run("mirror", "failover", compacted, internal, "--yes")
     for name, cluster in zip(names, (old, old, new), strict=True):
         _write(cluster, name, 3, seed=1)
     engine.run("mirror", "truncate-and-restore", compacted, internal, "--yes")
