@@ -125,6 +125,7 @@ def test_a_failover_and_a_failback_that_sets_records_aside(
     browser.wait_for(names[1])
     browser.driver.find_element(By.CSS_SELECTOR, "thead input[type=checkbox]").click()
     browser.click("Reverse …")
+    _tick(browser, "The remote topic")
     _tick(browser, "Change all topics at one moment")
     browser.click("More options")
     _tick(browser, "Go on if the engine cannot see open transactions")
