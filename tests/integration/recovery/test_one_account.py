@@ -5,8 +5,8 @@ from collections import Counter
 import pytest
 
 from clusterlink_proto import v1
-from tests.support import produce, set_aside, topics
-from tests.support.cutover import RECORDS, as_json, linked, logged_errors, wait_for_state
+from tests.support import groups, produce, set_aside, topics
+from tests.support.cutover import RECORDS, as_json, linked, logged_errors, offset_errors, wait_for_state
 from tests.support.produce import Record
 from tests.support.set_aside import in_topic
 from tests.support.waiting import wait_until
@@ -233,3 +233,34 @@ def test_a_failback_returns_new_records_at_offsets_that_the_old_source_has_delet
     engine.run("failback", "link", "--yes")
     follow_the_advice(engine)
     assert written(old, name) == Counter(["a1", "b1", "c1", "d1"])
+
+
+@pytest.mark.change
+def test_an_acknowledgement_does_not_cover_the_topic_that_replaces_the_old_source(old, engine, topic_name):
+    name = topic_name
+    engine.run("failover", "link", "--yes")
+    write(old, name, "a1", "b1")
+    wait_for(engine, 2)
+    engine.run("mirror", "acknowledge", name, "--yes")
+    follow_the_advice(engine)
+    topics.delete(old.bootstrap_servers, name)
+    topics.create(old.bootstrap_servers, name, is_empty=True)
+    write(old, name, "c1")
+    wait_for(engine, 1)
+    assert as_json(engine, "mirror", "describe", name)["former_source"]["unacknowledged_records"] == 1
+
+
+@pytest.mark.change
+def test_offsets_wait_for_the_records_of_a_topic_that_was_failed_over_alone(old, new, start_engine, topic_name):
+    inbox, output = f"{topic_name}-in", f"{topic_name}-out"
+    engine = linked(old, start_engine(), topic_name, [inbox, output])
+    engine.run("mirror", "failover", output, "--yes")
+    write(old, output, "a1")
+    groups.commit(old.bootstrap_servers, topic_name, inbox, {0: 7})
+    wait_for(engine, 1)
+    engine.run("mirror", "acknowledge", output, "--yes")
+    groups.commit(old.bootstrap_servers, topic_name, inbox, {0: 8})
+    wait_until(lambda: "OUTPUT_LEFT_BEHIND" in offset_errors(engine), "the offsets to be held back")
+    assert groups.committed(new.bootstrap_servers, topic_name, inbox, 1).get(0) not in (7, 8)
+    follow_the_advice(engine)
+    wait_until(lambda: groups.committed(new.bootstrap_servers, topic_name, inbox, 1) == {0: 8}, "the offsets")

@@ -6,7 +6,7 @@ from clusterlink_engine import __version__
 from clusterlink_engine.checks.actions import Remedy, advice, command_for_all
 from clusterlink_engine.checks.advice import AFTER_THE_OUTAGE, KINDS, NEED_BOTH_CLUSTERS, RUNBOOKS
 from clusterlink_engine.checks.facts.described import Described
-from clusterlink_engine.checks.facts.status import LinkStatus, LostRecords, RouteNow, TopicStatus
+from clusterlink_engine.checks.facts.status import LinkAccount, LinkStatus, RouteNow, TopicStatus
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.problems import Problem, of_topic
 from clusterlink_engine.checks.screens import lost
@@ -76,7 +76,7 @@ def problem(found: Problem) -> v1.Problem:
     if finding.since:
         message.since.FromMicroseconds(round(finding.since * 1000))
     add_advice(message, _allowed(found).difference(found.refused))
-    if isinstance(facts, LostRecords) and (step := lost.next_step(facts.link, facts.parts)):
+    if isinstance(facts, LinkAccount) and (step := lost.next_step(facts.link, facts.parts)):
         message.help = step.text
         if step.command:
             message.actions.add(code=NEXT, label="Next", effect=step.text.rstrip(":").lower(), command=step.command)

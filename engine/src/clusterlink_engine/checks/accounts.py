@@ -7,7 +7,7 @@ from time import monotonic
 from typing import NamedTuple
 
 from clusterlink_engine.base.aio import now_ms
-from clusterlink_engine.checks.facts.status import LostRecords
+from clusterlink_engine.checks.facts.status import LinkAccount
 from clusterlink_engine.checks.problems import Problem
 from clusterlink_engine.checks.selection import judge
 from clusterlink_engine.lifecycle.status.former_sources import FormerSources
@@ -81,7 +81,7 @@ class Accounts:
         links = {mirror.link for mirror in failed_over} | {record_set.link for record_set in self._sets.list()}
         for link in sorted(links):
             at_sources = self.at_former_sources(mirror for mirror in failed_over if mirror.link == link)
-            facts = LostRecords(link, [*self.in_sets(link), *having(at_sources, RecordStatus.DELETED)])
+            facts = LinkAccount(link, [*self.in_sets(link), *having(at_sources, RecordStatus.DELETED)])
             yield from (Problem(finding, facts, "link", link, link) for finding in judge(facts))
 
     def saw(self, name: str, target: ReplayTarget) -> None:
@@ -120,5 +120,5 @@ class Accounts:
         aside = owed.of_former_source(sets, mirror.source_topic_id)
         if not self._former_sources.is_replaced(mirror):
             kept = spans.without(kept, aside)
-        deleted = spans.without(deleted, aside, spans.below(mirror.stopping.acknowledged_ends))
+        deleted = spans.without(deleted, aside, spans.below(mirror.stopping.acknowledged()))
         return LeftBehind(spans.size(kept), spans.size(deleted))

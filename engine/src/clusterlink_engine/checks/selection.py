@@ -35,7 +35,7 @@ GATHERED: Mapping[str, tuple[type, ...]] = {
         status.LinkStatus,
         status.TopicStatus,
         status.RouteNow,
-        status.LostRecords,
+        status.LinkAccount,
         status.Sides,
         Certificates,
     ),

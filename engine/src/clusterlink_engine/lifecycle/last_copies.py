@@ -169,7 +169,7 @@ class LastCopies:
             return None
         deleted = uncopied(mirror, {index: log.start for index, log in pair.found.logs.items()})
         aside = owed.of_former_source(self._sets_of(mirror), mirror.source_topic_id)
-        if not (count := spans.size(spans.without(deleted, aside, spans.below(mirror.stopping.acknowledged_ends)))):
+        if not (count := spans.size(spans.without(deleted, aside, spans.below(mirror.stopping.acknowledged())))):
             return None
         return RecordSet(
             # A restore that is repeated replaces it.

@@ -7,17 +7,17 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
-from functools import partial
 
+from clusterlink_engine.admin.drill_marks import sources_in_drill
 from clusterlink_engine.base.errors import ClusterlinkError, FailedPreconditionError, KafkaError, is_retriable
 from clusterlink_engine.base.printable import byte_size
-from clusterlink_engine.lifecycle.commands.outcomes import apply_one
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.last_copies import LastCopies
 from clusterlink_engine.lifecycle.status.continuations import ClusterTopic, Continuations
 from clusterlink_engine.lifecycle.status.former_sources import FormerSourceEnds, FormerSources
 from clusterlink_engine.lifecycle.status.source_owners import SourceOwners
-from clusterlink_engine.model import owed, spans, transitions
+from clusterlink_engine.lifecycle.steps.storing import store_step
+from clusterlink_engine.model import owed, spans
 from clusterlink_engine.model.link_scope import Owner
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.model.record_sets import Cause, RecordSet, by_mirror_topic
@@ -36,11 +36,13 @@ _RETRY_SECONDS = 3.0
 # After other failures, the mirror has only records of a source that its owner has deleted or replaced.
 _WITH_TAIL = frozenset({MirrorError.FOREIGN_WRITE, MirrorError.UNEXPECTED_TRUNCATION})
 
+_IN_DRILL = "its former source is in a drill of another engine, so it has test records. End that drill"
+
 _Attempt = Callable[[MirrorTopic], Awaitable[bool]]
 """Sets some records of a mirror topic aside, and returns whether it has made progress."""
 
 
-class _NoRoomError(FailedPreconditionError):
+class _ObstacleError(FailedPreconditionError):
     """Nothing can be set aside now. Its text is a clause."""
 
 
@@ -100,7 +102,7 @@ class LostTails:
                 return None
             if reading.unsecured(mirror):
                 return self._of_former_source
-            return self._acknowledge if self._is_settled(mirror, reading, sets) else None
+            return self._settle if self._is_settled(mirror, reading, sets) else None
         if mirror.phase is Phase.ACTIVE and self._failed_partitions(mirror):
             return self._of_failed_mirror
         self._failed_ends.pop(mirror.topic_id, None)
@@ -120,18 +122,19 @@ class LostTails:
 
     def _is_settled(self, mirror: MirrorTopic, reading: FormerSourceEnds, sets: Sequence[RecordSet]) -> bool:
         """Return whether a failover has left offsets behind, and none of their records waits or is gone."""
-        if not mirror.is_failed_over or reading.successor_id or not reading.unacknowledged(mirror):
+        unsettled = spans.without(reading.only_there(mirror), spans.below(mirror.stopping.settled_ends))
+        if not mirror.is_failed_over or reading.successor_id or not unsettled:
             return False
         _, deleted = self._former_sources.uncopied(mirror)
         is_whole = not spans.without(deleted, owed.of_former_source(sets, mirror.source_topic_id))
         return is_whole and not any(each.to_replay or each.gone for each in sets)
 
-    async def _acknowledge(self, mirror: MirrorTopic) -> bool:
+    async def _settle(self, mirror: MirrorTopic) -> bool:
         """Store that, because the offsets of the link's groups wait for the records of a topic that was failed over."""
         reading = self._former_sources.reading(mirror)
-        ends = dict(reading.secured) if reading else {}
-        await apply_one(
-            self._state, mirror.name, mirror.link, partial(transitions.acknowledge, ends=ends), validate_only=False
+        ends = {"settled_ends": dict(reading.secured) if reading else {}}
+        await store_step(
+            self._state, mirror, lambda stored: stored.changed(stopping=stored.stopping.model_copy(update=ends))
         )
         return False
 
@@ -170,6 +173,9 @@ class LostTails:
             site, own, _, found = await self._continuations.of(mirror, Verb.RESTORE)
             if own is None or own.topic_id != (reading.successor_id or mirror.source_topic_id):
                 return False
+            # After the comparison, because a drill marks its topic before that takes test records.
+            if found.lost and await sources_in_drill(site.cluster, [mirror]):
+                raise _ObstacleError(_IN_DRILL)
             room = await self._room(mirror) if found.lost else 0
             async with self._state.locked("mirror", mirror.name):  # An undo withdraws the sets.
                 if self._state.mirrors.get(mirror.name) != mirror:
@@ -178,7 +184,7 @@ class LostTails:
                 reading.secured = await self._last_copies.secure_tails(mirror, topic, Cause.RESTORE, found, room)
             reading.waiting = spans.union(reading.waiting, found.lost)
             reading.obstacle = ""
-        except _NoRoomError as error:
+        except _ObstacleError as error:
             reading.obstacle = str(error)
         except (FailedPreconditionError, KafkaError) as error:
             if not (isinstance(error, KafkaError) and is_retriable(error)):
@@ -201,15 +207,15 @@ class LostTails:
         return secured != before
 
     async def _room(self, mirror: MirrorTopic) -> int:
-        """Return how many more bytes may be set aside for the link of a mirror topic, or raise _NoRoomError."""
+        """Return how many more bytes may be set aside for the link of a mirror topic, or raise _ObstacleError."""
         sets = self._last_copies.sets
         if why := await sets.topic.obstacle():
-            raise _NoRoomError(why)
+            raise _ObstacleError(why)
         waiting = sum(
             each.tally.size for each in self._state.sets.values() if each.link == mirror.link and each.to_replay
         )
         if waiting >= self._max_bytes:
-            raise _NoRoomError(
+            raise _ObstacleError(
                 f"{byte_size(waiting)} are waiting, and set_aside.max_bytes allows {byte_size(self._max_bytes)}. "
                 "Replay or drop these, or raise that limit"
             )
@@ -219,5 +225,5 @@ class LostTails:
         # Applications write to the same disks, so the sets leave them at least as much as they take.
         share = (free - sum(each.tally.size for each in self._state.sets.values() if not each.is_dropped)) // 2
         if share <= 0:
-            raise _NoRoomError(f"a local broker has only {byte_size(free)} free. Drop sets, or free disk space")
+            raise _ObstacleError(f"a local broker has only {byte_size(free)} free. Drop sets, or free disk space")
         return min(self._max_bytes - waiting, share)

@@ -15,7 +15,7 @@ from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.model import active_side
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.stored import Stored
-from clusterlink_engine.model.topic_settings import has_drill_mark, is_mirror
+from clusterlink_engine.model.topic_settings import belongs_to_a_link
 from clusterlink_engine.runtime.flow import ReplicationFlow
 from clusterlink_engine.state.records import key_of
 
@@ -63,7 +63,7 @@ async def _twin(flow: ReplicationFlow, link: str, name: str, left_at: int) -> Mi
     if topic is None or source is None or not any((await remote.topics.log_ends(source)).values()):
         return None
     settings = await both(local.admin.settings_and_own(name), remote.admin.settings_and_own(name))
-    if any(is_mirror(each.own) or has_drill_mark(each.own) for each in settings):
+    if any(belongs_to_a_link(each.own) for each in settings):
         return None
     twin = MirrorTopic(
         name=name,

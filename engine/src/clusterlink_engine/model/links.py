@@ -1,12 +1,13 @@
 """Stored record of a link."""
 
+from collections.abc import Collection
 from enum import StrEnum
 from typing import Literal
 
 from pydantic import Field
 
 from clusterlink_engine.model.acls import AclFilter
-from clusterlink_engine.model.filters import Filter
+from clusterlink_engine.model.filters import Filter, select
 from clusterlink_engine.model.schema_sync import SchemaSync
 from clusterlink_engine.model.stored import Named, Stored
 from clusterlink_engine.security.connection import RemoteSecurity, Security, Tls
@@ -91,6 +92,12 @@ class ConsumerOffsetSync(Stored):
     def selection(self) -> tuple[Filter, ...]:
         """Filters that select the groups to copy."""
         return (Filter(name=ANY), *self.group_filters) if self.selects_all else self.group_filters
+
+    def overlooked(self, groups: Collection[str]) -> list[str]:
+        """Return the groups that are not copied, although no filter excludes them."""
+        exclusions = [entry for entry in self.group_filters if entry.filter_type == "EXCLUDE"]
+        copied = set(select(self.selection, groups) if self.enable else ())
+        return [name for name in select([Filter(name=ANY), *exclusions], groups) if name not in copied]
 
 
 class AclSync(Stored):

@@ -134,9 +134,10 @@ def deleted_at(source: SourceAtFailover, settings: Mapping[str, str]) -> int:
 
 
 def _is_acknowledged(record_set: RecordSet, mirror: MirrorTopic | None) -> bool:
-    ends = mirror.stopping.acknowledged_ends if mirror and record_set.is_of_former_source else {}
-    is_of_this_stop = mirror is not None and record_set.loss.at >= mirror.failed_over_at
-    return bool(ends) and is_of_this_stop and not spans.without(record_set.spans, spans.below(ends))
+    if mirror is None or not record_set.is_of_former_source or record_set.loss.at < mirror.failed_over_at:
+        return False
+    ends = mirror.stopping.acknowledged("" if record_set.topic_id == mirror.source_topic_id else record_set.topic_id)
+    return bool(ends) and not spans.without(record_set.spans, spans.below(ends))
 
 
 def having(parts: Iterable[Part], *statuses: RecordStatus) -> list[Part]:

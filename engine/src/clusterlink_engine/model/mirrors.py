@@ -193,10 +193,18 @@ class Stopping(Stored):
     from this list, as soon as it has a leader."""
     acknowledged_ends: dict[int, int] = Field(default_factory=dict)
     """Log ends of the former source up to which a user knows that it has records that are not here."""
+    acknowledged_successor: str = ""
+    """Id of the topic to which these ends belong, if it has replaced the former source."""
+    settled_ends: dict[int, int] = Field(default_factory=dict)
+    """Log ends of the former source up to which its records are here, or a user has dropped them."""
     groups_before_drill: tuple[str, ...] | None = None
     """Groups that had offsets of their own on the topic when its drill began. None if it had no drill."""
     ends_drill: bool = False
     """Whether a real failover has replaced a drill during which test applications could use the topic."""
+
+    def acknowledged(self, successor_id: str = "") -> dict[int, int]:
+        """Return the acknowledged log ends of the former source, or of the topic that has replaced it."""
+        return self.acknowledged_ends if self.acknowledged_successor == successor_id else {}
 
 
 class JointStop(Stored):

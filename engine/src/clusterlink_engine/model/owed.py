@@ -137,7 +137,10 @@ def is_still_read(record_set: RecordSet, mirror: MirrorTopic | None) -> bool:
 
 
 def dropped(record_set: RecordSet, mirror: MirrorTopic | None) -> RecordSet:
-    """Return what remains of a set that is dropped. A deletion that has begun relies on it, so that sets them aside again."""
+    """Return what remains of a set that is dropped.
+
+    It keeps its offsets, so that they are not set aside again. Only a deletion that has begun needs a new copy of them.
+    """
     is_given_up = mirror is not None and mirror.phase is not Phase.CLEARING and is_still_read(record_set, mirror)
     rest = record_set.model_copy(update={"is_dropped": True, "spans": record_set.spans if is_given_up else {}})
     return rest.changed_loss(attempt=None, landings=(), stranded={})

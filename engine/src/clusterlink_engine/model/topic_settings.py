@@ -246,6 +246,11 @@ def has_drill_mark(settings: Mapping[str, str]) -> bool:
     return any(settings.get(name) == _IN_DRILL for name in _MARKS)
 
 
+def belongs_to_a_link(own: Mapping[str, str]) -> bool:
+    """Return whether a topic is a mirror of any engine, or will be one again after its drill."""
+    return is_mirror(own) or has_drill_mark(own)
+
+
 def is_chained(desired: Mapping[str, str]) -> bool:
     """Return whether a mirror topic's source is a mirror itself, or in a drill. See `desired_settings` for the argument."""
     # The mirror of a normal topic always gets this setting from its source.

@@ -264,10 +264,11 @@ def unblock(mirror: MirrorTopic) -> MirrorTopic | Unchanged:
     return IN_PROGRESS if found == mirror else found
 
 
-def acknowledge(mirror: MirrorTopic, ends: Mapping[int, int]) -> MirrorTopic | Unchanged:
-    """Remember the log ends of the former source up to which a user knows of its records."""
-    known = {**mirror.stopping.acknowledged_ends, **ends}
-    found = _next(mirror, Verb.ACKNOWLEDGE, stopping=mirror.stopping.model_copy(update={"acknowledged_ends": known}))
+def acknowledge(mirror: MirrorTopic, ends: Mapping[int, int], successor_id: str = "") -> MirrorTopic | Unchanged:
+    """Remember the log ends of the former source, or of its successor, up to which a user knows of its records."""
+    known = {**mirror.stopping.acknowledged(successor_id), **ends}
+    changes = {"acknowledged_ends": known, "acknowledged_successor": successor_id} if ends else {}
+    found = _next(mirror, Verb.ACKNOWLEDGE, stopping=mirror.stopping.model_copy(update=changes))
     return Unchanged("the engine has seen no unacknowledged records at its former source") if found == mirror else found
 
 

@@ -495,8 +495,8 @@ class ConsumerOffsetSyncTask(MirrorSyncTask):
 def _left_behind(topic: str, link: str) -> TaskError:
     text = (
         f'Newer offsets are not copied, because "{topic}" was failed over without records that the groups may have '
-        f"written. Fail over the other topics too: `{command_line('failover', [link])}`. If no copied group writes to "
-        f"that topic, run `{command_line('mirror delete', [topic])}`, which keeps it."
+        f"written. They follow when these are replayed or dropped: `{command_line('replay', [link])}`. If the groups "
+        f"move too, fail over the other topics: `{command_line('failover', [link])}`."
     )
     return TaskError(OUTPUT_LEFT_BEHIND, text, is_retriable=False)
 

@@ -28,7 +28,7 @@ from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.names import MAX_TOPIC_NAME, is_internal
 from clusterlink_engine.model.properties import value_of
 from clusterlink_engine.model.stored import Named
-from clusterlink_engine.model.topic_settings import has_drill_mark, is_mirror
+from clusterlink_engine.model.topic_settings import belongs_to_a_link
 from clusterlink_engine.sync.task import (
     LEFT_ALONE,
     NOTHING_SELECTED,
@@ -186,7 +186,7 @@ class AutoCreateMirror(SyncTask):
         while len(found) < most and (some := list(islice(unknown, _DESCRIBED_AT_ONCE))):
             settings, refusals = await self._admin.own_settings_of_each(some)
             for name, own in settings.items():
-                if is_mirror(own) or has_drill_mark(own):
+                if belongs_to_a_link(own):
                     self._mirrors[name] = now
                 else:
                     found.append(name)

@@ -5,7 +5,7 @@ that were read are below the log ends that are read afterwards. If the mirror to
 makes the application process some records again, and skip none. Records of open transactions need not arrive: see
 `uncommitted`.
 
-No timer ends the wait. But a mirror that is paused, has failed or is in its first copy holds no offsets, because one such
+No timer ends the wait. But a mirror that is paused, has failed or is in its first copy delays no offsets, because one such
 topic would make all groups repeat for ever. Offsets that pass it are stored as ahead, and previews name their groups.
 """
 
@@ -14,6 +14,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
+from math import inf
 
 from clusterlink_engine.admin import partitions as logs
 from clusterlink_engine.admin.joint_requests import JointRequests
@@ -25,6 +26,7 @@ from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.sync.group_offsets import LogRange
 from clusterlink_engine.sync.uncommitted import Uncommitted
 from clusterlink_engine.wire.cluster import Cluster
+from clusterlink_engine.wire.error_codes import Code
 from clusterlink_engine.wire.protocol.types import TopicPartition
 
 # Time limit for the response of a leader. Its partitions are asked for again, perhaps at another broker.
@@ -83,14 +85,13 @@ class OutputGate:
         self._reading = asyncio.Lock()
 
     async def require_complete(self, failed_over: Sequence[MirrorTopic]) -> None:
-        """Raise OutputLostError unless topics that were failed over have all that their former sources have now."""
+        """Raise OutputLostError unless topics that were failed over are known to have all that their former sources have."""
         ends = await self._ends_of(failed_over)
         for mirror in failed_over:
-            settled = {**mirror.end_offsets, **mirror.stopping.acknowledged_ends}
-            if any(
-                ends.get((mirror.name, index), 0) > settled.get(index, 0) for index in range(mirror.partition_count)
-            ):
-                raise OutputLostError(mirror.name)
+            settled = mirror.end_offsets | mirror.stopping.settled_ends
+            for index in range(mirror.partition_count):
+                if ends.get((mirror.name, index), inf) > settled.get(index, 0):
+                    raise OutputLostError(mirror.name)
 
     def holds_all(self, mirrors: Sequence[MirrorTopic]) -> bool:
         """Return whether offsets would wait for all partitions of some mirror topics."""
@@ -172,10 +173,16 @@ class OutputGate:
 
         by_leader: dict[int, list[TopicPartition]] = {}
         with suppress(KafkaError):
-            for name, topic in (await self._source.hedged(partial(self._source.topics, mirrors.keys()))).items():
-                for index, partition in (
-                    topic.partitions.items() if topic.topic_id == mirrors[name].source_topic_id else ()
-                ):
+            topics = await self._source.hedged(partial(self._source.topics, mirrors.keys()))
+            for name, mirror in mirrors.items():
+                topic = topics.get(name)
+                partitions = topic.partitions if topic and topic.topic_id == mirror.source_topic_id else {}
+                for index, partition in partitions.items():
                     by_leader.setdefault(partition.leader, []).append((name, index))
+                is_known = topic is None or topic.error in (Code.NONE, Code.UNKNOWN_TOPIC_OR_PARTITION)
+                if mirror.is_failed_over and is_known:  # No group writes to a partition that does not exist.
+                    ends |= {
+                        (mirror.name, index): 0 for index in range(mirror.partition_count) if index not in partitions
+                    }
         await asyncio.gather(*(ask(leader, partitions) for leader, partitions in by_leader.items() if leader >= 0))
         return dict.fromkeys(calls, ends)

@@ -48,7 +48,7 @@ class Sides(NamedTuple):
     is_one_cluster: bool
 
 
-class LostRecords(NamedTuple):
+class LinkAccount(NamedTuple):
     """Account of the lost records of a link, which may have been deleted."""
 
     link: str

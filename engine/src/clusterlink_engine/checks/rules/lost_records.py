@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from clusterlink_engine.checks.facts.status import LostRecords
+from clusterlink_engine.checks.facts.status import LinkAccount
 from clusterlink_engine.checks.finding import Finding, Severity
 from clusterlink_engine.checks.rule import rule
 from clusterlink_engine.checks.screens import lost
@@ -12,8 +12,8 @@ from clusterlink_engine.model.screens import records_of
 _VANISHED = (RecordStatus.GONE, RecordStatus.DELETED)
 
 
-@rule(LostRecords, "RECORDS_WAITING")
-def no_record_waits(facts: LostRecords) -> Iterator[Finding]:
+@rule(LinkAccount, "RECORDS_WAITING")
+def no_record_waits(facts: LinkAccount) -> Iterator[Finding]:
     """Check that each record that the active topics lack was replayed, saved or dropped."""
     unsettled = [part for part in facts.parts if not part.is_settled]
     kinds = {

@@ -23,8 +23,9 @@ async def acknowledge_former_source(
 
     def acknowledged(mirror: MirrorTopic) -> MirrorTopic | Unchanged:
         reading = watch.reading(mirror)
-        is_due = reading is not None and watch.of(mirror) and reading.unacknowledged(mirror)
-        return transitions.acknowledge(mirror, reading.ends if reading and is_due else {})
+        if reading is None or not (watch.of(mirror) and reading.unacknowledged(mirror)):
+            return transitions.acknowledge(mirror, {})
+        return transitions.acknowledge(mirror, reading.ends, reading.successor_id)
 
     async with state.locked("mirror", name, validate_only=validate_only):
         return await apply_one(state, name, link, acknowledged, validate_only=validate_only)

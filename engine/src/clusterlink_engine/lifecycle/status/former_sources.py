@@ -34,7 +34,7 @@ from clusterlink_engine.model.lag import MAX_RECORDS
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase, SourceAtFailover, by_flow
 from clusterlink_engine.model.spans import Spans
-from clusterlink_engine.model.topic_settings import BLOCK, is_mirror
+from clusterlink_engine.model.topic_settings import BLOCK, is_chained, is_mirror
 from clusterlink_engine.state.view import View
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error
@@ -111,8 +111,10 @@ class FormerSourceEnds:
         return spans.without(offsets, spans.below(self.starts))
 
     def unacknowledged(self, mirror: MirrorTopic) -> Spans:
-        """Return those of them that no user has acknowledged."""
-        return spans.without(self.only_there(mirror), spans.below(mirror.stopping.acknowledged_ends))
+        """Return those of them that no user has acknowledged, replayed or dropped."""
+        acknowledged = mirror.stopping.acknowledged(self.successor_id)
+        settled = {} if self.successor_id else mirror.stopping.settled_ends
+        return spans.without(self.only_there(mirror), spans.below(acknowledged), spans.below(settled))
 
     def unsecured(self, mirror: MirrorTopic) -> Spans:
         """Return those of them that are not set aside. An acknowledgement gives no record up."""
@@ -272,7 +274,8 @@ class FormerSources:
             if topic.topic_id == mirror.source_topic_id
         }
         others = [topic for name, topic in topics.items() if not topic.error and name not in same]
-        successors = await _successors(cluster, others)
+        chained = {mirror.source_topic for mirror in mirrors if is_chained(mirror.desired)}
+        successors = await _successors(cluster, others, chained)
         blocked = [
             mirror.source_topic for mirror in mirrors if _is_left_blocked(mirror) and mirror.source_topic in same
         ]
@@ -384,14 +387,20 @@ async def _settings(
     return {}
 
 
-async def _successors(cluster: Cluster, topics: Collection[TopicInfo]) -> dict[str, TopicInfo]:
-    """Return those re-created topics that may have records of their own. Another link may have made one a mirror."""
+async def _successors(
+    cluster: Cluster, topics: Collection[TopicInfo], chained: Collection[str]
+) -> dict[str, TopicInfo]:
+    """Return those re-created topics that may have records which applications are owed.
+
+    A mirror of another link has none, unless the former source was one too: then a link further up has copied it again.
+    """
     settings: Mapping[str, Mapping[str, str]] = {}
     with suppress(KafkaError, TimeoutError):
         if topics:
             reading = TopicAdmin(cluster).own_settings_of_each([topic.name for topic in topics])
             settings, _ = await asyncio.wait_for(reading, _REQUEST_SECONDS)
-    return {topic.name: topic for topic in topics if not is_mirror(settings.get(topic.name, {}))}
+    mirrors = {name for name, own in settings.items() if is_mirror(own) and name not in chained}
+    return {topic.name: topic for topic in topics if topic.name not in mirrors}
 
 
 async def _offsets(

@@ -17,7 +17,7 @@ from clusterlink_engine.lifecycle.status.continuations import Continuations, has
 from clusterlink_engine.model.admission import owned_by_other
 from clusterlink_engine.model.link_scope import Owner
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
-from clusterlink_engine.model.topic_settings import has_drill_mark, is_mirror
+from clusterlink_engine.model.topic_settings import belongs_to_a_link
 from clusterlink_proto.operations.table import Verb
 
 log = logging.getLogger(__name__)
@@ -42,7 +42,7 @@ async def other_owner(context: LeaderContext, continuations: Continuations, mirr
     if topic is None:
         return None
     _, explicit = await site.admin.settings_and_own(topic.name)
-    if is_mirror(explicit) or has_drill_mark(explicit):
+    if belongs_to_a_link(explicit):
         return Owner.LINK
     if topic.topic_id != mirror.source_topic_id:
         # A topic that a client has created by using it has none of the old records.

@@ -11,7 +11,6 @@ from clusterlink_engine.base.aio import all_of
 from clusterlink_engine.base.errors import KafkaError
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.status.group_activity import Backlogs, Positions, working_groups
-from clusterlink_engine.model.filters import select
 from clusterlink_engine.model.group_waits import GroupVerdict, GroupWatch, left_behind
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic
@@ -107,9 +106,8 @@ class CutoverGroups:
             KafkaError: A cluster does not respond.
         """
         flow, sync = self._local_worker.flow(mirror), self._state.links[mirror.link].consumer_offset_sync
-        at_source = await _offsets(flow.source.cluster, mirror.source_topic)
-        for name in select(sync.selection, list(at_source)) if sync.enable else ():
-            del at_source[name]
+        committed = await _offsets(flow.source.cluster, mirror.source_topic)
+        at_source = {name: committed[name] for name in sync.overlooked(committed)}
         if not at_source:
             return None
         return left_behind(mirror.link, at_source, await _offsets(flow.destination.cluster, mirror.name))

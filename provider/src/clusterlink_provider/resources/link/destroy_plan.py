@@ -167,8 +167,8 @@ def _warn_of_sets(context: PlanContext[Session], session: Session, link: str) ->
     if waiting:
         context.diagnostics.warning(
             "Link has records that are set aside",
-            f"These sets of the link {link} stay until they expire, but cannot be replayed without it: {some_of(waiting)}. "
-            "`clusterlink status` shows what to do with them first.",
+            f"These sets of the link {link} stay until they are dropped, but cannot be replayed without it: "
+            f"{some_of(waiting)}. `clusterlink status` shows what to do with them first.",
         )
 
 
