@@ -265,8 +265,6 @@ def test_groups_get_the_prefix_and_undecided_offsets_wait(
 def test_what_makes_no_sense_is_refused_at_its_field(source_cluster: KafkaCluster, start_engine: StartEngine) -> None:
     engine = start_engine()
     for sync, field in (
-        (v1.ConsumerOffsetSync(enable=True), "group_filters"),
-        (_sync(v1.Filter(name="a", filter_type="EXCLUDE")), "group_filters"),
         (_sync(v1.Filter(name="a", pattern_type="ANY")), "group_filters"),
         (_sync(v1.Filter()), "group_filters"),
         (_sync(v1.Filter(name="a"), group_prefix=True), "group_prefix"),

@@ -1,7 +1,9 @@
 """Which topics of a promote wait for which consumer groups."""
 
 from clusterlink_engine.model.applications import WorkingGroup
+from clusterlink_engine.model.filters import Filter
 from clusterlink_engine.model.group_waits import WRITER_SECONDS, GroupWatch, left_behind
+from clusterlink_engine.model.links import ConsumerOffsetSync
 
 _STREAMS = {"in", "app-counts-repartition", "app-counts-changelog", "out"}
 _DAY = 86_400
@@ -58,3 +60,10 @@ def test_a_group_that_is_not_copied_is_left_behind_unless_it_has_moved():
     at_mirror = {"moved": {0: 5}, "stale": {0: 9, 1: 4}}
     assert 'source: "stale", "unknown". ' in (left_behind("l", at_source, at_mirror) or "")
     assert left_behind("l", {"moved": {0: 5}}, at_mirror) is None
+
+
+def test_a_group_that_a_filter_excludes_is_not_overlooked():
+    filters = (Filter(name="billing"), Filter(name="console-", pattern_type="PREFIXED", filter_type="EXCLUDE"))
+    names = ["billing", "console-1", "shipping"]
+    assert ConsumerOffsetSync(enable=True, group_filters=filters).overlooked(names) == ["shipping"]
+    assert ConsumerOffsetSync().overlooked(names) == names
